@@ -118,7 +118,7 @@ fn script(session: &Session, name: &str) -> Outcome {
     against(session, Path::new("bash"), &[&file.to_string_lossy()])
 }
 
-fn python() -> Outcome<PathBuf> {
+pub(super) fn python() -> Outcome<PathBuf> {
     tools::python(&paths::root().join("tests/s3/requirements.txt"))
 }
 

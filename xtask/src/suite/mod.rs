@@ -9,6 +9,7 @@ mod cluster;
 pub mod console;
 mod counts;
 mod helia;
+mod scripts;
 mod steps;
 mod tools;
 

@@ -1,7 +1,7 @@
 //! The steps of the whole test. What fails quickly comes first, and what mostly waits last: where several go side by
 //! side, one is taken from the beginning and the others from the end.
 
-use super::{NAMES, Session, clients, cluster, console, helia, tools};
+use super::{NAMES, Session, clients, cluster, console, helia, scripts, tools};
 use crate::server::{self, Build};
 use crate::{Outcome, paths, process};
 use std::process::Command;
@@ -97,6 +97,11 @@ const FIRST: &[Step] = &[
     alone("doc-tests", "examples in documentation", |session| {
         cargo(session, &["test", "--quiet", "--workspace", "--doc", "--locked"])
     }),
+    client(
+        "scripts",
+        "ruff, oxlint and tsc on Python and JavaScript",
+        scripts::check,
+    ),
     client("s3", "the S3 behaviour suite (boto3, raw sockets)", clients::s3),
     client(
         "api",
@@ -196,7 +201,7 @@ const FIRST: &[Step] = &[
     ),
 ];
 
-fn logged(session: &Session, command: &mut Command) -> Outcome {
+pub(super) fn logged(session: &Session, command: &mut Command) -> Outcome {
     let status = process::run_logged(command.current_dir(paths::root()), &session.log)?;
     if status.success() {
         Ok(())

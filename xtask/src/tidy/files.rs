@@ -47,7 +47,7 @@ fn walk(dir: &Path, found: &mut Vec<PathBuf>) -> Outcome {
             {
                 walk(&path, found)?;
             }
-        } else if ["rs", "py", "sh", "mjs"]
+        } else if ["rs", "py", "sh", "js", "mjs"]
             .iter()
             .any(|end| path.extension().is_some_and(|own| own == *end))
         {
@@ -64,8 +64,8 @@ fn ships(text: &str, word: &str) -> bool {
         .any(|line| !line.trim_start().starts_with("//") && line.contains(word))
 }
 
-/// Checks every file of ours.
-pub fn check(root: &Path, findings: &mut Findings) -> Outcome {
+/// All source files, relative to `root` and sorted.
+pub fn sources(root: &Path) -> Outcome<Vec<String>> {
     let mut files = Vec::new();
     for room in ROOMS {
         let dir = root.join(room);
@@ -74,13 +74,14 @@ pub fn check(root: &Path, findings: &mut Findings) -> Outcome {
         }
     }
     files.sort();
-    for file in files {
-        let name = file
-            .strip_prefix(root)
-            .unwrap_or(&file)
-            .to_string_lossy()
-            .into_owned();
-        let text = std::fs::read_to_string(&file).map_err(|why| format!("{name}: {why}"))?;
+    let relative = |file: &PathBuf| file.strip_prefix(root).unwrap_or(file).display().to_string();
+    Ok(files.iter().map(relative).collect())
+}
+
+/// Checks every file of ours.
+pub fn check(root: &Path, findings: &mut Findings) -> Outcome {
+    for name in sources(root)? {
+        let text = std::fs::read_to_string(root.join(&name)).map_err(|why| format!("{name}: {why}"))?;
         size(&name, &text, findings);
         if name.ends_with(".rs") {
             rust(&name, &text, findings);

@@ -7,6 +7,8 @@ mod docs;
 mod files;
 mod layers;
 
+pub use files::sources;
+
 use crate::args::Args;
 use crate::{Outcome, paths};
 
