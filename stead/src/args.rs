@@ -2,6 +2,7 @@
 //!
 //! Owns: what may be typed. Never: does any of it; that is `commands`.
 
+mod backup;
 mod bench;
 mod config;
 mod data;
@@ -15,6 +16,7 @@ mod plan;
 mod power;
 mod upkeep;
 
+pub use backup::BackupCommand;
 pub use bench::{BenchCommand, BenchHost};
 pub use config::{ConfigApply, ConfigCommand, ConfigDiff, ConfigSet, ConfigShow};
 pub use data::{AtArg, BucketCommand, Cat, Cp, Ls, Rm};
@@ -158,6 +160,12 @@ pub enum Command {
     History(History),
     /// Explain how an object came to be, with the proof
     Why(Why),
+    /// Create, verify and restore backups of the whole cluster
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  stead backup create /mnt/usb/stead\n  stead backup verify /mnt/usb/stead\n  stead backup restore /mnt/usb/stead --data /srv/restored"
+    )]
+    Backup(BackupCommand),
     /// Make, list and revoke access keys
     #[command(
         subcommand,

@@ -3,6 +3,7 @@
 //! Never: touches a data directory's files itself; that is the node's, through its API. Those of `plan`, `guide` and `bench` need no
 //! node.
 
+mod backup;
 mod bench;
 mod bucket;
 mod cat;
@@ -46,6 +47,7 @@ pub async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Up(args) => up::run(global, &args).await,
         Command::Join(args) => up::run(global, &Up::from(args)).await,
         Command::Status => status::run(global).await,
+        Command::Backup(command) => backup::run(global, command).await,
         Command::Bucket(command) => bucket::run(global, command).await,
         Command::Ls(args) => ls::run(global, &args).await,
         Command::Cp(args) => cp::run(global, &args).await,

@@ -6,6 +6,10 @@
 //! by its owner; anything else is refused with what to do. Nothing outside the directory is touched.
 //! Never: reads what the log, the blocks or the views keep in their own folders.
 
+pub mod binding;
+mod restoring;
+mod salvage;
+
 use crate::codes;
 use crate::failure::Failure;
 use ed25519_dalek::SigningKey;
@@ -23,8 +27,10 @@ pub const FORMAT: u32 = 1;
 const FORMAT_FILE: &str = "format";
 const LOCK_FILE: &str = "lock";
 const NODE_KEY: &str = "node.key";
-const SECRET_KEY: &str = "secret.key";
-const ROOT_FILE: &str = "root.json";
+/// The file of the key that seals stored secrets.
+pub const SECRET_KEY: &str = "secret.key";
+/// The file of the root credential.
+pub const ROOT_FILE: &str = "root.json";
 const SOCKET: &str = "stead.sock";
 
 /// What may lie in a directory that is not Stead's yet.
@@ -57,6 +63,11 @@ pub struct Directory {
 impl Directory {
     /// Opens `path` and locks it, making it where it does not exist.
     pub fn create_or_open(path: &Path) -> Result<Self, Failure> {
+        restoring::check_finished(path)?;
+        Self::prepare(path)
+    }
+
+    fn prepare(path: &Path) -> Result<Self, Failure> {
         if !path.exists() {
             DirBuilder::new()
                 .recursive(true)
@@ -72,10 +83,13 @@ impl Directory {
         check_owner(path)?;
         check_writable(path)?;
         let begun = read_format(path)?.is_some();
-        if !begun {
+        if !begun && !salvage::applies(path) {
             check_empty(path)?;
         }
         let lock = lock(path)?;
+        if salvage::applies(path) {
+            salvage::prepare(path).map_err(|e| unusable(path, &e))?;
+        }
         // Asked again: until it was locked, another process could begin in it.
         let fresh = match read_format(path)? {
             Some(_) => false,
@@ -104,6 +118,7 @@ impl Directory {
             ));
         }
         check_owner(path)?;
+        restoring::check_finished(path)?;
         let lock = lock_to_read(path)?;
         read_format(path)?;
         Ok(Self {

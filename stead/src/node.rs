@@ -12,11 +12,12 @@ mod ballast;
 mod bitswap;
 mod collect;
 mod console;
-mod disks;
+pub mod disks;
 mod doctor;
 mod drill;
 mod due;
 mod heal;
+mod last_backup;
 mod listeners;
 pub mod members;
 pub mod offline;
@@ -29,6 +30,7 @@ mod probe;
 mod reach;
 pub mod recovery;
 mod removal;
+pub mod restore;
 mod root;
 mod scrub;
 mod seal;
@@ -42,6 +44,7 @@ pub use root::Root;
 pub use whom::Whom;
 
 use crate::codes;
+use crate::directory::binding::Binding;
 use crate::directory::{self, Directory, node_id};
 use crate::failure::Failure;
 use crate::settings::{Settings, Webhook};
@@ -96,6 +99,7 @@ pub struct Node {
     drain: Duration,
     access_logs: AccessLogs,
     write: WriteContext,
+    binding: Binding,
     // Last, so that the lock goes when all else has.
     directory: Directory,
 }
@@ -145,6 +149,7 @@ impl Node {
         let name = name.unwrap_or_else(members::label);
         let (directory, live, ports) = open(data, listen).await?;
         let settings = live.begun();
+        let mut binding = Binding::acquire(data, &settings.storage.blocks)?;
         let relay = relay.or_else(|| settings.mesh.relay.clone());
         let ambient = Ambient::new(data, settings);
         let facts = members::facts(data, settings, &name);
@@ -174,6 +179,7 @@ impl Node {
         let secrets = SecretBox::new(storage_key);
         let node = node_id(&key);
         let store = open_store(data, settings, &ambient, false).await?;
+        binding.advance(true)?;
         let (engine, views, tail) = open_engine(data, settings, &ambient, &node, store.clone()).await?;
         let facts = Adjustable::new(facts);
         let mesh_at = match &membership {
@@ -298,6 +304,7 @@ impl Node {
             drain,
             access_logs,
             write,
+            binding,
             directory,
         })
     }
@@ -312,7 +319,7 @@ impl Node {
     ///
     /// # Errors
     /// Where something is not durable, or consensus had failed: why the node stops, then.
-    pub async fn stop(self) -> Result<(), Failure> {
+    pub async fn stop(mut self) -> Result<(), Failure> {
         self.raft.hand_over().await;
         self.tasks.shutdown();
         self.tasks
@@ -338,6 +345,7 @@ impl Node {
         let closed = blocking(move || store.close()).await;
         // The name must not outlive the listener: a command that finds it would wait for nobody.
         let _ = std::fs::remove_file(directory::socket(self.directory.path()));
+        self.binding.advance(false)?;
         if let Some(why) = failed {
             let message = format!("consensus failed, without which nothing can be written: {why}");
             return Err(Failure::new(codes::START, message));

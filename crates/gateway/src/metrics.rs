@@ -95,6 +95,7 @@ struct Levels {
     resident: Level,
     tasks: Level,
     term: Level,
+    last_backup: Level,
     wal_entries: Level,
     fsyncs: Level,
     cpu: Family<ModeLabel, Gauge<f64, AtomicU64>>,
@@ -240,6 +241,11 @@ impl Metrics {
         self.0.connections.get_or_create_owned(&GatewayLabel { gateway })
     }
 
+    /// Sets the time of the last complete backup.
+    pub fn set_last_backup(&self, at: stead_event::Timestamp) {
+        self.0.levels.last_backup.set(at.as_micros() / 1_000_000);
+    }
+
     /// Counts a connection above the cap.
     pub fn refused(&self, gateway: &'static str) {
         self.0.refused.get_or_create(&GatewayLabel { gateway }).inc();
@@ -317,6 +323,11 @@ impl Levels {
         registry.register_with_unit("process_cpu", "Processor time", Unit::Seconds, self.cpu.clone());
         registry.register("tasks", "Running tasks", self.tasks.clone());
         registry.register("raft_term", "The term of consensus", self.term.clone());
+        registry.register(
+            "backup_last_success_timestamp_seconds",
+            "Start of the last complete backup through this node; 0 if there is none",
+            self.last_backup.clone(),
+        );
         registry.register("wal_entries", "Entries not purged yet", self.wal_entries.clone());
         registry.register("wal_fsyncs", "Fsyncs of the write-ahead log", self.fsyncs.clone());
     }

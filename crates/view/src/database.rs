@@ -87,7 +87,7 @@ fn decode_marker(bytes: &[u8]) -> Result<Marker, ViewError> {
     })
 }
 
-fn points(read: &impl Read) -> Result<Points, ViewError> {
+pub(crate) fn points(read: &impl Read) -> Result<Points, ViewError> {
     let damaged = |what: String| ViewError::Damaged(format!("a log point does not decode: {what}"));
     let mut points = Points::new();
     for row in read.rows(TableId::Points, &[], None)? {

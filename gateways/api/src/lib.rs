@@ -8,6 +8,7 @@
 //! Never: keeps state of its own, or does by itself what [`Operations`] or `stead_gateway::objects` do.
 
 mod auth;
+mod backup;
 mod body;
 mod buckets;
 mod cluster;

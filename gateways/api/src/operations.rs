@@ -41,6 +41,11 @@ pub trait Operations: Send + Sync + 'static {
     /// Moves all blocks out of a directory, so that its disk can be taken away.
     async fn empty_disk(&self, path: &str, progress: Progress) -> Result<wire::EmptiedDisk, ApiError>;
 
+    /// Remembers the outcome of a backup. May block.
+    fn record_backup(&self, _outcome: wire::LastBackup) -> Result<(), ApiError> {
+        Err(ApiError::invalid("this node does not record backups"))
+    }
+
     /// Deletes the views and folds them again from the log.
     async fn rebuild(&self, progress: Progress) -> Result<wire::Rebuilt, ApiError>;
 

@@ -25,6 +25,7 @@ pub(crate) fn endpoints() -> Vec<Endpoint> {
         access::locking(),
         access::public(),
         cluster::planning(),
+        crate::backup::endpoints(),
         node::settings(),
         node::work(),
     ]
@@ -56,6 +57,10 @@ pub(crate) fn is_open(path: &str) -> bool {
 /// Whether a request is about data, which must be current: what tells how the node is has to answer where
 /// nobody leads as well.
 pub(crate) fn is_about_data(path: &str) -> bool {
+    // Blocks never change, and a long backup must survive an election.
+    if path == "/api/v1/backup/block" {
+        return false;
+    }
     let first = path
         .strip_prefix("/api/v1/")
         .unwrap_or_default()
@@ -103,6 +108,7 @@ pub(crate) fn operation(method: &Method, path: &str) -> &'static str {
         ("keys" | "tokens" | "presign" | "console", _) => "Key",
         ("status" | "overview" | "series" | "guides", _) => "Status",
         ("cluster", _) => "Cluster",
+        ("backup", _) => "Backup",
         ("config", _) => "Config",
         ("plan", _) => "Plan",
         ("scrub" | "gc" | "disks" | "view" | "doctor" | "upkeep", _) => "Upkeep",

@@ -26,4 +26,13 @@ storage.blocks; the node misses nothing when it starts without it.")]
         /// The directory, as `stead disk list` names it
         path: String,
     },
+    /// Take over the disks of a node whose data directory is lost
+    #[command(after_help = "\
+Example:
+  stead disk claim --data /var/lib/stead
+
+Run it on a stopped copy of the data directory, and only if the original is
+gone. Garbage collection then deletes the blocks of all objects that were
+written after the copy was made.")]
+    Claim,
 }

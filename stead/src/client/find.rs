@@ -36,6 +36,15 @@ pub async fn find(global: &Global, needs: Needs) -> Result<Client, Failure> {
     }
 }
 
+/// The data directory, for commands that cannot work through `--server`.
+pub fn local_directory(global: &Global) -> Result<PathBuf, Failure> {
+    match place(global)? {
+        Place::Directory(path) => Ok(path),
+        Place::Server(_) => Err(Failure::usage("this command does not work with --server")
+            .next("run it on the node's machine, with --data DIR")),
+    }
+}
+
 enum Place {
     Server(String),
     Directory(PathBuf),

@@ -5,7 +5,7 @@
 
 mod find;
 
-pub use find::{Needs, find};
+pub use find::{Needs, find, local_directory};
 pub use stead_client::{Answer, Body, Url, body_of, empty, streamed};
 
 use crate::codes;

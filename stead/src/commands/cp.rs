@@ -51,7 +51,13 @@ struct Copied {
 }
 
 pub(super) async fn run(global: &Global, args: &Cp) -> Result<u8, Failure> {
-    let source = source(&args.source)?;
+    // With a local folder as the target, a bare name can only be a bucket.
+    let bare_name = !args.source.contains('/') && !is_path(&args.source) && args.source != "-";
+    let source = if args.recursive && bare_name && is_path(&args.target) {
+        Side::Stead(place(&args.source)?)
+    } else {
+        source(&args.source)?
+    };
     let target = target(&args.target, &source)?;
     let needs = if matches!(target, Side::Stead(_)) {
         Needs::Node

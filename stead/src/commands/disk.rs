@@ -1,8 +1,8 @@
-//! `disk list`, `disk empty`.
+//! `disk list`, `disk empty`, `disk claim`.
 
 use super::progress;
 use crate::args::{DiskCommand, Global};
-use crate::client::{Needs, Url, find, json_request};
+use crate::client::{Needs, Url, find, json_request, local_directory};
 use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table, count, size};
@@ -13,7 +13,21 @@ pub(super) async fn disk(global: &Global, command: DiskCommand) -> Result<u8, Fa
     match command {
         DiskCommand::List => list(global).await,
         DiskCommand::Empty { path } => leave(global, path).await,
+        DiskCommand::Claim => claim(global).await,
     }
+}
+
+async fn claim(global: &Global) -> Result<u8, Failure> {
+    let claimed = crate::node::disks::claim(&local_directory(global)?).await?;
+    let paths: Vec<_> = claimed.iter().map(|path| path.display().to_string()).collect();
+    if global.json {
+        output::json(&serde_json::json!({ "claimed": paths }));
+    } else if paths.is_empty() {
+        output::line("this node has no external disks to claim");
+    } else {
+        output::line(format_args!("claimed {}", paths.join(", ")));
+    }
+    Ok(failure::OK)
 }
 
 async fn list(global: &Global) -> Result<u8, Failure> {

@@ -9,7 +9,7 @@ use std::path::Path;
 use stead_client::wire::Origin;
 
 /// Where a node keeps the document that it saw last: what it starts with before it can ask anybody.
-const COPY: &str = "shared-settings.json";
+pub(crate) const COPY: &str = "shared-settings.json";
 
 /// A document of shared settings, as it is kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,6 +14,7 @@ mod live;
 pub use document::{DOCUMENT_BYTES, check};
 #[cfg(test)]
 pub(crate) use known::leaves;
-pub(crate) use known::text;
+pub(crate) use known::{is_shared, text};
+pub(crate) use layers::COPY;
 pub(crate) use live::changes;
 pub use live::{Listening, Live, follow};

@@ -1,8 +1,14 @@
-//! The directories that blocks are kept in: how they are, and emptying one.
+//! The directories that blocks are kept in: listing, emptying and claiming them.
 
+use super::Ambient;
+use super::opening::open_store;
 use crate::codes;
+use crate::config::Live;
+use crate::directory::Directory;
+use crate::directory::binding::{self, Binding};
+use crate::failure::Failure;
 use http::StatusCode;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use stead_block::{BlockError, DirectoryState, LocalStore};
 use stead_client::wire::{self, DiskState};
 use stead_gateway_api::{ApiError, Progress};
@@ -26,6 +32,19 @@ pub(super) fn list(store: &LocalStore) -> Vec<wire::Disk> {
     store.directories().into_iter().map(disk).collect()
 }
 
+/// Makes a stopped node the owner of its external directories, and returns them.
+pub async fn claim(data: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let _directory = Directory::open(data)?;
+    let live = Live::load(data)?;
+    let settings = live.begun();
+    let mut binding = Binding::take_over(data, &settings.storage.blocks)?;
+    // The block store refuses the disks of unrelated nodes.
+    open_store(data, settings, &Ambient::new(data, settings), true).await?;
+    let claimed = binding.advance(false)?;
+    binding::check(data, &settings.storage.blocks)?;
+    Ok(claimed)
+}
+
 /// Moves all blocks out of one.
 pub(super) async fn empty(
     store: &LocalStore,
@@ -34,7 +53,14 @@ pub(super) async fn empty(
 ) -> Result<wire::EmptiedDisk, ApiError> {
     let (store, path) = (store.clone(), PathBuf::from(path));
     let told = move |done, total| progress(wire::Progress { done, total });
-    match blocking(move || store.empty_directory(&path, told)).await {
+    let emptying = move || {
+        let emptied = store.empty_directory(&path, told)?;
+        if emptied.stuck == 0 {
+            binding::release(&path);
+        }
+        Ok(emptied)
+    };
+    match blocking(emptying).await {
         Ok(emptied) => Ok(wire::EmptiedDisk {
             moved: emptied.moved,
             bytes: emptied.bytes,

@@ -9,7 +9,7 @@ use super::Ambient;
 use super::operations::NodeOperations;
 use crate::codes;
 use crate::config::Live;
-use crate::directory::{Directory, node_id};
+use crate::directory::{Directory, binding, node_id};
 use crate::failure::Failure;
 use crate::settings::Settings;
 use std::path::Path;
@@ -29,6 +29,7 @@ pub(super) async fn parts(
     settings: &Settings,
     ambient: &Ambient,
 ) -> Result<(LocalStore, Views, Tail), Failure> {
+    binding::check(data, &settings.storage.blocks)?;
     let store = super::opening::open_store(data, settings, ambient, true).await?;
     let (at, cache) = (data.to_owned(), settings.storage.cache_mib << 20);
     let (views, tail) = blocking(move || Views::offline(&at, cache))

@@ -216,6 +216,10 @@ impl Operations for NodeOperations {
         disks::empty(&self.read.store, path, progress).await
     }
 
+    fn record_backup(&self, outcome: wire::LastBackup) -> Result<(), ApiError> {
+        super::last_backup::record(self, outcome).map_err(|error| ApiError::internal(error.to_string()))
+    }
+
     async fn rebuild(&self, progress: Progress) -> Result<wire::Rebuilt, ApiError> {
         let told = move |done, total| progress(wire::Progress { done, total });
         let report = match &self.running {

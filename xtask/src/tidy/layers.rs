@@ -37,6 +37,10 @@ const LAYERS: &[(&str, &[&str])] = &[
             "crates/view",
         ],
     ),
+    (
+        "crates/backup",
+        &["crates/event", "crates/runtime", "crates/log", "crates/block"],
+    ),
     ("crates/client", &["crates/event", "crates/runtime"]),
     ("crates/guide", &["crates/client", "crates/plan"]),
     (

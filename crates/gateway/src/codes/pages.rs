@@ -50,6 +50,24 @@ pages! {
          file system has no sockets.",
         "Use a data directory with a shorter path on a local file system.";
 
+    DISK_OWNER = 15: "A disk belongs to another copy of this node",
+        "A directory in storage.blocks, or behind a symbolic link in the data directory, is bound to another \
+         copy of the data directory. Garbage collection by this copy would delete the other one's objects.",
+        "Start the original; test restores with `stead backup restore`. To move a node, stop it, move the \
+         directory and leave no copy at the old path. If the original is lost, run `stead disk claim`.";
+    BACKUP_REFUSED = 16: "The backup directory cannot be used",
+        "The directory is not a backup, is in use, has a newer format or holds the backup of another cluster. \
+         Nothing was changed.",
+        "Check the path and that the disk is mounted. Give each cluster a backup directory of its own.";
+    BACKUP_DAMAGED = 17: "The backup is damaged or incomplete",
+        "A file of the backup is missing or fails its checksum, or the cluster could not read some blocks when \
+         the snapshot was created.",
+        "Run `stead backup verify DIR` for details, then `stead backup create DIR` to repair it from the cluster.";
+    RESTORE_UNFINISHED = 18: "A restore into this directory did not finish",
+        "`stead backup restore` is still running, was interrupted or failed. The directory holds only part of \
+         the data, so no node starts on it.",
+        "Repeat the `stead backup restore` command; it skips the blocks that are already there.";
+
     STATE_DAMAGED = 30: "The state database is damaged",
         "A page of state/ does not have its checksum. State is derived: the log and the blocks are the truth. \
          It is being rebuilt, or must be.",

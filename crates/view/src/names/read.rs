@@ -10,7 +10,7 @@ use crate::tables::{Read, Rows, Snapshot, TableId};
 use crate::times;
 use std::sync::Arc;
 use stead_event::body::Versioning;
-use stead_event::{Cid, Position, Tenant, Timestamp};
+use stead_event::{ChainHead, Cid, Position, Tenant, Timestamp};
 use stead_log::Tail;
 
 /// Buckets and objects at one moment: a read transaction. Every method blocks, but not for long.
@@ -66,6 +66,12 @@ impl Names {
     /// The position of the main tenant's log that this is the state at.
     pub fn position(&self) -> Result<Position, ViewError> {
         Ok(database::point(&*self.snapshot, &Tenant::main())?.head.seq)
+    }
+
+    /// The head of every tenant's log in this state.
+    pub fn heads(&self) -> Result<Vec<(Tenant, ChainHead)>, ViewError> {
+        let points = database::points(&*self.snapshot)?.into_iter();
+        Ok(points.map(|(tenant, point)| (tenant, point.head)).collect())
     }
 
     /// A bucket.

@@ -1,0 +1,145 @@
+//! Creates a snapshot of a running cluster.
+//!
+//! A backup holds no lock in the cluster, so garbage collection may delete a block before it is copied. The backup then
+//! repeats at a newer position, which no longer refers to that block, and copies only the difference. A block that is
+//! referenced and unreadable in two consecutive passes is reported as missing.
+
+use crate::log::PAGE_LINES;
+use crate::snapshot::LogPage;
+use crate::walk::{Copier, probe, read, walk};
+use crate::{BackupError, Missing, Progress, Repository, Result, Root, Snapshot, Totals};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use stead_event::event::line_cid;
+use stead_event::{ChainHead, Cid, Position, Tenant, Timestamp, cids};
+
+const MAX_PASSES: usize = 10;
+
+/// The cluster to back up.
+pub trait Source {
+    /// Captures a state that includes every acknowledged write, and returns the head of each log in it.
+    fn begin(&mut self) -> Result<BTreeMap<Tenant, ChainHead>>;
+
+    /// The next root of the captured state; `None` after the last one.
+    fn next_root(&mut self) -> Result<Option<Root>>;
+
+    /// Up to `limit` log lines, without line feeds; none beyond the end of the log.
+    fn lines(&mut self, tenant: &Tenant, from: Position, limit: usize) -> Result<Vec<Bytes>>;
+
+    /// The blocks, in order; `None` for one that no node can provide.
+    fn blocks(&mut self, cids: &[Cid]) -> Result<Vec<Option<Bytes>>>;
+}
+
+/// The result of a backup.
+pub struct Created {
+    /// The new snapshot.
+    pub snapshot: Snapshot,
+    /// Content that was not in the backup before.
+    pub copied: Totals,
+    /// Content that the cluster could not read. The snapshot holds everything else.
+    pub missing: Missing,
+}
+
+impl Repository {
+    /// Adds a snapshot of `source`, together with key and settings `files`.
+    pub fn create(
+        &self,
+        source: &mut dyn Source,
+        files: BTreeMap<String, String>,
+        now: Timestamp,
+        progress: Progress,
+    ) -> Result<Created> {
+        let numbers = self.numbers()?;
+        let previous = numbers
+            .iter()
+            .rev()
+            .find_map(|number| self.snapshot(*number).ok());
+        let mut snapshot = Snapshot {
+            created: now,
+            files,
+            number: numbers.last().map_or(1, |last| last + 1),
+            ..previous.unwrap_or_default()
+        };
+        let recheck = self.needs_recheck();
+        let mut copier = Copier {
+            target: &self.store,
+            lookup: if recheck { read } else { probe },
+            copied: Totals::default(),
+            progress,
+        };
+        let mut missing = Missing::default();
+        for _ in 0..MAX_PASSES {
+            self.check_same_cluster(source, &snapshot)?;
+            let before = std::mem::replace(&mut missing, self.pass(source, &mut snapshot, &mut copier)?);
+            if missing.blocks.is_subset(&before.blocks) {
+                break;
+            }
+            copier.lookup = probe;
+        }
+        snapshot.complete = missing.blocks.is_empty();
+        self.commit(&snapshot)?;
+        if recheck {
+            self.set_recheck(false);
+        }
+        Ok(Created {
+            snapshot,
+            copied: copier.copied,
+            missing,
+        })
+    }
+
+    /// Keeps a new or rolled-back cluster from superseding good snapshots.
+    fn check_same_cluster(&self, source: &mut dyn Source, previous: &Snapshot) -> Result<()> {
+        for (tenant, pages) in &previous.logs {
+            let Some(LogPage { end, .. }) = pages.last() else {
+                continue;
+            };
+            if source
+                .lines(tenant, end.seq, 1)?
+                .first()
+                .map(|line| line_cid(line))
+                != end.cid
+            {
+                return Err(BackupError::Refused(format!(
+                    "{} holds the backup of another cluster, or of a state that this cluster never reached: \
+                     the log of {tenant} differs at position {}",
+                    self.path.display(),
+                    end.seq
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Advances `snapshot` to the current state of the cluster.
+    fn pass(&self, source: &mut dyn Source, snapshot: &mut Snapshot, copier: &mut Copier) -> Result<Missing> {
+        let heads = source.begin()?;
+        snapshot.roots = self.store_roots(|| source.next_root())?;
+        for (tenant, head) in heads {
+            let pages = snapshot.logs.entry(tenant.clone()).or_default();
+            let stored = |cid| matches!((copier.lookup)(&self.store, cid), Ok(Some(_)));
+            let reusable = pages
+                .iter()
+                .take_while(|page| page.end.seq.is_multiple_of(PAGE_LINES) && page.blocks.iter().all(stored))
+                .count();
+            pages.truncate(reusable);
+            self.copy_log(source, &tenant, head, pages)?;
+        }
+        let mut fetch = |wanted: &[Cid]| {
+            let blocks = source.blocks(wanted)?.into_iter().zip(wanted);
+            Ok(blocks
+                .map(|(bytes, cid)| bytes.filter(|bytes| cids::verify(cid, bytes)))
+                .collect())
+        };
+        let mut missing = Missing::default();
+        snapshot.absent.clear();
+        for page in &snapshot.roots {
+            let roots = self.roots(page)?;
+            let gaps = walk(&roots, |batch| copier.load(batch, &mut fetch))?;
+            let expected = gaps.iter().filter(|(root, _)| root.partial);
+            snapshot.absent.extend(expected.map(|(_, cid)| *cid));
+            missing.add(gaps, &snapshot.absent);
+        }
+        Ok(missing)
+    }
+}

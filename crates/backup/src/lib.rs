@@ -1,0 +1,32 @@
+//! Backups: numbered snapshots of a cluster in one deduplicated block store.
+//!
+//! A snapshot is a small manifest. It points to pages of the log and to pages of [`Root`]s, which are blocks like the
+//! content itself. Snapshots share unchanged blocks, and hashes cover every byte. The manifest is written last, so an
+//! interrupted backup leaves earlier snapshots intact. `docs/backup.md` describes the files.
+//!
+//! All functions block. The crate reaches a cluster only through a [`Source`].
+// Block errors carry a CID, which makes them large.
+#![allow(clippy::result_large_err)]
+
+mod create;
+mod error;
+mod log;
+mod prune;
+mod repository;
+mod restore;
+mod snapshot;
+mod verify;
+mod walk;
+
+pub use create::{Created, Source};
+pub use error::BackupError;
+pub use prune::Pruned;
+pub use repository::Repository;
+pub use snapshot::{Root, Snapshot};
+pub use verify::Verification;
+pub use walk::{Missing, Totals};
+
+/// Receives the amount of data copied or checked so far.
+pub type Progress<'a> = &'a dyn Fn(Totals);
+
+type Result<T> = std::result::Result<T, BackupError>;

@@ -1,0 +1,65 @@
+//! Removes old snapshots and frees the blocks that only they use.
+
+use crate::{BackupError, Repository, Result, Verification};
+use serde::Serialize;
+use std::collections::HashSet;
+use std::io;
+use std::num::NonZeroUsize;
+use std::time::Duration;
+use stead_block::{BlockError, CollectOptions};
+
+/// The result of pruning.
+#[derive(Debug, Serialize)]
+pub struct Pruned {
+    /// Numbers of the removed snapshots.
+    pub removed: Vec<u64>,
+    /// Disk space returned.
+    pub freed_bytes: u64,
+}
+
+impl Repository {
+    /// Removes all snapshots older than the newest `keep` complete ones.
+    pub fn prune(&self, keep: NonZeroUsize) -> Result<Pruned> {
+        // After a failed verification, the index alone cannot show that a snapshot is complete.
+        let mut verification = self.needs_recheck().then(|| Verification::new(self, &|_| {}));
+        let mut removed = self.numbers()?;
+        let (mut log_blocks, mut pages, mut absent) = (HashSet::new(), HashSet::new(), HashSet::new());
+        let mut complete = 0;
+        while complete < keep.get()
+            && let Some(number) = removed.pop()
+        {
+            let snapshot = self.snapshot(number)?;
+            let missing = match &mut verification {
+                Some(verification) => verification.check(&snapshot)?,
+                None => self.find_missing(&snapshot)?,
+            };
+            complete += usize::from(missing.blocks.is_empty());
+            log_blocks.extend(snapshot.log_blocks().copied());
+            pages.extend(snapshot.roots);
+            absent.extend(missing.blocks.into_iter().chain(snapshot.absent));
+        }
+        removed.iter().try_for_each(|number| self.remove(*number))?;
+        let content = pages.iter().flat_map(|page| match self.roots(page) {
+            Ok(roots) => roots.into_iter().map(|root| Ok(root.cid)).collect(),
+            Err(error) => vec![Err(BlockError::io("reading a snapshot", io::Error::other(error)))],
+        });
+        let live = log_blocks.iter().chain(&pages).copied().map(Ok).chain(content);
+        let options = CollectOptions {
+            grace: Duration::ZERO,
+            absent,
+            compact_percent: 10,
+            ..CollectOptions::default()
+        };
+        let report = self.store.collect(|| live, options)?;
+        if report.unreadable > 0 {
+            return Err(BackupError::damaged(
+                "a remaining snapshot is damaged, so no space was freed",
+            ));
+        }
+        self.store.close()?;
+        Ok(Pruned {
+            removed,
+            freed_bytes: report.freed_bytes,
+        })
+    }
+}

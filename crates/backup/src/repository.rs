@@ -1,0 +1,202 @@
+//! A backup directory: its format marker, lock, block store and manifests.
+
+use crate::walk::read;
+use crate::{BackupError, Result, Snapshot};
+use bytes::Bytes;
+use std::fs::{self, File, Permissions, TryLockError};
+use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use stead_block::{Block, LocalOptions, LocalStore};
+use stead_event::Cid;
+use stead_runtime::{Space, total_bytes};
+
+const MARKER: &str = "stead-backup";
+const FORMAT: &str = "1";
+const SNAPSHOTS: &str = "snapshots";
+/// Left by a failed verification. The next backup rereads every block instead of trusting the index.
+const RECHECK: &str = "recheck";
+/// Free space kept for the index, the manifest and pruning.
+const RESERVE_BYTES: u64 = 64 << 20;
+
+/// An open backup directory. Readers share it; a writer excludes all other processes.
+pub struct Repository {
+    pub(crate) path: PathBuf,
+    pub(crate) store: LocalStore,
+    _lock: File,
+}
+
+impl Repository {
+    /// Opens a backup for writing. A missing or empty directory becomes a new backup.
+    pub fn open_or_init(path: &Path) -> Result<Self> {
+        let io = BackupError::io(path);
+        fs::create_dir_all(path).map_err(&io)?;
+        if !path.join(MARKER).exists() {
+            for entry in fs::read_dir(path).map_err(&io)? {
+                let name = entry.map_err(&io)?.file_name();
+                if name != "lost+found" && !name.to_string_lossy().starts_with('.') {
+                    return Err(refused(
+                        path,
+                        &format!("is not a Stead backup and is not empty: it holds {name:?}"),
+                    ));
+                }
+            }
+            if let Err(error) = fs::set_permissions(path, Permissions::from_mode(0o700)) {
+                tracing::warn!(%error, "cannot restrict access to the backup, which holds the cluster's keys");
+            }
+            write_new(path, MARKER, format!("{FORMAT}\n").as_bytes()).map_err(&io)?;
+            if let Ok(parent) = File::open(path.join("..")) {
+                parent.sync_all().map_err(&io)?;
+            }
+        }
+        Self::open(path)
+    }
+
+    /// Opens an existing backup for writing.
+    pub fn open(path: &Path) -> Result<Self> {
+        Self::open_as(path, false)
+    }
+
+    /// Opens an existing backup, which may be on a read-only file system.
+    pub fn open_read_only(path: &Path) -> Result<Self> {
+        Self::open_as(path, true)
+    }
+
+    fn open_as(path: &Path, read_only: bool) -> Result<Self> {
+        let io = BackupError::io(path);
+        let marker = path.join(MARKER);
+        match fs::read(&marker) {
+            Ok(format) if format.trim_ascii() == FORMAT.as_bytes() => {}
+            Ok(_) => return Err(refused(&marker, "is damaged or names a newer backup format")),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Err(refused(path, "is not a Stead backup"));
+            }
+            Err(error) => return Err(io(error)),
+        }
+        // NFS grants an exclusive lock only on a file that is open for writing.
+        let lock = File::options()
+            .read(true)
+            .write(!read_only)
+            .open(marker)
+            .map_err(&io)?;
+        let locked = if read_only {
+            lock.try_lock_shared()
+        } else {
+            lock.try_lock()
+        };
+        locked.map_err(|error| match error {
+            TryLockError::WouldBlock => refused(path, "is in use by another `stead backup` command"),
+            TryLockError::Error(error) => io(error),
+        })?;
+        if !read_only {
+            // Opening the store syncs the parent directory.
+            fs::create_dir_all(path.join(SNAPSHOTS)).map_err(&io)?;
+        }
+        let options = LocalOptions {
+            read_only,
+            ..LocalOptions::default()
+        };
+        let space = Space::new(path, RESERVE_BYTES.min(total_bytes(path).map_err(&io)? / 10));
+        Ok(Self {
+            path: path.to_owned(),
+            store: LocalStore::open(&path.join("packs"), &path.join("index"), options, space)?,
+            _lock: lock,
+        })
+    }
+
+    /// Numbers of all snapshots, oldest first.
+    pub fn numbers(&self) -> Result<Vec<u64>> {
+        let directory = self.path.join(SNAPSHOTS);
+        let io = BackupError::io(&directory);
+        let mut numbers = Vec::new();
+        for entry in fs::read_dir(&directory).map_err(&io)? {
+            let name = entry.map_err(&io)?.file_name();
+            numbers.extend(name.to_string_lossy().parse::<u32>().map(u64::from));
+        }
+        numbers.sort_unstable();
+        Ok(numbers)
+    }
+
+    /// Number of the newest snapshot.
+    pub fn latest(&self) -> Result<u64> {
+        let none = || {
+            format!(
+                "{} holds no snapshot: no backup into it has finished",
+                self.path.display()
+            )
+        };
+        self.numbers()?.pop().ok_or_else(|| BackupError::Damaged(none()))
+    }
+
+    /// Reads a manifest and checks its checksum.
+    pub fn snapshot(&self, number: u64) -> Result<Snapshot> {
+        let path = self.path.join(SNAPSHOTS).join(file_name(number));
+        let file = fs::read(&path).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => refused(&self.path, &format!("has no snapshot {number}")),
+            _ => BackupError::io(&path)(error),
+        })?;
+        let snapshot = Snapshot::decode(&file).filter(|snapshot| snapshot.number == number);
+        snapshot.ok_or_else(|| BackupError::Damaged(format!("{} fails its checksum", path.display())))
+    }
+
+    /// Makes all blocks durable, then publishes the manifest.
+    pub(crate) fn commit(&self, snapshot: &Snapshot) -> Result<()> {
+        self.store.close()?;
+        let directory = self.path.join(SNAPSHOTS);
+        write_new(&directory, &file_name(snapshot.number), &snapshot.encode()?)
+            .map_err(BackupError::io(&directory))
+    }
+
+    pub(crate) fn remove(&self, number: u64) -> Result<()> {
+        let directory = self.path.join(SNAPSHOTS);
+        fs::remove_file(directory.join(file_name(number)))
+            .and_then(|()| File::open(&directory)?.sync_all())
+            .map_err(BackupError::io(&directory))
+    }
+
+    pub(crate) fn put(&self, bytes: Vec<u8>) -> Result<Cid> {
+        let block = Block::raw(bytes.into());
+        self.store.writer_here().write_blocking(&block)?;
+        Ok(block.cid)
+    }
+
+    /// Reads a block without which a snapshot is unusable.
+    pub(crate) fn require(&self, cid: &Cid, part: &str) -> Result<Bytes> {
+        let damaged = || BackupError::Damaged(format!("block {cid} of the {part} is missing or damaged"));
+        read(&self.store, cid)?.ok_or_else(damaged)
+    }
+
+    pub(crate) fn needs_recheck(&self) -> bool {
+        self.path.join(RECHECK).exists()
+    }
+
+    /// Makes the next backup reread all stored blocks and replace the damaged ones.
+    pub(crate) fn set_recheck(&self, needed: bool) {
+        let path = self.path.join(RECHECK);
+        let changed = if needed {
+            fs::write(&path, "")
+        } else {
+            fs::remove_file(&path)
+        };
+        if let Err(error) = changed {
+            tracing::warn!(path = %path.display(), %error, "cannot update the file that makes the next backup repair damage");
+        }
+    }
+}
+
+fn refused(path: &Path, reason: &str) -> BackupError {
+    BackupError::Refused(format!("{} {reason}", path.display()))
+}
+
+fn file_name(number: u64) -> String {
+    format!("{number:08}")
+}
+
+/// Writes a private file atomically and durably.
+fn write_new(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let mut file = tempfile::NamedTempFile::new_in(directory)?;
+    file.write_all(bytes)?;
+    file.as_file().sync_all()?;
+    file.persist_noclobber(directory.join(name))?;
+    File::open(directory)?.sync_all()
+}

@@ -1,0 +1,100 @@
+//! The manifest of a snapshot and its pages of roots.
+
+use crate::{BackupError, Repository, Result};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use stead_event::{ChainHead, Cid, Position, Tenant, Timestamp, cids};
+
+/// Keeps a page of roots with the longest object names below the block size limit.
+const MAX_PAGE_ROOTS: usize = 1024;
+
+/// Content that a snapshot must hold, with every block that it links to.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Root {
+    /// The root block.
+    pub cid: Cid,
+    /// Names the content in damage reports, for example `photos/cat.jpg`.
+    pub name: String,
+    /// True for an IPFS pin that the cluster deliberately holds only in part.
+    pub partial: bool,
+}
+
+/// Consecutive log lines, each with its line feed, split into blocks.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct LogPage {
+    pub blocks: Vec<Cid>,
+    pub end: ChainHead,
+}
+
+/// The state of a cluster at one log position. It has no `Debug` form because it holds keys.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Snapshot {
+    /// Blocks of partial pins that the cluster did not have.
+    pub(crate) absent: BTreeSet<Cid>,
+    /// False if the cluster could not read some referenced blocks.
+    pub complete: bool,
+    /// For display only: snapshots are ordered by number.
+    pub created: Timestamp,
+    /// Key and settings files, by name.
+    pub files: BTreeMap<String, String>,
+    pub(crate) logs: BTreeMap<Tenant, Vec<LogPage>>,
+    /// Counts from 1.
+    pub number: u64,
+    /// Blocks that each hold a DAG-CBOR list of roots.
+    pub(crate) roots: Vec<Cid>,
+}
+
+impl Snapshot {
+    /// The position of the main tenant's log.
+    pub fn position(&self) -> Position {
+        self.pages(&Tenant::main()).last().map_or(0, |page| page.end.seq)
+    }
+
+    pub(crate) fn pages(&self, tenant: &Tenant) -> &[LogPage] {
+        self.logs.get(tenant).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn log_blocks(&self) -> impl Iterator<Item = &Cid> {
+        self.logs.values().flatten().flat_map(|page| &page.blocks)
+    }
+
+    /// Two lines: the CID of the manifest, then the manifest in DAG-JSON.
+    pub(crate) fn encode(&self) -> Result<Vec<u8>> {
+        let json = serde_ipld_dagjson::to_vec(self).map_err(BackupError::damaged)?;
+        Ok([cids::dag_json(&json).to_string().as_bytes(), b"\n", &json, b"\n"].concat())
+    }
+
+    pub(crate) fn decode(file: &[u8]) -> Option<Self> {
+        let (checksum, json) = str::from_utf8(file).ok()?.split_once('\n')?;
+        let json = json.strip_suffix('\n')?.as_bytes();
+        let intact = cids::dag_json(json).to_string() == checksum;
+        intact.then(|| serde_ipld_dagjson::from_slice(json).ok())?
+    }
+}
+
+impl Repository {
+    /// Stores roots in pages. Page boundaries depend on content, so one new object changes one page.
+    pub(crate) fn store_roots(&self, mut next: impl FnMut() -> Result<Option<Root>>) -> Result<Vec<Cid>> {
+        let (mut pages, mut page) = (Vec::new(), Vec::new());
+        loop {
+            let root = next()?;
+            let finished = root.is_none();
+            let boundary = root.as_ref().is_none_or(|root| {
+                let entry = [root.name.as_bytes(), root.cid.hash().digest()].concat();
+                cids::raw(&entry).hash().digest()[0] == 0
+            });
+            page.extend(root);
+            if !page.is_empty() && (boundary || page.len() == MAX_PAGE_ROOTS) {
+                pages.push(self.put(serde_ipld_dagcbor::to_vec(&page).map_err(BackupError::damaged)?)?);
+                page.clear();
+            }
+            if finished {
+                return Ok(pages);
+            }
+        }
+    }
+
+    pub(crate) fn roots(&self, page: &Cid) -> Result<Vec<Root>> {
+        serde_ipld_dagcbor::from_slice(&self.require(page, "object list")?).map_err(BackupError::damaged)
+    }
+}

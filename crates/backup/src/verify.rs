@@ -1,0 +1,103 @@
+//! Reads snapshots back and checks them against their hashes.
+
+use crate::walk::{is_leaf, probe, read, walk};
+use crate::{BackupError, Missing, Progress, Repository, Result, Snapshot, Totals};
+use bytes::Bytes;
+use std::collections::HashSet;
+use stead_event::{ChainHead, Cid, cids};
+
+/// Checks snapshots one by one, reading the blocks that they share only once.
+pub struct Verification<'a> {
+    repository: &'a Repository,
+    progress: Progress<'a>,
+    /// Pages of the log and of roots that were intact.
+    pages: HashSet<Cid>,
+    /// Digest prefixes of intact leaves.
+    leaves: HashSet<[u8; 16]>,
+    /// Content read so far.
+    pub checked: Totals,
+}
+
+impl<'a> Verification<'a> {
+    /// Starts with nothing checked.
+    pub fn new(repository: &'a Repository, progress: Progress<'a>) -> Self {
+        Self {
+            repository,
+            progress,
+            pages: HashSet::new(),
+            leaves: HashSet::new(),
+            checked: Totals::default(),
+        }
+    }
+
+    /// Returns the content that a restore would lack. [`BackupError::Damaged`] means that it would fail altogether.
+    pub fn check(&mut self, snapshot: &Snapshot) -> Result<Missing> {
+        let result = self
+            .check_log(snapshot)
+            .and_then(|()| self.check_content(snapshot));
+        if !result.as_ref().is_ok_and(|missing| missing.blocks.is_empty()) {
+            self.repository.set_recheck(true);
+        }
+        result
+    }
+
+    fn check_log(&mut self, snapshot: &Snapshot) -> Result<()> {
+        for pages in snapshot.logs.values() {
+            let mut head = ChainHead::default();
+            for page in pages {
+                if !page.blocks.iter().all(|cid| self.pages.contains(cid)) {
+                    self.repository.replay(head, page, |_| Ok(()))?;
+                    self.pages.extend(&page.blocks);
+                }
+                head = page.end;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_content(&mut self, snapshot: &Snapshot) -> Result<Missing> {
+        let mut missing = Missing::default();
+        for page in &snapshot.roots {
+            if self.pages.contains(page) {
+                continue;
+            }
+            let roots = self.repository.roots(page)?;
+            let gaps = walk(&roots, |batch| batch.iter().map(|cid| self.load(cid)).collect())?;
+            if gaps.is_empty() {
+                self.pages.insert(*page);
+            }
+            missing.add(gaps, &snapshot.absent);
+        }
+        Ok(missing)
+    }
+
+    fn load(&mut self, cid: &Cid) -> Result<Option<Bytes>> {
+        let leaf = cids::digest(cid).filter(|_| is_leaf(cid));
+        let leaf = leaf.and_then(|digest| digest.first_chunk().copied());
+        if leaf.is_some_and(|leaf| self.leaves.contains(&leaf)) {
+            return Ok(Some(Bytes::new()));
+        }
+        let bytes = read(&self.repository.store, cid)?;
+        if let Some(bytes) = &bytes {
+            self.leaves.extend(leaf);
+            self.checked.add(bytes);
+            (self.progress)(self.checked);
+        }
+        Ok(bytes)
+    }
+}
+
+impl Repository {
+    /// Looks up every block of a snapshot in the index. It is quick, but does not detect corrupt leaves.
+    pub fn find_missing(&self, snapshot: &Snapshot) -> Result<Missing> {
+        for cid in snapshot.log_blocks() {
+            probe(&self.store, cid)?.ok_or_else(|| BackupError::damaged("part of the log is missing"))?;
+        }
+        let mut missing = Missing::default();
+        for page in &snapshot.roots {
+            let load = |batch: &[Cid]| batch.iter().map(|cid| probe(&self.store, cid)).collect();
+            missing.add(walk(&self.roots(page)?, load)?, &snapshot.absent);
+        }
+        Ok(missing)
+    }
+}

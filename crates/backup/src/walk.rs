@@ -1,0 +1,143 @@
+//! Traversal of the blocks below a list of roots, shared by backup, verification and restore.
+
+use crate::{Result, Root};
+use bytes::Bytes;
+use serde::Serialize;
+use std::collections::{BTreeSet, HashSet};
+use stead_block::{Block, BlockError, LocalStore, ipld};
+use stead_event::{Cid, cids};
+
+/// Blocks requested at a time, which bounds memory.
+const BATCH: usize = 16;
+
+/// An amount of data.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Totals {
+    /// Number of blocks.
+    pub blocks: u64,
+    /// Their size.
+    pub bytes: u64,
+}
+
+impl Totals {
+    pub(crate) fn add(&mut self, block: &[u8]) {
+        self.blocks += 1;
+        self.bytes += block.len() as u64;
+    }
+}
+
+/// Referenced blocks that could not be read.
+#[derive(Clone, Debug, Default)]
+pub struct Missing {
+    /// The blocks.
+    pub blocks: BTreeSet<Cid>,
+    /// Names of the affected roots.
+    pub names: BTreeSet<String>,
+}
+
+impl Missing {
+    /// Records the result of a [`walk`], except for the expected gaps in partial pins.
+    pub(crate) fn add(&mut self, gaps: Vec<(&Root, Cid)>, absent: &BTreeSet<Cid>) {
+        for (root, cid) in gaps {
+            if !(root.partial && absent.contains(&cid)) {
+                self.blocks.insert(cid);
+                self.names.insert(root.name.clone());
+            }
+        }
+    }
+}
+
+/// Visits all blocks below `roots` and returns those for which `load` gave `None`. Leaves have no links, so `load` may
+/// return empty bytes for them.
+pub(crate) fn walk(
+    roots: &[Root],
+    mut load: impl FnMut(&[Cid]) -> Result<Vec<Option<Bytes>>>,
+) -> Result<Vec<(&Root, Cid)>> {
+    let mut stack: Vec<_> = roots.iter().map(|root| root.cid).enumerate().rev().collect();
+    let (mut expanded, mut gaps) = (HashSet::new(), Vec::new());
+    while !stack.is_empty() {
+        let batch = stack.drain(stack.len().saturating_sub(BATCH)..).rev();
+        let batch: Vec<_> = batch
+            .filter(|entry| is_leaf(&entry.1) || expanded.insert(*entry))
+            .collect();
+        let storable = |cid: &Cid| cids::digest(cid).is_some() && u16::try_from(cid.codec()).is_ok();
+        let wanted: Vec<Cid> = batch.iter().map(|(_, cid)| *cid).filter(storable).collect();
+        let mut loaded = load(&wanted)?.into_iter();
+        for (root, cid) in batch {
+            let bytes = if storable(&cid) {
+                loaded.next().flatten()
+            } else {
+                ipld::inline(&cid)
+            };
+            match bytes.and_then(|bytes| ipld::links(&cid, &bytes).ok()) {
+                Some(links) => stack.extend(links.into_iter().rev().map(|link| (root, link))),
+                None => gaps.push((&roots[root], cid)),
+            }
+        }
+    }
+    Ok(gaps)
+}
+
+pub(crate) fn is_leaf(cid: &Cid) -> bool {
+    cid.codec() == cids::RAW
+}
+
+/// Reads a block and checks its hash. Returns `None` if it is missing or damaged.
+pub(crate) fn read(store: &LocalStore, cid: &Cid) -> Result<Option<Bytes>> {
+    let mut read = store.read_here(cid);
+    if matches!(read, Err(BlockError::IndexRebuilding)) {
+        // A flush waits for the rebuild.
+        store.close()?;
+        read = store.read_here(cid);
+    }
+    match read {
+        Ok(bytes) => Ok(cids::verify(cid, &bytes).then_some(bytes)),
+        Err(BlockError::NotFound(_) | BlockError::Damaged { .. } | BlockError::Io { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Like [`read`], but trusts the index for leaves and returns empty bytes for them.
+pub(crate) fn probe(store: &LocalStore, cid: &Cid) -> Result<Option<Bytes>> {
+    if is_leaf(cid) && store.contains(cid) {
+        return Ok(Some(Bytes::new()));
+    }
+    read(store, cid)
+}
+
+/// Copies blocks into a store that lacks them. The caller syncs the store.
+pub(crate) struct Copier<'a> {
+    pub target: &'a LocalStore,
+    /// [`read`] or [`probe`].
+    pub lookup: fn(&LocalStore, &Cid) -> Result<Option<Bytes>>,
+    pub copied: Totals,
+    pub progress: crate::Progress<'a>,
+}
+
+impl Copier<'_> {
+    /// A `load` function for [`walk`]. `fetch` must return only blocks that match their CID.
+    pub fn load(
+        &mut self,
+        batch: &[Cid],
+        fetch: impl FnOnce(&[Cid]) -> Result<Vec<Option<Bytes>>>,
+    ) -> Result<Vec<Option<Bytes>>> {
+        let found = batch.iter().map(|cid| (self.lookup)(self.target, cid));
+        let mut found = found.collect::<Result<Vec<_>>>()?;
+        let (wanted, slots): (Vec<Cid>, Vec<_>) = batch
+            .iter()
+            .copied()
+            .zip(&mut found)
+            .filter(|(_, slot)| slot.is_none())
+            .unzip();
+        let mut writer = self.target.writer_here();
+        for ((bytes, cid), slot) in fetch(&wanted)?.into_iter().zip(wanted).zip(slots) {
+            slot.clone_from(&bytes);
+            if let Some(bytes) = bytes.filter(|_| !self.target.contains(&cid)) {
+                self.copied.add(&bytes);
+                writer.write_blocking(&Block { cid, bytes })?;
+            }
+        }
+        (self.progress)(self.copied);
+        Ok(found)
+    }
+}

@@ -1,0 +1,196 @@
+//! `backup create`, `verify`, `restore`, `list` and `prune`.
+//!
+//! The command writes the backup itself, so the node needs no access to the backup disk and never waits for it.
+
+mod report;
+mod source;
+
+use super::progress;
+use crate::args::{BackupCommand, Global};
+use crate::client::{Needs, Url, find, local_directory};
+use crate::codes;
+use crate::failure::{self, Failure};
+use crate::node::restore;
+use crate::output::{self, count, size};
+use indicatif::ProgressFinish;
+use report::Report;
+use serde_json::json;
+use source::NodeSource;
+use std::num::NonZeroUsize;
+use std::path::Path;
+use stead_backup::{BackupError, Repository, Totals, Verification};
+use stead_client::wire;
+use stead_event::Timestamp;
+use stead_runtime::Clock;
+use tokio::task::block_in_place;
+
+pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, Failure> {
+    match command {
+        BackupCommand::Create { dir } => create(global, &dir).await,
+        BackupCommand::Verify { dir, snapshot } => verify(global, &dir, snapshot),
+        BackupCommand::Restore {
+            dir,
+            snapshot,
+            allow_incomplete,
+        } => restore(global, &dir, snapshot, allow_incomplete).await,
+        BackupCommand::List { dir } => list(global, &dir),
+        BackupCommand::Prune { dir, keep } => prune(global, &dir, keep),
+    }
+    .map(|()| failure::OK)
+}
+
+async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
+    let data = local_directory(global)?;
+    let client = find(global, Needs::Node).await?;
+    check_separate(dir, &data)?;
+    let files = restore::node_files(&data)?;
+    let repository = Repository::open_or_init(dir)?;
+    let at = Timestamp::from_micros(Clock::system().now_micros());
+    let mut source = NodeSource::new(&client);
+    let created = block_in_place(|| repository.create(&mut source, files, at, &spinner("copying", global)))?;
+    let last = wire::LastBackup {
+        at,
+        position: created.snapshot.position(),
+        complete: created.snapshot.complete,
+    };
+    if let Err(error) = client.put(Url::new("/api/v1/backup/last"), &last).await {
+        tracing::warn!(
+            error = error.message,
+            "the snapshot is saved, but the node did not record it"
+        );
+    }
+    Report::new(&created.snapshot, created.missing).print_copied("created", created.copied, global);
+    if !last.complete {
+        let message = "the snapshot is incomplete: the cluster could not read the objects listed above";
+        return Err(Failure::new(codes::BACKUP_DAMAGED, message)
+            .next("bring offline nodes and disks back, run `stead scrub`, and repeat the backup"));
+    }
+    Ok(())
+}
+
+fn verify(global: &Global, dir: &Path, only: Option<u64>) -> Result<(), Failure> {
+    let repository = Repository::open_read_only(dir)?;
+    // A backup without a snapshot must not pass.
+    repository.latest()?;
+    let numbers = only.map_or_else(|| repository.numbers(), |number| Ok(vec![number]))?;
+    let progress = spinner("verifying", global);
+    let mut verification = Verification::new(&repository, &progress);
+    let reports = Report::all(&repository, numbers, |snapshot| verification.check(snapshot))?;
+    let checked = verification.checked;
+    drop(progress);
+    let failed = reports.iter().filter(|report| !report.complete).count() as u64;
+    if global.json {
+        output::json(&json!({ "ok": failed == 0, "checked": checked, "snapshots": reports }));
+    } else {
+        for report in &reports {
+            report.print(if report.complete { "ok   " } else { "FAIL " });
+        }
+        output::line(format_args!(
+            "read {}, {}",
+            count(checked.blocks, "block"),
+            size(checked.bytes)
+        ));
+    }
+    if failed > 0 {
+        let message = format!("{} failed verification", count(failed, "snapshot"));
+        return Err(Failure::new(codes::BACKUP_DAMAGED, message).next(
+            "check the backup disk, then run `stead backup create` on this directory to copy the damaged \
+             blocks again; `stead backup prune` removes old snapshots that stay damaged",
+        ));
+    }
+    Ok(())
+}
+
+async fn restore(
+    global: &Global,
+    dir: &Path,
+    number: Option<u64>,
+    allow_incomplete: bool,
+) -> Result<(), Failure> {
+    let data = local_directory(global)?;
+    let repository = Repository::open_read_only(dir)?;
+    check_separate(&data, dir)?;
+    let snapshot = repository.snapshot(number.map_or_else(|| repository.latest(), Ok)?)?;
+    let progress = spinner("restoring", global);
+    let (copied, missing) = restore::run(&repository, &snapshot, &data, allow_incomplete, &progress).await?;
+    drop(progress);
+    Report::new(&snapshot, missing).print_copied("restored", copied, global);
+    if !global.json {
+        output::line(format_args!(
+            "start the new node with `stead up --data {}`",
+            data.display()
+        ));
+    }
+    Ok(())
+}
+
+fn list(global: &Global, dir: &Path) -> Result<(), Failure> {
+    let repository = Repository::open_read_only(dir)?;
+    let reports = Report::all(&repository, repository.numbers()?, |snapshot| {
+        // A later backup may have supplied the blocks that an incomplete snapshot lacked.
+        if snapshot.complete {
+            Ok(Default::default())
+        } else {
+            repository.find_missing(snapshot)
+        }
+    })?;
+    if global.json {
+        output::json(&reports);
+    } else {
+        report::table(&reports).print();
+    }
+    Ok(())
+}
+
+fn prune(global: &Global, dir: &Path, keep: NonZeroUsize) -> Result<(), Failure> {
+    let pruned = Repository::open(dir)?.prune(keep)?;
+    if global.json {
+        output::json(&pruned);
+    } else {
+        let removed = count(pruned.removed.len() as u64, "snapshot");
+        output::line(format_args!(
+            "removed {removed}, freed {}",
+            size(pruned.freed_bytes)
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses a `target`, which need not exist yet, inside the directory that it is copied from.
+fn check_separate(target: &Path, source: &Path) -> Result<(), Failure> {
+    let absolute = std::path::absolute(target).unwrap_or_default();
+    let existing = absolute.ancestors().find_map(|path| path.canonicalize().ok());
+    if existing
+        .zip(source.canonicalize().ok())
+        .is_some_and(|(target, source)| target.starts_with(source))
+    {
+        let message = format!("{} is inside {}", target.display(), source.display());
+        return Err(Failure::new(codes::BACKUP_REFUSED, message)
+            .next("keep the backup and the data directory apart, preferably on different disks"));
+    }
+    Ok(())
+}
+
+/// Shows progress until it is dropped.
+fn spinner(action: &str, global: &Global) -> impl Fn(Totals) {
+    let bar = progress::spinner(action, global.json).with_finish(ProgressFinish::AndClear);
+    move |totals| bar.set_message(size(totals.bytes))
+}
+
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Self {
+        match error {
+            BackupError::Refused(message) => Self::new(codes::BACKUP_REFUSED, message),
+            BackupError::Damaged(message) => Self::new(codes::BACKUP_DAMAGED, message),
+            BackupError::Source(error) => match error.downcast::<Self>() {
+                Ok(failure) => *failure,
+                Err(error) => Self::new(codes::LOG_DAMAGED, error.to_string()),
+            },
+            error if error.is_full() => Self::new(codes::DISK_FULL, "the destination disk is full").next(
+                "free space there (`stead backup prune` removes old snapshots) and repeat the command; \
+                 existing snapshots are intact",
+            ),
+            error => Self::new(codes::FILE, error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The state of a snapshot, as text and as JSON.
+
+use crate::args::Global;
+use crate::output::{self, Align, Table, count, moment, size};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use stead_backup::{BackupError, Missing, Repository, Snapshot, Totals};
+use stead_event::{Position, Timestamp};
+
+/// Affected objects listed in text. JSON has all of them.
+const SHOWN: usize = 20;
+
+#[derive(Default, Serialize)]
+pub(super) struct Report {
+    snapshot: u64,
+    created: Option<Timestamp>,
+    position: Option<Position>,
+    pub complete: bool,
+    missing: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    copied: Option<Totals>,
+}
+
+impl Report {
+    pub fn new(snapshot: &Snapshot, missing: Missing) -> Self {
+        Self {
+            snapshot: snapshot.number,
+            created: Some(snapshot.created),
+            position: Some(snapshot.position()),
+            complete: missing.blocks.is_empty(),
+            missing: missing.names,
+            ..Self::default()
+        }
+    }
+
+    /// Checks each snapshot. Damage to one does not hide the others.
+    pub fn all(
+        repository: &Repository,
+        numbers: Vec<u64>,
+        mut check: impl FnMut(&Snapshot) -> Result<Missing, BackupError>,
+    ) -> Result<Vec<Self>, BackupError> {
+        let report = |number| {
+            let snapshot = repository.snapshot(number);
+            match snapshot.and_then(|snapshot| Ok(Self::new(&snapshot, check(&snapshot)?))) {
+                Err(BackupError::Damaged(reason)) => Ok(Self {
+                    snapshot: number,
+                    error: Some(reason),
+                    ..Self::default()
+                }),
+                other => other,
+            }
+        };
+        numbers.into_iter().map(report).collect()
+    }
+
+    pub fn print(&self, prefix: &str) {
+        let detail = match self.position.zip(self.created) {
+            Some((position, created)) => format!("log position {position}, {} UTC", moment(created)),
+            None => self.error.clone().unwrap_or_default(),
+        };
+        output::line(format_args!("{prefix} snapshot {}: {detail}", self.snapshot));
+        for name in self.missing.iter().take(SHOWN) {
+            output::line(format_args!("  missing or damaged: {name:?}"));
+        }
+        if self.missing.len() > SHOWN {
+            output::line(format_args!(
+                "  and {} more; --json lists all",
+                self.missing.len() - SHOWN
+            ));
+        }
+    }
+
+    pub fn print_copied(mut self, action: &str, copied: Totals, global: &Global) {
+        if global.json {
+            self.copied = Some(copied);
+            return output::json(&self);
+        }
+        self.print(action);
+        output::line(format_args!(
+            "copied {}, {}",
+            count(copied.blocks, "block"),
+            size(copied.bytes)
+        ));
+    }
+}
+
+pub(super) fn table(reports: &[Report]) -> Table {
+    let mut table = Table::new(&[
+        ("SNAPSHOT", Align::Right),
+        ("CREATED (UTC)", Align::Left),
+        ("POSITION", Align::Right),
+        ("NOTE", Align::Left),
+    ]);
+    for report in reports {
+        let note = if report.complete { "" } else { "incomplete" };
+        table.row([
+            report.snapshot.to_string(),
+            report.created.map(moment).unwrap_or_default(),
+            report
+                .position
+                .map(|position| position.to_string())
+                .unwrap_or_default(),
+            report.error.as_deref().unwrap_or(note).to_owned(),
+        ]);
+    }
+    table.or("no snapshots")
+}
