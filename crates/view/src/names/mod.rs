@@ -8,6 +8,7 @@ mod merge;
 mod preconditions;
 mod read;
 mod records;
+mod references;
 mod rows;
 mod states;
 mod stored;
@@ -19,6 +20,7 @@ pub(crate) use locks::lock_against;
 pub(crate) use preconditions::holds;
 pub use read::Names;
 pub use records::*;
+pub use references::{Reference, ReferenceCursor, ReferenceKind};
 
 use crate::error::ViewError;
 use crate::tables::{Read, TableId};

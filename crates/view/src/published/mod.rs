@@ -205,6 +205,11 @@ pub(crate) fn pin_of(row: &Row<'_>) -> Result<Option<Cid>, ViewError> {
     Ok(Some(row.value::<StoredPin>()?.cid))
 }
 
+/// Decodes a pin's row.
+pub(crate) fn pin_record(row: &Row<'_>) -> Result<Pinned, ViewError> {
+    Ok(row.value::<StoredPin>()?.record())
+}
+
 /// What is public, at one moment.
 pub struct Published {
     pub(crate) snapshot: Snapshot,

@@ -1,0 +1,227 @@
+//! Lists every reference to stored blocks together with its name. Covers the same tables as [`Names::reachable`].
+
+use super::stored::{StoredBucket, StoredObject, StoredPart, StoredUpload};
+use super::{Names, rows};
+use crate::error::ViewError;
+use crate::published;
+use crate::segments::StoredSegment;
+use crate::tables::{Read, Row, TableId};
+use std::collections::HashMap;
+use std::hash::{DefaultHasher, Hasher};
+use stead_event::{Cid, Position};
+
+/// In the order in which an object's state moves between tables, so that a paged listing meets a state that moves.
+const TABLES: [(TableId, ReferenceKind); 7] = [
+    (TableId::Uploads, ReferenceKind::Upload),
+    (TableId::Current, ReferenceKind::Object),
+    (TableId::Versions, ReferenceKind::Version),
+    (TableId::History, ReferenceKind::History),
+    (TableId::Pins, ReferenceKind::Pin),
+    (TableId::Published, ReferenceKind::Publication),
+    (TableId::Sealed, ReferenceKind::Segment),
+];
+
+/// The kind of record that holds a reference.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReferenceKind {
+    /// A current object.
+    Object,
+    /// A noncurrent version.
+    Version,
+    /// An overwritten or deleted state that is still retained.
+    History,
+    /// A part of an open multipart upload.
+    Upload,
+    /// An IPFS pin.
+    Pin,
+    /// A directory that is published to IPFS.
+    Publication,
+    /// The block copy of a sealed log segment.
+    Segment,
+}
+
+impl ReferenceKind {
+    /// The name in reports.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Object => "object",
+            Self::Version => "version",
+            Self::History => "history",
+            Self::Upload => "upload",
+            Self::Pin => "pin",
+            Self::Publication => "publication",
+            Self::Segment => "segment",
+        }
+    }
+}
+
+/// A named root of a tree of blocks.
+#[derive(Clone, Debug)]
+pub struct Reference {
+    /// The kind of record.
+    pub kind: ReferenceKind,
+    /// The bucket; empty for a segment.
+    pub bucket: String,
+    /// The key or prefix; `TENANT/FIRST-LAST` for a segment.
+    pub key: String,
+    /// The version id, or the upload id of a part.
+    pub id: Option<String>,
+    /// The log position that stored an object or part.
+    pub position: Option<Position>,
+    /// The root block.
+    pub root: Cid,
+    /// The list of stripes, if the data is erasure coded.
+    pub stripes: Option<Cid>,
+    /// Whether the tree was imported incomplete on purpose.
+    pub partial: bool,
+    /// Table, key and value hash of the source row.
+    source: (TableId, Vec<u8>, u64),
+}
+
+/// The position of a listing. The default is the start.
+#[derive(Clone, Debug, Default)]
+pub struct ReferenceCursor {
+    table: usize,
+    from: Vec<u8>,
+}
+
+impl Names {
+    /// Lists about `max` references, and returns the cursor of the next page if there is one. Each page may use a new
+    /// snapshot, so a long listing need not hold a transaction open.
+    pub fn references(
+        &self,
+        cursor: &ReferenceCursor,
+        max: usize,
+    ) -> Result<(Vec<Reference>, Option<ReferenceCursor>), ViewError> {
+        let buckets = self.bucket_names()?;
+        let mut page = Vec::new();
+        for (index, (table, kind)) in TABLES.into_iter().enumerate().skip(cursor.table) {
+            let from: &[u8] = if index == cursor.table { &cursor.from } else { &[] };
+            for row in self.snapshot.rows(table, from, None)? {
+                let row = row?;
+                if page.len() >= max.max(1) {
+                    let from = row.key().to_vec();
+                    return Ok((page, Some(ReferenceCursor { table: index, from })));
+                }
+                let bucket = rows::bucket_of(row.key()).and_then(|id| buckets.get(&id));
+                let bucket = bucket.map_or("", String::as_str);
+                match kind {
+                    ReferenceKind::Upload => page.extend(self.upload_references(bucket, &row)?),
+                    _ => page.extend(decode((table, kind), bucket, &row)?),
+                }
+            }
+        }
+        Ok((page, None))
+    }
+
+    /// Whether the record behind a reference from an earlier snapshot still exists unchanged.
+    pub fn has_reference(&self, reference: &Reference) -> Result<bool, ViewError> {
+        let (table, key, value) = &reference.source;
+        Ok(self.snapshot.get(*table, key, |bytes| Ok(hash(bytes)))? == Some(*value))
+    }
+
+    /// Bucket names by id, including deleted buckets.
+    fn bucket_names(&self) -> Result<HashMap<u64, String>, ViewError> {
+        let mut names = HashMap::new();
+        for table in [TableId::Buckets, TableId::GoneBuckets] {
+            for row in self.snapshot.rows(table, &[], None)? {
+                let row = row?;
+                names.insert(row.value::<StoredBucket>()?.id, split_key(&row).0);
+            }
+        }
+        Ok(names)
+    }
+
+    fn upload_references(&self, bucket: &str, row: &Row<'_>) -> Result<Vec<Reference>, ViewError> {
+        let id = row.value::<StoredUpload>()?.id;
+        let name = (bucket.to_owned(), rows::key_of_escaped(row.key(), 16)?);
+        let parts = self.snapshot.prefixed(TableId::Parts, id.as_bytes())?.map(|row| {
+            let row = row?;
+            let part = row.value::<StoredPart>()?.record();
+            Ok(Reference {
+                id: Some(id.to_string()),
+                position: Some(part.seq),
+                stripes: part.stripes,
+                ..reference(
+                    (TableId::Parts, ReferenceKind::Upload),
+                    &row,
+                    name.clone(),
+                    part.cid,
+                )
+            })
+        });
+        parts.collect()
+    }
+}
+
+fn decode(
+    origin: (TableId, ReferenceKind),
+    bucket: &str,
+    row: &Row<'_>,
+) -> Result<Option<Reference>, ViewError> {
+    let new = |name, root| reference(origin, row, name, root);
+    Ok(match origin.1 {
+        ReferenceKind::Publication => published::root_of(row)?.map(|root| new(split_key(row), root)),
+        ReferenceKind::Pin => {
+            let pin = published::pin_record(row)?;
+            Some(Reference {
+                partial: pin.partial,
+                ..new((pin.bucket, pin.key), pin.cid)
+            })
+        }
+        ReferenceKind::Segment => {
+            let segment = row.value::<StoredSegment>()?.0;
+            let name = format!("{}/{}-{}", segment.tenant, segment.first, segment.last);
+            Some(new((String::new(), name), segment.cid))
+        }
+        kind => {
+            let key = match kind {
+                ReferenceKind::Object => rows::key_of_current(row.key())?.to_owned(),
+                _ => rows::key_of_escaped(row.key(), 8)?,
+            };
+            let object = row
+                .value::<StoredObject>()?
+                .record(kind != ReferenceKind::History);
+            object.cid.map(|root| Reference {
+                id: object.version,
+                position: Some(object.seq),
+                stripes: object.stripes,
+                ..new((bucket.to_owned(), key), root)
+            })
+        }
+    })
+}
+
+fn reference(
+    (table, kind): (TableId, ReferenceKind),
+    row: &Row<'_>,
+    (bucket, key): (String, String),
+    root: Cid,
+) -> Reference {
+    let source = (table, row.key().to_vec(), hash(row.bytes()));
+    Reference {
+        kind,
+        bucket,
+        key,
+        id: None,
+        position: None,
+        root,
+        stripes: None,
+        partial: false,
+        source,
+    }
+}
+
+/// Splits a row key at its first NUL.
+fn split_key(row: &Row<'_>) -> (String, String) {
+    let key = String::from_utf8_lossy(row.key());
+    let (first, rest) = key.split_once('\0').unwrap_or((&key, ""));
+    (first.to_owned(), rest.to_owned())
+}
+
+fn hash(bytes: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(bytes);
+    hasher.finish()
+}
