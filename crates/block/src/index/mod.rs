@@ -111,6 +111,8 @@ pub(crate) struct Index {
     /// Counts moves and deletions, so that no stale place gets into the cache.
     epoch: AtomicU64,
     damaged: AtomicBool,
+    /// Blocks marked as damaged since the index was opened.
+    damage_count: AtomicU64,
 }
 
 impl Index {
@@ -124,6 +126,7 @@ impl Index {
             cache: Cache::default(),
             epoch: AtomicU64::new(0),
             damaged: AtomicBool::new(false),
+            damage_count: AtomicU64::new(0),
         }
     }
 
@@ -174,10 +177,17 @@ impl Index {
             memory.totals.change(old, new);
             memory.active.insert(key, new);
         }
+        if new.is_some_and(|loc| loc.bad) && !old.is_some_and(|loc| loc.bad) {
+            self.damage_count.fetch_add(1, Ordering::AcqRel);
+        }
         if old.is_some() {
             self.epoch.fetch_add(1, Ordering::AcqRel);
             self.cache.remove(&key);
         }
+    }
+
+    pub fn damage_count(&self) -> u64 {
+        self.damage_count.load(Ordering::Acquire)
     }
 
     pub fn totals(&self) -> Totals {

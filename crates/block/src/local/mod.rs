@@ -10,6 +10,7 @@ mod collect;
 mod collected;
 mod directories;
 mod dirs;
+mod faults;
 mod files;
 mod give_up;
 mod open;

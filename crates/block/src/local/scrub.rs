@@ -182,6 +182,14 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
         if let Some(why) = why {
             self.inner.mark_bad(key, loc);
             self.damage(Some(cid), pack, loc.offset.into(), why);
+        } else if loc.bad {
+            // The fault was transient, or the pack was restored: serve the block again.
+            let _claim = self.inner.stripes.lock(key);
+            if self.inner.index.lookup(key)? == Some(loc) {
+                self.inner
+                    .index
+                    .set(*key, Some(loc), Some(Loc { bad: false, ..loc }));
+            }
         }
         self.report.blocks += 1;
         self.report.bytes += u64::from(loc.len);

@@ -23,6 +23,14 @@ impl LocalStore {
         Ok(stored.is_some_and(|loc| self.0.is_there(&loc)))
     }
 
+    /// [`Self::has_here`] for a batch of blocks, in order.
+    pub fn has_each(&self, cids: &[Cid]) -> Result<Vec<bool>, BlockError> {
+        // Compaction can remove a pack right after the index named it; the second lookup finds the new location.
+        cids.iter()
+            .map(|cid| Ok(self.has_here(cid)? || self.has_here(cid)?))
+            .collect()
+    }
+
     /// Whether a file can be read whole: each leaf is here, or enough other pieces of its stripe are. `stripes` is the
     /// list of those that it is in. Blocks the thread for a read of each inner node.
     ///

@@ -8,7 +8,7 @@ use rustix::buffer::spare_capacity;
 use rustix::io::{Errno, pread, pwritev};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -348,9 +348,25 @@ impl Pack {
 
     /// Takes the pack out of the directory's packs; its bytes stay until [`remove_retired`].
     pub fn retire(&self) -> Result<(), BlockError> {
+        if !self.is_linked() {
+            return Ok(());
+        }
         std::fs::rename(&self.path, self.path.with_extension("gone"))
             .map_err(|e| self.failed("retiring", e))?;
         sync_dir(self.dir())
+    }
+
+    /// Whether the open file still has its name, or its retired name, on disk.
+    pub fn is_linked(&self) -> bool {
+        let inode =
+            |metadata: io::Result<std::fs::Metadata>| metadata.ok().map(|file| (file.dev(), file.ino()));
+        let open = inode(self.file.metadata());
+        let is_at = |path: &Path| open.is_some() && inode(path.metadata()) == open;
+        is_at(&self.path) || is_at(&self.path.with_extension("gone"))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     /// The directory that it is in.
