@@ -58,6 +58,16 @@ pub fn last_known(
     applied: &Marker,
     ends: &BTreeMap<Tenant, EventId>,
 ) -> Result<LastKnown, ClusterError> {
+    with_members(dir, own, applied, ends).map(|(known, _)| known)
+}
+
+/// [`last_known`], with the full member records.
+pub(crate) fn with_members(
+    dir: &Path,
+    own: &NodeId,
+    applied: &Marker,
+    ends: &BTreeMap<Tenant, EventId>,
+) -> Result<(LastKnown, Vec<(u64, Member)>), ClusterError> {
     let durable = read_marker(applied).map_err(ClusterError::Diverged)?;
     let (durable, mut membership) = match durable {
         Some((id, stored)) => (Some(id), Some(stored.membership().clone())),
@@ -87,11 +97,18 @@ pub fn last_known(
         .filter(|vote| vote.committed && Some(vote.leader_id.term) > last);
     let leader = later.and_then(|vote| members.get(&vote.leader_id.voted_for));
     let newer = leader.map(|leader| leader.node.clone());
-    Ok(LastKnown {
+    let known = LastKnown {
         newer: newer.filter(|node| node != own),
         members: members.into_values().collect(),
         ahead: counting.ahead(),
-    })
+    };
+    let records = membership.iter().flat_map(|membership| membership.nodes());
+    Ok((
+        known,
+        records
+            .map(|(number, member)| (*number, member.clone()))
+            .collect(),
+    ))
 }
 
 fn options(dir: &Path, durable: Option<LogId>) -> WalOptions {

@@ -144,7 +144,7 @@ pub(crate) struct Placement {
 }
 
 impl Placement {
-    fn new(members: &[(u64, Member)]) -> Self {
+    pub fn new(members: &[(u64, Member)]) -> Self {
         let map = map(members);
         let policies = (1..=MAX_COPIES).filter_map(|copies| Policy::replicas(copies).ok());
         let holders = members.iter().filter(|(_, member)| !member.witness);

@@ -156,6 +156,10 @@ impl Answers {
                 let ages = ages.map_err(io::Error::other)?.into_iter();
                 Reply::Ages(ages.map(|(cid, age)| (cid, age.as_secs())).collect())
             }
+            Ask::Has(cids) => {
+                let found = ANSWERING.run(move || store.has_each(&cids)).await;
+                Reply::Has(found.map_err(io::Error::other)?)
+            }
             Ask::Promise(names) => {
                 let had = crate::copies::promise(log, &store, names).await;
                 Reply::Promised(had.map_err(io::Error::other)?)
@@ -292,6 +296,7 @@ impl Service for Answers {
             | Ask::ListAt(..)
             | Ask::Get(_)
             | Ask::Put(_)
+            | Ask::Has(_)
             | Ask::Promise(_)
             | Ask::Ages(_)) => self.blocks(&log, &from, ask).await,
             ask => self.members(&log, from, ask).await.map_err(io::Error::other),

@@ -101,6 +101,9 @@ pub(crate) async fn level(
         if log.machine.takes_over() {
             continue;
         }
+        if log.progress.take_repair_request() {
+            levelling.due = None;
+        }
         owed::settle(&log, &levelling.store).await;
         if levelling.learn(&log).await {
             levelling.round(&log).await;

@@ -4,6 +4,7 @@ use crate::RaftLog;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use stead_event::NodeId;
 use tokio::time::Instant;
 
@@ -43,9 +44,9 @@ impl CopyProgress {
     }
 }
 
-/// The same while it changes.
+/// The current progress, and whether a repair round is requested.
 #[derive(Default)]
-pub(crate) struct Progress(Mutex<(CopyProgress, Option<Instant>)>);
+pub(crate) struct Progress(Mutex<(CopyProgress, Option<Instant>)>, AtomicBool);
 
 impl Progress {
     pub fn now(&self) -> CopyProgress {
@@ -80,12 +81,23 @@ impl Progress {
         self.0.lock().0.level_at = None;
     }
 
+    /// Marks the replicas as unverified until a repair round that starts after this call has finished.
+    pub fn request_repair(&self) {
+        self.1.store(true, Ordering::Release);
+        self.doubt();
+    }
+
+    /// Returns and clears the pending repair request.
+    pub fn take_repair_request(&self) -> bool {
+        self.1.swap(false, Ordering::AcqRel)
+    }
+
     /// Nothing more is looked for now; whether all was had, for which membership.
     pub fn ended(&self, level_at: Option<(u64, u64)>) {
         let mut state = self.0.lock();
         state.0.missing = 0;
         state.1 = None;
-        if level_at.is_some() {
+        if level_at.is_some() && !self.1.load(Ordering::Acquire) {
             state.0.level_at = level_at;
         }
     }

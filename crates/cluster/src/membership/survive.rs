@@ -73,6 +73,22 @@ impl RaftLog {
         }
     }
 
+    /// The failures that lose no data if every member that is syncing, asleep or in an unknown state has its replicas.
+    /// [`Self::survival`] counts verified replicas only, so a loss there is unverified if it is listed here.
+    pub async fn survivable_once_verified(&self, nodes: &[NodeStatus]) -> Vec<Loss> {
+        let (belief, sets) = (self.belief(), self.copy_sets().await);
+        let assumed = nodes.iter().filter(|node| node.up != Some(false) || node.asleep);
+        let assumed = assumed.map(|node| node.node.0.as_str().into()).collect();
+        let now = Now {
+            map: belief.placement.map(),
+            sets: &sets,
+            voters: &[],
+            up: &assumed,
+            level: &assumed,
+        };
+        now.losses().into_iter().filter(|loss| loss.data_stays).collect()
+    }
+
     /// Which members have copies together, by what this node believes.
     pub(super) async fn copy_sets(&self) -> Arc<CopySets> {
         let belief = self.belief();

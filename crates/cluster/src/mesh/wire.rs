@@ -180,6 +180,8 @@ pub(crate) enum Ask {
     Promise(Vec<Cid>),
     /// For how long has nobody stored or used these?
     Ages(Vec<Cid>),
+    /// Look these blocks up. Blocks that are known to be damaged count as absent.
+    Has(Vec<Cid>),
     /// Where do your copies stand?
     Copies,
     /// How old may blocks be that you have sent others, and that nothing names yet?
@@ -247,6 +249,8 @@ pub(crate) enum Reply {
     Promised(Vec<Cid>),
     /// Of those that are here, in seconds.
     Ages(Vec<(Cid, u64)>),
+    /// Whether each requested block is stored, in order.
+    Has(Vec<bool>),
     Copies(CopyProgress),
     /// So many seconds; nothing where there are none.
     Uploading(Option<u64>),
