@@ -209,7 +209,7 @@ pub enum Command {
         after_help = "Examples:\n  stead plan init\n  stead plan check lab.toml"
     )]
     Plan(PlanCommand),
-    /// Read every block back and compare it with its hash
+    /// Verify every block, and name objects with missing blocks
     Scrub(Scrub),
     /// Free the blocks that nothing reaches any more
     Gc(Gc),

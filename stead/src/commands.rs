@@ -29,6 +29,7 @@ mod power;
 mod progress;
 mod recover;
 mod rm;
+mod scrub;
 mod shell;
 mod status;
 mod up;
@@ -68,7 +69,7 @@ pub async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Cluster(command) => cluster::cluster(global, command).await,
         Command::Drill(args) => drill::run(global, &args).await,
         Command::Plan(command) => plan::run(global, command).await,
-        Command::Scrub(args) => upkeep::scrub(global, &args).await,
+        Command::Scrub(args) => scrub::run(global, &args).await,
         Command::Gc(args) => upkeep::collect(global, &args).await,
         Command::View(command) => upkeep::view(global, command).await,
         Command::Doctor => doctor::run(global).await,

@@ -17,6 +17,7 @@ mod doctor;
 mod drill;
 mod due;
 mod heal;
+mod health;
 mod listeners;
 pub mod members;
 pub mod offline;
@@ -261,7 +262,8 @@ impl Node {
                 .rooted(&root.credential.access_key),
         );
         let wake_to = settings.power.wake_to.clone();
-        raft.on_errand(power::errands(wake_to, operations.power.clone()));
+        let errands = power::errands(wake_to, operations.power.clone());
+        raft.on_errand(health::serve_peers(&operations, errands));
         probe::set_probe(&read, &raft);
         let access_logs = AccessLogs::default();
         let front = Front {

@@ -90,6 +90,7 @@ export async function power({ browser, step }) {
       const told = (label, text) => tile(label).getByText(text, { exact: true }).waitFor({ timeout: 60000 });
       await told('Power', '1,000 W');
       await told('Breaker', 'Fine');
+      await page.locator('[data-health=healthy]').waitFor();
       says.energy += 2.5;
       await told('Energy this month', '2.5 Wh');
       await told('UPS rack', 'On mains');
@@ -109,6 +110,7 @@ export async function power({ browser, step }) {
       await told('Breaker', 'Above its limit');
       await told('UPS rack', 'On battery');
       await page.getByText('the UPS rack that feeds this node is on battery').waitFor({ timeout: 60000 });
+      await page.locator('[data-health=degraded]').waitFor();
       await page.setViewportSize(PHONE);
       await until(() => page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), 'it fits a phone');
       await look(page, 'the overview with power, on a phone');

@@ -1,5 +1,6 @@
 //! What is counted, in Prometheus' text form.
 
+mod health;
 mod mesh;
 mod power;
 mod totals;
@@ -115,6 +116,7 @@ struct Inner {
     webhooks: webhooks::Webhooks,
     power: power::Power,
     mesh: mesh::Mesh,
+    health: health::Health,
     levels: Levels,
     live: totals::Live,
     probe: Mutex<Option<Box<dyn Fn() -> Probe + Send + Sync>>>,
@@ -154,6 +156,7 @@ impl Metrics {
             webhooks: webhooks::Webhooks::default(),
             power: power::Power::default(),
             mesh: mesh::Mesh::default(),
+            health: health::Health::default(),
             levels: Levels::default(),
             live: totals::Live::default(),
             probe: Mutex::default(),
@@ -164,6 +167,7 @@ impl Metrics {
         inner.webhooks.register(&mut registry);
         inner.power.register(&mut registry);
         registry.register_collector(Box::new(inner.mesh.clone()));
+        registry.register_collector(Box::new(inner.health.clone()));
         inner.registry = registry;
         Self(Arc::new(inner))
     }

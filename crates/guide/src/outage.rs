@@ -139,7 +139,9 @@ pub fn live(status: &Status, warnings: &[Warning]) -> GuideLive {
     if let Some(power) = &status.power {
         facts.extend(power_facts(power));
     }
-    for warning in warnings {
+    // Offline nodes and missing replicas are already derived from the status above.
+    let is_new = |warning: &&Warning| !matches!(warning.code.as_str(), "STEAD-0036" | "STEAD-0037");
+    for warning in warnings.iter().filter(is_new) {
         let symptom = Symptom::of_code(&warning.code);
         // That nobody leads has been said already.
         if !(symptom == Symptom::Other && seen.iter().any(|(seen, _)| *seen == Symptom::NoLeader)) {
@@ -297,6 +299,8 @@ mod tests {
     fn status(nodes: Vec<ClusterNode>, leader: Option<&str>) -> Status {
         Status {
             running: true,
+            health: None,
+            warnings: Vec::new(),
             node: "x".into(),
             release: "0".into(),
             uptime_secs: None,

@@ -36,6 +36,7 @@ pub(crate) async fn overview(
         },
         buckets: buckets::visible(&shared, &caller.identity, BUCKETS)?,
         position: context.views.position(shared.tenant()),
+        health: may.oversee().is_ok().then(|| wire::Health::of(&warnings)),
         warnings,
         power,
         rates: shared.figures.rates(context),

@@ -31,6 +31,7 @@ const FILES: &[File] = files![
     SCRIPT "js/ui.js",
     SCRIPT "js/chart.js",
     SCRIPT "js/facts.js",
+    SCRIPT "js/health.js",
     SCRIPT "js/planned.js",
     SCRIPT "js/preview.js",
     SCRIPT "js/share.js",

@@ -420,12 +420,14 @@ fn losses(losses: &[wire::NodeLoss]) -> Table {
     for loss in losses {
         let data = match (loss.data_stays, loss.kind.as_str()) {
             (true, _) => "stays",
+            _ if loss.unverified => "unverified",
             (false, "switch" | "circuit") => "away until it is back",
             (false, _) => "some is lost",
         };
         let service = match (loss.service_goes_on, loss.votes < loss.quorum) {
             (true, _) => "goes on".to_owned(),
             (false, true) => format!("stops: {} of {} votes", loss.votes, loss.quorum),
+            _ if loss.unverified => "unverified".to_owned(),
             (false, false) => "some cannot be read".to_owned(),
         };
         table.row([

@@ -5,13 +5,14 @@ use crate::client::{Needs, Url, find};
 use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output;
-use stead_client::wire::{Check, Doctor, Verdict};
+use stead_client::wire::{Check, Doctor, Health, Verdict};
 
 pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     let doctor = match find(global, Needs::Read).await {
         Ok(client) => client.get(Url::new("/api/v1/doctor")).await?,
         // That it does not even open is a finding, and the first one.
         Err(failure) if failure.exit != failure::USAGE => Doctor {
+            health: Some(Health::Critical),
             checks: vec![unopened(failure)],
         },
         Err(failure) => return Err(failure),
@@ -51,8 +52,13 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
             output::line(format_args!("      {:width$}  next step: {}", "", check.next));
         }
     }
+    if let Some(health) = doctor.health {
+        output::line(format_args!("health: {health}"));
+    }
     if worst == Verdict::Fail {
-        return Err(Failure::new(codes::FOUND, "something is not as it must be"));
+        let failed = doctor.checks.iter().filter(|check| check.verdict == worst);
+        let failed = output::count(failed.count() as u64, "check");
+        return Err(Failure::new(codes::FOUND, format!("{failed} failed")));
     }
     Ok(code)
 }

@@ -124,6 +124,8 @@ fn expected(drill: &wire::Drill) -> String {
     };
     let data = if loss.data_stays {
         "all of it is readable"
+    } else if loss.unverified {
+        "the other replicas are not verified yet"
     } else {
         "some of it has no other copy"
     };

@@ -22,6 +22,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
         _ => "not running; this is what the directory holds".to_owned(),
     };
     row("node", state);
+    health_rows(&status, &mut row);
     let nodes = &status.cluster.nodes;
     let own = nodes.iter().find(|node| node.this && !node.name.is_empty());
     row("name", own.map_or(status.node.clone(), |own| own.name.clone()));
@@ -85,6 +86,15 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     }
     table.print();
     Ok(failure::OK)
+}
+
+fn health_rows(status: &wire::Status, row: &mut impl FnMut(&str, String)) {
+    if let Some(health) = status.health {
+        row("health", health.to_string());
+    }
+    for warning in &status.warnings {
+        row("problem", format!("{} [{}]", warning.what, warning.code));
+    }
 }
 
 /// How many nodes are up, how the others are, and how many more may be lost.

@@ -1,7 +1,7 @@
-//! `scrub`, `gc`, `view rebuild`.
+//! `gc`, `view rebuild`.
 
 use super::progress;
-use crate::args::{Gc, Global, Scrub, ViewCommand};
+use crate::args::{Gc, Global, ViewCommand};
 use crate::client::{Needs, Url, empty, find, json_request, request};
 use crate::codes;
 use crate::failure::{self, Failure};
@@ -9,54 +9,6 @@ use crate::output::{self, count, size};
 use crate::when;
 use http::Method;
 use stead_client::wire;
-
-pub(super) async fn scrub(global: &Global, args: &Scrub) -> Result<u8, Failure> {
-    let client = find(global, Needs::Read).await?;
-    let rate = args.rate.map(|mib| (mib << 20).to_string());
-    let url = Url::new("/api/v1/scrub").maybe("bytes_per_second", rate.as_deref());
-    let bar = progress::bytes("reading", 0, global.json);
-    let wanted = request(Method::POST, url, empty())?;
-    let report: wire::Scrubbed = client.steps(wanted, progress::follow(&bar)).await?;
-    bar.finish_and_clear();
-    if global.json {
-        output::json(&report);
-        return Ok(if report.is_ok() {
-            failure::OK
-        } else {
-            failure::FAILED
-        });
-    }
-    output::line(format_args!(
-        "read {}, {}",
-        count(report.blocks, "block"),
-        size(report.bytes)
-    ));
-    for damage in &report.damaged {
-        let cid = damage.cid.as_deref().unwrap_or("a block whose name is lost");
-        output::line(format_args!(
-            "fail  {cid} in blocks/{:06}.pack at byte {}: {}",
-            damage.pack, damage.offset, damage.why
-        ));
-    }
-    for file in &report.restored {
-        output::line(format_args!(
-            "mended  {file} was damaged and is written anew from its blocks"
-        ));
-    }
-    for lost in &report.lost {
-        output::line(format_args!("fail  {} is damaged: {}", lost.file, lost.why));
-    }
-    if report.is_ok() {
-        output::line("every block is what was written");
-        return Ok(failure::OK);
-    }
-    let found = count(report.damaged.len() as u64, "damaged block");
-    let lost = count(report.lost.len() as u64, "lost segment");
-    Err(
-        Failure::new(codes::FOUND, format!("{found} and {lost} of the log found"))
-            .next("`stead why CID` says which objects are affected; store them again from where they came"),
-    )
-}
 
 pub(super) async fn collect(global: &Global, args: &Gc) -> Result<u8, Failure> {
     let secs = |text: &Option<String>| -> Result<Option<u64>, Failure> {

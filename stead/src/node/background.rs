@@ -49,6 +49,7 @@ pub(super) fn spawn(ambient: &Ambient, settings: &Settings, operations: Arc<Node
     });
     let follow = follow(Arc::downgrade(&operations.live), operations.read.views.clone());
     ambient.tasks.spawn(TaskKind::Background, "settings", follow);
+    super::health::spawn(ambient, &operations);
     scrub::spawn(ambient, operations.clone());
     ambient.until_stopped("gc", async move { collect::by_itself(&operations).await });
 }

@@ -1,7 +1,6 @@
-//! `doctor`: looks at everything that can be wrong with a node and its surroundings, and says what to do.
-//!
-//! Never: repairs anything.
+//! `doctor`: runs the expensive checks, then reports every check of [`super::health`] with its next step.
 
+use super::health;
 use super::members::voting;
 use super::operations::NodeOperations;
 use crate::settings::Settings;
@@ -9,21 +8,21 @@ use rustix::process::{Resource, getrlimit};
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_client::wire::{Check, DiskState, Verdict};
+use stead_client::wire::{Check, Doctor, Health, ReferenceReport, Verdict};
 use stead_event::Timestamp;
 use stead_plan::votes::quorum;
 use stead_runtime::free_bytes;
 
 /// A moment that no clock that is set can be before: this release is younger.
 const BORN: Timestamp = Timestamp::from_micros(1_780_000_000_000_000);
-/// How long a page waits for the word of other nodes.
-const SOON: Duration = Duration::from_secs(3);
+/// How long doctor waits for the other voters.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(30);
 /// Files that only their owner may read.
 const PRIVATE: [&str; 3] = ["node.key", "secret.key", "root.json"];
 /// Open files below which a busy node runs out.
 const FILES: u64 = 4096;
 
-fn ok(name: &str, message: impl Into<String>) -> Check {
+pub(super) fn ok(name: &str, message: impl Into<String>) -> Check {
     Check {
         name: name.to_owned(),
         verdict: Verdict::Ok,
@@ -32,7 +31,7 @@ fn ok(name: &str, message: impl Into<String>) -> Check {
     }
 }
 
-fn warn(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
+pub(super) fn warn(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
     Check {
         name: name.to_owned(),
         verdict: Verdict::Warn,
@@ -41,7 +40,7 @@ fn warn(name: &str, message: impl Into<String>, next: impl Into<String>) -> Chec
     }
 }
 
-fn fail(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
+pub(super) fn fail(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
     Check {
         name: name.to_owned(),
         verdict: Verdict::Fail,
@@ -50,24 +49,18 @@ fn fail(name: &str, message: impl Into<String>, next: impl Into<String>) -> Chec
     }
 }
 
-/// Every check, in the order in which they are best read.
-pub(super) async fn examine(node: &NodeOperations) -> Vec<Check> {
-    let mut checks = vec![
-        directory(node),
-        private_files(node),
-        settings(node),
-        space(node),
-        clock(node),
-        files(),
-    ];
+/// The health checks with fresh findings, plus advisory checks that do not affect health.
+pub(super) async fn examine(node: &NodeOperations) -> Doctor {
+    let mut checks = vec![directory(node), files()];
     checks.extend(logs(node).await);
-    checks.push(views(node));
-    checks.push(blocks(node));
-    checks.push(disks(node));
-    checks.push(sealed(node));
-    checks.push(consensus(node).await);
-    checks.extend(webhooks(node));
-    checks
+    // The `blocks` check reports a failure of the reference check.
+    if let Ok(references) = health::check_references(node).await {
+        checks.push(sealed(node, &references));
+    }
+    let report = health::evaluate_within(node, QUORUM_TIMEOUT).await;
+    let health = Some(Health::of(&report.warnings()));
+    checks.extend(report.into_checks());
+    Doctor { health, checks }
 }
 
 fn directory(node: &NodeOperations) -> Check {
@@ -133,7 +126,7 @@ pub(super) fn settings(node: &NodeOperations) -> Check {
 
 pub(super) fn space(node: &NodeOperations) -> Check {
     let reserve = super::opening::reserve(&node.data, node.live.begun());
-    let next = "make room on the disk; `stead gc` frees what nothing reaches any more";
+    let next = "free space on the disk; `stead gc --free-now` permanently drops deleted and overwritten data";
     match free_bytes(&node.data) {
         Ok(free) => {
             let message = format!("{} free", crate::output::size(free));
@@ -203,11 +196,8 @@ async fn logs(node: &NodeOperations) -> Vec<Check> {
         checks.push(match node.verify_log(tenant, Arc::new(|_| {})).await {
             Ok(log) => match log.damage {
                 None => ok(&name, format!("the chain holds up to position {}", log.position)),
-                Some(damage) => fail(
-                    &name,
-                    damage,
-                    "stop the node, copy the directory, and restore the named segment from a backup",
-                ),
+                // Recorded as a finding, which the health checks report.
+                Some(_) => continue,
             },
             Err(error) => fail(&name, error.body.detail, error.body.next),
         });
@@ -215,7 +205,7 @@ async fn logs(node: &NodeOperations) -> Vec<Check> {
     checks
 }
 
-fn views(node: &NodeOperations) -> Check {
+pub(super) fn views(node: &NodeOperations) -> Check {
     let folded = node.read.views.position(&node.read.tenant);
     let head = node.read.tail.head(&node.read.tenant).seq;
     let next = "run `stead view rebuild`";
@@ -230,67 +220,25 @@ fn views(node: &NodeOperations) -> Check {
     }
 }
 
-fn blocks(node: &NodeOperations) -> Check {
-    let stat = node.read.store.stat();
-    let (blocks, bytes) = (
-        crate::output::count(stat.blocks, "block"),
-        crate::output::size(stat.bytes),
-    );
-    let read = match node.scrubs.last() {
-        Some(last) => format!("all were read back last on {}", last.at.to_datetime().date()),
-        None => "`stead scrub` reads them all back".to_owned(),
-    };
-    ok("blocks", format!("{blocks}, {bytes}, indexed; {read}"))
-}
-
-/// Whether every disk that blocks are kept on is there.
-pub(super) fn disks(node: &NodeOperations) -> Check {
-    let disks = super::disks::list(&node.read.store);
-    let lost = disks
-        .iter()
-        .filter(|disk| matches!(disk.state, DiskState::Away | DiskState::Failed));
-    let lost: Vec<String> = lost
-        .map(|disk| format!("{} is {}", disk.path, disk.state.words()))
-        .collect();
-    if lost.is_empty() {
-        let there = crate::output::count(disks.len() as u64, "directory of blocks");
-        return ok("disks", format!("{there}, all there"));
+fn sealed(node: &NodeOperations, references: &ReferenceReport) -> Check {
+    let count = super::overview::upkeep(node).sealed_segments;
+    if count == 0 || references.is_ok() && references.skipped == 0 {
+        return ok(
+            "sealed segments",
+            format!("{count} sealed, each kept as blocks too"),
+        );
     }
-    let next = "connect and mount the disk and restart the node; if it is gone for good, take it out of storage.blocks: other nodes' copies are fetched by themselves";
-    warn("disks", lost.join(", "), next)
-}
-
-fn sealed(node: &NodeOperations) -> Check {
-    let mut count = 0;
-    for tenant in node.read.views.tenants() {
-        let segments = match node
-            .read
-            .views
-            .segments()
-            .and_then(|segments| segments.sealed(&tenant))
-        {
-            Ok(segments) => segments,
-            Err(e) => return fail("sealed segments", e.to_string(), "run `stead view rebuild`"),
-        };
-        for segment in segments {
-            count += 1;
-            if !node.read.store.contains(&segment.cid) {
-                let message = format!(
-                    "the copy of {tenant}'s segment {} to {} is not in the block store ({})",
-                    segment.first, segment.last, segment.cid
-                );
-                return warn(
-                    "sealed segments",
-                    message,
-                    "the log itself is checked above; run `stead scrub`",
-                );
-            }
-        }
+    match references.affected.iter().find(|object| object.kind == "segment") {
+        Some(segment) => warn(
+            "sealed segments",
+            format!("blocks of {segment} are missing"),
+            "run `stead scrub` on the running node",
+        ),
+        None => ok(
+            "sealed segments",
+            format!("{count} sealed; the blocks check covers their copies"),
+        ),
     }
-    ok(
-        "sealed segments",
-        format!("{count} sealed, each kept as blocks too"),
-    )
 }
 
 /// Whether enough voters answer, which is asked for: who led last, and who followed, go on saying so without the others.
@@ -309,14 +257,15 @@ async fn consensus(node: &NodeOperations) -> Check {
     )
 }
 
-/// The same for a page that somebody waits for.
-pub(super) async fn consensus_soon(node: &NodeOperations) -> Check {
-    let found = tokio::time::timeout(SOON, consensus(node)).await;
+/// The consensus check with a timeout.
+pub(super) async fn consensus_within(node: &NodeOperations, timeout: Duration) -> Check {
+    let found = tokio::time::timeout(timeout, consensus(node)).await;
     found.unwrap_or_else(|_| {
-        warn(
+        let message = format!("no quorum confirmed within {timeout:?}");
+        fail(
             "consensus",
-            format!("the other nodes do not say within {SOON:?} whether they are there"),
-            "`stead node list` says which nodes are away",
+            message,
+            "run `stead node list` to see which nodes are offline",
         )
     })
 }
@@ -331,6 +280,13 @@ fn raft(node: &NodeOperations) -> Check {
             "consensus",
             "the others say that this node was removed",
             "start it with an empty directory to let it join again",
+        );
+    }
+    if let Some(error) = running.raft.failed() {
+        return fail(
+            "consensus",
+            format!("consensus stopped: {error}"),
+            "check the node's log, then restart it",
         );
     }
     let status = running.raft.status();
@@ -352,7 +308,7 @@ fn raft(node: &NodeOperations) -> Check {
 }
 
 /// One line for each webhook that a bucket may notify.
-fn webhooks(node: &NodeOperations) -> Vec<Check> {
+pub(super) fn webhooks(node: &NodeOperations) -> Vec<Check> {
     let Some(running) = &node.running else {
         return Vec::new();
     };

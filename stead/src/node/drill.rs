@@ -62,6 +62,7 @@ fn unsafe_now(loss: &NodeLoss, cut: &[&ClusterNode]) -> Option<String> {
             "without {what} nothing can be written: {} of {} votes that it takes are left",
             loss.votes, loss.quorum
         )),
+        _ if loss.unverified => Some(format!("the replicas outside {what} are not verified yet")),
         _ => Some(format!("not everything has a copy beside {what} now")),
     }
 }

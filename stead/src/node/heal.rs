@@ -28,7 +28,8 @@ pub(super) struct Healed {
 }
 
 /// Reads every sealed segment and puts those that are damaged in order. Blocks for as long as it takes.
-pub(super) fn heal(data: &Path, read: &ReadContext) -> Result<Healed, Why> {
+/// With `restore_blocks`, an intact file also replaces its missing blocks.
+pub(super) fn heal(data: &Path, read: &ReadContext, restore_blocks: bool) -> Result<Healed, Why> {
     let mut healed = Healed::default();
     let stop = read.tasks.shutdown_signal();
     for tenant in read.tail.tenants() {
@@ -43,6 +44,10 @@ pub(super) fn heal(data: &Path, read: &ReadContext) -> Result<Healed, Why> {
             }
             healed.segments += 1;
             if is_whole(&path, &sealed.cid)? {
+                if restore_blocks && !read.store.has_file(sealed.cid, sealed.size, None)? {
+                    super::seal::keep(&read.store, &path)?;
+                    read.store.sync()?;
+                }
                 continue;
             }
             match restore(&read.store, &sealed, &path) {

@@ -298,6 +298,7 @@ pub(super) fn find<'a>(nodes: &'a [NodeStatus], name: &str) -> Result<&'a NodeSt
 pub(super) async fn cluster(raft: &Arc<RaftLog>, own: &NodeId) -> wire::Cluster {
     let (nodes, waiting, copies) = tokio::join!(raft.nodes(), raft.waiting(), raft.copies());
     let survival = raft.survival(&nodes, &copies).await;
+    let survivable = raft.survivable_once_verified(&nodes).await;
     let (can_lose, because) = can_lose(&nodes, &survival);
     let waiting = waiting.into_iter().map(|waiting| wire::WaitingNode {
         id: waiting.node.to_string(),
@@ -313,7 +314,7 @@ pub(super) async fn cluster(raft: &Arc<RaftLog>, own: &NodeId) -> wire::Cluster 
         losses: survival
             .losses
             .iter()
-            .map(|loss| shown_loss(loss, &nodes))
+            .map(|loss| shown_loss(loss, &nodes, &survivable))
             .collect(),
         waiting: waiting.collect(),
         nodes: nodes
@@ -373,7 +374,7 @@ fn can_lose(nodes: &[NodeStatus], survival: &Survival) -> (u64, String) {
     let because = if votes <= copies {
         format!("{}, to decide anything", voting(&survival.votes, "have to"))
     } else if let Some(behind) = nodes.iter().find(|node| survival.behind.contains(&node.node)) {
-        format!("{} has not yet all copies that it is to have", behind.label)
+        format!("the replicas on {} are not verified yet", behind.label)
     } else {
         match copies {
             0 => "of some blocks one copy is left, on a node that answers".into(),
@@ -399,7 +400,7 @@ pub(super) fn voting(votes: &[(usize, usize)], have_to: &str) -> String {
     }
 }
 
-fn shown_loss(loss: &Loss, nodes: &[NodeStatus]) -> wire::NodeLoss {
+fn shown_loss(loss: &Loss, nodes: &[NodeStatus], survivable: &[Loss]) -> wire::NodeLoss {
     let called = |id: &str| {
         let node = nodes.iter().find(|node| node.node.0 == id);
         node.map_or_else(|| id.to_owned(), |node| node.label.clone())
@@ -413,6 +414,7 @@ fn shown_loss(loss: &Loss, nodes: &[NodeStatus]) -> wire::NodeLoss {
         nodes: loss.nodes.iter().map(|node| called(&node.0)).collect(),
         ids: loss.nodes.iter().map(|node| node.0.clone()).collect(),
         data_stays: loss.data_stays,
+        unverified: !loss.data_stays && survivable.iter().any(|other| other.nodes == loss.nodes),
         service_goes_on: loss.service_goes_on,
         votes: loss.votes.0 as u64,
         quorum: loss.votes.1 as u64,

@@ -58,6 +58,8 @@ pub struct NodeOperations {
     pub(super) found: Mutex<wire::Upkeep>,
     /// When blocks were read back, and whether they are now.
     pub(super) scrubs: Arc<scrub::Scrubs>,
+    /// Results of the expensive health checks.
+    pub(super) findings: super::health::Findings,
     /// What meters and UPSes said last.
     pub(super) power: LastPower,
     /// Wakes other nodes, where this one runs.
@@ -79,6 +81,7 @@ impl NodeOperations {
         });
         Self {
             data: data.to_owned(),
+            findings: super::health::Findings::load(data, running.is_some()),
             read,
             live,
             running,
@@ -342,9 +345,7 @@ impl Operations for NodeOperations {
     }
 
     async fn doctor(&self) -> Result<wire::Doctor, ApiError> {
-        Ok(wire::Doctor {
-            checks: doctor::examine(self).await,
-        })
+        Ok(doctor::examine(self).await)
     }
 
     fn console_link(&self, who: &Identity) -> Result<wire::ConsoleLink, ApiError> {
@@ -373,7 +374,7 @@ impl Operations for NodeOperations {
     }
 
     async fn warnings(&self) -> Vec<wire::Warning> {
-        overview::warnings(self).await
+        super::health::evaluate(self).await.warnings()
     }
 
     async fn upkeep(&self) -> wire::Upkeep {

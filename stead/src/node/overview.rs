@@ -2,11 +2,10 @@
 //!
 //! Never: reads anything back; that is `doctor`'s and the scrub's.
 
-use super::doctor;
 use super::operations::NodeOperations;
-use crate::codes::{self, Code};
+use crate::codes::Code;
 use std::sync::{MutexGuard, PoisonError};
-use stead_client::wire::{self, Verdict};
+use stead_client::wire;
 
 /// Who the node is.
 pub(super) fn facts(node: &NodeOperations) -> wire::NodeFacts {
@@ -66,39 +65,6 @@ pub(super) fn upkeep(node: &NodeOperations) -> wire::Upkeep {
     }
 }
 
-/// What a person should look at: those of doctor's checks that cost little, and what the last scrub found.
-pub(super) async fn warnings(node: &NodeOperations) -> Vec<wire::Warning> {
-    let checks = [
-        (codes::SETTINGS, doctor::settings(node)),
-        (codes::KEY_FILE, doctor::private_files(node)),
-        (codes::DISK_FULL, doctor::space(node)),
-        (codes::BLOCK_DAMAGED, doctor::disks(node)),
-        (codes::CLOCK_SKEW, doctor::clock(node)),
-        (codes::UNAVAILABLE, doctor::consensus_soon(node).await),
-    ];
-    let mut warnings: Vec<_> = checks
-        .into_iter()
-        .filter(|(_, check)| check.verdict != Verdict::Ok)
-        .map(|(code, check)| warning(code, check.message, check.next))
-        .collect();
-    let damaged = found(node)
-        .scrub
-        .as_ref()
-        .map_or(0, |scrub| scrub.result.damaged.len());
-    warnings.extend(super::power::warnings(node));
-    if damaged > 0 {
-        warnings.push(warning(
-            codes::BLOCK_DAMAGED,
-            format!(
-                "the last scrub found {}",
-                crate::output::count(damaged as u64, "damaged block")
-            ),
-            "see Health for which, restore the objects that they belong to, and check the disk".into(),
-        ));
-    }
-    warnings
-}
-
 pub(super) fn warning(code: Code, what: String, next: String) -> wire::Warning {
     let code = code.to_string();
     let explain = format!("/api/v1/explain/{code}");
@@ -107,5 +73,6 @@ pub(super) fn warning(code: Code, what: String, next: String) -> wire::Warning {
         what,
         next,
         explain,
+        critical: false,
     }
 }

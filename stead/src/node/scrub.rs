@@ -6,7 +6,7 @@
 mod kept;
 
 use super::operations::NodeOperations;
-use super::{Ambient, due, heal, overview};
+use super::{Ambient, due, heal, health, overview};
 use crate::settings::Scrub;
 use kept::{Kept, NAMED};
 use std::io;
@@ -157,6 +157,7 @@ async fn by_itself(node: &NodeOperations) {
 async fn go_on(node: &NodeOperations, rate: u64) -> Result<wire::Scrubbed, ApiError> {
     let (_on, halt) = (node.scrubs.begin(), Halt(Tasks::new()));
     let mut part = node.scrubs.kept().part.clone().unwrap_or_default();
+    recover_packs(node, &mut part.found).await;
     loop {
         let options = ScrubOptions {
             bytes_per_second: Some(rate),
@@ -184,6 +185,8 @@ pub(super) async fn by_hand(
     progress: Progress,
 ) -> Result<wire::Scrubbed, ApiError> {
     let _on = node.scrubs.begin();
+    let mut found = wire::Scrubbed::default();
+    recover_packs(node, &mut found).await;
     let options = ScrubOptions {
         bytes_per_second,
         shutdown: Some(node.read.tasks.shutdown_signal()),
@@ -196,12 +199,22 @@ pub(super) async fn by_hand(
         });
     });
     let report = reading.await.map_err(ObjectError::from)?;
-    let mut found = wire::Scrubbed {
-        complete: report.complete,
-        ..wire::Scrubbed::default()
-    };
+    found.complete = report.complete;
     add(&mut found, report);
     finish(node, found).await
+}
+
+/// Saves the blocks of packs that were deleted while open. Runs first, because a restart would lose them.
+async fn recover_packs(node: &NodeOperations, found: &mut wire::Scrubbed) {
+    let store = node.read.store.clone();
+    let (unlinked, recovered) =
+        blocking(move || (store.unlinked_packs(), store.recover_unlinked_packs())).await;
+    let name = |path: &PathBuf| path.display().to_string();
+    found.unlinked_packs.extend(unlinked.iter().map(name));
+    match recovered {
+        Ok(recovered) => found.recovered_packs.extend(recovered.iter().map(name)),
+        Err(error) => tracing::error!(%error, "cannot recover deleted packs"),
+    }
 }
 
 fn add(found: &mut wire::Scrubbed, report: ScrubReport) {
@@ -221,7 +234,8 @@ async fn finish(node: &NodeOperations, mut found: wire::Scrubbed) -> Result<wire
     let is_whole = node.running.is_some() && found.complete;
     if is_whole {
         let (data, read) = (node.data.clone(), node.read.clone());
-        let healed = blocking(move || heal::heal(&data, &read)).await;
+        let has_losses = node.findings.references().is_some_and(|report| report.lost > 0);
+        let healed = blocking(move || heal::heal(&data, &read, has_losses)).await;
         let healed = healed.map_err(|error| ObjectError::Internal(error.to_string()))?;
         let name = |path: &PathBuf| path.display().to_string();
         let lost = healed.lost.iter().map(|(path, why)| wire::LostSegment {
@@ -231,6 +245,21 @@ async fn finish(node: &NodeOperations, mut found: wire::Scrubbed) -> Result<wire
         found.segments = healed.segments;
         found.lost = lost.collect();
         found.restored = healed.restored.iter().map(name).collect();
+        node.reverify_logs(!found.lost.is_empty()).await;
+    }
+    if found.complete {
+        let references = health::check_references(node).await?;
+        if let Some(running) = node.running.as_ref().filter(|_| !references.affected.is_empty()) {
+            running.raft.request_repair();
+        }
+        found.references = Some(references);
+    }
+    if node.running.is_some() && !found.damaged.is_empty() {
+        // Flush the index, so that the damage marks survive a crash.
+        let store = node.read.store.clone();
+        if let Err(error) = blocking(move || store.close()).await {
+            tracing::warn!(%error, "cannot save the damage marks");
+        }
     }
     overview::scrubbed(node, &found);
     if is_whole {
@@ -241,7 +270,10 @@ async fn finish(node: &NodeOperations, mut found: wire::Scrubbed) -> Result<wire
 }
 
 fn tell(found: &wire::Scrubbed) {
-    if found.damaged.is_empty() {
+    for object in found.references.iter().flat_map(|report| &report.affected) {
+        tracing::warn!(%object, state = ?object.state, "blocks are missing");
+    }
+    if found.is_ok() {
         let (blocks, bytes) = (found.blocks, found.bytes);
         return tracing::info!(blocks, bytes, "scrub found every block in order");
     }

@@ -86,7 +86,7 @@ async fn seal(
     Ok(())
 }
 
-struct Kept {
+pub(super) struct Kept {
     root: Cid,
     size: u64,
     // Held until the event that names the root is in the log.
@@ -94,7 +94,7 @@ struct Kept {
 }
 
 /// Stores a file's bytes as a UnixFS file.
-fn keep(store: &LocalStore, path: &Path) -> Result<Kept, Why> {
+pub(super) fn keep(store: &LocalStore, path: &Path) -> Result<Kept, Why> {
     let mut file = File::open(path)?;
     let mut builder = DagBuilder::new();
     let mut pins = Vec::new();

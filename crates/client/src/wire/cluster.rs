@@ -124,6 +124,9 @@ pub struct NodeLoss {
     pub ids: Vec<String>,
     /// Whether a copy of everything is left, should it never come back.
     pub data_stays: bool,
+    /// `data_stays` is false only because some replicas are not verified yet.
+    #[serde(default)]
+    pub unverified: bool,
     /// Whether reading and writing go on.
     pub service_goes_on: bool,
     /// Voters that are left.

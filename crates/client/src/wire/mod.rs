@@ -7,6 +7,7 @@
 mod cluster;
 mod config;
 mod guides;
+mod health;
 mod ipfs;
 mod keys;
 mod locks;
@@ -24,6 +25,7 @@ mod upkeep;
 pub use cluster::*;
 pub use config::*;
 pub use guides::*;
+pub use health::*;
 pub use ipfs::*;
 pub use keys::*;
 pub use locks::*;

@@ -10,6 +10,12 @@ use stead_event::{Position, TextMap, Timestamp};
 pub struct Status {
     /// Whether a node is running (`false`: the directory was read without one).
     pub running: bool,
+    /// Absent if the node runs an older release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<super::Health>,
+    /// The reasons why `health` is not `healthy`.
+    #[serde(default)]
+    pub warnings: Vec<Warning>,
     pub node: String,
     pub release: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -147,6 +153,9 @@ pub struct Overview {
     pub buckets: Vec<super::Bucket>,
     /// The last position of the log.
     pub position: Position,
+    /// Absent if the caller may not see it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<super::Health>,
     pub warnings: Vec<Warning>,
     pub rates: Rates,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -187,4 +196,7 @@ pub struct Warning {
     pub next: String,
     /// Where the page of the code is.
     pub explain: String,
+    /// Whether it makes health `critical` rather than `degraded`.
+    #[serde(default)]
+    pub critical: bool,
 }

@@ -67,12 +67,24 @@ pub struct Scrubbed {
     /// Files of sealed segments that are damaged, as are their blocks.
     #[serde(default)]
     pub lost: Vec<LostSegment>,
+    /// Pack files that were deleted or moved while the node had them open.
+    #[serde(default)]
+    pub unlinked_packs: Vec<String>,
+    /// The unlinked packs whose blocks were copied to new packs.
+    #[serde(default)]
+    pub recovered_packs: Vec<String>,
+    /// Absent if the scrub was interrupted or ran on an older release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub references: Option<super::ReferenceReport>,
 }
 
 impl Scrubbed {
-    /// Whether nothing is damaged that was not put in order.
+    /// Whether the scrub found no damaged or missing data.
     pub fn is_ok(&self) -> bool {
-        self.damaged.is_empty() && self.lost.is_empty()
+        self.damaged.is_empty()
+            && self.lost.is_empty()
+            && self.unlinked_packs.is_empty()
+            && self.references.as_ref().is_none_or(super::ReferenceReport::is_ok)
     }
 }
 
@@ -155,5 +167,8 @@ pub struct Check {
 /// `GET /api/v1/doctor`
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Doctor {
+    /// Absent if the node runs an older release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<super::Health>,
     pub checks: Vec<Check>,
 }

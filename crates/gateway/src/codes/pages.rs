@@ -72,6 +72,20 @@ pages! {
     DIVERGED = 35: "Log and state do not fit together",
         "What the log says and what the node remembers of it contradict each other, as after a partial restore.",
         "Follow the message; restore log/, blocks/ and raft/ from the same backup.";
+    NODE_OFFLINE = 36: "A node is offline",
+        "A cluster member does not respond to the leader, or its state is unknown. The cluster tolerates fewer \
+         failures until the node returns.",
+        "Run `stead node list`, then start or replace the node.";
+    REDUCED_REDUNDANCY = 37: "Redundancy is reduced or unverified",
+        "Some data has fewer replicas or shards than its bucket requires, or a node has not verified its replicas \
+         yet. This does not mean that data is lost.",
+        "Bring offline nodes and disks back. Repair is automatic; `stead node list` shows its progress.";
+    PEER_UNHEALTHY = 38: "Another node reports a problem",
+        "A health check did not pass on another cluster member. The message names the node and the check.",
+        "Run `stead doctor` on that node.";
+    WEBHOOK_FAILING = 39: "Webhook delivery is failing",
+        "A webhook is unreachable or rejects its notifications. The node keeps retrying.",
+        "Check the webhook's URL in stead.toml and the service behind it.";
 
     DISK_FULL = 50: "The disk is full",
         "There is no room for this write beside the reserve that the node keeps for itself. Nothing was stored; \

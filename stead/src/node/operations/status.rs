@@ -1,7 +1,7 @@
 //! How the node is, in figures.
 
 use super::NodeOperations;
-use crate::node::{disks, members};
+use crate::node::{disks, health, members};
 use std::collections::BTreeMap;
 use stead_client::wire;
 use stead_gateway_api::{ApiError, Operations};
@@ -9,6 +9,14 @@ use stead_runtime::{TaskKind, free_bytes};
 
 impl NodeOperations {
     pub(super) async fn status_now(&self) -> Result<wire::Status, ApiError> {
+        let cluster = async {
+            match &self.running {
+                Some(running) => members::cluster(&running.raft, &self.read.node).await,
+                None => wire::Cluster::default(),
+            }
+        };
+        let (cluster, report) = tokio::join!(cluster, health::evaluate(self));
+        let warnings = report.warnings();
         let names = self.read.views.names()?;
         let buckets = names.buckets()?;
         let mut counts = (0, 0);
@@ -28,6 +36,8 @@ impl NodeOperations {
         let up = self.uptime().as_secs();
         Ok(wire::Status {
             running: self.running.is_some(),
+            health: Some(wire::Health::of(&warnings)),
+            warnings,
             node: self.read.node.to_string(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_secs: self.running.as_ref().map(|_| up),
@@ -56,10 +66,7 @@ impl NodeOperations {
                 Vec::new()
             },
             power: self.power(),
-            cluster: match &self.running {
-                Some(running) => members::cluster(&running.raft, &self.read.node).await,
-                None => wire::Cluster::default(),
-            },
+            cluster,
         })
     }
 

@@ -39,7 +39,20 @@ impl NodeOperations {
             Ok(verified) => log.segments = verified.segments,
             Err(error) => log.damage = Some(error.to_string()),
         }
+        self.findings.record_log(&log.tenant, log.damage.clone()).await;
         Ok(log)
+    }
+
+    /// Verifies the logs with recorded damage again, or `all` logs, and updates the findings.
+    pub(in crate::node) async fn reverify_logs(&self, all: bool) {
+        let damaged = self.findings.damaged_logs();
+        for tenant in self.read.views.tenants() {
+            if (all || damaged.contains_key(tenant.as_str()))
+                && let Err(error) = self.verify_log(tenant, std::sync::Arc::new(|_| {})).await
+            {
+                tracing::warn!(%error, "cannot verify the log");
+            }
+        }
     }
 
     /// Whether the log still has the line that a checkpoint signed, and a whole chain below it: that the

@@ -116,8 +116,10 @@ function trying(slot, reload) {
 
 function losses(cluster, reload) {
   const verdict = (fine, words, otherwise) => h('span', { class: fine ? 'badge on' : 'badge bad' }, icon(fine ? 'good' : 'bad'), fine ? words : otherwise);
-  const data = (loss) => verdict(loss.data_stays, 'stays', ['switch', 'circuit'].includes(loss.kind) ? 'away until it is back' : 'some is lost');
-  const service = (loss) => verdict(loss.service_goes_on, 'goes on', loss.votes < loss.quorum ? `stops: ${loss.votes} of ${loss.quorum} votes` : 'some cannot be read');
+  /** @returns {HTMLElement} */
+  const unverified = () => h('span', { class: 'badge warn' }, icon('warn'), 'unverified');
+  const data = (loss) => loss.unverified ? unverified() : verdict(loss.data_stays, 'stays', ['switch', 'circuit'].includes(loss.kind) ? 'away until it is back' : 'some is lost');
+  const service = (loss) => loss.unverified && loss.votes >= loss.quorum ? unverified() : verdict(loss.service_goes_on, 'goes on', loss.votes < loss.quorum ? `stops: ${loss.votes} of ${loss.quorum} votes` : 'some cannot be read');
   // Only what is forecast to be safe is tried, and not by a node that would fail with it.
   const own = cluster.nodes.find((node) => node.this)?.id;
   const tries = (loss) => loss.data_stays && loss.service_goes_on && !loss.ids.includes(own) && loss.ids.every((id) => cluster.nodes.some((node) => node.id === id && node.state === 'up'));

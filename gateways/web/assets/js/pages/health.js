@@ -4,6 +4,7 @@ import { get, path, steps } from '../api.js';
 import { line, past } from '../chart.js';
 import { h, icon, put } from '../dom.js';
 import { ago, bytes, count, decimal, many, moment, rate, watts } from '../format.js';
+import { healthBadge } from '../health.js';
 import { attempt, capital, card, failed, figure, form, toast, waiting } from '../ui.js';
 
 const FORMATS = { '1/s': (n) => `${decimal(n)}/s`, 'B/s': rate, ms: (n) => `${decimal(n)} ms`, B: bytes, W: watts };
@@ -15,7 +16,7 @@ const VERDICTS = { ok: ['good', 'ok', 'badge on'], warn: ['warn', 'look', 'badge
 const REFRESH_MS = 5000;
 
 function checks(doctor) {
-  return h('ul', { class: 'bars' }, doctor.checks.map((check) => {
+  return h('ul', { class: 'bars' }, h('li', {}, h('p', {}, healthBadge(doctor.health))), doctor.checks.map((check) => {
     const [sign, word, style] = VERDICTS[check.verdict] ?? VERDICTS.warn;
     return h('li', { class: 'check' }, h('span', { class: style }, icon(sign), word),
       h('div', {}, h('strong', {}, capital(check.name)), ' ', h('span', { class: 'quiet' }, check.message), check.next ? h('p', {}, check.next) : null));
@@ -58,12 +59,41 @@ function work(name, what, url, body, words, reload) {
   return h('div', { class: 'stack' }, h('div', { class: 'row' }, h('p', { class: 'grow quiet' }, what), button), bar, result);
 }
 
-const scrubbed = (answer) => (answer.damaged?.length ? `${many(answer.damaged.length, 'damaged block')} found among ${count(answer.blocks)}` : `${many(answer.blocks, 'block')} read, ${bytes(answer.bytes)}: every one is what was written`);
+/**
+ * @typedef {{state: string, kind: string, bucket: string, key: string, id?: string}} Affected
+ * @typedef {{lost: number, unverified: number, degraded: number, skipped: number, affected: Affected[]}} References
+ * @typedef {{blocks: number, bytes: number, complete: boolean, damaged: object[], lost: object[], unlinked_packs: string[], references?: References}} Scrub
+ */
+
+/**
+ * @param {Scrub} report
+ * @returns {string}
+ */
+function scrubbed(report) {
+  const problems = [
+    [report.damaged.length, 'damaged block'], [report.unlinked_packs.length, 'deleted pack'], [report.lost.length, 'lost log segment'],
+    ...['lost', 'unverified', 'degraded', 'skipped'].map((state) => [report.references?.[state], `${state} object`]),
+  ].filter(([number]) => number > 0).map(([number, noun]) => many(number, noun));
+  if (!report.complete) problems.push('interrupted');
+  return `${many(report.blocks, 'block')} read, ${bytes(report.bytes)}: ${problems.join(', ') || 'every one is what was written'}`;
+}
+
+/**
+ * @param {Scrub | undefined} report
+ * @returns {HTMLElement | null}
+ */
+function affected(report) {
+  const objects = report?.references?.affected ?? [];
+  if (!objects.length) return null;
+  return h('details', {}, h('summary', {}, 'Affected objects'), h('ul', {}, objects.map(({ state, kind, bucket, key, id }) =>
+    h('li', {}, `${capital(state)} ${kind} `, h('code', {}, bucket ? `${bucket}/${key}` : key), id ? ` (${id})` : null))));
+}
+
 const collected = (answer) => `${many(answer.deleted, 'block')} ${answer.dry_run ? 'would be' : ''} freed, ${bytes(answer.deleted_bytes)}`.replace('  ', ' ');
 
 function lately(known) {
   const last = (of, words, none) => (of ? [figure(ago(of.at), `Ended ${moment(of.at)}.`), `: ${words(of)}`] : none);
-  return h('dl', { class: 'facts' }, h('dt', {}, 'Last scrub'), h('dd', {}, last(known.scrub, scrubbed, 'not yet')), h('dt', {}, 'Last collection'), h('dd', {}, last(known.gc, collected, 'not since this start')),
+  return h('dl', { class: 'facts' }, h('dt', {}, 'Last scrub'), h('dd', {}, last(known.scrub, scrubbed, 'not yet'), affected(known.scrub)), h('dt', {}, 'Last collection'), h('dd', {}, last(known.gc, collected, 'not since this start')),
     h('dt', {}, 'Sealed segments'), h('dd', {}, figure(count(known.sealed_segments), 'Segments of the logs that are compressed, signed and kept as blocks, too.')),
     known.checkpoint ? [h('dt', {}, 'Write-ahead log'), h('dd', {}, figure(bytes(known.checkpoint.wal_bytes), 'What is acknowledged and would be replayed after a power cut; it is purged once everything in it is durable elsewhere.'))] : null);
 }
@@ -75,7 +105,7 @@ function chores(reload) {
     reload();
   }, true);
   return [
-    work('Scrub now', 'Reads every block back and compares it with its hash.', path('scrub'), {}, scrubbed, reload),
+    work('Scrub now', 'Verifies every block and finds objects with missing blocks.', path('scrub'), {}, scrubbed, reload),
     work('What could be freed?', 'Looks for blocks that nothing reaches any more; frees nothing.', path('gc'), { dry_run: true }, collected, reload),
     h('div', { class: 'row' }, h('p', { class: 'grow quiet' }, 'Frees what nothing reaches and retention no longer keeps.'), h('button', { type: 'button', class: 'danger', onclick: sure }, 'Collect now')),
   ];
@@ -110,7 +140,7 @@ export default async function health({ root, signal }) {
     }
   };
   put(root, h('h1', {}, 'Health'), h('section', { class: 'stack', 'aria-label': 'Measurements' }, slots.charts),
-    h('div', { class: 'columns' }, card('What was checked', again, slots.checks), h('div', { class: 'stack' }, card('Storage', null, slots.storage), card('Upkeep', null, h('div', { class: 'stack' }, slots.upkeep, chores(() => keep()))))));
+    h('div', { class: 'columns' }, card('What was checked', again, slots.checks), h('div', { class: 'stack' }, card('Storage', null, slots.storage), card('Upkeep', null, h('div', { class: 'stack' }, slots.upkeep, chores(() => { keep(); again.click(); }))))));
   const keep = () => fill('upkeep', async () => lately(await get(path('upkeep'), signal)));
   const measured = past(Object.keys(NAMES), DAY_S);
   const chart = () => fill('charts', async () => charts(await measured(signal)));

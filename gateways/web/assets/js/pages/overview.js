@@ -5,6 +5,7 @@ import { line, past } from '../chart.js';
 import { h, icon, put } from '../dom.js';
 import { bucketUrl, feedItem } from '../facts.js';
 import { bytes, clock, count, decimal, energy, many, moment, rate, span, watts } from '../format.js';
+import { healthBadge } from '../health.js';
 import { card, copyButton, empty, explain, failed, figure } from '../ui.js';
 
 const REFRESH_MS = 2000;
@@ -50,12 +51,15 @@ async function spare(signal) {
     figure(many(cluster.can_lose, 'node'), 'Whichever they are, without losing data or service, as things are now.'), ` may be lost: ${cluster.because}`);
 }
 
-function warnings(list) {
-  if (!list.length) {
-    return h('p', { class: 'row tight' }, h('span', { class: 'good row tight' }, icon('good')), h('span', {}, 'Nothing needs you. '), h('a', { href: '/health' }, 'See what was checked'));
-  }
-  return list.map((one) => h('div', { class: 'note' }, icon('warn'), h('div', { class: 'grow' },
-    h('p', {}, h('strong', {}, one.what)), h('p', {}, one.next)), explain(one.code)));
+/**
+ * @param {{health?: 'healthy' | 'degraded' | 'critical', warnings: {what: string, next: string, code: string, critical: boolean}[]}} view
+ * @returns {HTMLElement[]}
+ */
+function warnings({ health, warnings: list }) {
+  if (!health) return [h('p', { class: 'quiet' }, 'This key may not view health checks.')];
+  const summary = h('p', { class: 'row tight' }, healthBadge(health), h('a', { href: '/health' }, 'See what was checked'));
+  return [summary, ...list.map((one) => h('div', { class: one.critical ? 'note bad-note' : 'note' }, icon(one.critical ? 'bad' : 'warn'), h('div', { class: 'grow' },
+    h('p', {}, h('strong', {}, one.what)), h('p', {}, one.next)), explain(one.code)))];
 }
 
 function space(view) {
@@ -166,7 +170,7 @@ export default async function overview({ root, signal }) {
     if (state === shown) return;
     shown = state;
     put(slots.tiles, tiles(view));
-    put(slots.warnings, warnings(view.warnings ?? []));
+    put(slots.warnings, warnings(view));
     put(slots.space, space(view));
   };
   const refresh = async () => {
@@ -192,7 +196,11 @@ export default async function overview({ root, signal }) {
   const timer = setInterval(() => {
     if (document.hidden) return;
     together();
-    refresh().catch((why) => why.name !== 'AbortError' && put(slots.warnings, failed(why)));
+    refresh().catch((why) => {
+      // Force a redraw, so that health replaces the error once the node responds again.
+      shown = '';
+      if (why.name !== 'AbortError') put(slots.warnings, failed(why));
+    });
   }, REFRESH_MS);
   signal.addEventListener('abort', () => clearInterval(timer));
 }
