@@ -18,6 +18,7 @@ mod drill;
 mod due;
 mod heal;
 mod last_backup;
+mod health;
 mod listeners;
 pub mod members;
 pub mod offline;
@@ -267,7 +268,8 @@ impl Node {
                 .rooted(&root.credential.access_key),
         );
         let wake_to = settings.power.wake_to.clone();
-        raft.on_errand(power::errands(wake_to, operations.power.clone()));
+        let errands = power::errands(wake_to, operations.power.clone());
+        raft.on_errand(health::serve_peers(&operations, errands));
         probe::set_probe(&read, &raft);
         let access_logs = AccessLogs::default();
         let front = Front {
