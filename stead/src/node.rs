@@ -32,6 +32,7 @@ mod removal;
 mod root;
 mod scrub;
 mod seal;
+pub mod selector;
 mod settings;
 mod wants;
 mod whom;

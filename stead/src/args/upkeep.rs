@@ -103,7 +103,7 @@ Examples:
 pub struct Approve {
     /// The six letters that the waiting node shows
     pub code: String,
-    /// A node that is dead and is removed once the new one is in
+    /// Name or id of an offline node to remove after the new one joins; the new node may reuse the name
     #[arg(long, value_name = "NODE")]
     pub instead_of: Option<String>,
 }

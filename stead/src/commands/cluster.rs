@@ -5,6 +5,7 @@ use crate::args::{Approve, ClusterCommand, Global, NodeCommand};
 use crate::client::{Client, Needs, Url, find};
 use crate::codes;
 use crate::failure::{self, Failure};
+use crate::node::selector::select;
 use crate::output::{self, Align, Table};
 use http::Method;
 use stead_client::wire;
@@ -39,9 +40,11 @@ fn is_for_this_machine(ticket: &str) -> bool {
 
 pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
-    if let Some(dead) = &args.instead_of {
+    // Resolve the name first: the new node may have the same one.
+    let mut replaced = None;
+    if let Some(name) = &args.instead_of {
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
-        check_dead(&cluster, dead)?;
+        replaced = Some((name, check_dead(&cluster, name)?.id.clone()));
     }
     let wanted = wire::Approve {
         code: args.code.clone(),
@@ -50,8 +53,17 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
     if !global.json {
         output::line(format!("node {} is let in", NodeId::short_of(&node.node)));
     }
-    if let Some(dead) = &args.instead_of {
-        remove_with(global, &client, dead, false).await?;
+    // A member whose first join was interrupted joins again under its old id.
+    if let Some((name, id)) = replaced.filter(|(_, id)| *id != node.node) {
+        let removed = remove_with(global, &client, &id, name, false).await;
+        removed.map_err(|failure| Failure {
+            message: format!(
+                "the new node joined, but {name} was not removed: {}",
+                failure.message
+            ),
+            next: format!("run `stead node remove {}`", NodeId::short_of(&id)),
+            ..failure
+        })?;
     }
     if global.json {
         output::json(&node);
@@ -193,10 +205,14 @@ fn role(node: &wire::ClusterNode) -> String {
 
 async fn drain(global: &Global, node: &str, undo: bool, wait: bool) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
-    let url = Url::new("/api/v1/cluster/nodes").segment(node).segment("drain");
+    let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
+    let id = &named(&cluster, node)
+        .map_err(|reason| Failure::new(codes::CLUSTER, reason))?
+        .id;
+    let url = Url::new("/api/v1/cluster/nodes").segment(id).segment("drain");
     client.put(url, &wire::Drain { drain: !undo }).await?;
     if !undo && wait {
-        wait_for_copies(global, &client, node).await?;
+        wait_for_copies(global, &client, id).await?;
     }
     if global.json {
         output::json(&serde_json::json!({ "node": node, "draining": !undo, "waited": !undo && wait }));
@@ -220,7 +236,10 @@ async fn wait_for_copies(global: &Global, client: &Client, drained: &str) -> Res
     let spinner = progress::spinner("copies", global.json);
     loop {
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
-        if let Some(own) = named(&cluster, drained).filter(|own| !own.draining || own.out) {
+        if let Some(own) = named(&cluster, drained)
+            .ok()
+            .filter(|own| !own.draining || own.out)
+        {
             let why = if own.out { "is away" } else { "does not drain yet" };
             spinner.set_message(format!("{} {why}", own.name));
             tokio::time::sleep(std::time::Duration::from_millis(500)).await;
@@ -293,15 +312,13 @@ async fn address(global: &Global, node: String, addresses: Vec<String>) -> Resul
 
 /// Refuses a name that no member has, and a member that answers, or would if it were woken: that one is to give up its
 /// copies first.
-fn check_dead(cluster: &wire::Cluster, name: &str) -> Result<(), Failure> {
-    let Some(dead) = named(cluster, name) else {
-        return Err(Failure::usage(format!("no node of the cluster is called {name}"))
-            .next("`stead node list` names them all"));
-    };
+fn check_dead<'a>(cluster: &'a wire::Cluster, name: &str) -> Result<&'a wire::ClusterNode, Failure> {
+    let dead = named(cluster, name)
+        .map_err(|reason| Failure::usage(reason).next("`stead node list` shows all names and ids"))?;
     let (does, first) = match dead.state.as_str() {
         "up" => ("answers", String::new()),
         "asleep" => ("sleeps", format!("wake it (stead node wake {name}), ")),
-        _ => return Ok(()),
+        _ => return Ok(dead),
     };
     Err(
         Failure::usage(format!("node {name} is not dead, it {does}")).next(format!(
@@ -310,16 +327,14 @@ fn check_dead(cluster: &wire::Cluster, name: &str) -> Result<(), Failure> {
     )
 }
 
-/// The member with that name, else the one whose key begins so.
-fn named<'a>(cluster: &'a wire::Cluster, name: &str) -> Option<&'a wire::ClusterNode> {
-    let mut nodes = cluster.nodes.iter();
-    let by_name = nodes.find(|node| node.name == name);
-    by_name.or_else(|| cluster.nodes.iter().find(|node| node.id.starts_with(name)))
+/// The only member with this name or id prefix.
+fn named<'a>(cluster: &'a wire::Cluster, name: &str) -> Result<&'a wire::ClusterNode, String> {
+    select(&cluster.nodes, name, |node| (&node.id, &node.name))
 }
 
 async fn remove(global: &Global, node: &str, force: bool) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
-    remove_with(global, &client, node, force).await?;
+    remove_with(global, &client, node, node, force).await?;
     Ok(failure::OK)
 }
 
@@ -329,10 +344,16 @@ fn member(node: &str, force: bool) -> Url {
     url.maybe("force", force.then_some("true"))
 }
 
-async fn remove_with(global: &Global, client: &Client, node: &str, force: bool) -> Result<(), Failure> {
+async fn remove_with(
+    global: &Global,
+    client: &Client,
+    node: &str,
+    name: &str,
+    force: bool,
+) -> Result<(), Failure> {
     client.call(Method::DELETE, member(node, force)).await?;
     if !global.json {
-        output::line(format!("node {node} is no member any more"));
+        output::line(format!("node {name} is no member any more"));
     }
     Ok(())
 }

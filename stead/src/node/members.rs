@@ -282,16 +282,7 @@ pub(super) fn api_error(error: ClusterError) -> ApiError {
 
 /// The member of a name: its key, the beginning of it, or what people call it.
 pub(super) fn find<'a>(nodes: &'a [NodeStatus], name: &str) -> Result<&'a NodeStatus, ClusterError> {
-    let matches = |node: &&NodeStatus| node.label == name || name.len() >= 4 && node.node.0.starts_with(name);
-    let found: Vec<_> = nodes.iter().filter(matches).collect();
-    match found[..] {
-        [one] => Ok(one),
-        [] => Err(ClusterError::Refused(format!("no node is called {name:?}"))),
-        _ => Err(ClusterError::Refused(format!(
-            "{} nodes are called {name:?}: name one by its key",
-            found.len()
-        ))),
-    }
+    super::selector::select(nodes, name, |node| (&node.node.0, &node.label)).map_err(ClusterError::Refused)
 }
 
 /// The cluster as the API tells it.
