@@ -26,6 +26,7 @@ mod overview;
 pub(crate) mod planner;
 mod power;
 mod probe;
+mod quarantine;
 mod reach;
 pub mod recovery;
 mod removal;
@@ -145,6 +146,7 @@ impl Node {
         } = start;
         let name = name.unwrap_or_else(members::label);
         let (directory, live, ports) = open(data, listen).await?;
+        quarantine::ensure_absent(data)?;
         let settings = live.begun();
         let relay = relay.or_else(|| settings.mesh.relay.clone());
         let ambient = Ambient::new(data, settings);
@@ -342,6 +344,9 @@ impl Node {
         if let Some(why) = failed {
             let message = format!("consensus failed, without which nothing can be written: {why}");
             return Err(Failure::new(codes::START, message));
+        }
+        if let Some(reason) = self.raft.quarantine() {
+            return Err(quarantine::failure(self.directory.path(), reason));
         }
         stopped.map_err(|e| Failure::new(codes::START, format!("the node did not stop cleanly: {e}")))?;
         closed.map_err(|e| {

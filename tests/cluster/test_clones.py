@@ -13,6 +13,7 @@ def copy_of(node, directory):
 
 def ends_by_itself(node, limit=60):
     wait_for(lambda: node.process.poll() is not None, limit, "the copy goes on")
+    assert node.process.returncode == 1, node.log()
     return node.log()
 
 

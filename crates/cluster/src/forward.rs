@@ -186,6 +186,7 @@ impl RaftLog {
     /// Whoever leads, waiting for an election where nobody does.
     async fn leader_by(&self, until: Instant) -> Result<u64, LogError> {
         loop {
+            self.ensure_not_quarantined()?;
             if let Some(leader) = self.leader() {
                 return Ok(leader);
             }

@@ -18,6 +18,7 @@ mod convert;
 mod copies;
 mod discovery;
 mod forward;
+mod integrity;
 mod introduction;
 mod join;
 mod last_known;
@@ -45,6 +46,7 @@ mod wal;
 
 pub use copies::{CopyProgress, LevelOptions};
 pub use discovery::{Nearby, find_nearby};
+pub use integrity::{Quarantine, QuarantineKind};
 pub use introduction::{NotFound, find_at};
 pub use join::{Door, JoinOptions, Joined, Waiting, join};
 pub use last_known::{Ahead, KnownMember, LastKnown, last_known};

@@ -70,6 +70,8 @@ pub(crate) trait LineSource: Send + Sync + 'static {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Progress {
     pub applied: Option<LogId>,
+    /// Number of events in all logs at `applied`.
+    pub events: u64,
     pub membership: StoredMembership,
     pub durable: Option<(LogId, StoredMembership)>,
     /// Where each tenant's log ends in what is durable.
@@ -115,6 +117,10 @@ fn marker(applied: &LogId, membership: &StoredMembership) -> Marker {
     }
 }
 
+fn event_count(heads: &[(Tenant, Position)]) -> u64 {
+    heads.iter().map(|(_, position)| position).sum()
+}
+
 fn gone() -> io::Error {
     io::Error::other("the machine's thread has stopped")
 }
@@ -131,6 +137,7 @@ impl MachineThread {
         let (telling, applied) = watch::channel(durable.as_ref().map_or(0, |(id, _)| id.index + 1));
         let heads = machine.heads();
         let progress = Arc::new(Mutex::new(Progress {
+            events: event_count(&heads),
             heads,
             applied: durable.as_ref().map(|(id, _)| *id),
             membership: durable
@@ -335,8 +342,10 @@ impl Worker {
             if outcomes.len() != responders.len() {
                 return Err(io::Error::other("the machine did not answer every entry"));
             }
+            let events = event_count(&self.machine.heads());
             {
                 let mut progress = self.progress.lock();
+                progress.events = events;
                 progress.applied = applied.or(progress.applied);
                 progress.membership = membership;
             }
@@ -414,6 +423,7 @@ impl Worker {
         {
             let mut progress = self.progress.lock();
             progress.applied = Some(applied);
+            progress.events = event_count(&heads);
             progress.membership = membership.clone();
             progress.durable = Some((applied, membership));
             progress.heads = heads;

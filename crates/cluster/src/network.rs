@@ -1,6 +1,7 @@
 //! Raft's way to other members: over the mesh, where there is one.
 
 use crate::convert::{append_out, appended_in, ask_vote, id_out, vote_in, vote_out, voted_in};
+use crate::integrity::Integrity;
 use crate::machine::Content;
 use crate::members::DriverState;
 use crate::mesh::{Ask, Mesh, MeshError, Offer, Reply};
@@ -31,6 +32,7 @@ const SNAPSHOT: Duration = Duration::from_secs(24 * 3600);
 #[derive(Clone, Default)]
 pub(crate) struct Link {
     mesh: Arc<OnceLock<Arc<Mesh>>>,
+    pub integrity: Arc<Integrity>,
     /// Who takes this node's log over now.
     takers: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Who said, when it was last asked, that it takes over a log, whoever's.
@@ -126,6 +128,9 @@ impl Peer {
         let Some(mesh) = self.link.get() else {
             return Err(unreachable(&io::Error::other("this node has no mesh yet")));
         };
+        if let Some(reason) = self.link.integrity.refusal(&self.node) {
+            return Err(unreachable(&io::Error::other(reason)));
+        }
         mesh.ask(&self.node, ask, limit)
             .await
             .map_err(|error| match error {

@@ -214,6 +214,26 @@ impl RaftLog {
         }
     }
 
+    /// The highest Raft index in the write-ahead log or a checkpoint.
+    pub(crate) fn last_index(&self) -> u64 {
+        let status = self.status();
+        status.last_log.max(status.durable).unwrap_or(0)
+    }
+
+    /// An index that is both committed and on disk, so that neither a crash nor a new leader can remove it.
+    pub(crate) fn durable_commit_index(&self) -> u64 {
+        let synced = *self.wal.metrics.last_synced.lock();
+        let progress = self.machine.progress.lock();
+        // Two entries of one term come from one leader's log, so they share the shorter prefix.
+        let in_log = synced
+            .zip(progress.applied)
+            .filter(|((term, _), applied)| *term == crate::types::term(applied))
+            .map(|((_, index), applied)| index.min(applied.index));
+        in_log
+            .max(progress.durable.as_ref().map(|(id, _)| id.index))
+            .unwrap_or(0)
+    }
+
     /// Why consensus does nothing any more, where it does not although nobody has stopped it.
     pub fn failed(&self) -> Option<String> {
         if self.is_stopping() {
@@ -226,7 +246,7 @@ impl RaftLog {
     /// Lets another lead, where this node does, so that nobody has to find out that it went. Called before anything of a
     /// node is stopped: it answers the others until [`Self::stop`].
     pub async fn hand_over(&self) {
-        if self.alone() {
+        if self.alone() || self.quarantine().is_some() {
             return;
         }
         let handed = tokio::time::timeout(HAND_OVER, self.step_down()).await;
@@ -245,6 +265,7 @@ impl RaftLog {
         }
         self.stop.notify_one();
         drop(self.announced.lock().take());
+        self.verify_before_stop().await;
         if self.is_stalled() {
             self.give_up_waiting();
         }

@@ -6,7 +6,7 @@
 
 use crate::types::{Entry, Payload, log_id, term};
 use crate::wal::{Wal, sync_dir};
-use crate::{ClusterError, ClusterOptions};
+use crate::{ClusterError, ClusterOptions, Quarantine};
 use openraft::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ fn path(dir: &Path) -> PathBuf {
     dir.join(FILE)
 }
 
-/// Notes that the next start goes on alone.
+/// Notes that the next start goes on alone, and ends a quarantine.
 ///
 /// # Errors
 /// Where the Raft directory cannot be written.
@@ -29,7 +29,8 @@ pub fn decide_to_recover(dir: &Path) -> Result<(), ClusterError> {
     std::fs::write(&path, b"go on alone\n").map_err(failed("write"))?;
     let written = std::fs::File::open(&path).and_then(|file| file.sync_all());
     written.map_err(failed("sync"))?;
-    sync_dir(dir).map_err(failed("sync the directory of"))
+    sync_dir(dir).map_err(failed("sync the directory of"))?;
+    Quarantine::clear(dir).map_err(ClusterError::io("cannot remove the quarantine marker"))
 }
 
 /// Makes this node the only member, if that was decided. Nothing of what it has is lost.

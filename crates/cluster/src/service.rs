@@ -7,7 +7,7 @@ use crate::members::DriverState;
 use crate::mesh::{Ask, Offer, Reply, Service};
 use crate::options::Together;
 use crate::types::TypeConfig;
-use crate::{ClusterError, RaftLog};
+use crate::{ClusterError, QuarantineKind, RaftLog};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
@@ -113,6 +113,8 @@ impl Answers {
             heads: offer.heads,
         };
         let snapshot = Snapshot { meta, snapshot };
+        let (integrity, dir, last_index) = (log.link.integrity.clone(), log.dir.clone(), log.last_index());
+        blocking(move || integrity.save_high_water_mark(&dir, last_index)).await?;
         let installed = log
             .raft
             .install_full_snapshot(vote_in(offer.vote), snapshot)
@@ -256,10 +258,16 @@ impl Service for Answers {
     }
 
     fn superseded(&self, by: &NodeId, why: &str) {
-        tracing::error!(%by, why, "this process must not go on: another counts as this node");
         if let Some(log) = self.log.upgrade() {
-            log.stop_process();
+            log.enter_quarantine(
+                QuarantineKind::Superseded,
+                format!("node {} reports: {why}", by.short()),
+            );
         }
+    }
+
+    fn last_verified_run(&self, node: &NodeId) -> Option<(u64, u64)> {
+        self.log.upgrade()?.link.integrity.last_verified_run(node)
     }
 
     async fn answer(&self, from: NodeId, ask: Ask) -> Reply {
@@ -267,6 +275,9 @@ impl Service for Answers {
             Ok(log) => log,
             Err(error) => return Reply::Refused(error.to_string()),
         };
+        if let Err(error) = log.require_verified(&from, &ask).await {
+            return Reply::Refused(error.to_string());
+        }
         if matches!(
             ask,
             Ask::Get(_) | Ask::Put(_) | Ask::Propose(_) | Ask::ProposeAll(_)
@@ -275,6 +286,7 @@ impl Service for Answers {
         }
         let answered = match ask {
             ask @ (Ask::Append(_) | Ask::Vote(_) | Ask::Transfer(..)) => self.raft(&log, ask).await,
+            Ask::Verify(request) => log.handle_verify(&from, request).await,
             Ask::Snapshot(offer) => self.snapshot(&log, from, offer).await,
             Ask::Propose(cbor) => Ok(Reply::Proposed(log.take(&from, cbor).await)),
             Ask::ProposeAll(appends) => {

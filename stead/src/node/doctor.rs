@@ -23,7 +23,7 @@ const PRIVATE: [&str; 3] = ["node.key", "secret.key", "root.json"];
 /// Open files below which a busy node runs out.
 const FILES: u64 = 4096;
 
-fn ok(name: &str, message: impl Into<String>) -> Check {
+pub(super) fn ok(name: &str, message: impl Into<String>) -> Check {
     Check {
         name: name.to_owned(),
         verdict: Verdict::Ok,
@@ -32,7 +32,7 @@ fn ok(name: &str, message: impl Into<String>) -> Check {
     }
 }
 
-fn warn(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
+pub(super) fn warn(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
     Check {
         name: name.to_owned(),
         verdict: Verdict::Warn,
@@ -41,7 +41,7 @@ fn warn(name: &str, message: impl Into<String>, next: impl Into<String>) -> Chec
     }
 }
 
-fn fail(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
+pub(super) fn fail(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
     Check {
         name: name.to_owned(),
         verdict: Verdict::Fail,
@@ -66,6 +66,7 @@ pub(super) async fn examine(node: &NodeOperations) -> Vec<Check> {
     checks.push(disks(node));
     checks.push(sealed(node));
     checks.push(consensus(node).await);
+    checks.push(super::quarantine::check(node));
     checks.extend(webhooks(node));
     checks
 }

@@ -115,6 +115,7 @@ pub(super) async fn start_raft(
         .await
         .map_err(|e| match e {
             ClusterError::Full => full(data),
+            ClusterError::Refused(reason) => super::quarantine::failure(data, reason),
             // As it is asked for: nobody is to start it again.
             e @ ClusterError::Stopped => Failure {
                 exit: failure::OK,

@@ -69,6 +69,12 @@ impl RaftLog {
                 Mesh::start(options).await?
             }
         };
+        let process = mesh.incarnation();
+        let opened = self
+            .link
+            .integrity
+            .open(&self.dir, (process.start, process.lot), self.last_index());
+        opened.map_err(ClusterError::io("cannot record this start"))?;
         for (node, addresses) in &together.known {
             mesh.learn(node, addresses.iter().copied());
         }
@@ -97,6 +103,8 @@ impl RaftLog {
         let with = (together.level.clone(), together.wants.clone());
         let level = crate::copies::level(Arc::downgrade(self), together.store.clone(), with.0, with.1);
         self.tasks.spawn(TaskKind::Core, "copies", level);
+        let monitor = crate::integrity::monitor(Arc::downgrade(self));
+        self.tasks.spawn(TaskKind::Core, "integrity", monitor);
         let hello = hello(Arc::downgrade(self));
         self.tasks.spawn(TaskKind::Core, "hello", hello);
         Ok(())

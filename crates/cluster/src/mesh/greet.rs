@@ -2,9 +2,8 @@
 //! in its name.
 //!
 //! Every start of a directory has a number, and every process a lot that it draws. Both are said on every
-//! connection before anything else. A process that comes with a higher number takes the place of one that does not
-//! answer any more; one that comes while the other answers, or with a number that is not higher, is told so, and
-//! stops.
+//! connection before anything else. A new process is refused while the previous one still responds. Rollbacks are
+//! detected by `crate::integrity`; start counts are compared here only for processes that it cannot verify.
 
 use super::evolve::SPEAKS;
 use super::wire::{Ask, Reply};
@@ -36,7 +35,19 @@ pub(crate) struct Incarnation {
     pub speaks: u16,
 }
 
+/// One handshake with a peer. A VM resumed from a snapshot keeps its process, but needs a new connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Session {
+    pub process: Incarnation,
+    connection: usize,
+}
+
 impl Incarnation {
+    /// Whether the process understands [`Ask::Verify`].
+    pub fn supports_verify(self) -> bool {
+        self.speaks >= 4
+    }
+
     /// Of this start of a directory, which is counted.
     ///
     /// # Errors
@@ -77,6 +88,20 @@ impl Incarnation {
 pub(super) struct Met(Mutex<HashMap<NodeId, (Incarnation, Connection)>>);
 
 impl Mesh {
+    /// This process.
+    pub fn incarnation(&self) -> Incarnation {
+        self.incarnation
+    }
+
+    /// The latest handshake with a node.
+    pub fn session(&self, node: &NodeId) -> Option<Session> {
+        let met = self.met.0.lock();
+        met.get(node).map(|(process, connection)| Session {
+            process: *process,
+            connection: connection.stable_id(),
+        })
+    }
+
     /// Whether a process is the one that counts as a node.
     pub(super) fn is_current(&self, node: &NodeId, process: Incarnation) -> bool {
         let met = self.met.0.lock();
@@ -109,19 +134,35 @@ impl Mesh {
         connection: &Connection,
     ) -> Result<(), String> {
         let known = self.met.0.lock().get(node).cloned();
-        if let Some((known, old)) = known
-            && known != process
-        {
-            if process.start <= known.start {
+        let previous = known.filter(|(known, _)| *known != process);
+        let verified = self
+            .service
+            .get()
+            .and_then(|service| service.last_verified_run(node));
+        // An unverified copy must not lock out the verified process.
+        if verified.is_none_or(|(_, run)| run != process.lot) {
+            let verifiable = process.supports_verify() && process.start > 0;
+            let latest_start = match &previous {
+                Some((known, _)) if !verifiable || !known.supports_verify() => Some(known.start),
+                _ => verified
+                    .filter(|_| !process.supports_verify())
+                    .map(|(start, _)| start),
+            };
+            if let Some(latest) = latest_start.filter(|latest| process.start <= *latest) {
                 return Err(format!(
-                    "a process of a later start of its directory was met already ({} against {}): this is an older \
-                     copy, and what it had promised since is not in it",
-                    known.start, process.start
+                    "this is an older copy of the data directory (start {}, but start {latest} was already seen)",
+                    process.start
                 ));
             }
-            if self.answers(&old, known).await {
+            if let Some((known, old)) = &previous
+                && self.answers(old, *known).await
+            {
                 return Err("another process of this node runs, with a copy of its directory".into());
             }
+        }
+        if previous.is_some() {
+            // Requests must reach the new process without waiting for the old connection to time out.
+            self.connections.lock().remove(node);
         }
         let mut met = self.met.0.lock();
         met.insert(node.clone(), (process, connection.clone()));

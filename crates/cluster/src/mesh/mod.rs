@@ -20,7 +20,7 @@ mod traffic;
 mod whole;
 mod wire;
 
-pub(crate) use greet::Incarnation;
+pub(crate) use greet::{Incarnation, Session};
 pub use relay::{Relay, RelayError};
 pub(crate) use serve::Service;
 pub use traffic::Traffic;

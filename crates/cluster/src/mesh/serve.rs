@@ -35,6 +35,11 @@ pub(crate) trait Service: Send + Sync + 'static {
     /// Another process counts as this node; a member says why.
     fn superseded(&self, by: &NodeId, why: &str);
 
+    /// Start count and id of the last run of `node` that passed verification.
+    fn last_verified_run(&self, _node: &NodeId) -> Option<(u64, u64)> {
+        None
+    }
+
     /// The answer to a question of `from`, which is a member unless it asks to join.
     async fn answer(&self, from: NodeId, ask: Ask) -> Reply;
 }

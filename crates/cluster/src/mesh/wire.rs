@@ -3,6 +3,7 @@
 use super::greet::Incarnation;
 use super::whole;
 use crate::copies::CopyProgress;
+use crate::integrity::{VerifyReply, VerifyRequest};
 use crate::types::Facts;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -153,6 +154,8 @@ impl NodeHealth {
 pub(crate) enum Ask {
     /// This process of me speaks; which of you?
     Hail(Incarnation),
+    /// Checks both members for a rollback and compares their logs.
+    Verify(VerifyRequest),
     /// Here I am; these are my addresses.
     Hello(Vec<SocketAddr>),
     Append(AppendEntries),
@@ -229,6 +232,7 @@ pub(crate) enum Reply {
     Hail(Incarnation),
     /// You are not who counts as you any more; why.
     Superseded(String),
+    Verify(Box<VerifyReply>),
     Refused(String),
     Append(AppendAnswer),
     Vote(VoteAnswer),

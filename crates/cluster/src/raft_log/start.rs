@@ -1,6 +1,7 @@
 //! Starting: the write-ahead log, the machine, Raft, and the wait for whoever leads.
 
 use super::*;
+use crate::Quarantine;
 use stead_plan::votes;
 
 fn config() -> Result<Arc<Config>, ClusterError> {
@@ -29,7 +30,11 @@ fn config() -> Result<Arc<Config>, ClusterError> {
 /// [`ClusterError::Full`] where the disk has no room for what must be applied first. [`ClusterError::Stopped`] where the
 /// process is to end, which ends what still runs. Others where the directory cannot be read or written, is damaged
 /// above what the machine holds durably, or was written by a newer version.
+/// [`ClusterError::Refused`] if the node is quarantined.
 pub async fn start(options: ClusterOptions, machine: Box<dyn Machine>) -> Result<Arc<RaftLog>, ClusterError> {
+    if let Some(quarantine) = Quarantine::read(&options.dir) {
+        return Err(ClusterError::Refused(quarantine.to_string()));
+    }
     let marker = machine.applied();
     let durable = read_marker(&marker)
         .map_err(|why| ClusterError::Diverged(format!("the applied marker is not readable: {why}")))?;
@@ -61,7 +66,15 @@ pub async fn start(options: ClusterOptions, machine: Box<dyn Machine>) -> Result
             return Err(error);
         }
     };
-    if let Err(error) = settle(&log, &options).await {
+    let settled = settle(&log, &options).await;
+    if let Some(reason) = log.quarantine() {
+        // The final checkpoint makes everything that was applied readable offline.
+        if let Err(error) = log.stop().await {
+            tracing::warn!(%error, "the quarantined node did not stop cleanly");
+        }
+        return Err(ClusterError::Refused(reason));
+    }
+    if let Err(error) = settled {
         if matches!(error, ClusterError::Full) {
             log.give_up_waiting();
         }

@@ -82,6 +82,8 @@ pub(crate) struct Metrics {
     pub sync_micros: AtomicU64,
     pub entries: AtomicU64,
     pub bytes: AtomicU64,
+    /// Term and index of the entry that was synced last.
+    pub last_synced: Mutex<Option<(u64, u64)>>,
     /// The disk is full and the writer waits for room.
     pub stalled: AtomicBool,
 }
@@ -195,6 +197,16 @@ impl Wal {
                 });
             }
         }
+        let (last, metrics) = (
+            pending.last().map(|entry| (entry.term, entry.index)),
+            self.metrics.clone(),
+        );
+        let done = Box::new(move |result: io::Result<()>| {
+            if result.is_ok() && last.is_some() {
+                *metrics.last_synced.lock() = last;
+            }
+            done(result);
+        });
         self.send(Command::Append(pending, done));
         Ok(())
     }
