@@ -40,11 +40,17 @@ pub enum Fault {
     FullDisk,
     /// Its disk takes its time for each sync.
     SlowDisk,
+    /// An older copy of its data directory starts in its place.
+    Rollback,
+    /// It starts with its clock in 1970.
+    Boot1970,
+    /// It starts with its clock ten years ahead.
+    BootFuture,
 }
 
 impl Fault {
     /// All kinds.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 18] = [
         Self::Kill,
         Self::KillAll,
         Self::Restart,
@@ -60,6 +66,9 @@ impl Fault {
         Self::Clock,
         Self::FullDisk,
         Self::SlowDisk,
+        Self::Rollback,
+        Self::Boot1970,
+        Self::BootFuture,
     ];
 
     /// As in a report.
@@ -80,6 +89,9 @@ impl Fault {
             Self::Clock => "clock-jump",
             Self::FullDisk => "full-disk",
             Self::SlowDisk => "slow-disk",
+            Self::Rollback => "rollback",
+            Self::Boot1970 => "boot-1970",
+            Self::BootFuture => "boot-future",
         }
     }
 
@@ -95,6 +107,16 @@ impl Fault {
             self,
             Isolate | Mute | Deaf | Bridge | Amnesia | Cable | BadCable | Stutter
         )
+    }
+
+    /// Whether it needs `faketime`.
+    pub fn sets_clock(self) -> bool {
+        matches!(self, Self::Clock | Self::Boot1970 | Self::BootFuture)
+    }
+
+    /// Whether it is a scenario with its own assertions, which needs an otherwise healthy cluster.
+    pub fn is_scenario(self) -> bool {
+        matches!(self, Self::Rollback | Self::Boot1970 | Self::BootFuture)
     }
 
     /// Whether it is one of disks.

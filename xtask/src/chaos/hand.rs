@@ -6,6 +6,7 @@ use super::faults::{Deed, Fault, Round, Target};
 use super::network::Network;
 use super::nodes::Nodes;
 use super::promise::Promise;
+use super::{boot_clock, rollback};
 use crate::Outcome;
 use crate::content::Random;
 use std::collections::BTreeMap;
@@ -16,6 +17,8 @@ use std::time::{Duration, Instant};
 const RECOVERY: Duration = Duration::from_secs(60);
 /// Who is back sooner was not lost.
 const LOST: Duration = Duration::from_secs(2);
+/// Longest wait with a wrong clock in a scenario.
+const SCENARIO_HOLD: Duration = Duration::from_secs(5);
 /// Where that is tried.
 pub const PROBES: &str = "probes";
 
@@ -57,6 +60,15 @@ impl<'a> Hand<'a> {
     /// One round: calm, faults, and the cluster whole again.
     pub fn round(&mut self, round: &Round) -> Outcome {
         std::thread::sleep(round.calm);
+        let (scenarios, deeds): (Vec<_>, Vec<_>) =
+            round.deeds.iter().partition(|deed| deed.fault.is_scenario());
+        for deed in &scenarios {
+            self.scenario(deed, round.hold.min(SCENARIO_HOLD))?;
+        }
+        if deeds.is_empty() {
+            return Ok(());
+        }
+        let round = &Round { deeds, ..*round };
         let is_loss = round.hold >= LOST && round.deeds.iter().all(|deed| deed.fault == Fault::Kill);
         let promise = is_loss.then(|| Promise::ask(self.nodes, self.recoveries.len() as u64));
         let begun_s = self.began.elapsed().as_secs_f64();
@@ -104,6 +116,32 @@ impl<'a> Hand<'a> {
         Ok(())
     }
 
+    /// Runs a scenario to its end and waits for the cluster to recover.
+    fn scenario(&mut self, deed: &Deed, hold: Duration) -> Outcome {
+        let (mut at, leader) = self.target(deed.target);
+        if self.nodes.all[at].witness {
+            // Scenarios read and write objects through their target.
+            at = 0;
+        }
+        let (name, number) = (deed.fault.name(), self.nodes.all[at].number);
+        println!(
+            "{:>7.1} s  {name} node {number}",
+            self.began.elapsed().as_secs_f64()
+        );
+        *self.counts.entry(name).or_default() += 1;
+        match deed.fault {
+            Fault::Boot1970 => boot_clock::inject(self, at, boot_clock::offset_to_1970_s()?, leader, hold)?,
+            Fault::BootFuture => boot_clock::inject(self, at, boot_clock::TEN_YEARS_S, leader, hold)?,
+            _ => {
+                let (live, restart_peers) = (self.random.below(2) == 0, self.random.below(2) == 0);
+                rollback::inject(self, at, live, restart_peers)?;
+            }
+        }
+        let took = self.recovered()?;
+        self.recoveries.push(took);
+        Ok(())
+    }
+
     /// Whether nodes were right about what may be lost: these were killed, and nothing else is wrong.
     fn bears(&mut self, promise: &Promise, killed: &[(Deed, usize)]) {
         let killed = killed.iter().map(|(_, at)| *at).collect();
@@ -126,7 +164,8 @@ impl<'a> Hand<'a> {
         }
     }
 
-    fn kill(&mut self, at: usize) -> Outcome {
+    /// Kills a node, and cuts the power of its disk if that is simulated.
+    pub fn kill(&mut self, at: usize) -> Outcome {
         // As often as not some of what was not synced got through all the same.
         let torn = self.random.below(2) == 0;
         let torn = torn.then_some(&mut self.random);
@@ -149,7 +188,7 @@ impl<'a> Hand<'a> {
             Fault::Bridge | Fault::Amnesia => self.bridge(number, false)?,
             Fault::Cable => self.network.cable(number, false)?,
             Fault::BadCable => self.network.bad_cable(number, true)?,
-            Fault::Stutter => {}
+            Fault::Stutter | Fault::Rollback | Fault::Boot1970 | Fault::BootFuture => {}
             Fault::Clock => self.nodes.all[at].set_clock(deed.jump_s)?,
             Fault::FullDisk | Fault::SlowDisk => self.disk(deed.fault, at, true),
         }
@@ -171,6 +210,7 @@ impl<'a> Hand<'a> {
             Fault::BadCable => self.network.bad_cable(number, false)?,
             Fault::Stutter => self.reach(Fault::Isolate, number, true)?,
             Fault::Clock => self.nodes.all[at].set_clock(0)?,
+            Fault::Rollback | Fault::Boot1970 | Fault::BootFuture => {}
             Fault::FullDisk | Fault::SlowDisk => self.disk(deed.fault, at, false),
         }
         Ok(())

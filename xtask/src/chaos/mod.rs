@@ -8,6 +8,7 @@
 //! cannot do is left out and said. A finding is an error, with the history in a file.
 //! Never: leaves processes, mounts or networks behind, or looks into what nodes store.
 
+mod boot_clock;
 mod checker;
 mod faults;
 mod finish;
@@ -21,6 +22,7 @@ mod nodes;
 mod promise;
 mod register;
 mod report;
+mod rollback;
 mod trial;
 pub mod upgrade;
 mod verdict;
@@ -133,7 +135,7 @@ impl Wanted {
             ));
         }
         if !node::clocks_can_be_set() {
-            left_out.push("clock jumps: they need Debian's package faketime".to_owned());
+            left_out.push("wrong clocks: they need Debian's package faketime".to_owned());
         }
         if !self.power_cut {
             left_out.push(
@@ -142,7 +144,7 @@ impl Wanted {
         }
         let possible = |fault: &Fault| {
             (network.is_lab() || !fault.of_the_network())
-                && (node::clocks_can_be_set() || *fault != Fault::Clock)
+                && (node::clocks_can_be_set() || !fault.sets_clock())
                 && (self.power_cut || !fault.of_the_disk())
                 && (self.only.is_empty() || self.only.contains(fault))
         };
@@ -186,10 +188,16 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
         power_cut: wanted.power_cut,
         guest: !wanted.no_guest,
     };
+    let required: Vec<Fault> = wanted
+        .only
+        .iter()
+        .copied()
+        .filter(|fault| possible.contains(fault))
+        .collect();
     let all = Faults::new(wanted.seed, possible, wanted.nodes);
     let time = Duration::from_secs(60 * wanted.minutes);
     trial::trial(&plan, network, wanted.seed, &mut report, |hand| {
-        faults(hand, all, time)
+        faults(hand, all, &required, time)
     })?;
     ended(&report, wanted.json, wanted.keep, &work)
 }
@@ -214,9 +222,17 @@ fn ended(report: &Report, json: bool, keep: bool, work: &Path) -> Outcome<ExitCo
 }
 
 /// Faults until the time is over.
-fn faults(hand: &mut Hand<'_>, faults: Faults, time: Duration) -> Outcome {
+fn faults(hand: &mut Hand<'_>, faults: Faults, required: &[Fault], time: Duration) -> Outcome {
     let begin = Instant::now();
     for round in faults {
+        // A kind that was requested by name runs at least once, however slow the machine is.
+        if required
+            .iter()
+            .any(|fault| !hand.counts.contains_key(fault.name()))
+        {
+            hand.round(&round)?;
+            continue;
+        }
         let left = time.saturating_sub(begin.elapsed());
         if left < Duration::from_secs(5) {
             break;

@@ -239,6 +239,17 @@ impl Node {
         process::output_within(&mut self.settings.stead(words), PATIENCE)
     }
 
+    /// Retries a command until it succeeds, since it may coincide with an election.
+    pub fn ask_until_ok(&self, words: &[&str]) -> Outcome<String> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            match self.ask_patiently(words) {
+                Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(500)),
+                result => return result,
+            }
+        }
+    }
+
     /// What a command prints that fails where it finds something.
     pub fn ask_what_is_wrong(&self, words: &[&str]) -> Outcome<String> {
         let done = process::finished_within(&mut self.settings.stead(words), PATIENCE)?;

@@ -224,13 +224,23 @@ fn own(arguments: &[&str]) -> Outcome<Command> {
     Ok(command)
 }
 
-/// Three clusters, a minute each. More, and longer: `cargo xtask chaos --minutes 30`.
+/// Three clusters, a minute each, and each startup fault once. More, and longer: `cargo xtask chaos --minutes 30`.
 fn chaos(session: &Session) -> Outcome {
     // Without these there are fewer faults, and the run says which.
     if let Err(why) = need(&["ip", "unshare", "faketime"]) {
         println!("{:<NAMES$} {why}", "");
     }
     tried(session, &["chaos", "--minutes", "1"])?;
+    tried(
+        session,
+        &[
+            "chaos",
+            "--minutes=0",
+            "--fault=rollback",
+            "--fault=boot-1970",
+            "--fault=boot-future",
+        ],
+    )?;
     tried(session, &["chaos", "--minutes", "1", "--witness"])?;
     tried(session, &["chaos", "--minutes", "1", "--power-cut"])
 }
