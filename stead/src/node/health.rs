@@ -17,7 +17,7 @@ pub(super) use monitor::spawn;
 pub(super) use references::check as check_references;
 
 use super::operations::NodeOperations;
-use super::{doctor, overview, power};
+use super::{doctor, last_backup, overview, power, quarantine};
 use crate::codes::{self, Code};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,6 +35,8 @@ const CHECKS: &[(Code, CheckFn)] = &[
     (codes::STATE_DAMAGED, doctor::views),
     (codes::BLOCK_DAMAGED, storage::disks),
     (codes::BLOCK_DAMAGED, storage::blocks),
+    (codes::DIVERGED, quarantine::check),
+    (codes::BACKUP_DAMAGED, last_backup::check),
 ];
 
 /// How long a request waits for the first reference check of this process.
