@@ -23,6 +23,7 @@ pub enum BackupLine {
 /// `PUT /api/v1/backup/last`: the outcome of the latest backup through this node.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LastBackup {
+    #[schemars(with = "String")]
     pub at: Timestamp,
     pub position: Position,
     pub complete: bool,
