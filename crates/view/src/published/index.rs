@@ -55,7 +55,7 @@ struct StoredDirectory(Cid, u64, u64, u64, u64);
 pub struct Update {
     /// Publications that moved: their new place, and the directories that changed.
     pub moved: BTreeMap<Position, (Applied, Directories)>,
-    /// Publications that are gone.
+    /// Publications that are gone. One that is also in `moved` is replaced, with no grace period for its old root.
     pub gone: Vec<Position>,
     /// Pins that became public, by what names them.
     pub pinned: Vec<(String, Cid)>,
@@ -194,7 +194,7 @@ impl Index {
 
     /// Writes an update, all of it or nothing; durably where asked.
     pub fn write(&self, store: &LocalStore, update: &Update, durably: bool) -> Result<(), ViewError> {
-        let before = self.applied()?;
+        let mut before = self.applied()?;
         let pins = self.pins()?;
         let mut transaction = self.database.begin_write()?;
         if durably {
@@ -217,6 +217,13 @@ impl Index {
             };
             let mut done = transaction.open_table(DONE)?;
             let mut directories = transaction.open_table(DIRECTORIES)?;
+            for id in &update.gone {
+                if let Some(old) = before.remove(id) {
+                    references.add(&old.root, -1)?;
+                }
+                done.remove(id)?;
+                directories.retain_in((*id, "")..(*id + 1, ""), |_, _| false)?;
+            }
             for (id, (applied, changed)) in &update.moved {
                 references.add(&applied.root, 1)?;
                 done.insert(
@@ -241,13 +248,6 @@ impl Index {
                         old_roots.insert((update.now, key.as_slice()), ())?;
                     }
                 }
-            }
-            for id in &update.gone {
-                if let Some(old) = before.get(id) {
-                    references.add(&old.root, -1)?;
-                }
-                done.remove(id)?;
-                directories.retain_in((*id, "")..(*id + 1, ""), |_, _| false)?;
             }
             let mut counted = transaction.open_table(PINS)?;
             for (name, cid) in &update.pinned {

@@ -45,16 +45,20 @@ pub struct Keys<'a> {
     pub prefix: &'a str,
 }
 
+/// Selects the objects to publish, by their full key.
+pub type Include<'a> = &'a dyn Fn(&str, &ObjectRecord) -> bool;
+
 impl Keys<'_> {
     /// The entry that an object is, under a name; `None` where there is no such object or it is none.
-    fn file(&self, key: &str, name: String) -> Result<Option<Entry>, TreeError> {
+    fn file(&self, key: &str, name: String, include: Include<'_>) -> Result<Option<Entry>, TreeError> {
         if key.is_empty() {
             return Ok(None);
         }
+        let full_key = [self.prefix, key].concat();
         let record = self
             .names
-            .object(self.bucket, &[self.prefix, key].concat())?
-            .filter(|record| !record.marker && is_public(key, record));
+            .object(self.bucket, &full_key)?
+            .filter(|record| !record.marker && is_public(key, record) && include(&full_key, record));
         match record.and_then(|record| Some((record.cid?, record.size))) {
             Some((cid, size)) => Ok(Some(self.entry(name, cid, size)?)),
             None => Ok(None),
@@ -100,6 +104,11 @@ struct Open {
 
 /// Makes every directory anew, from the first key to the last.
 pub fn build(keys: &Keys<'_>, out: Out<'_>) -> Result<Directories, TreeError> {
+    build_filtered(keys, &|_, _| true, out)
+}
+
+/// Like [`build`], with only the objects that `include` selects.
+pub fn build_filtered(keys: &Keys<'_>, include: Include<'_>, out: Out<'_>) -> Result<Directories, TreeError> {
     let mut done = Directories::new();
     let mut stack = vec![Open::default()];
     let mut query = ListQuery {
@@ -110,6 +119,9 @@ pub fn build(keys: &Keys<'_>, out: Out<'_>) -> Result<Directories, TreeError> {
     loop {
         let page = keys.names.list(keys.bucket, &query)?;
         for (key, record) in page.objects {
+            if !include(&key, &record) {
+                continue;
+            }
             let Some(key) = key.strip_prefix(keys.prefix).filter(|key| !key.is_empty()) else {
                 continue;
             };
@@ -192,6 +204,17 @@ pub fn update(
     dirty: &BTreeSet<String>,
     out: Out<'_>,
 ) -> Result<Directories, TreeError> {
+    update_filtered(keys, &|_, _| true, known, dirty, out)
+}
+
+/// Like [`update`], with only the objects that `include` selects.
+pub fn update_filtered(
+    keys: &Keys<'_>,
+    include: Include<'_>,
+    known: &dyn Fn(&str) -> Result<Option<Directory>, ViewError>,
+    dirty: &BTreeSet<String>,
+    out: Out<'_>,
+) -> Result<Directories, TreeError> {
     let read = |cid: &Cid| keys.store.read(cid).map_err(DirError::from);
     // Deepest first: by the number of slashes, then by prefix.
     let mut open: BTreeMap<(usize, String), Touched> = BTreeMap::new();
@@ -208,7 +231,14 @@ pub fn update(
         let before = known(&directory)?;
         let mut changes = Vec::with_capacity(touched.len());
         for (segment, turned) in touched {
-            refresh(keys, known, &done, (&directory, &segment, turned), &mut changes)?;
+            refresh(
+                keys,
+                include,
+                known,
+                &done,
+                (&directory, &segment, turned),
+                &mut changes,
+            )?;
         }
         let after = match before {
             Some(before) => before.change(&read, changes, out)?,
@@ -238,6 +268,7 @@ fn depth(directory: &str) -> usize {
 /// What a segment of a directory is now, as changes.
 fn refresh(
     keys: &Keys<'_>,
+    include: Include<'_>,
     known: &dyn Fn(&str) -> Result<Option<Directory>, ViewError>,
     done: &Directories,
     (directory, segment, turned): (&str, &str, bool),
@@ -262,9 +293,9 @@ fn refresh(
             total_size: child.total_size,
         };
         changes.push(Change::Set(entry));
-        changes.push(set(keys.file(&key, beside.clone())?, beside));
+        changes.push(set(keys.file(&key, beside.clone(), include)?, beside));
     } else {
-        changes.push(set(keys.file(&key, name.clone())?, name));
+        changes.push(set(keys.file(&key, name.clone(), include)?, name));
         if turned {
             changes.push(Change::Remove(beside));
         }
