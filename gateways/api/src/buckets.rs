@@ -52,7 +52,10 @@ pub(crate) fn visible(shared: &Shared, who: &Identity, most: usize) -> Result<Ve
         let quorum = quorum_wanted(&names, &name)?;
         let writes = (quorum != Quorum::default()).then(|| quorum.to_string());
         let erasure = keep.filter(|_| copies.is_none()).map(|keep| keep.to_string());
-        let public_ipfs = published.iter().any(|publication| publication.bucket == name);
+        let rules = access.bucket(&name)?;
+        let public_s3 = rules.as_ref().is_some_and(|rules| rules.is_effectively_public());
+        let public_ipfs = published.iter().any(|publication| publication.bucket == name)
+            && rules.is_some_and(|rules| !rules.blocks_publishing());
         buckets.push(wire::Bucket {
             name,
             created: record.created,
@@ -63,6 +66,7 @@ pub(crate) fn visible(shared: &Shared, who: &Identity, most: usize) -> Result<Ve
             version_bytes: counts.version_bytes,
             owner: record.owner.0,
             public_ipfs,
+            public_s3,
             copies,
             erasure,
             writes,

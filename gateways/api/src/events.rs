@@ -28,13 +28,15 @@ const GATHER: Duration = Duration::from_millis(50);
 const ALIVE: Duration = Duration::from_secs(15);
 /// How long a hub without subscribers goes on.
 const IDLE: Duration = Duration::from_secs(5);
+/// Follows the stored line in an encoded event.
+const EVENT_END: &[u8] = b"}\n\n";
 
 /// Some lines, encoded.
 struct Batch {
     first: Position,
     text: Bytes,
-    /// Of each line: where its text ends, and what filters look at.
-    marks: Vec<(usize, Option<Top>)>,
+    /// Of each line: where its text ends, its stored length, and what filters look at.
+    marks: Vec<(usize, usize, Option<Top>)>,
 }
 
 impl Batch {
@@ -51,8 +53,9 @@ impl Batch {
         }
         let mut passed = BytesMut::new();
         let mut start = start;
-        for (end, top) in &self.marks[skip..] {
-            if top.as_ref().is_some_and(|top| filter.passes(top)) {
+        for (end, length, top) in &self.marks[skip..] {
+            let line = &self.text[end - EVENT_END.len() - length..][..*length];
+            if top.as_ref().is_some_and(|top| filter.passes(top, line)) {
                 passed.put_slice(&self.text[start..*end]);
             }
             start = *end;
@@ -189,7 +192,7 @@ fn encoded(first: Position, lines: &[crate::log::Raw]) -> Batch {
     let mut marks = Vec::with_capacity(lines.len());
     for line in lines {
         event(&mut text, line);
-        marks.push((text.len(), Top::of(&line.bytes)));
+        marks.push((text.len(), line.bytes.len(), Top::of(&line.bytes)));
     }
     Batch {
         first,
@@ -202,7 +205,7 @@ fn event(text: &mut BytesMut, line: &crate::log::Raw) {
     let cid = line_cid(&line.bytes);
     text.put_slice(format!("id: {}\ndata: {{\"cid\":\"{cid}\",\"line\":", line.seq).as_bytes());
     text.put_slice(&line.bytes);
-    text.put_slice(b"}\n\n");
+    text.put_slice(EVENT_END);
 }
 
 /// Somebody who listens.
@@ -262,7 +265,7 @@ impl Subscriber {
         self.next = next;
         let mut text = BytesMut::new();
         for line in &lines {
-            if self.filter.is_all() || Top::of(&line.bytes).is_some_and(|top| self.filter.passes(&top)) {
+            if self.filter.wants(&line.bytes) {
                 event(&mut text, line);
             }
         }

@@ -1,6 +1,7 @@
 //! Which lines of the log are wanted.
 
 use crate::ApiError;
+use crate::permit::May;
 use serde::Deserialize;
 use stead_event::Timestamp;
 
@@ -29,6 +30,8 @@ pub(crate) struct Filter {
     actor: Option<String>,
     since: Option<Timestamp>,
     until: Option<Timestamp>,
+    /// The caller whose permissions filter a bucket's stream.
+    reader: Option<May>,
 }
 
 fn moment(text: Option<&str>) -> Result<Option<Timestamp>, ApiError> {
@@ -56,6 +59,7 @@ impl Filter {
             actor: actor.filter(|actor| !actor.is_empty()),
             since: moment(since)?,
             until: moment(until)?,
+            reader: None,
         })
     }
 
@@ -64,6 +68,14 @@ impl Filter {
         Self {
             stream: Some(stream.to_owned()),
             ..Self::default()
+        }
+    }
+
+    /// Also hides, in a bucket's stream, the events of objects that the policy denies the caller.
+    pub(crate) fn visible_to(self, may: &May) -> Self {
+        Self {
+            reader: Some(may.clone()),
+            ..self
         }
     }
 
@@ -87,7 +99,7 @@ impl Filter {
     }
 
     /// Whether a line with this at its top is wanted.
-    pub(crate) fn passes(&self, top: &Top) -> bool {
+    pub(crate) fn passes(&self, top: &Top, line: &[u8]) -> bool {
         let kind = |kind: &String| match kind.strip_suffix('*') {
             Some(beginning) => top.kind.starts_with(beginning),
             None => *top.kind == **kind,
@@ -97,11 +109,16 @@ impl Filter {
             && self.actor.as_deref().is_none_or(|actor| *actor == *top.actor)
             && self.since.is_none_or(|since| top.at >= since)
             && self.until.is_none_or(|until| top.at <= until)
+            && self
+                .reader
+                .as_ref()
+                .zip(self.bucket())
+                .is_none_or(|(may, bucket)| may.sees_line(bucket, line))
     }
 
     /// Whether a line is wanted. A line that cannot be read is not.
     pub(crate) fn wants(&self, line: &[u8]) -> bool {
-        self.is_all() || Top::of(line).is_some_and(|top| self.passes(&top))
+        self.is_all() || Top::of(line).is_some_and(|top| self.passes(&top, line))
     }
 }
 

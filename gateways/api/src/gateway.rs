@@ -117,10 +117,17 @@ impl Api {
         let secret_url = auth::token_in_url(&parts);
         let current = self.current(parts.uri.path()).await;
         let admitted = current.and_then(|()| self.admit(peer, parts, &id));
+        let may = admitted
+            .as_ref()
+            .ok()
+            .and_then(|parts| parts.extensions.get::<May>().cloned());
         let mut response = match admitted {
             Ok(parts) => route(inner.router.clone(), Request::from_parts(parts, Body::new(body))).await,
             Err(error) => error.into_response(),
         };
+        if let Some(may) = may {
+            response = may.guard_response(response);
+        }
         if let Ok(value) = HeaderValue::from_str(&id) {
             response.headers_mut().insert(REQUEST_HEADER, value);
         }
@@ -165,7 +172,7 @@ impl Api {
     ) -> Result<http::request::Parts, ApiError> {
         if !routes::is_open(parts.uri.path()) {
             let (caller, until) = auth::caller(peer, &parts, &self.0.context, &self.0.keys, id)?;
-            let may = May::new(&self.0.context, &caller, &parts);
+            let may = May::new(&self.0.context, &caller, until, &parts);
             permit::permit(&may, &parts)?;
             parts.extensions.insert(may);
             parts.extensions.insert(caller);

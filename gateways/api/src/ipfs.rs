@@ -13,13 +13,16 @@ use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::Cid;
-use stead_gateway::access::Action;
+use stead_gateway::access::{Action, Guarded};
 use stead_gateway::ipfs::{ImportDone, ImportRequest, IpfsError};
 use stead_gateway::{Caller, ObjectError, ReadContext};
 use stead_view::Publication;
 
 /// How long an answer waits for the directory that it is about; what is not ready then has no root yet.
 const WAIT: Duration = Duration::from_secs(20);
+/// The next step when Block Public Access prevents publishing.
+const UNBLOCK: &str =
+    "if the bucket should be public, run `aws s3api delete-public-access-block` as its owner";
 
 /// A publication as JSON.
 fn describe(context: &ReadContext, publication: &Publication) -> wire::IpfsPublication {
@@ -32,6 +35,7 @@ fn describe(context: &ReadContext, publication: &Publication) -> wire::IpfsPubli
     let directory = context
         .published()
         .and_then(|index| index.directory(publication.id, "").ok().flatten());
+    let access = context.access().bucket(&publication.bucket).ok().flatten();
     wire::IpfsPublication {
         bucket: publication.bucket.clone(),
         prefix: publication.prefix.clone(),
@@ -43,6 +47,8 @@ fn describe(context: &ReadContext, publication: &Publication) -> wire::IpfsPubli
         entries: directory.map(|directory| directory.entries),
         bytes: directory.map(|directory| directory.total_size),
         behind: head.saturating_sub(seen),
+        suspended: access.as_ref().is_some_and(|access| access.blocks_publishing()),
+        filtered: access.is_some_and(|access| access.denies_reads()),
     }
 }
 
@@ -85,8 +91,16 @@ pub(crate) async fn publish(
     // Whoever may show the bucket to the world as a website may show it so.
     may.bucket(Action::PutBucketWebsite, &place.bucket)?;
     let objects = shared.objects()?;
-    let done = objects.publish(&place.bucket, &place.prefix, caller).await?;
-    objects.published_at(done.publication.id, WAIT).await;
+    let done = objects.publish(&place.bucket, &place.prefix, caller).await;
+    let access = shared.context().access().bucket(&place.bucket)?;
+    let blocked = access.is_some_and(|access| access.blocks_publishing());
+    let done = done.map_err(|error| match error {
+        ObjectError::Denied { .. } if blocked => ApiError::from(error).next(UNBLOCK),
+        error => error.into(),
+    })?;
+    objects
+        .published_at(shared.context().views.position(shared.tenant()), WAIT)
+        .await;
     let prefix = &done.publication.prefix;
     let now = shared.context().views.published()?.find(&place.bucket, prefix)?;
     Ok(Json(describe(
@@ -183,6 +197,10 @@ pub(crate) async fn pin(
     let wanted: wire::IpfsFetch = body::json(&headers, body).await?;
     fills(&may, &wanted.bucket, &wanted.key)?;
     let root = cid(&wanted.cid)?;
+    if caller.identity.is_administrator() {
+        // The administrator's pins reuse stored blocks, which is a read by CID.
+        may.denied_content(&root)?;
+    }
     let objects = shared.objects()?.clone();
     let request = ImportRequest {
         bucket: wanted.bucket,
@@ -233,26 +251,48 @@ pub(crate) async fn export(
     Extension(may): Extension<May>,
     Query(query): Query<Export>,
 ) -> Result<Response, ApiError> {
-    let (cid, only_public) = match (&query.cid, &query.bucket) {
-        (Some(text), None) => (cid(text)?, !caller.identity.is_administrator()),
-        (None, Some(bucket)) => (rooted(&shared, &caller, &may, bucket, &query.key)?, false),
+    let objects = shared.objects()?;
+    let body = match (&query.cid, &query.bucket) {
+        (Some(text), None) if caller.identity.is_administrator() => {
+            let root = cid(text)?;
+            Body::from_stream(objects.export_except(root, may.denied_content(&root)?).await?)
+        }
+        (Some(text), None) => Body::from_stream(objects.export(cid(text)?, true).await?),
+        (None, Some(bucket)) => export_path(&shared, &caller, &may, bucket, &query.key).await?,
         _ => return Err(ApiError::invalid("give cid=, or bucket= and key=")),
     };
-    let body = shared.objects()?.export(cid, only_public).await?;
-    let mut response = Response::new(Body::from_stream(body));
+    let mut response = Response::new(body);
     let media = HeaderValue::from_static("application/vnd.ipld.car; version=1; order=dfs; dups=n");
     response.headers_mut().insert(header::CONTENT_TYPE, media);
     Ok(response)
 }
 
-/// The root of an object, or of a prefix that is published.
-fn rooted(shared: &Shared, caller: &Caller, may: &May, bucket: &str, key: &str) -> Result<Cid, ApiError> {
+/// The CAR of an object or of a published prefix.
+async fn export_path(
+    shared: &Shared,
+    caller: &Caller,
+    may: &May,
+    bucket: &str,
+    key: &str,
+) -> Result<Body, ApiError> {
     caller.identity.check_read(bucket)?;
-    let context = shared.context();
+    let (context, objects) = (shared.context(), shared.objects()?);
     let prefix = stead_gateway::ipfs::prefix_of(key)?;
-    let published = context.views.published()?.find(bucket, &prefix)?;
-    if let Some(root) = published.and_then(|published| published.root) {
-        return Ok(root.cid);
+    let publication = || context.views.published()?.find(bucket, &prefix);
+    if publication()?.is_some_and(|found| found.active) {
+        objects
+            .published_at(context.views.position(&context.tenant), WAIT)
+            .await;
+    }
+    if let Some(root) = publication()?.and_then(|found| found.root) {
+        if context.access().existing(bucket)?.blocks_publishing() {
+            let bucket = bucket.to_owned();
+            let error = ObjectError::from(IpfsError::NotPublished { bucket, prefix });
+            return Err(ApiError::from(error).next(UNBLOCK));
+        }
+        return Ok(Body::from_stream(
+            objects.export(root.cid, !caller.identity.is_local()).await?,
+        ));
     }
     may.object(Action::GetObject, bucket, key, None)?;
     let request = stead_gateway::objects::GetRequest {
@@ -265,5 +305,10 @@ fn rooted(shared: &Shared, caller: &Caller, may: &May, bucket: &str, key: &str) 
     };
     let record = shared.reader.head(&request)?;
     let damaged = || ObjectError::Damaged("an object without a CID".into());
-    Ok(record.cid.ok_or_else(damaged)?)
+    let car = objects.export(record.cid.ok_or_else(damaged)?, false).await?;
+    Ok(Body::new(Guarded::new(
+        context,
+        car,
+        may.read_check(&request, record),
+    )))
 }

@@ -10,7 +10,9 @@ use axum::{Extension, Json};
 use http::{HeaderMap, StatusCode};
 use std::sync::Arc;
 use stead_gateway::Caller;
+use stead_gateway::access::{ADMINISTRATOR, Users};
 use stead_gateway::objects::KeyRequest;
+use stead_view::KeyRecord;
 
 /// `GET /api/v1/keys`
 pub(crate) async fn list(
@@ -20,9 +22,11 @@ pub(crate) async fn list(
 ) -> Result<Json<wire::Page<wire::Key>>, ApiError> {
     caller.identity.check_administrator()?;
     let records = shared.context().views.keys()?.keys()?;
+    let users = shared.context().access().users()?;
     let keys = records
         .into_iter()
         .map(|record| wire::Key {
+            permissions: permissions(&record, &users),
             access_key: record.access_key,
             name: record.name,
             id: record.canonical_id,
@@ -38,6 +42,24 @@ pub(crate) async fn list(
         after,
         paging::limit(paging.limit),
     )))
+}
+
+/// Describes a key's permissions for the console and the command line.
+fn permissions(key: &KeyRecord, users: &Users) -> String {
+    let verb = if key.scope.read_only {
+        "read"
+    } else {
+        "read and write"
+    };
+    let administrator = key.name == ADMINISTRATOR;
+    match key.scope.buckets.as_slice() {
+        [] if administrator && !key.scope.read_only => format!("{verb} everything (administrator)"),
+        [] if administrator || users.scope_grants_access(&key.canonical_id, &key.scope) => {
+            format!("{verb} all buckets")
+        }
+        [] => format!("{verb} own and shared buckets"),
+        buckets => format!("{verb} {}", buckets.join(", ")),
+    }
 }
 
 /// `POST /api/v1/keys`

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use stead_gateway::ObjectError;
 use stead_gateway::objects::check_kept;
-use stead_view::{ListQuery, Names, VersionQuery};
+use stead_view::{ListQuery, Names, ObjectRecord, VersionQuery};
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct List {
@@ -38,7 +38,7 @@ pub(crate) async fn list(
     Query(query): Query<List>,
 ) -> Result<Json<wire::Listing>, ApiError> {
     let at = position(&shared, query.at.as_deref())?;
-    may.at(&bucket, at)?;
+    may.snapshot(&bucket, at)?;
     let names = shared.context().views.names()?;
     if let Some(at) = at {
         check_kept(&names, at, &format!("the listing of {bucket}"))?;
@@ -56,27 +56,37 @@ pub(crate) async fn list(
             "versions= and at= contradict each other: give one of them",
         ));
     }
-    let mut listing = if every {
-        versions(&names, &bucket, query)?
-    } else {
-        objects(&names, &bucket, query, at)?
-    };
-    if !may.owns(&bucket) {
-        // A list tells what is there; what is kept with an object is for who may read that object.
-        for item in &mut listing.items {
+    let owns = may.owns(&bucket);
+    // Headers and metadata need permission to read the object, not only to list it.
+    let item = |key: &str, record: &ObjectRecord| {
+        let mut item = describe(&bucket, key, record);
+        if !owns || !may.sees(&bucket, key, record).unwrap_or(false) {
             item.headers.clear();
             item.metadata.clear();
         }
-    }
-    Ok(Json(listing))
+        item
+    };
+    Ok(Json(match every {
+        true => versions(&names, &bucket, query, &item)?,
+        false => objects(&names, &bucket, query, at, &item)?,
+    }))
 }
+
+/// Converts a listed state to JSON.
+type Describe<'a> = &'a dyn Fn(&str, &ObjectRecord) -> wire::Object;
 
 /// Whether a flag of a query is set.
 pub(crate) fn truth(flag: &str) -> bool {
     !matches!(flag, "0" | "false" | "")
 }
 
-fn objects(names: &Names, bucket: &str, query: List, at: Option<u64>) -> Result<wire::Listing, ApiError> {
+fn objects(
+    names: &Names,
+    bucket: &str,
+    query: List,
+    at: Option<u64>,
+    item: Describe<'_>,
+) -> Result<wire::Listing, ApiError> {
     let wanted = ListQuery {
         prefix: query.prefix,
         after: paging::place(query.cursor.as_deref())?,
@@ -89,14 +99,14 @@ fn objects(names: &Names, bucket: &str, query: List, at: Option<u64>) -> Result<
     };
     let items = page.objects.iter();
     Ok(wire::Listing {
-        items: items.map(|(key, record)| describe(bucket, key, record)).collect(),
+        items: items.map(|(key, record)| item(key, record)).collect(),
         prefixes: page.prefixes,
         next: page.next.map(|last| paging::cursor(&last)),
         position: at.map_or_else(|| names.position(), Ok)?,
     })
 }
 
-fn versions(names: &Names, bucket: &str, query: List) -> Result<wire::Listing, ApiError> {
+fn versions(names: &Names, bucket: &str, query: List, item: Describe<'_>) -> Result<wire::Listing, ApiError> {
     let (key, version) = match paging::place::<(String, Option<String>)>(query.cursor.as_deref())? {
         Some((key, version)) => (Some(key), version),
         None => (None, None),
@@ -114,7 +124,7 @@ fn versions(names: &Names, bucket: &str, query: List) -> Result<wire::Listing, A
         items: items
             .map(|entry| wire::Object {
                 latest: Some(entry.latest),
-                ..describe(bucket, &entry.key, &entry.record)
+                ..item(&entry.key, &entry.record)
             })
             .collect(),
         prefixes: page.prefixes,

@@ -3,6 +3,7 @@
 use crate::buckets::Paging;
 use crate::gateway::Shared;
 use crate::paging::{self, page};
+use crate::permit::May;
 use crate::{ApiError, body, wire};
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
@@ -90,6 +91,7 @@ pub(crate) async fn show(
 /// `POST /api/v1/locks/{*name}`
 pub(crate) async fn acquire(
     State(shared): State<Arc<Shared>>,
+    Extension(may): Extension<May>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     headers: HeaderMap,
@@ -104,10 +106,13 @@ pub(crate) async fn acquire(
             hex::encode(shared.context().rng.bytes::<16>())
         }),
         ttl_s: wanted.ttl_s.unwrap_or(TTL_S),
-        wait: Duration::from_secs(wanted.wait_s),
+        wait: may.limit_wait(Duration::from_secs(wanted.wait_s)),
     };
-    let held = service(&shared)?.acquire(request, &caller).await?;
-    Ok((StatusCode::CREATED, Json(lock(held))))
+    let held = service(&shared)?.acquire(request, &caller).await;
+    if held.is_err() {
+        may.check_credentials()?;
+    }
+    Ok((StatusCode::CREATED, Json(lock(held?))))
 }
 
 /// `PUT /api/v1/locks/{*name}`

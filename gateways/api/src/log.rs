@@ -183,7 +183,7 @@ fn allowed(shared: &Shared, may: &May, tenant: &Tenant, filter: &Filter) -> Resu
     match filter.bucket() {
         Some(bucket) if tenant == shared.tenant() => {
             may.past(Action::ListBucketVersions, bucket, None)?;
-            may.since(bucket)
+            may.first_event(bucket)
         }
         _ => may.oversee().map(|()| 0),
     }
@@ -199,7 +199,8 @@ pub(crate) async fn read(
 ) -> Result<Response, ApiError> {
     let tenant = meant(&shared, range.tenant)?;
     let (since, until) = (range.since.as_deref(), range.until.as_deref());
-    let filter = Filter::new(range.stream, range.kind.as_deref(), range.actor, since, until)?;
+    let filter =
+        Filter::new(range.stream, range.kind.as_deref(), range.actor, since, until)?.visible_to(&may);
     let first = allowed(&shared, &may, &tenant, &filter)?.max(1);
     let raw = headers
         .get(header::ACCEPT)
@@ -294,7 +295,7 @@ pub(crate) async fn live(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let tenant = meant(&shared, live.tenant)?;
-    let filter = Filter::new(live.stream, live.kind.as_deref(), live.actor, None, None)?;
+    let filter = Filter::new(live.stream, live.kind.as_deref(), live.actor, None, None)?.visible_to(&may);
     let first = allowed(&shared, &may, &tenant, &filter)?.max(1);
     let seen = headers
         .get("last-event-id")
@@ -303,8 +304,9 @@ pub(crate) async fn live(
         .map(|seen| seen.saturating_add(1))
         .or(live.from)
         .map(|from| from.max(first));
-    let subscriber = Subscriber::new(&shared.hubs, shared.context(), &tenant, filter, from);
-    let mut response = Response::new(Body::from_stream(subscriber.stream()));
+    let subscriber = Subscriber::new(&shared.hubs, shared.context(), &tenant, filter.clone(), from);
+    let check = move |may: &May| allowed(&shared, may, &tenant, &filter).map(drop);
+    let mut response = may.guard_events(Body::from_stream(subscriber.stream()), check);
     let headers = response.headers_mut();
     headers.insert(
         header::CONTENT_TYPE,

@@ -34,10 +34,8 @@ pub(crate) async fn meta(
 ) -> Result<Json<wire::Meta>, ApiError> {
     let at = position(&shared, asked.at.as_deref())?;
     may.at(&bucket, at)?;
-    let since = may.since(&bucket)?;
     let names = shared.context().views.names()?;
-    let mut states = names.versions(&bucket, &key)?;
-    states.retain(|state| state.seq >= since);
+    let states = may.visible(&bucket, &key, names.versions(&bucket, &key)?)?;
     let then = match (&asked.version, at) {
         (None, Some(at)) => names.object_at(&bucket, &key, at)?.map(|record| record.seq),
         _ => None,

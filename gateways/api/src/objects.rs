@@ -14,7 +14,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use stead_event::{Position, TextMap, Timestamp};
 use stead_gateway::Caller;
-use stead_gateway::access::Action;
+use stead_gateway::access::{Action, Guarded};
 use stead_gateway::objects::{
     ByteRange, ChecksumSpec, CopyRequest, DeleteRequest, DeleteTarget, GetRequest, Lock, PutRequest, Verify,
 };
@@ -109,7 +109,7 @@ pub(crate) async fn get(
         at,
         range: headers.get(header::RANGE).map(range).transpose()?,
     };
-    let record = shared.reader.head(&request)?;
+    let record = may.find(&shared.reader, &request)?;
     let mut response = Response::new(Body::empty());
     tell(response.headers_mut(), &record);
     if method == Method::HEAD {
@@ -137,7 +137,8 @@ pub(crate) async fn get(
         .headers_mut()
         .insert(header::CONTENT_LENGTH, length.into());
     shared.context().metrics.sent("api", length);
-    *response.body_mut() = Body::new(opened.body);
+    let check = may.read_check(&request, record);
+    *response.body_mut() = Body::new(Guarded::new(shared.context(), opened.body, check));
     Ok(response)
 }
 
@@ -348,17 +349,22 @@ fn may_copy(
         None => may.object(Action::GetObject, bucket, key, version)?,
     }
     may.object(Action::PutObject, &wanted.bucket, &wanted.key, None)?;
-    let source = shared.reader.head(&GetRequest {
-        who: &caller.identity,
-        bucket,
-        key,
-        version,
-        at,
-        range: None,
-    })?;
+    let source = may.find(
+        &shared.reader,
+        &GetRequest {
+            who: &caller.identity,
+            bucket,
+            key,
+            version,
+            at,
+            range: None,
+        },
+    )?;
     if !source.tags.is_empty() {
         if at.is_none() {
             may.object(Action::GetObjectTagging, bucket, key, version)?;
+        } else if shared.context().access().bucket(bucket)?.is_some() {
+            may.not_denied(Action::GetObjectTagging, bucket, key)?;
         }
         may.not_denied(Action::PutObjectTagging, &wanted.bucket, &wanted.key)?;
     }

@@ -5,12 +5,19 @@
 //! Where the path does not tell what an endpoint is about, its handler asks [`May`]. An endpoint that is not
 //! named here is for the administrator.
 
+mod history;
+mod streams;
+
+pub(crate) use streams::ReadCheck;
+
 use crate::ApiError;
+use crate::auth::Until;
+use crate::listing::truth;
 use http::Method;
 use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use stead_event::Position;
 use stead_gateway::access::policy::{Key, Values};
 use stead_gateway::access::{Action, Ask, Object};
@@ -76,7 +83,9 @@ fn rule(first: &str, method: &Method, of_object: bool, query: &str) -> Rule {
         ("objects", _) if reads && of_object && has("at") => Rule::Past(Action::GetObjectVersion),
         ("objects", _) if reads && has("at") => Rule::Past(Action::ListBucketVersions),
         ("objects", _) if reads && of_object => Rule::Is(Action::GetObject),
-        ("objects", _) if reads && has("versions") => Rule::Is(Action::ListBucketVersions),
+        ("objects", _) if reads && value(query, "versions").is_some_and(|flag| truth(&flag)) => {
+            Rule::Is(Action::ListBucketVersions)
+        }
         ("objects", _) if reads => Rule::Is(Action::ListBucket),
         ("objects", &Method::PUT) => Rule::Is(Action::PutObject),
         ("objects", &Method::DELETE) => Rule::Is(Action::DeleteObject),
@@ -98,12 +107,16 @@ pub(crate) struct May {
     context: ReadContext,
     who: Arc<Identity>,
     known: Arc<Known>,
+    until: Option<Until>,
+    key_start: OnceLock<Position>,
 }
 
 impl May {
     /// Of a request.
-    pub(crate) fn new(context: &ReadContext, caller: &Caller, request: &Parts) -> Self {
+    pub(crate) fn new(context: &ReadContext, caller: &Caller, until: Option<Until>, request: &Parts) -> Self {
         Self {
+            until,
+            key_start: OnceLock::new(),
             context: context.clone(),
             who: caller.identity.clone(),
             known: Arc::new(Known::of(caller, request)),
@@ -158,14 +171,14 @@ impl May {
         Ok(self.context.access().check(&ask)?)
     }
 
-    /// To list what begins so.
-    pub(crate) fn list(&self, bucket: &str, prefix: &str) -> Result<(), ApiError> {
-        let known = Known {
-            prefix: Some(prefix.to_owned()),
-            ..(*self.known).clone()
-        };
-        let ask = self.ask(Action::ListBucket, bucket, None).values(&known);
-        Ok(self.context.access().check(&ask)?)
+    /// Authorizes listing a prefix, now or in the past.
+    pub(crate) fn list(&self, bucket: &str, prefix: &str, past: bool) -> Result<(), ApiError> {
+        let mut may = self.clone();
+        Arc::make_mut(&mut may.known).prefix = Some(prefix.to_owned());
+        match past {
+            true => may.past(Action::ListBucketVersions, bucket, None),
+            false => may.bucket(Action::ListBucket, bucket),
+        }
     }
 
     /// That no policy forbids something which otherwise comes with what is permitted.
@@ -181,6 +194,9 @@ impl May {
         // The administrator also sees what was in a bucket that is gone, and whose policy is gone with it.
         if access.bucket(bucket)?.is_some() {
             access.check_not_denied(&self.ask(action, bucket, key))?;
+            // History includes the present, so a Deny of the unversioned action applies too.
+            let unversioned = key.map_or(Action::ListBucket, |_| Action::GetObject);
+            access.check_not_denied(&self.ask(unversioned, bucket, key))?;
         }
         Ok(())
     }
@@ -219,7 +235,12 @@ fn value(query: &str, name: &str) -> Option<String> {
         .split('&')
         .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
     let (_, value) = pairs.find(|(found, _)| percent_decode_str(found).decode_utf8_lossy() == name)?;
-    Some(percent_decode_str(value).decode_utf8_lossy().into_owned())
+    // Decode as the handlers do, so that the policy sees the value that they use.
+    Some(
+        percent_decode_str(&value.replace('+', " "))
+            .decode_utf8_lossy()
+            .into_owned(),
+    )
 }
 
 /// What a condition may ask of the request.
@@ -239,7 +260,9 @@ impl Known {
             let value = request.headers.get(name)?;
             Some(String::from_utf8_lossy(value.as_bytes()).into_owned())
         };
-        let query = request.uri.query().unwrap_or_default();
+        // Other endpoints ignore the listing parameters, so these must not satisfy a condition there.
+        let lists = request.uri.path().starts_with("/api/v1/objects/");
+        let query = request.uri.query().filter(|_| lists).unwrap_or_default();
         let remote = || {
             let remote: SocketAddr = caller.via.remote.as_ref()?.parse().ok()?;
             Some(remote.ip().to_canonical().to_string())

@@ -38,7 +38,7 @@ pub(crate) async fn proven(
     match event.stream.strip_prefix("bucket/") {
         Some(bucket) if tenant == *shared.tenant() && may.oversee().is_err() => {
             may.past(Action::ListBucketVersions, bucket, None)?;
-            may.at(bucket, Some(position))?;
+            may.event(bucket, &event)?;
         }
         _ => may.oversee()?,
     }

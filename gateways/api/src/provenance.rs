@@ -12,7 +12,7 @@ use axum::{Extension, Json};
 use memchr::memmem;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use stead_event::body::Versioning;
 use stead_event::event::line_cid;
@@ -51,7 +51,9 @@ pub(crate) async fn bucket_history(
         Filter::of_stream(&format!("bucket/{bucket}")),
     );
     let mut facts = search(&shared, &lines, b"\"kind\":\"bucket.", |_| true)?;
-    facts.retain(|fact| fact.position >= since);
+    let first = may.first_event(&bucket)?;
+    // Every caller sees the bucket's creation.
+    facts.retain(|fact| fact.position == since || fact.position >= first);
     if facts.is_empty() {
         return Err(ObjectError::NoSuchBucket(bucket).into());
     }
@@ -72,18 +74,19 @@ pub(crate) async fn history(
     Path((bucket, key)): Path<(String, String)>,
     Query(depth): Query<Depth>,
 ) -> Result<Json<wire::History>, ApiError> {
-    let since = may.since(&bucket)?;
+    let first = may.first_event(&bucket)?;
     let names = shared.context().views.names()?;
-    let known = names.versions(&bucket, &key)?;
+    let known = may.visible(&bucket, &key, names.versions(&bucket, &key)?)?;
     let pruned = names.pruned_before()?.is_some();
     let full = known.is_empty() || depth.full.as_deref().is_some_and(truth);
     let facts = if full {
-        whole_history(&shared, &bucket, &key)?
+        whole_history(&shared, &may, &bucket, &key)?
     } else {
         states(&shared, &known)?
     };
     let mut facts = with_versions(facts, &names, &bucket, &known)?;
-    facts.retain(|fact| fact.position >= since);
+    let visible: HashSet<Position> = known.iter().map(|state| state.seq).collect();
+    facts.retain(|fact| fact.position >= first || visible.contains(&fact.position));
     if facts.is_empty() {
         return Err(ObjectError::NoSuchKey { bucket, key }.into());
     }
@@ -138,7 +141,7 @@ pub(crate) async fn why(
                         .next("write path= like photos/2026/a.jpg")
                 })?;
             may.past(Action::GetObjectVersion, bucket, Some(key))?;
-            why_key(&shared, may.since(bucket)?, bucket, key, &about.which).map(Json)
+            why_key(&shared, &may, bucket, key, &about.which).map(Json)
         }
         (None, Some(cid)) => {
             may.oversee()?;
@@ -157,21 +160,23 @@ pub(crate) async fn why(
 
 fn why_key(
     shared: &Shared,
-    since: Position,
+    may: &May,
     bucket: &str,
     key: &str,
     which: &Which,
 ) -> Result<wire::Why, ApiError> {
     let at = position(shared, which.at.as_deref())?;
     let names = shared.context().views.names()?;
-    let mut versions = names.versions(bucket, key)?;
-    versions.retain(|record| record.seq >= since);
+    let all = names.versions(bucket, key)?;
     let meant = |record: &&ObjectRecord| match (&which.version, at) {
         (Some(version), _) => record.version_id() == version.as_str() && record.listed,
         (None, Some(at)) => record.seq <= at,
         (None, None) => true,
     };
-    let Some(chosen) = versions.iter().find(meant) else {
+    // Select before filtering, so that a hidden state is not replaced by an older one.
+    let selected = all.iter().find(meant).map(|record| record.seq);
+    let versions = may.visible(bucket, key, all)?;
+    let Some(chosen) = versions.iter().find(|record| Some(record.seq) == selected) else {
         if at.is_none() && names.bucket(bucket)?.is_none() && versions.is_empty() {
             return Err(ObjectError::NoSuchBucket(bucket.to_owned()).into());
         }
@@ -250,7 +255,7 @@ fn why_cid(shared: &Shared, cid: &Cid) -> Result<wire::Why, ApiError> {
 }
 
 /// The CID of the bytes that an event brought.
-fn content(body: &Body) -> Option<&Cid> {
+pub(crate) fn content(body: &Body) -> Option<&Cid> {
     match body {
         Body::ObjectPut(put) => Some(&put.cid),
         Body::UploadPart(part) => Some(&part.cid),
@@ -293,11 +298,11 @@ fn with_versions(
 }
 
 /// Every event about a key, from the log itself.
-fn whole_history(shared: &Shared, bucket: &str, key: &str) -> Result<Vec<wire::Fact>, ApiError> {
+fn whole_history(shared: &Shared, may: &May, bucket: &str, key: &str) -> Result<Vec<wire::Fact>, ApiError> {
     let lines = Lines::new(
         shared.context(),
         shared.tenant(),
-        Filter::of_stream(&format!("bucket/{bucket}")),
+        Filter::of_stream(&format!("bucket/{bucket}")).visible_to(may),
     );
     search(shared, &lines, &field("key", key), |event| match &event.body {
         Body::ObjectPut(body) => body.key == key,

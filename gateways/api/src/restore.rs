@@ -48,6 +48,10 @@ pub(crate) async fn undelete(
     let Some(last) = states.iter().find(|state| !state.marker) else {
         return Err(ObjectError::NoSuchKey { bucket, key }.into());
     };
+    if may.predates_key(last)? {
+        return Err(ObjectError::NoSuchKey { bucket, key }.into());
+    }
+    may.read_past(&bucket, &key, last)?;
     let request = CopyRequest {
         protect: stead_gateway::objects::Protect::AsBucket,
         source_customer_key: None,

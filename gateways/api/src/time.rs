@@ -2,9 +2,10 @@
 
 use crate::gateway::Shared;
 use crate::log::event_at;
+use crate::permit::May;
 use crate::{ApiError, wire};
-use axum::Json;
 use axum::extract::{Path, Query, State};
+use axum::{Extension, Json};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub(crate) async fn at(
 /// `GET /api/v1/timeline/{bucket}`
 pub(crate) async fn timeline(
     State(shared): State<Arc<Shared>>,
+    Extension(may): Extension<May>,
     Path(bucket): Path<String>,
 ) -> Result<Json<wire::Timeline>, ApiError> {
     let names = shared.context().views.names()?;
@@ -41,11 +43,18 @@ pub(crate) async fn timeline(
     };
     let position = names.position()?;
     let time = event_at(shared.context(), shared.tenant(), position)?.at;
-    Ok(Json(wire::Timeline {
-        first: wire::Moment {
+    let first = match may.first_snapshot()? {
+        position if position > record.id => wire::Moment {
+            position,
+            time: event_at(shared.context(), shared.tenant(), position)?.at,
+        },
+        _ => wire::Moment {
             position: record.id,
             time: record.created,
         },
+    };
+    Ok(Json(wire::Timeline {
+        first,
         last: wire::Moment { position, time },
         kept_since: names.pruned_before()?,
     }))

@@ -37,6 +37,7 @@ pub trait Blocks: Send + Sync + 'static {
 #[async_trait]
 impl Blocks for PublishedBlocks {
     async fn get(&self, cid: &Cid) -> Option<Bytes> {
+        self.wait_for_policy().await.ok()?;
         match PublishedBlocks::get(self, cid).await {
             Ok(found) => found,
             Err(error) => {
@@ -47,6 +48,6 @@ impl Blocks for PublishedBlocks {
     }
 
     async fn has(&self, cid: &Cid) -> bool {
-        matches!(self.size(cid), Ok(Some(_)))
+        self.wait_for_policy().await.is_ok() && matches!(self.size(cid), Ok(Some(_)))
     }
 }

@@ -64,6 +64,9 @@ impl Ipfs {
             }
             _ => return ("Other", Ok(not_allowed())),
         }
+        if let Err(error) = self.blocks().wait_for_policy().await {
+            return ("Other", Err(error.into()));
+        }
         if let Some(answered) = self.routing(parts) {
             return ("Routing", answered);
         }

@@ -27,6 +27,10 @@ impl Ipfs {
         let found = found
             .filter(|publication| publication.active)
             .ok_or(Refusal::Absent)?;
+        let access = self.context().access().bucket(&found.bucket)?;
+        if access.is_none_or(|access| access.blocks_publishing()) {
+            return Err(Refusal::Absent);
+        }
         let root = found.root.ok_or(Refusal::Absent)?.cid;
         Ok((found, root))
     }

@@ -107,7 +107,8 @@ impl S3Gateway {
         describe_slice(ask, &record, &slice, &mut answer);
         headers::override_with(&mut answer, ask.query)?;
         let body = if with_body {
-            self.bytes(&record, &slice, key.as_ref()).await?
+            let body = self.bytes(&record, &slice, key.as_ref()).await?;
+            self.guard_download(ask, record, version, body)
         } else {
             Body::empty()
         };

@@ -19,6 +19,7 @@ mod cors;
 mod data;
 mod dates;
 mod details;
+mod download;
 mod elements;
 mod errors;
 mod facts;

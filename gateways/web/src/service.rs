@@ -10,6 +10,7 @@ use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use serde::{Deserialize, Serialize};
+use stead_gateway::access::Guarded;
 use stead_gateway::listen::{Body, Peer};
 use stead_gateway::metrics::Answered;
 use stead_gateway::{Code, codes};
@@ -213,9 +214,11 @@ impl Web {
             Ok(whole) if json => whole.to_bytes(),
             _ => Bytes::new(),
         };
+        let owner_key = Some(self.0.options.owner_key.as_str())
+            .filter(|key| self.0.context.credentials().find(key).is_ok());
         let entered = serde_json::from_slice::<SignInRequest>(&bytes)
             .ok()
-            .and_then(|request| self.0.doors.enter(&request.token));
+            .and_then(|request| self.0.doors.enter(&request.token, owner_key));
         let Some(entered) = entered else {
             tracing::info!("a sign-in with a link that is used, expired or wrong");
             return problem(
@@ -296,6 +299,9 @@ impl Web {
         if !trusted || !guard::is_same_origin(&parts) {
             return foreign();
         }
+        let id = guard::cookie(&parts.headers, &self.0.cookie)
+            .unwrap_or_default()
+            .to_owned();
         // The cookie and whatever else vouches for somebody stay here.
         parts.headers.remove(COOKIE);
         parts.headers.remove(AUTHORIZATION);
@@ -311,6 +317,15 @@ impl Web {
             .get(CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
         headers::data(response.headers_mut(), &uri);
+        // A running download counts as activity; an open event stream does not.
+        let sessions = self.0.doors.clone();
+        let check = move || {
+            sessions
+                .is_open(&id, !streams)
+                .then_some(())
+                .ok_or("the console session has ended")
+        };
+        response = response.map(|body| boxed(Guarded::new(&self.0.context, body, check)));
         if streams {
             response = response.map(|body| boxed(Following::new(body, session.alive)));
         }

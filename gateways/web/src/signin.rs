@@ -206,11 +206,29 @@ impl SignIn {
         }
     }
 
-    /// Uses a link up. `None` where there is none such, any more.
-    pub(crate) fn enter(&self, token: &str) -> Option<Entered> {
+    /// Redeems a link; `None` if it is unknown or expired. The owner's session is bound to `owner_key`, if given, and
+    /// ends when that key is revoked.
+    pub(crate) fn enter(&self, token: &str, owner_key: Option<&str>) -> Option<Entered> {
         let (id, csrf) = (self.secret(), self.secret());
-        let entered = self.tables(|tables, now| tables.enter(&hash(token), hash(&id), csrf, now));
-        entered.then_some(Entered { id })
+        self.tables(|tables, now| {
+            if !tables.enter(&hash(token), hash(&id), csrf, now) {
+                return None;
+            }
+            let session = tables.sessions.last_mut()?;
+            if let (Who::Owner, Some(key)) = (&session.who, owner_key) {
+                session.who = Who::Key(key.to_owned());
+            }
+            Some(Entered { id })
+        })
+    }
+
+    /// Whether a session is still open. With `active`, this also resets its idle timeout.
+    pub(crate) fn is_open(&self, id: &str, active: bool) -> bool {
+        let wanted = hash(id);
+        self.tables(|tables, now| match active {
+            true => tables.find(&wanted, now).is_some(),
+            false => tables.sessions.iter().any(|open| same(&open.hash, &wanted)),
+        })
     }
 
     /// The session of a cookie, which is thereby used.

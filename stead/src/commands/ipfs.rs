@@ -46,6 +46,9 @@ async fn publish(global: &Global, text: &str) -> Result<(), Failure> {
         "{}/{} is public\n\n  now     {root}\n  always  /ipns/{}",
         done.bucket, done.prefix, done.ipns
     ));
+    if done.filtered {
+        output::line("\nObjects that the bucket policy denies to anonymous users are omitted.");
+    }
     Ok(())
 }
 
@@ -82,7 +85,10 @@ async fn list(global: &Global, client: &Client) -> Result<(), Failure> {
     for publication in &answer.published {
         table.row([
             format!("{}/{}", publication.bucket, publication.prefix),
-            publication.cid.clone().unwrap_or_else(|| "being made".into()),
+            match publication.suspended {
+                true => "suspended by Block Public Access".into(),
+                false => publication.cid.clone().unwrap_or_else(|| "being made".into()),
+            },
             publication.ipns.clone(),
             publication
                 .entries

@@ -67,16 +67,6 @@ fn list(global: &Global, answer: &wire::Page<wire::Key>) {
     ];
     let mut table = Table::new(&columns).or("no access keys: `stead key create NAME` makes one");
     for key in &answer.items {
-        let verb = if key.scope.read_only {
-            "read"
-        } else {
-            "read and write"
-        };
-        let what = match key.scope.buckets.as_slice() {
-            [] if key.scope.read_only || key.name == "root" => "everything".to_owned(),
-            [] => "what is its user's".to_owned(),
-            buckets => buckets.join(", "),
-        };
         let state = key.revoked.map_or("active".to_owned(), |at| {
             format!("revoked {}", output::moment(at))
         });
@@ -85,10 +75,23 @@ fn list(global: &Global, answer: &wire::Page<wire::Key>) {
             key.name.clone(),
             // Enough to tell users apart; --json has all of it.
             key.id.chars().take(12).collect(),
-            format!("{verb} {what}"),
+            permissions(key),
             output::moment(key.created),
             state,
         ]);
     }
     table.print();
+}
+
+/// Older nodes do not describe a key's permissions; show its scope instead.
+fn permissions(key: &wire::Key) -> String {
+    if !key.permissions.is_empty() {
+        return key.permissions.clone();
+    }
+    let verb = if key.scope.read_only {
+        "read"
+    } else {
+        "read and write"
+    };
+    format!("{verb} {}", key.scope.buckets.join(", "))
 }

@@ -37,6 +37,12 @@ pub struct IpfsPublication {
     pub bytes: Option<u64>,
     /// Events of the log that were not looked at yet.
     pub behind: u64,
+    /// Block Public Access is on, so nothing is served.
+    #[serde(default)]
+    pub suspended: bool,
+    /// The bucket policy denies some reads, so objects may be omitted.
+    #[serde(default)]
+    pub filtered: bool,
 }
 
 /// A DAG from elsewhere that is kept.

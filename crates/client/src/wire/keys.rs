@@ -26,6 +26,9 @@ pub struct Key {
     pub id: String,
     #[schemars(with = "KeyScope")]
     pub scope: Scope,
+    /// The key's permissions in words, before bucket policies apply.
+    #[serde(default)]
+    pub permissions: String,
     #[schemars(with = "String")]
     pub created: Timestamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]

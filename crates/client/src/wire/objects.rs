@@ -55,9 +55,12 @@ pub struct Bucket {
     /// The name of whoever made it.
     #[serde(default)]
     pub owner: String,
-    /// Whether it is published to IPFS.
+    /// Whether it is published to IPFS and not suspended by Block Public Access.
     #[serde(default)]
     pub public_ipfs: bool,
+    /// Whether its policy or ACL grants public access that Block Public Access does not override.
+    #[serde(default)]
+    pub public_s3: bool,
     /// How many nodes have its blocks, where it says so; else as many as is usual.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<u8>,

@@ -33,3 +33,6 @@ pub struct Explanation {
     pub meaning: String,
     pub next: String,
 }
+
+/// Starts the last line of an event stream that lost its authorization. A [`Problem`] follows, as JSON.
+pub const STREAM_CLOSED: &str = ": closed ";

@@ -81,10 +81,20 @@ impl BucketAccess {
     /// Whether it lets everybody in, by its list or its policy. A policy is what it says, also where the public access
     /// block restricts whom it lets in.
     pub fn is_public(&self) -> bool {
-        let counts = self.owns().has_lists() && !self.blocks().ignore_public_acls;
-        let by_list = counts && grants::is_public(&self.acl);
-        let by_policy = matches!(&self.policy, Some(Ok(policy)) if policy.is_public());
-        by_list || by_policy
+        self.has_public_acl() || self.has_public_policy()
+    }
+
+    /// Whether a public ACL or policy is in effect, after Block Public Access.
+    pub fn is_effectively_public(&self) -> bool {
+        self.has_public_acl() || (self.has_public_policy() && !self.blocks().restrict_public_buckets)
+    }
+
+    fn has_public_acl(&self) -> bool {
+        self.owns().has_lists() && !self.blocks().ignore_public_acls && grants::is_public(&self.acl)
+    }
+
+    fn has_public_policy(&self) -> bool {
+        matches!(&self.policy, Some(Ok(policy)) if policy.is_public())
     }
 
     /// The canonical id of an object's owner.

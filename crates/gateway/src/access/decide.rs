@@ -5,6 +5,7 @@ use super::values::{Known, Said};
 use super::{Access, Action, Ask, BucketAccess, Effect, Need, Object, On, Wanted, grants};
 use crate::Identity;
 use crate::objects::ObjectError;
+use stead_event::TextMap;
 use stead_view::ObjectRecord;
 
 impl Access {
@@ -55,6 +56,21 @@ impl Access {
         } else {
             Ok(())
         }
+    }
+
+    /// Whether the policy denies `s3:GetObject` or `s3:GetObjectVersion` for an object state with these tags.
+    ///
+    /// # Errors
+    /// If the view cannot be read.
+    pub fn denies_state(&self, ask: &Ask<'_>, tags: &TextMap) -> Result<bool, ObjectError> {
+        if ask.who.is_local() {
+            return Ok(false);
+        }
+        Ok(self.bucket(ask.bucket)?.is_some_and(|bucket| {
+            let denies =
+                |action| self.judge_with(&Ask { action, ..*ask }, &bucket, Some(tags)) == Verdict::Deny;
+            denies(Action::GetObject) || denies(Action::GetObjectVersion)
+        }))
     }
 
     /// Whether whoever may put an object may say with it who else may what: `ask` is for [`Action::PutObjectAcl`].
@@ -149,9 +165,14 @@ impl Access {
 
     /// What the policy says.
     fn judge(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> Verdict {
+        self.judge_with(ask, bucket, None)
+    }
+
+    /// Evaluates the policy, with `tags` in place of the object's if given.
+    fn judge_with(&self, ask: &Ask<'_>, bucket: &BucketAccess, tags: Option<&TextMap>) -> Verdict {
         match &bucket.policy {
             None => Verdict::Silent,
-            Some(Ok(policy)) => self.put_to(ask, bucket, |who, resource, values| {
+            Some(Ok(policy)) => self.put_to(ask, bucket, tags, |who, resource, values| {
                 policy.judge(who, ask.action, resource, values)
             }),
             Some(Err(error)) => {
@@ -163,7 +184,7 @@ impl Access {
 
     /// Whether the policy permits something under conditions on the list that comes along.
     fn permits_lists(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> bool {
-        matches!(&bucket.policy, Some(Ok(policy)) if self.put_to(ask, bucket, |who, resource, values| {
+        matches!(&bucket.policy, Some(Ok(policy)) if self.put_to(ask, bucket, None, |who, resource, values| {
             policy.permits_lists(who, ask.action, resource, values)
         }))
     }
@@ -173,6 +194,7 @@ impl Access {
         &self,
         ask: &Ask<'_>,
         bucket: &BucketAccess,
+        tags: Option<&TextMap>,
         policy: impl FnOnce(Subject<'_>, &str, &dyn Values) -> T,
     ) -> T {
         let resource = match ask.key.filter(|_| ask.action.on() == On::Object) {
@@ -180,6 +202,7 @@ impl Access {
             None => ask.bucket.to_owned(),
         };
         let tag = |name: &str| match ask.object {
+            _ if tags.is_some() => tags?.get(name).cloned(),
             Object::There(record) => record.tags.get(name).cloned(),
             Object::Missing => None,
             Object::Unread => self.object(ask).ok()??.tags.get(name).cloned(),

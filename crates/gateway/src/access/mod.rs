@@ -16,9 +16,12 @@ mod block;
 mod bucket;
 mod decide;
 pub mod grants;
+mod guard;
+pub(crate) mod history;
 mod new;
 mod ownership;
 pub mod policy;
+mod publishing;
 mod users;
 mod values;
 
@@ -27,8 +30,10 @@ pub use ask::{Ask, Object};
 pub use block::PublicAccessBlock;
 pub use bucket::{BucketAccess, document};
 pub use grants::Canned;
+pub use guard::Guarded;
 pub use new::{Belongs, Wanted};
 pub use ownership::Ownership;
+pub(crate) use publishing::PublishRules;
 pub use users::{ADMINISTRATOR, ANONYMOUS, ANONYMOUS_ID, Users};
 
 use crate::Identity;
@@ -143,7 +148,6 @@ impl Access {
             return who.is_restricted();
         }
         // The key's own scope: what the holder of a token took away permits nothing.
-        let scope = who.key_scope();
-        !scope.buckets.is_empty() || (scope.read_only && !users.has_whole_key(&who.canonical_id))
+        users.scope_grants_access(&who.canonical_id, who.key_scope())
     }
 }

@@ -1,6 +1,7 @@
 //! The users of this node: names and canonical ids, both ways.
 
 use std::collections::{HashMap, HashSet};
+use stead_event::body::Scope;
 use stead_view::KeyRecord;
 
 /// The name of the node's administrator.
@@ -68,6 +69,11 @@ impl Users {
     /// Whether a user has, or had, an access key without any restriction.
     pub fn has_whole_key(&self, id: &str) -> bool {
         self.whole.contains(id)
+    }
+
+    /// Whether the scope of a user's key grants access by itself, rather than only limiting the user's permissions.
+    pub fn scope_grants_access(&self, id: &str, scope: &Scope) -> bool {
+        !scope.buckets.is_empty() || (scope.read_only && !self.has_whole_key(id))
     }
 
     /// The administrator's canonical id; empty where no key was ever made for it.

@@ -1,8 +1,12 @@
 //! The seam to everybody who serves blocks to the public: the HTTP gateway, a bitswap node.
 
+use super::IpfsError;
+use super::barrier::Barrier;
 use crate::ReadContext;
 use crate::objects::ObjectError;
 use bytes::Bytes;
+use std::collections::HashSet;
+use std::sync::Arc;
 use stead_block::{BlockError, LocalStore, ipld};
 use stead_event::Cid;
 use stead_runtime::blocking;
@@ -17,6 +21,9 @@ pub struct PublishedBlocks {
     context: ReadContext,
     /// `None` where whoever asks may see everything.
     index: Option<Index>,
+    /// Blocks that are withheld although there is no index, as version 1 CIDs.
+    denied: Arc<HashSet<Cid>>,
+    barrier: Barrier,
 }
 
 impl PublishedBlocks {
@@ -25,12 +32,38 @@ impl PublishedBlocks {
         Self {
             context,
             index: Some(index),
+            denied: Arc::default(),
+            barrier: Barrier::default(),
         }
     }
 
-    /// Every block there is, for somebody who may see them all.
-    pub(crate) fn all(context: ReadContext) -> Self {
-        Self { context, index: None }
+    /// Every stored block except `denied`, for an authorized caller.
+    pub(crate) fn all(context: ReadContext, denied: HashSet<Cid>) -> Self {
+        Self {
+            context,
+            index: None,
+            denied: Arc::new(denied),
+            barrier: Barrier::default(),
+        }
+    }
+
+    /// Waits until recent policy, Block Public Access and tag changes are in effect. Call it once per request.
+    ///
+    /// # Errors
+    /// [`ObjectError::Busy`] on timeout.
+    pub async fn wait_for_policy(&self) -> Result<(), ObjectError> {
+        match &self.index {
+            Some(index) => self.barrier.wait(&self.context, index).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if a file that is being sent is no longer public.
+    pub(super) fn check_public(&self, cid: &Cid) -> Result<(), ObjectError> {
+        match self.is_public(cid)? {
+            true => Ok(()),
+            false => Err(IpfsError::Missing(Box::new(*cid)).into()),
+        }
     }
 
     /// What it reads through.
@@ -51,7 +84,10 @@ impl PublishedBlocks {
         let now = self.context.clock.now_micros();
         Ok(match &self.index {
             Some(index) => index.is_public(cid, now)?,
-            None => self.context.store.contains(cid),
+            None => {
+                self.context.store.contains(cid)
+                    && !self.denied.contains(&Cid::new_v1(cid.codec(), *cid.hash()))
+            }
         })
     }
 

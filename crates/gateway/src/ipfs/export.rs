@@ -3,6 +3,7 @@
 use super::car::{CarPieces, Scope};
 use super::{BlockBody, IpfsError, PublishedBlocks, Walked};
 use crate::objects::{ObjectError, Objects};
+use std::collections::HashSet;
 use stead_event::Cid;
 
 impl Objects {
@@ -10,10 +11,22 @@ impl Objects {
     pub async fn export(&self, cid: Cid, only_public: bool) -> Result<BlockBody, ObjectError> {
         let context = self.context().read_only().clone();
         let blocks = match (only_public, context.published()) {
-            (false, _) => PublishedBlocks::all(context.clone()),
+            (false, _) => PublishedBlocks::all(context.clone(), HashSet::new()),
             (true, Some(index)) => PublishedBlocks::new(context.clone(), index.clone()),
             (true, None) => return Err(IpfsError::Missing(Box::new(cid)).into()),
         };
+        blocks.wait_for_policy().await?;
+        self.export_from(blocks, cid).await
+    }
+
+    /// Exports a DAG whether or not it is public, and fails on reaching a block in `denied` (version 1 CIDs).
+    pub async fn export_except(&self, cid: Cid, denied: HashSet<Cid>) -> Result<BlockBody, ObjectError> {
+        let blocks = PublishedBlocks::all(self.context().read_only().clone(), denied);
+        self.export_from(blocks, cid).await
+    }
+
+    async fn export_from(&self, blocks: PublishedBlocks, cid: Cid) -> Result<BlockBody, ObjectError> {
+        let context = self.context().read_only().clone();
         let found = match blocks.walk(cid, &[]).await? {
             Walked::Found(found) => found,
             Walked::Absent | Walked::NoEntry(_) => return Err(IpfsError::Missing(Box::new(cid)).into()),

@@ -166,7 +166,9 @@ impl PublishedBlocks {
             return Ok(BlockBody::of(Bytes::new()));
         }
         let length = range.end - range.start;
-        let pieces = FilePieces::new(self.store().clone(), root, size, range);
+        let blocks = self.clone();
+        let pieces = FilePieces::new(self.store().clone(), root, size, range)
+            .map(move |piece| blocks.check_public(&root).and(piece));
         BlockBody::ahead(Box::new(pieces), Some(length), &self.context().tasks).await
     }
 }

@@ -3,8 +3,11 @@
 //! A round asks which keys of public prefixes changed, makes their directories anew, says in the log where
 //! the roots are now (`ipfs.rooted`), and writes the index. Changes that come close together share a round,
 //! so no write waits for this, and a busy bucket has a root every two seconds rather than one a put.
+//! Objects that the bucket's policy or Block Public Access withholds are omitted; changing either rebuilds the tree.
 
+use super::barrier::reconfigured_bucket;
 use crate::WriteContext;
+use crate::access::PublishRules;
 use crate::objects::ObjectError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,8 +18,8 @@ use stead_event::{Body, Cid, Position, Principal, Tenant};
 use stead_log::{Append, Draft};
 use stead_runtime::blocking;
 use stead_view::published::tree::{self, Directories, Keys};
-use stead_view::published::{Applied, Index, Update};
-use stead_view::{Publication, Views};
+use stead_view::published::{Applied, Index, Pinned, Update};
+use stead_view::{ObjectRecord, Publication};
 
 /// Rounds are at least this far apart: what comes within it shares one.
 const SHORTEST: Duration = Duration::from_millis(50);
@@ -106,13 +109,8 @@ struct Round {
 impl Follower {
     /// Whether anything had changed.
     async fn round(&mut self) -> Result<bool, ObjectError> {
-        let (views, index, store) = (
-            self.context.views.clone(),
-            self.index.clone(),
-            self.context.store.clone(),
-        );
-        let (tail, seen) = (self.context.tail.clone(), self.seen);
-        let round = blocking(move || plan(&views, &index, &store, &tail, seen)).await?;
+        let (context, index, seen) = (self.context.clone(), self.index.clone(), self.seen);
+        let round = blocking(move || plan(&context, &index, seen)).await?;
         let Round { seen, .. } = round;
         if round.is_empty() {
             self.index.saw(seen);
@@ -174,6 +172,17 @@ impl Follower {
 }
 
 impl Round {
+    /// Records the difference between the pins that should be public and those in the index.
+    fn set_public_pins(&mut self, pins: &[Pinned], mut indexed: BTreeMap<String, Cid>) {
+        for pin in pins {
+            let name = format!("{}\0{}\0{}", pin.bucket, pin.key, pin.cid);
+            if indexed.remove(&name).is_none() {
+                self.pinned.push((name, pin.cid));
+            }
+        }
+        self.unpinned = indexed.into_keys().collect();
+    }
+
     fn is_empty(&self) -> bool {
         self.made.is_empty() && self.gone.is_empty() && self.pinned.is_empty() && self.unpinned.is_empty()
     }
@@ -210,17 +219,16 @@ fn write(
 }
 
 /// Makes what is new since the last round. Blocks.
-fn plan(
-    views: &Views,
-    index: &Index,
-    store: &LocalStore,
-    tail: &stead_log::Tail,
-    seen: Position,
-) -> Result<Round, ObjectError> {
+fn plan(context: &WriteContext, index: &Index, seen: Position) -> Result<Round, ObjectError> {
+    let (views, store) = (&context.views, &context.store);
     // The names first: then what is published is never older than what it is made of.
     let names = views.names()?;
     let published = views.published()?;
-    let (active, applied, counted) = (published.active()?, index.applied()?, index.pins()?);
+    let (active, applied) = (published.active()?, index.applied()?);
+    let rules = active
+        .iter()
+        .map(|p| context.access().publish_rules(&names, &p.bucket));
+    let rules = rules.collect::<Result<Vec<_>, _>>()?;
     let mut round = Round {
         seen: names.position()?,
         made: Vec::new(),
@@ -229,22 +237,14 @@ fn plan(
         unpinned: Vec::new(),
         pins: Vec::new(),
     };
-    let wanted: BTreeMap<String, Cid> = published
-        .pins()?
-        .into_iter()
-        .filter(|pin| {
-            active
-                .iter()
-                .any(|publication| publication.covers(&pin.bucket, &pin.key))
-        })
-        .map(|pin| (format!("{}\0{}\0{}", pin.bucket, pin.key, pin.cid), pin.cid))
-        .collect();
-    let new = wanted.iter().filter(|(name, _)| !counted.contains_key(*name));
-    round.pinned = new.map(|(name, cid)| (name.clone(), *cid)).collect();
-    round.unpinned = counted
-        .into_keys()
-        .filter(|name| !wanted.contains_key(name))
-        .collect();
+    let mut pins = published.pins()?;
+    pins.retain(|pin| {
+        active
+            .iter()
+            .zip(&rules)
+            .any(|(p, rules)| p.covers(&pin.bucket, &pin.key) && rules.allows_pin(&pin.key))
+    });
+    round.set_public_pins(&pins, index.pins()?);
     let ids: BTreeSet<Position> = active.iter().map(|publication| publication.id).collect();
     round.gone = applied.keys().copied().filter(|id| !ids.contains(id)).collect();
 
@@ -254,34 +254,33 @@ fn plan(
         .filter_map(|p| Some(known(p)?.position.max(seen)))
         .min();
     let dirty = match from {
-        Some(from) => dirty(&active, tail, from, &mut round.seen)?,
-        None => BTreeMap::new(),
+        Some(from) => dirty(&active, &context.tail, from, &mut round.seen)?,
+        None => Changes::default(),
     };
     let mut blocks = Blocks::new(store);
-    for publication in active {
+    for (publication, rules) in active.iter().zip(&rules) {
         let keys = Keys {
             names: &names,
             store,
             bucket: &publication.bucket,
             prefix: &publication.prefix,
         };
-        let changed = dirty.get(&publication.id);
-        let Some((directories, root)) = make(
-            &keys,
-            &publication,
-            index,
-            known(&publication),
-            changed,
-            &mut blocks,
-        )?
-        else {
-            continue;
-        };
-        round.made.push(Made {
-            publication,
+        let changed = dirty.keys.get(&publication.id);
+        let mut base = known(publication);
+        let stale = base.take_if(|base| {
+            let reconfigured = dirty.rules.get(&publication.bucket) > Some(&base.position);
+            // An older release, which ignores the rules, may have written the index or announced the root.
+            let unchecked = seen == 0 && rules.is_restricted();
+            let announced = publication.root.is_some_and(|root| root.cid == base.root);
+            reconfigured || unchecked || (!announced && changed.is_none() && context.leads())
+        });
+        round.gone.extend(stale.map(|_| publication.id));
+        let made = make(&keys, rules, publication, index, base, changed, &mut blocks)?;
+        round.made.extend(made.map(|(directories, root)| Made {
+            publication: publication.clone(),
             directories,
             root,
-        });
+        }));
     }
     round.pins = blocks.finish()?;
     Ok(round)
@@ -290,6 +289,7 @@ fn plan(
 /// The directories of a publication that are new, and its root; `None` where nothing changed.
 fn make(
     keys: &Keys<'_>,
+    rules: &PublishRules<'_>,
     publication: &Publication,
     index: &Index,
     known: Option<&Applied>,
@@ -297,10 +297,11 @@ fn make(
     blocks: &mut Blocks<'_>,
 ) -> Result<Option<(Directories, Cid)>, ObjectError> {
     let failed = |error: tree::TreeError| ObjectError::Internal(error.to_string());
+    let include = |key: &str, record: &ObjectRecord| rules.allows_object(key, &record.tags);
     if let Some(known) = known {
         let Some(changed) = changed else { return Ok(None) };
         let find = |prefix: &str| index.directory(publication.id, prefix);
-        match tree::update(keys, &find, changed, &mut |block| blocks.push(block)) {
+        match tree::update_filtered(keys, &include, &find, changed, &mut |block| blocks.push(block)) {
             Ok(directories) => {
                 let root = directories.get("").copied().flatten();
                 return Ok(Some((
@@ -314,10 +315,20 @@ fn make(
             }
         }
     }
-    let directories = tree::build(keys, &mut |block| blocks.push(block)).map_err(failed)?;
+    let directories =
+        tree::build_filtered(keys, &include, &mut |block| blocks.push(block)).map_err(failed)?;
     let root = directories.get("").copied().flatten();
     let root = root.ok_or_else(|| ObjectError::Internal("a tree without a root".into()))?;
     Ok(Some((directories, root.cid)))
+}
+
+/// Changes found in a range of the log.
+#[derive(Default)]
+struct Changes {
+    /// Changed keys, by publication.
+    keys: BTreeMap<Position, BTreeSet<String>>,
+    /// The position of the last policy or Block Public Access change, by bucket.
+    rules: BTreeMap<String, Position>,
 }
 
 /// The keys of public prefixes that events behind `from` are about, below their prefix, by publication.
@@ -327,8 +338,8 @@ fn dirty(
     tail: &stead_log::Tail,
     from: Position,
     to: &mut Position,
-) -> Result<BTreeMap<Position, BTreeSet<String>>, ObjectError> {
-    let mut found = BTreeMap::<Position, BTreeSet<String>>::new();
+) -> Result<Changes, ObjectError> {
+    let mut found = Changes::default();
     let (mut at, mut count) = (from, 0);
     while at < *to && count < KEYS {
         let lines = tail
@@ -342,12 +353,15 @@ fn dirty(
             let event = line
                 .event()
                 .map_err(|error| ObjectError::State(error.to_string()))?;
+            if let Some(bucket) = reconfigured_bucket(&event.body) {
+                found.rules.insert(bucket.to_owned(), at);
+            }
             let Some((bucket, key)) = subject(&event.body) else {
                 continue;
             };
             for publication in active.iter().filter(|p| p.covers(bucket, key)) {
                 let below = key[publication.prefix.len()..].to_owned();
-                count += usize::from(found.entry(publication.id).or_default().insert(below));
+                count += usize::from(found.keys.entry(publication.id).or_default().insert(below));
             }
         }
     }
@@ -359,6 +373,7 @@ fn dirty(
 fn subject(body: &Body) -> Option<(&str, &str)> {
     match body {
         Body::ObjectPut(put) => Some((&put.bucket, &put.key)),
+        Body::ObjectTagged(tagged) => Some((&tagged.bucket, &tagged.key)),
         Body::ObjectDeleted(deleted) => Some((&deleted.bucket, &deleted.key)),
         _ => None,
     }

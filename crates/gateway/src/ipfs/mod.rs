@@ -7,6 +7,7 @@
 //! checked block by block.
 //! Never: speaks HTTP to readers; that is `gateways/ipfs`.
 
+mod barrier;
 mod blocks;
 pub mod car;
 mod car_in;

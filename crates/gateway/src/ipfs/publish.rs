@@ -48,6 +48,13 @@ impl Objects {
         let prefix = prefix_of(prefix)?;
         self.require_bucket(bucket)?;
         let context = self.context();
+        if context.access().existing(bucket)?.blocks_publishing() {
+            return Err(ObjectError::Denied {
+                who: identity.principal.0.clone(),
+                what: "publish".into(),
+                on: format!("{bucket} to IPFS while Block Public Access is on"),
+            });
+        }
         let before = context.views.published()?.find(bucket, &prefix)?;
         if let Some(publication) = before.as_ref().filter(|known| known.active) {
             return Ok(PublishDone {

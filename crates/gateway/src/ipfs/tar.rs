@@ -186,6 +186,7 @@ impl TarPieces {
 
     /// More of the file that is open.
     fn contents(&mut self, mut open: Open) -> Result<Option<Bytes>, ObjectError> {
+        self.blocks.check_public(&open.cid)?;
         match open.pieces.next() {
             Some(piece) => {
                 let piece = piece?;

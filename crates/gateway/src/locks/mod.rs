@@ -180,6 +180,7 @@ impl LockService {
         check_may(&caller.identity, &request.name)?;
         let until = self.context().clock.instant() + request.wait.min(WAIT_MAX);
         loop {
+            self.context().check_not_revoked(&caller.identity)?;
             let seen = self.context().views.position(&self.context().tenant);
             let owner = match self.try_acquire(&request, caller).await? {
                 Ok(lock) => return Ok(lock),

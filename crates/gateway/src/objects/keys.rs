@@ -3,10 +3,11 @@
 
 use super::{KeyDone, KeyRequest, ObjectError, Objects};
 use crate::Caller;
+use crate::access::history;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use stead_event::Tenant;
-use stead_event::body::{KeyCreated, KeyRevoked};
+use stead_event::body::{KeyCreated, KeyRevoked, Scope};
 use stead_log::Precondition;
 use stead_runtime::Rng;
 
@@ -34,6 +35,11 @@ impl Objects {
         let canonical_id = known.unwrap_or_else(|| hex::encode(context.rng.bytes::<32>()));
         let sealed_secret = context.secrets.seal(&access_key, &secret_key, &context.rng);
         let require = vec![Precondition::KeyAbsent(access_key.clone())];
+        let mut events = Vec::new();
+        if scope != Scope::default() {
+            let start = context.views.position(&context.tenant) + 1;
+            events.push(self.draft(&identity, history::start_event(start)));
+        }
         let created = KeyCreated {
             access_key: access_key.clone(),
             canonical_id: canonical_id.clone(),
@@ -42,11 +48,11 @@ impl Objects {
             sealed_secret,
             via,
         };
-        let draft = self.draft(&identity, created);
+        events.push(self.draft(&identity, created));
         let position = self
-            .append_to(Tenant::system(), require, vec![draft], Vec::new())
+            .append_to(Tenant::system(), require, events, Vec::new())
             .await?
-            .first;
+            .last;
         Ok(KeyDone {
             access_key,
             secret_key,

@@ -151,6 +151,8 @@ impl Objects {
             hold: put.hold,
         };
         put.retention = self.lock_of_put(&bucket, asked, self.context().now())?.retention;
+        // An upload can outlast its access key.
+        self.context().check_not_revoked(who)?;
         let draft = self.draft(who, put);
         let Draft { id: event, at, .. } = draft;
         let appended = match self.append(require, vec![draft], inline).await {

@@ -9,7 +9,7 @@ mod names;
 
 use crate::gateway::Shared;
 use crate::objects::position;
-use crate::permit::May;
+use crate::permit::{May, ReadCheck};
 use crate::{ApiError, body, wire};
 use axum::Extension;
 use axum::body::Body;
@@ -96,6 +96,9 @@ fn answer(shared: &Arc<Shared>, caller: Caller, may: &May, wanted: wire::Zip) ->
     let length = format::length(plan.iter().map(|item| (item.name.as_str(), item.size)));
     let making = Making {
         shared: shared.clone(),
+        may: may.clone(),
+        past: wanted.at.is_some(),
+        check: None,
         caller,
         bucket: wanted.bucket.clone(),
         at,
@@ -137,11 +140,14 @@ fn plan(
     let past = wanted.at.is_some();
     let at = position(shared, wanted.at.as_deref())?;
     if past {
-        may.past(Action::ListBucketVersions, &wanted.bucket, None)?;
-        may.at(&wanted.bucket, at)?;
+        shared
+            .context()
+            .access()
+            .check_owner(&caller.identity, &wanted.bucket)?;
+        may.snapshot(&wanted.bucket, at)?;
     }
     let readable = |key: &str, record: &ObjectRecord| match past {
-        true => may.past(Action::GetObjectVersion, &wanted.bucket, Some(key)),
+        true => may.read_past(&wanted.bucket, key, record),
         false => may.read(&wanted.bucket, key, record),
     };
     let view = shared.context().views.names()?;
@@ -154,6 +160,8 @@ fn plan(
         if !past {
             // Before anything is told of it, also that it is not there.
             may.object(Action::GetObject, &wanted.bucket, key, None)?;
+        } else {
+            may.past(Action::GetObjectVersion, &wanted.bucket, Some(key))?;
         }
         let request = GetRequest {
             who: &caller.identity,
@@ -168,9 +176,7 @@ fn plan(
         push(&mut items, &mut names, key, record.size, record.at)?;
     }
     for prefix in &wanted.prefixes {
-        if !past {
-            may.list(&wanted.bucket, prefix)?;
-        }
+        may.list(&wanted.bucket, prefix, past)?;
         let mut after = None;
         loop {
             let query = ListQuery {
@@ -220,6 +226,11 @@ fn push(
 
 /// A zip on its way.
 struct Making {
+    may: May,
+    /// Whether the request named a position.
+    past: bool,
+    /// Reauthorizes the object that is being sent.
+    check: Option<ReadCheck>,
     shared: Arc<Shared>,
     caller: Caller,
     bucket: String,
@@ -231,7 +242,7 @@ struct Making {
 }
 
 impl Making {
-    fn stream(self) -> impl Stream<Item = Result<Bytes, ObjectError>> + Send {
+    fn stream(self) -> impl Stream<Item = Result<Bytes, ApiError>> + Send {
         stream::unfold(self, |mut own| async move {
             match own.next().await {
                 Ok(Some(bytes)) => Some((Ok(bytes), own)),
@@ -246,13 +257,16 @@ impl Making {
         })
     }
 
-    async fn next(&mut self) -> Result<Option<Bytes>, ObjectError> {
+    async fn next(&mut self) -> Result<Option<Bytes>, ApiError> {
         if self.done {
             return Ok(None);
         }
         if let Some((entry, body, crc)) = &mut self.current {
             if let Some(bytes) = body.next().await {
                 let bytes = bytes?;
+                if let Some(check) = &mut self.check {
+                    check()?;
+                }
                 crc.update(&bytes);
                 return Ok(Some(bytes));
             }
@@ -269,7 +283,7 @@ impl Making {
         }
     }
 
-    async fn begin(&mut self, item: Item) -> Result<Bytes, ObjectError> {
+    async fn begin(&mut self, item: Item) -> Result<Bytes, ApiError> {
         let request = GetRequest {
             who: &self.caller.identity,
             bucket: &self.bucket,
@@ -280,8 +294,13 @@ impl Making {
         };
         let record = self.shared.reader.head(&request)?;
         if record.size != item.size {
-            return Err(ObjectError::Precondition(format!("{} has changed", item.key)));
+            return Err(ObjectError::Precondition(format!("{} has changed", item.key)).into());
         }
+        let requested = GetRequest {
+            at: self.past.then_some(self.at),
+            ..request
+        };
+        self.check.insert(self.may.read_check(&requested, record.clone()))()?;
         let mut opened = self.shared.reader.body(&record, None).await?;
         let entry = Entry::new(item.name, item.size, item.modified);
         let mut text = BytesMut::from(&self.directory.begin(&entry)[..]);

@@ -7,6 +7,7 @@
 
 mod condition;
 mod date;
+mod denials;
 mod document;
 mod evaluate;
 mod json;

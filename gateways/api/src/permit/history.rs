@@ -1,0 +1,220 @@
+//! Authorization of individual object states and log events.
+//!
+//! The current policy applies to every state, evaluated with that state's own tags. A scoped key sees no state that
+//! was deleted or overwritten before the key was created, and no earlier event.
+
+use super::May;
+use crate::ApiError;
+use crate::filter::Filter;
+use crate::log::Lines;
+use http::StatusCode;
+use std::collections::HashSet;
+use stead_event::{Body, Cid, Event, Position, TextMap};
+use stead_gateway::access::{Action, Ask, Object};
+use stead_gateway::codes;
+use stead_gateway::objects::{GetRequest, Reader};
+use stead_view::ObjectRecord;
+
+/// Log lines per read.
+const BATCH: usize = 1024;
+
+impl May {
+    /// The first position written after the caller's scoped key was created; 0 for other callers.
+    fn key_start(&self) -> Result<Position, ApiError> {
+        if let Some(start) = self.key_start.get() {
+            return Ok(*start);
+        }
+        let start = self.context.history_start(&self.who)?;
+        Ok(*self.key_start.get_or_init(|| start))
+    }
+
+    /// The position of the first event of a bucket that the caller may read.
+    pub(crate) fn first_event(&self, bucket: &str) -> Result<Position, ApiError> {
+        Ok(self.since(bucket)?.max(self.key_start()?))
+    }
+
+    /// The earliest position at which the caller may list a bucket.
+    pub(crate) fn first_snapshot(&self) -> Result<Position, ApiError> {
+        Ok(self.key_start()?.saturating_sub(1))
+    }
+
+    /// Refuses a snapshot from before the bucket or the caller's key existed.
+    pub(crate) fn snapshot(&self, bucket: &str, at: Option<Position>) -> Result<(), ApiError> {
+        self.at(bucket, at)?;
+        match at {
+            Some(at) if at < self.first_snapshot()? => Err(before_key()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a state was deleted or overwritten before the caller's scoped key was created.
+    pub(crate) fn predates_key(&self, record: &ObjectRecord) -> Result<bool, ApiError> {
+        let removed = record.superseded.map_or(record.seq, |(position, _)| position);
+        Ok(!record.listed && removed < self.key_start()?)
+    }
+
+    /// Whether a Deny in the bucket's policy could apply to the caller's reads.
+    fn may_be_denied(&self, bucket: &str) -> Result<bool, ApiError> {
+        Ok(!self.who.is_local()
+            && self
+                .context
+                .access()
+                .bucket(bucket)?
+                .is_some_and(|access| access.denies_reads()))
+    }
+
+    fn is_denied(
+        &self,
+        bucket: &str,
+        key: &str,
+        version: Option<&str>,
+        tags: &TextMap,
+    ) -> Result<bool, ApiError> {
+        let request = self.ask(Action::GetObject, bucket, Some(key)).version(version);
+        Ok(self.context.access().denies_state(&request, tags)?)
+    }
+
+    /// Whether the caller may see a state's metadata, given access to the bucket's history.
+    pub(crate) fn sees(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<bool, ApiError> {
+        Ok(!self.predates_key(record)?
+            && !self.is_denied(bucket, key, Some(record.version_id()), &record.tags)?)
+    }
+
+    /// The states that the caller may see, in their original order.
+    pub(crate) fn visible(
+        &self,
+        bucket: &str,
+        key: &str,
+        states: Vec<ObjectRecord>,
+    ) -> Result<Vec<ObjectRecord>, ApiError> {
+        let since = self.since(bucket)?;
+        let mut visible = Vec::new();
+        for state in states {
+            if state.seq >= since && self.sees(bucket, key, &state)? {
+                visible.push(state);
+            }
+        }
+        Ok(visible)
+    }
+
+    /// Authorizes reading the content of a past state.
+    pub(crate) fn read_past(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<(), ApiError> {
+        let access = self.context.access();
+        access.check_owner(&self.who, bucket)?;
+        if self.predates_key(record)? {
+            return Err(before_key());
+        }
+        if access.bucket(bucket)?.is_none() {
+            // Only the administrator gets here, and a deleted bucket has no policy.
+            return Ok(());
+        }
+        let request = Ask {
+            object: Object::There(record),
+            ..self.ask(Action::GetObject, bucket, Some(key))
+        };
+        access.check(&request)?;
+        Ok(access.check_not_denied(&request.version(Some(record.version_id())))?)
+    }
+
+    /// Looks up the state that a request names, and authorizes it if it is a past one.
+    pub(crate) fn find(&self, reader: &Reader, request: &GetRequest<'_>) -> Result<ObjectRecord, ApiError> {
+        let found = reader.head(request);
+        match &found {
+            Ok(record) if request.at.is_some() => self.read_past(request.bucket, request.key, record)?,
+            Ok(_) => {}
+            // The error must not reveal which objects existed before the caller's key.
+            Err(_) => self.snapshot(request.bucket, request.at)?,
+        }
+        Ok(found?)
+    }
+
+    /// Whether the policy lets the caller see an event. Events carry an object's metadata, tags and CID.
+    fn sees_event(&self, event: &Event) -> Result<bool, ApiError> {
+        let (bucket, key, tags) = match &event.body {
+            Body::ObjectPut(body) => (&body.bucket, &body.key, Some(&body.tags)),
+            Body::ObjectTagged(body) => (&body.bucket, &body.key, Some(&body.tags)),
+            Body::UploadStarted(body) => (&body.bucket, &body.key, Some(&body.tags)),
+            Body::ObjectDeleted(body) => (&body.bucket, &body.key, None),
+            Body::ObjectGranted(body) => (&body.bucket, &body.key, None),
+            Body::ObjectRetained(body) => (&body.bucket, &body.key, None),
+            Body::ObjectHeld(body) => (&body.bucket, &body.key, None),
+            Body::ObjectStriped(body) => (&body.bucket, &body.key, None),
+            Body::UploadPart(body) => (&body.bucket, &body.key, None),
+            Body::UploadAborted(body) => (&body.bucket, &body.key, None),
+            Body::IpfsPinned(body) => (&body.bucket, &body.key, None),
+            Body::IpfsUnpinned(body) => (&body.bucket, &body.key, None),
+            _ => return Ok(true),
+        };
+        if !self.may_be_denied(bucket)? {
+            return Ok(true);
+        }
+        // The stored state has the latest tags; the event's own count for uploads and pruned states.
+        let at = event.seq - u64::from(matches!(event.body, Body::ObjectDeleted(_)));
+        let state = match event.body {
+            Body::UploadStarted(_) => None,
+            _ => self.context.views.names()?.object_at(bucket, key, at)?,
+        };
+        let tags = state.as_ref().map(|state| &state.tags).or(tags);
+        let version = state.as_ref().map(ObjectRecord::version_id);
+        Ok(!self.is_denied(bucket, key, version, tags.unwrap_or(&TextMap::new()))?)
+    }
+
+    /// Whether the caller may see a line of a bucket's stream. A line that cannot be checked is hidden.
+    pub(crate) fn sees_line(&self, bucket: &str, line: &[u8]) -> bool {
+        matches!(self.may_be_denied(bucket), Ok(false))
+            || Event::from_line(line).is_ok_and(|event| self.sees_event(&event).unwrap_or(false))
+    }
+
+    /// Authorizes reading one event of a bucket's stream.
+    pub(crate) fn event(&self, bucket: &str, event: &Event) -> Result<(), ApiError> {
+        self.at(bucket, Some(event.seq))?;
+        if event.seq < self.key_start()? {
+            return Err(before_key());
+        }
+        self.sees_event(event)?.then_some(()).ok_or_else(denied_by_policy)
+    }
+
+    /// The CIDs of all objects, parts and pins that a policy denies the caller; an error if `root` is one.
+    /// No index maps a CID to its objects, so this scans the log if any bucket has such a policy.
+    pub(crate) fn denied_content(&self, root: &Cid) -> Result<HashSet<Cid>, ApiError> {
+        let mut from = Position::MAX;
+        for (name, bucket) in self.context.views.names()?.buckets()? {
+            if self.may_be_denied(&name)? {
+                from = from.min(bucket.id);
+            }
+        }
+        let lines = Lines::new(&self.context, &self.context.tenant, Filter::default());
+        let v1 = |cid: &Cid| Cid::new_v1(cid.codec(), *cid.hash());
+        let (head, mut denied) = (lines.head(), HashSet::new());
+        while from <= head {
+            let (batch, next) = lines.batch(from, BATCH)?;
+            for line in batch {
+                let event = Event::from_line(&line.bytes).map_err(crate::log::damaged)?;
+                if let Some(cid) = crate::provenance::content(&event.body)
+                    && !self.sees_event(&event)?
+                {
+                    denied.insert(v1(cid));
+                }
+            }
+            from = next.max(from + 1);
+        }
+        if denied.contains(&v1(root)) {
+            return Err(denied_by_policy());
+        }
+        Ok(denied)
+    }
+}
+
+fn before_key() -> ApiError {
+    let message = "a scoped access key cannot read history from before it was created";
+    ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message)
+        .next("choose a later position, or use an unscoped key of the bucket's owner")
+}
+
+fn denied_by_policy() -> ApiError {
+    ApiError::new(
+        StatusCode::FORBIDDEN,
+        codes::ACCESS_DENIED,
+        "the bucket policy denies reading this object",
+    )
+}
