@@ -147,6 +147,24 @@ await step('a bucket is made public to IPFS, and the CID is fetched there', asyn
   await until(async () => (await fetch(`${gateway}/ipfs/${cid}`)).status === 404, 'it is withdrawn');
 });
 
+await step('public buckets and published prefixes are marked', async () => {
+  aws('s3api', 'create-bucket', '--bucket', 'website', '--acl', 'public-read');
+  stead('ipfs', 'publish', 'website/docs');
+  await go('/buckets', 'Buckets');
+  await page.getByRole('row').filter({ hasText: 'website' }).getByText('public over S3').waitFor();
+  equal(await page.getByText('public over S3').count(), 1, 'public buckets');
+  await go('/bucket?b=website', 'website');
+  await page.getByText('partly public to IPFS').waitFor();
+  await go('/bucket?b=website&p=docs/', 'docs');
+  await page.getByText('public to IPFS', { exact: true }).waitFor();
+  aws('s3api', 'put-public-access-block', '--bucket', 'website', '--public-access-block-configuration', 'IgnorePublicAcls=true');
+  await go('/bucket?b=website&p=docs/', 'docs');
+  await page.getByText('IPFS suspended by Block Public Access').waitFor();
+  equal(await page.getByText('public over S3').count(), 0, 'badges of a blocked bucket');
+  await go('/buckets', 'Buckets');
+  stead('bucket', 'delete', 'website');
+});
+
 await step('the slider shows the bucket as of any moment, for reading only', async () => {
   await go('/bucket?b=photos', 'photos');
   await page.getByRole('button', { name: 'Time travel' }).click();
@@ -209,6 +227,7 @@ await step('a key is made, its secret is shown once and works, and it is revoked
   holds(access.length > 8 && secret.length === 40, 'both are shown');
   await page.getByRole('dialog').getByRole('button', { name: 'Close' }).click();
   await until(async () => !(await page.content()).includes(secret), 'the secret is gone from the page');
+  await page.getByRole('row').filter({ hasText: access }).getByText('read and write own and shared buckets').waitFor();
   await page.getByRole('button', { name: `Revoke the key ${access} of backup` }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Revoke' }).click();
   await page.getByText(/^revoked/).waitFor();

@@ -20,14 +20,24 @@ export function share(object, version) {
   });
 }
 
+/**
+ * A badge that warns of public access.
+ * @param {string} text
+ * @returns {HTMLElement}
+ */
+export function publicBadge(text) {
+  return h('span', { class: 'badge warn' }, icon('globe'), text);
+}
+
 // Whether a bucket or prefix is public to IPFS, under which names, and the switch. Nothing where the node has
 // no such gateway.
 export async function ipfsSwitch(bucket, prefix, gateway, reload, signal) {
   if (!gateway) return null;
   const place = { bucket, prefix: prefix.replace(/\/+$/, '') };
   const { published } = await get(path('ipfs'), signal);
-  const within = (one) => one.bucket === bucket && (one.prefix === '' || place.prefix === one.prefix || place.prefix.startsWith(`${one.prefix}/`));
-  const found = published.find(within);
+  const inBucket = published.filter((one) => one.bucket === bucket);
+  const found = inBucket.findLast((one) => prefix.startsWith(one.prefix));
+  const partly = inBucket.some((one) => !one.suspended && one.prefix.startsWith(prefix));
   const what = place.prefix ? `${bucket}/${place.prefix}` : bucket;
   const publish = () => form('Make public to IPFS', [
     h('p', {}, 'Everybody who reaches this node’s IPFS gateway can then read everything in ', h('strong', {}, what), ', now and later, by CID or by name. What others have fetched stays with them.'),
@@ -36,12 +46,17 @@ export async function ipfsSwitch(bucket, prefix, gateway, reload, signal) {
     h('p', {}, 'This node stops answering for ', h('strong', {}, what), ' at once. What others have fetched stays with them.'),
   ], 'Withdraw', async () => { await post(path('ipfs', 'unpublish'), { bucket, prefix: found.prefix }); reload(); }, true);
   if (!found) {
-    return h('span', { class: 'row tight' }, h('span', { class: 'badge' }, icon('lock'), 'not public to IPFS'), h('button', { type: 'button', class: 'small', onclick: publish }, 'Publish …'));
+    const badge = partly ? publicBadge('partly public to IPFS') : h('span', { class: 'badge' }, icon('lock'), 'not public to IPFS');
+    return h('span', { class: 'row tight' }, badge, h('button', { type: 'button', class: 'small', onclick: publish }, 'Publish …'));
   }
-  const own = found.prefix === place.prefix;
-  return h('span', { class: 'row tight' }, h('span', { class: 'badge warn' }, icon('globe'), own ? 'public to IPFS' : `public to IPFS with ${found.prefix || bucket}`),
+  const own = found.prefix === prefix;
+  const withdrawButton = own ? h('button', { type: 'button', class: 'small', onclick: withdraw }, 'Withdraw') : null;
+  if (found.suspended) {
+    return h('span', { class: 'row tight' }, h('span', { class: 'badge' }, icon('lock'), 'IPFS suspended by Block Public Access'), withdrawButton);
+  }
+  return h('span', { class: 'row tight' }, publicBadge(own ? 'public to IPFS' : `public to IPFS with ${found.prefix || bucket}`),
     found.cid && own ? h('a', { href: `${gateway}/ipfs/${found.cid}/`, target: '_blank', rel: 'noopener noreferrer' }, 'Open') : null,
     found.cid && own ? copyButton(found.cid, 'CID of the directory') : null,
     found.ipns && own ? h('button', { type: 'button', class: 'small', onclick: () => copy(found.ipns, 'IPNS name') }, 'Copy IPNS name') : null,
-    own ? h('button', { type: 'button', class: 'small', onclick: withdraw }, 'Withdraw') : null);
+    withdrawButton);
 }

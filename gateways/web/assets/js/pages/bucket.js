@@ -4,7 +4,7 @@ import { ask, events, get, path, post, query } from '../api.js';
 import { h, icon, put } from '../dom.js';
 import { bucketUrl, objectUrl } from '../facts.js';
 import { ago, bytes, count, many, moment, short } from '../format.js';
-import { ipfsSwitch } from '../share.js';
+import { ipfsSwitch, publicBadge } from '../share.js';
 import { pastNote, slider } from '../travel.js';
 import { attempt, copy, copyButton, empty, failed, figure, form, say, toast, waiting } from '../ui.js';
 import { contentUrl } from '../preview.js';
@@ -69,7 +69,8 @@ class Browser {
     put(this.info,
       figure(`${many(found.objects, 'object')}, ${bytes(found.bytes)}`, 'Current objects of the whole bucket, counted by the view `names`.'),
       found.versions ? figure(`${count(found.versions)} older, ${bytes(found.version_bytes)}`, 'Versions behind the current ones, delete markers included.') : null,
-      h('span', { class: found.versioning === 'enabled' ? 'badge on' : 'badge' }, VERSIONING[found.versioning] ?? found.versioning), ipfs,
+      h('span', { class: found.versioning === 'enabled' ? 'badge on' : 'badge' }, VERSIONING[found.versioning] ?? found.versioning),
+      found.public_s3 ? publicBadge('public over S3') : null, ipfs,
       found.objects + found.versions === 0 ? h('button', { class: 'small danger', type: 'button', onclick: () => this.removeBucket() }, icon('trash'), 'Delete bucket') : null);
   }
 

@@ -4,6 +4,7 @@ import { ask, get, path, query } from '../api.js';
 import { h, icon, put } from '../dom.js';
 import { bucketUrl } from '../facts.js';
 import { bytes, count, moment } from '../format.js';
+import { publicBadge } from '../share.js';
 import { attempt, card, copyButton, empty, field, figure, form, waiting } from '../ui.js';
 
 export const VERSIONING = { enabled: 'Versioned', suspended: 'Suspended', off: 'Not versioned' };
@@ -29,13 +30,13 @@ function table(items) {
       h('th', { class: 'narrow-hide', scope: 'col' }, 'State'),
       h('th', { class: 'narrow-hide', scope: 'col' }, 'Made'))),
     h('tbody', {}, items.map((bucket) => h('tr', {},
-      h('td', { class: 'name' }, h('a', { href: bucketUrl(bucket.name) }, icon('buckets'), bucket.name)),
+      h('td', { class: 'name' }, h('a', { href: bucketUrl(bucket.name) }, icon('buckets'), bucket.name),
+        bucket.public_s3 ? publicBadge('public over S3') : null, bucket.public_ipfs ? publicBadge('public to IPFS') : null),
       h('td', { class: 'num' }, count(bucket.objects)),
       h('td', { class: 'num' }, bytes(bucket.bytes)),
       h('td', { class: 'num narrow-hide' }, bucket.versions ? `${count(bucket.versions)} · ${bytes(bucket.version_bytes)}` : '–'),
       h('td', { class: 'narrow-hide' }, h('span', { class: 'row tight' },
-        h('span', { class: bucket.versioning === 'enabled' ? 'badge on' : 'badge' }, VERSIONING[bucket.versioning] ?? bucket.versioning),
-        bucket.public_ipfs ? h('span', { class: 'badge warn' }, icon('globe'), 'public to IPFS') : null)),
+        h('span', { class: bucket.versioning === 'enabled' ? 'badge on' : 'badge' }, VERSIONING[bucket.versioning] ?? bucket.versioning))),
       h('td', { class: 'narrow-hide quiet' }, moment(bucket.created), bucket.owner ? ` by ${bucket.owner}` : ''))))));
 }
 

@@ -16,11 +16,6 @@ async function all(signal) {
   return items;
 }
 
-function scope({ read_only: readOnly, buckets } = {}) {
-  const where = buckets?.length ? `only ${buckets.join(', ')}` : 'every bucket';
-  return readOnly ? `read, ${where}` : buckets?.length ? `read and write, ${where}` : 'everything';
-}
-
 function told(key, name) {
   const lines = `export AWS_ACCESS_KEY_ID=${key.access_key}\nexport AWS_SECRET_ACCESS_KEY=${key.secret_key}`;
   dialog(`Key for ${name}`, h('div', { class: 'stack' },
@@ -32,7 +27,7 @@ function told(key, name) {
 function create(reload) {
   form('New access key', [
     field('Who or what will use it', 'name', { required: true, maxLength: 64, autofocus: true, spellcheck: false }, 'A name that is known already gets one more key.'),
-    field('Only these buckets', 'buckets', { spellcheck: false, placeholder: 'all' }, 'Names, separated by commas; empty is every bucket.'),
+    field('Only these buckets', 'buckets', { spellcheck: false }, 'Comma-separated names. If empty, the key uses its user’s own and shared buckets; a read-only key of a user who has no unrestricted key reads all buckets.'),
     h('label', { class: 'row tight' }, h('input', { type: 'checkbox', name: 'readOnly' }), 'Reading only'),
   ], 'Make key', async ({ name, buckets, readOnly }) => {
     const wanted = { name: name.trim(), scope: { read_only: Boolean(readOnly), buckets: buckets.split(/[\s,]+/).filter(Boolean) } };
@@ -43,7 +38,7 @@ function create(reload) {
 }
 
 function revoke(key, reload) {
-  form('Revoke key', [h('p', {}, 'The key ', h('code', {}, key.access_key), ` of ${key.name} is refused from the next request on. This cannot be undone.`)],
+  form('Revoke key', [h('p', {}, 'The key ', h('code', {}, key.access_key), ` of ${key.name} stops working, and its open downloads, event streams and console sessions end. This cannot be undone.`)],
     'Revoke', async () => { await remove(path('keys', key.access_key)); reload(); }, true);
 }
 
@@ -53,7 +48,7 @@ function table(items, me, reload) {
     h('tbody', {}, items.map((key) => h('tr', {},
       h('td', {}, h('strong', {}, key.name), key.access_key === me.access_key ? h('span', { class: 'quiet' }, ' (you)') : null),
       h('td', {}, cidText(key.access_key, `access key of ${key.name}`)),
-      h('td', {}, scope(key.scope)),
+      h('td', {}, key.permissions),
       h('td', { class: 'quiet', title: moment(key.created) }, ago(key.created)),
       h('td', { class: 'num' }, key.revoked
         ? h('span', { class: 'badge bad' }, icon('bad'), `revoked ${ago(key.revoked)}`)
