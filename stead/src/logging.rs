@@ -3,8 +3,11 @@
 //! Never: writes a secret; nothing that holds one implements a form that could be logged.
 
 use crate::failure::Failure;
-use std::io::IsTerminal;
+use crate::output;
+use std::io::{self, IsTerminal, Write};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::fmt::format::debug_fn;
 
 /// What other commands than [`node`]'s log where nobody says otherwise.
 pub const COMMAND: &str = "error,openraft=off";
@@ -25,9 +28,22 @@ pub fn start(filter: Option<&str>, default: &str) -> Result<(), Failure> {
         .with_env_filter(filter)
         .with_writer(std::io::stderr);
     if terminal {
-        builder.with_ansi(true).with_target(false).init();
+        // Escape each field rather than the whole line, to keep the level's color.
+        let fields = debug_fn(|writer, field, value| {
+            let value = output::escape_line(&format!("{value:?}"));
+            match field.name() {
+                "message" => write!(writer, "{value}"),
+                name => write!(writer, "{name}={value}"),
+            }
+        });
+        builder
+            .with_ansi(true)
+            .with_target(false)
+            .fmt_fields(fields.delimited(" "))
+            .init();
     } else {
         builder
+            .with_writer(|| EscapedStderr)
             .json()
             .flatten_event(true)
             .with_current_span(false)
@@ -35,4 +51,19 @@ pub fn start(filter: Option<&str>, default: &str) -> Result<(), Failure> {
             .init();
     }
     Ok(())
+}
+
+/// Escapes the controls that JSON allows in strings, because log files are read on terminals too.
+/// Each write is one whole log record.
+struct EscapedStderr;
+
+impl Write for EscapedStderr {
+    fn write(&mut self, record: &[u8]) -> io::Result<usize> {
+        io::stderr().write_all(output::escape(&String::from_utf8_lossy(record)).as_bytes())?;
+        Ok(record.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
 }

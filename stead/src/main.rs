@@ -2,6 +2,9 @@
 //!
 //! Owns: settings, composition and the command line. Everything else is in the rooms that it puts together.
 
+// All text goes through `output`, which escapes it.
+#![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
+
 mod args;
 mod client;
 mod codes;
@@ -26,7 +29,7 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     process::tune_memory();
     // A usage error ends here, with exit code 2.
-    let cli = Cli::parse();
+    let cli = Cli::try_parse().unwrap_or_else(|error| exit_with(&error));
     let json = cli.global.json;
     match start(cli) {
         Ok(code) => ExitCode::from(code),
@@ -35,6 +38,15 @@ fn main() -> ExitCode {
             ExitCode::from(failure.exit)
         }
     }
+}
+
+/// Prints help or a usage error. Errors quote the arguments, so they are escaped.
+fn exit_with(error: &clap::Error) -> ! {
+    if !error.use_stderr() {
+        error.exit();
+    }
+    output::aside(error.render().to_string().trim_end());
+    std::process::exit(error.exit_code())
 }
 
 fn start(cli: Cli) -> Result<u8, Failure> {

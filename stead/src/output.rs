@@ -1,7 +1,12 @@
 //! What commands print: aligned tables and readable sizes for people, JSON for programs.
 //!
 //! Owns: tables, sizes, ages, and the one place that knows whether standard output is a terminal.
+//! Promises: text is escaped here, so no caller can send control sequences to a terminal.
 //! Never: reads anything.
+
+mod escape;
+
+pub use escape::{escape, escape_line};
 
 use std::io::{self, IsTerminal, Write};
 
@@ -12,6 +17,15 @@ pub fn is_terminal() -> bool {
 
 /// Writes to standard output; a reader that went away (`| head`) is not an error of ours.
 pub fn print(text: &str) {
+    write(&escape(text));
+}
+
+/// Prints a stored document: byte for byte into a pipe or file, escaped on a terminal.
+pub fn document(text: &str) {
+    if is_terminal() { print(text) } else { write(text) }
+}
+
+fn write(text: &str) {
     let mut out = io::stdout().lock();
     let written = out.write_all(text.as_bytes()).and_then(|()| out.flush());
     if let Err(e) = written
@@ -28,7 +42,7 @@ pub fn line(text: impl std::fmt::Display) {
 
 /// Writes a line to standard error. Where nobody reads it any more, nobody misses it.
 pub fn aside(text: impl std::fmt::Display) {
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    let _ = writeln!(io::stderr().lock(), "{}", escape(&text.to_string()));
 }
 
 /// One JSON line.
@@ -75,7 +89,8 @@ impl Table {
 
     /// Adds a row, one cell a column.
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.rows.push(cells.into_iter().collect());
+        self.rows
+            .push(cells.into_iter().map(|cell| escape_line(&cell)).collect());
     }
 
     /// Writes what there is so far; more follows. Long listings are not kept in memory.

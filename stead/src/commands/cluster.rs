@@ -222,7 +222,7 @@ async fn wait_for_copies(global: &Global, client: &Client, drained: &str) -> Res
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
         if let Some(own) = named(&cluster, drained).filter(|own| !own.draining || own.out) {
             let why = if own.out { "is away" } else { "does not drain yet" };
-            spinner.set_message(format!("{} {why}", own.name));
+            progress::message(&spinner, &format!("{} {why}", own.name));
             tokio::time::sleep(std::time::Duration::from_millis(500)).await;
             continue;
         }
@@ -236,7 +236,7 @@ async fn wait_for_copies(global: &Global, client: &Client, drained: &str) -> Res
             spinner.finish_and_clear();
             return Ok(());
         };
-        spinner.set_message(format!("{}: {}", first.name, copies_of(first)));
+        progress::message(&spinner, &format!("{}: {}", first.name, copies_of(first)));
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
     }
 }

@@ -232,7 +232,7 @@ fn show(text: &str) {
         .ok()
         .filter(|pager| !pager.trim().is_empty());
     match pager {
-        Some(pager) if output::is_terminal() && paged(&pager, text).is_ok() => {}
+        Some(pager) if output::is_terminal() && paged(&pager, &output::escape(text)).is_ok() => {}
         _ => output::print(text),
     }
 }

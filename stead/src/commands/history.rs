@@ -80,7 +80,7 @@ pub(super) async fn why(global: &Global, args: &Why) -> Result<u8, Failure> {
 
 /// The whole answer in words.
 fn tell(why: &wire::Why) -> String {
-    let mut text = format!("{}\n", why.subject);
+    let mut text = format!("{}\n", output::escape_line(&why.subject));
     let mut say = |line: String| {
         text.push_str(&line);
         text.push('\n');

@@ -92,6 +92,12 @@ async fn follow(shown: &mut Shown, client: &Client, args: &LogShow) -> Result<u8
         };
         match line {
             Some(line) => {
+                if let Some(reason) = line.strip_prefix(wire::STREAM_CLOSED.as_bytes()) {
+                    return Err(match serde_json::from_slice::<wire::Problem>(reason) {
+                        Ok(problem) => problem.into(),
+                        Err(_) => Failure::new(codes::PROTOCOL, "the node closed the event stream"),
+                    });
+                }
                 if let Some(data) = line.strip_prefix(b"data: ") {
                     shown.print(told(data)?.get().as_bytes());
                 }
@@ -126,7 +132,7 @@ impl Shown {
         let text = String::from_utf8_lossy(line);
         let first = !std::mem::replace(&mut self.any, true);
         if self.json {
-            output::line(text);
+            output::document(&format!("{text}\n"));
             return;
         }
         if first {

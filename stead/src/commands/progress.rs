@@ -1,5 +1,6 @@
 //! Progress on standard error, on a terminal only.
 
+use crate::output::escape_line;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use stead_client::wire::Progress;
 
@@ -33,7 +34,12 @@ fn bar(what: &str, total: u64, quiet: bool, template: &str) -> ProgressBar {
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style);
     }
-    bar.with_prefix(what.to_owned())
+    bar.with_prefix(escape_line(what))
+}
+
+/// Sets a spinner's message, escaped for the terminal.
+pub fn message(bar: &ProgressBar, text: &str) {
+    bar.set_message(escape_line(text));
 }
 
 /// Moves a bar to what a node told.

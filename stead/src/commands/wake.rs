@@ -27,7 +27,7 @@ pub(super) async fn node(global: &Global, name: &str, wait: bool) -> Result<u8, 
         let spinner = progress::spinner("wakes", global.json);
         let begun = Instant::now();
         let mut called = begun;
-        spinner.set_message(format!("{name}: called by {}", callers(&woken)));
+        progress::message(&spinner, &format!("{name}: called by {}", callers(&woken)));
         while !answers(&client, &woken.node).await? {
             if begun.elapsed() > PATIENCE {
                 let message = format!("{name} was called for {} s and did not come", PATIENCE.as_secs());
@@ -38,7 +38,7 @@ pub(super) async fn node(global: &Global, name: &str, wait: bool) -> Result<u8, 
                 let _: wire::Woken = client.post(url(), &nothing).await?;
             }
             tokio::time::sleep(TICK).await;
-            spinner.set_message(format!("{name}: {} s", begun.elapsed().as_secs()));
+            progress::message(&spinner, &format!("{name}: {} s", begun.elapsed().as_secs()));
         }
         spinner.finish_and_clear();
     }
@@ -134,7 +134,7 @@ async fn until_over(global: &Global, client: &Client) -> Result<wire::StartPlan,
             .flat_map(|step| &step.nodes)
             .map(String::as_str)
             .collect();
-        spinner.set_message(format!("still away: {}", away.join(", ")));
+        progress::message(&spinner, &format!("still away: {}", away.join(", ")));
         tokio::time::sleep(TICK).await;
     }
 }

@@ -14,13 +14,13 @@ pub(super) async fn show(global: &Global, client: &Client, args: &ConfigShow) ->
         let found = revision(client, number).await?;
         match global.json {
             true => output::json(&found),
-            false => output::print(&found.document),
+            false => output::document(&found.document),
         }
         return Ok(failure::OK);
     }
     let mut config = current(client).await?;
     if args.document && !global.json {
-        output::print(&config.document);
+        output::document(&config.document);
         return Ok(failure::OK);
     }
     if let Some(name) = &args.name {

@@ -6,6 +6,7 @@ use crate::commands::ls::Pages;
 use crate::commands::path::Place;
 use crate::commands::progress;
 use crate::failure::Failure;
+use crate::output;
 use futures::StreamExt;
 use std::future::Future;
 use std::path::Path;
@@ -222,7 +223,8 @@ where
             }
             Err((what, failure)) => {
                 failed += 1;
-                bar.suspend(|| eprintln!("{what}: [{}] {}", failure.code, failure.message));
+                let line = format!("{what}: [{}] {}", failure.code, failure.message);
+                bar.suspend(|| output::aside(output::escape_line(&line)));
                 last = Some(failure);
             }
         }

@@ -5,6 +5,7 @@ use crate::args::LockHow;
 use crate::client::Client;
 use crate::codes;
 use crate::failure::Failure;
+use crate::output;
 use std::time::{Duration, Instant};
 use stead_client::wire;
 use stead_runtime::{Clock, Rng};
@@ -65,7 +66,7 @@ pub(super) async fn acquire(client: &Client, name: &str, how: &LockHow) -> Resul
             return Err(failure);
         }
         if !told {
-            eprintln!("waiting: {}", failure.message);
+            output::aside(format_args!("waiting: {}", failure.message));
             told = true;
         }
         if failure.is(codes::UNAVAILABLE) {

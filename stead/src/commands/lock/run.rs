@@ -11,6 +11,7 @@ use crate::args::{Global, LockRun};
 use crate::client::{Client, Needs, find};
 use crate::codes;
 use crate::failure::Failure;
+use crate::output;
 use http::Method;
 use rustix::process::Signal;
 use std::process::ExitStatus;
@@ -103,7 +104,7 @@ async fn guard(
         }
     };
     let (failure, until) = lost;
-    eprintln!("{}: the command is asked to end", failure.message);
+    output::aside(format_args!("{}: the command is asked to end", failure.message));
     running.signal(Signal::TERM);
     let clock = Clock::system();
     tokio::select! {
@@ -167,5 +168,7 @@ async fn release(client: &Client, name: &str, token: u64) {
         Ok(Err(failure)) => failure.message,
         Err(_) => "no node answered in time".to_owned(),
     };
-    eprintln!("warning: lock {name} was not released ({why}); it runs out by itself");
+    output::aside(format_args!(
+        "warning: lock {name} was not released ({why}); it runs out by itself"
+    ));
 }
