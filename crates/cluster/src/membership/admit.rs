@@ -62,6 +62,10 @@ impl RaftLog {
         // What came before clusters is in lines now: whoever is new begins with those, not with entries.
         let made = self.make_checkpoint().await;
         made.map_err(|error| ClusterError::Raft(error.to_string()))?;
+        // A restored log has events that are in no Raft entry, so a new member must start from a snapshot.
+        let wait = self.raft.wait(Some(CHANGE));
+        let purged = wait.metrics(|metrics| metrics.purged.is_some(), "the log is purged");
+        purged.await.map_err(raft_error)?;
         let member = Member {
             name: node.0.clone(),
             label: ask.label.clone(),
@@ -242,6 +246,18 @@ mod tests {
         };
         assert_eq!(said(None), format!("no leader: {TOO_FEW}"));
         assert_eq!(said(Some(2)), "no leader: the leader has just changed: try again");
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_first_entry_stays_purged_after_a_restart() {
+        let (dir, machine) = (tempfile::tempdir().expect("a directory"), Fake::default());
+        for restarted in [false, true] {
+            let log = start(options(dir.path()), Box::new(machine.clone()))
+                .await
+                .expect("starts");
+            assert_eq!(log.status().purged.is_some(), restarted);
+            log.stop().await.expect("stops");
+        }
     }
 
     #[tokio::test(flavor = "multi_thread")]

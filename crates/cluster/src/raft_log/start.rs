@@ -217,7 +217,16 @@ pub(super) async fn open_wal(
         tasks: options.tasks.clone(),
         clock: options.clock.clone(),
     };
-    blocking(move || Wal::open(wal)).await
+    blocking(move || {
+        let wal = Wal::open(wal)?;
+        // A restart forgets a purge that removed no file, but new members must still start from a snapshot.
+        if durable.is_some() && matches!(wal.bounds(), (None, Some(_))) {
+            let purged = wal.purge(crate::types::log_id(0, 0));
+            purged.map_err(ClusterError::io("cannot purge the write-ahead log"))?;
+        }
+        Ok(wal)
+    })
+    .await
 }
 
 /// Waits for a step of the start, but not for room on a full disk: nobody could tell how long that takes.
