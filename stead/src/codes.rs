@@ -20,10 +20,8 @@ pub const CLUSTER: Code = Code(85);
 /// Nobody leads, so nothing can be decided.
 pub const NO_LEADER: Code = Code(86);
 
-/// The data directory is an older or duplicate copy of a member.
-pub const ROLLED_BACK: Code = Code(10);
 /// Members have conflicting logs.
-pub const DIVERGED: Code = Code(11);
+pub const QUARANTINED: Code = Code(11);
 
 /// An inventory says what cannot be.
 pub const INVENTORY: Code = Code(87);
@@ -69,12 +67,7 @@ const OWN: &[Page] = pages! {
         "A change of the cluster, as every write, needs more than half of the voters. Fewer answer each other now, \
          or they are just electing who leads.",
         "Wait a few seconds and repeat; `stead node list` says which nodes are away. Bring one of them back.";
-    ROLLED_BACK: "The data directory is an older or duplicate copy of a member",
-        "Another member has seen a newer state of this node, or another process with its key. A restored copy or VM \
-         snapshot lacks writes that the node acknowledged, so its vote could lose them.",
-        "Start the node from its current directory. If that is lost, join with an empty directory and run \
-         `stead approve CODE --instead-of NODE`. If the whole cluster is lost, run `stead cluster recover` here.";
-    DIVERGED: "A member's log conflicts with the cluster's",
+    QUARANTINED: "A member's log conflicts with the cluster's",
         "Members compare log hashes continuously and refuse a peer that diverged or was rolled back. A node that no \
          quorum agrees with stops and keeps its data, which may include writes that the others lack.",
         "Save any objects you need with `stead ls` and `stead cp` on the stopped node. Then join with an empty directory \

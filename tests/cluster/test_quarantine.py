@@ -7,7 +7,8 @@ import shutil
 from nodes import PATIENCE, Node, start_all, wait_for
 from test_partitions import get, put
 
-ROLLED_BACK, DIVERGED = "STEAD-0010", "STEAD-0011"
+ROLLED_BACK = ("STEAD-0080", "was rolled back")
+DIVERGED = ("STEAD-0011", "has a diverged log")
 
 
 def copy(cluster, node):
@@ -24,9 +25,9 @@ def write(node, key):
     wait_for(lambda: put(node, key, key.encode()).returncode == 0, otherwise=f"cannot write {key}")
 
 
-def assert_exits(node, code):
+def assert_exits(node, error):
     assert node.process.wait(PATIENCE) == 1, node.log()
-    assert code in node.log().splitlines()[-1], node.log()
+    assert all(part in node.log().splitlines()[-1] for part in error), node.log()
 
 
 def alarm(node):

@@ -13,18 +13,22 @@ pub(super) fn ensure_absent(data: &Path) -> Result<(), Failure> {
     let Some(quarantine) = Quarantine::read(&data.join("raft")) else {
         return Ok(());
     };
-    let code = match quarantine.kind {
-        QuarantineKind::Diverged => codes::DIVERGED,
-        _ => codes::ROLLED_BACK,
-    };
-    Err(Failure::new(code, quarantine.to_string()))
+    Err(match quarantine.kind {
+        QuarantineKind::Diverged => Failure::new(codes::QUARANTINED, quarantine.to_string()),
+        _ => refused_copy(quarantine.to_string()),
+    })
+}
+
+fn refused_copy(reason: String) -> Failure {
+    Failure::new(codes::START, reason).next(
+        "Run the node from its current directory only. If that is lost, join with an empty directory and run \
+         `stead approve CODE --instead-of NODE`. If the whole cluster is lost, run `stead cluster recover` here.",
+    )
 }
 
 /// The error that a refused node exits with. A duplicate process leaves no marker.
 pub(super) fn failure(data: &Path, reason: String) -> Failure {
-    ensure_absent(data)
-        .err()
-        .unwrap_or_else(|| Failure::new(codes::ROLLED_BACK, reason))
+    ensure_absent(data).err().unwrap_or_else(|| refused_copy(reason))
 }
 
 /// Fails if this node or one of its peers is quarantined.
@@ -43,7 +47,7 @@ pub(super) fn check(node: &NodeOperations) -> Check {
     let next = format!(
         "start all offline members, then replace the refused node: `stead approve CODE --instead-of {}`; without a quorum, see `stead explain {}`",
         first.short(),
-        codes::DIVERGED
+        codes::QUARANTINED
     );
     fail(NAME, reasons.join("; "), next)
 }

@@ -5,8 +5,8 @@ use super::node::PATIENCE;
 use crate::{Outcome, process};
 use std::process::Command;
 
-/// Error code of a rolled-back member.
-const REFUSED: &str = "STEAD-0010";
+/// Error message of a rolled-back member.
+const REFUSED: &str = "this node was rolled back";
 
 /// Requires that the copy is refused twice, then restarts the member from its current directory.
 ///
@@ -44,7 +44,7 @@ pub fn inject(hand: &mut Hand<'_>, at: usize, live: bool, restart_peers: bool) -
         let log = String::from_utf8_lossy(&exit.stderr);
         if exit.status.code() != Some(1) || !log.contains(REFUSED) {
             return Err(format!(
-                "start {attempt} of a rolled-back member: expected {REFUSED}, got {}:\n{log}",
+                "start {attempt} of a rolled-back member: expected {REFUSED:?}, got {}:\n{log}",
                 exit.status
             )
             .into());
