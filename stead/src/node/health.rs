@@ -35,7 +35,7 @@ const CHECKS: &[(Code, CheckFn)] = &[
     (codes::STATE_DAMAGED, doctor::views),
     (codes::BLOCK_DAMAGED, storage::disks),
     (codes::BLOCK_DAMAGED, storage::blocks),
-    (codes::DIVERGED, quarantine::check),
+    (codes::QUARANTINED, quarantine::check),
     (codes::BACKUP_DAMAGED, last_backup::check),
 ];
 
