@@ -1,16 +1,18 @@
 //! A sparse index from time to position: the time of one event in [`STEP`] of each tenant.
 //!
-//! Times within a log are taken to ascend. They nearly do: an event has the time at which it was proposed,
-//! and two that are proposed at once may be accepted in the other order.
+//! Timestamps mostly ascend, but a wrong clock leaves runs that do not. A binary search could stop at such a run, so
+//! lookups scan the index backward.
 
 use crate::error::ViewError;
 use crate::projection::Projection;
 use crate::tables::{Read, TableId, Tables};
 use stead_event::{Event, Position, Tenant, Timestamp};
-use stead_log::Tail;
+use stead_log::{Line, Tail};
 
 /// How many events share a row.
 const STEP: u64 = 1024;
+/// Earlier timestamps (before 2001) come from a clock that was never set.
+const UNSET_BEFORE: Timestamp = Timestamp::from_micros(1_000_000_000_000_000);
 
 fn row_key(tenant: &Tenant, seq: Position) -> Vec<u8> {
     let mut key = tenant.as_str().as_bytes().to_vec();
@@ -52,24 +54,27 @@ fn row_time(read: &impl Read, tenant: &Tenant, row: u64) -> Result<Timestamp, Vi
         .ok_or_else(|| ViewError::Damaged("times.sparse has a gap".into()))
 }
 
-/// The first of `low..high` for which `later` holds (`high` where it holds for none).
-fn first_later(
-    mut low: u64,
-    mut high: u64,
-    mut later: impl FnMut(u64) -> Result<bool, ViewError>,
-) -> Result<u64, ViewError> {
-    while low < high {
-        let middle = low + (high - low) / 2;
-        if later(middle)? {
-            high = middle;
-        } else {
-            low = middle + 1;
+/// Reads the lines at `first..=last`.
+fn lines(tail: &Tail, tenant: &Tenant, first: Position, last: Position) -> Result<Vec<Line>, ViewError> {
+    let mut lines = Vec::new();
+    let mut next = first;
+    while next <= last {
+        let page = tail
+            .read(tenant, next, (last - next + 1) as usize)
+            .map_err(ViewError::log(tenant))?;
+        if page.is_empty() {
+            return Err(ViewError::Diverged(format!(
+                "the log of {tenant} has no position {next}"
+            )));
         }
+        next += page.len() as u64;
+        lines.extend(page);
     }
-    Ok(low)
+    Ok(lines)
 }
 
-/// The last position up to `head` whose event is not younger than `time`; zero where all are.
+/// The last position up to `head` whose timestamp is not after `time`, or zero. Events from a clock that was ahead
+/// or never set take effect with the next correctly dated event.
 pub(crate) fn position_at(
     read: &impl Read,
     tail: &Tail,
@@ -77,24 +82,26 @@ pub(crate) fn position_at(
     head: Position,
     time: Timestamp,
 ) -> Result<Position, ViewError> {
-    let rows = head.div_ceil(STEP);
-    let row = first_later(0, rows, |row| Ok(row_time(read, tenant, row)? > time))?;
-    let Some(row) = row.checked_sub(1) else {
+    let timestamp = |line: &Line| {
+        let event = line.event().map_err(|e| ViewError::log(tenant)(e.into()));
+        event.map(|event| event.at)
+    };
+    let Some(newest) = lines(tail, tenant, head.max(1), head)?.pop() else {
         return Ok(0);
     };
-    let first = row * STEP + 1;
-    let behind = head.min(first + STEP - 1) + 1;
-    let younger = |seq: Position| {
-        let lines = tail.read(tenant, seq, 1).map_err(ViewError::log(tenant))?;
-        let event = match lines.first() {
-            Some(line) => line.event().map_err(|e| ViewError::log(tenant)(e.into()))?,
-            None => {
-                return Err(ViewError::Diverged(format!(
-                    "the log of {tenant} has no position {seq}"
-                )));
+    let mut end = timestamp(&newest)?;
+    for row in (0..head.div_ceil(STEP)).rev() {
+        let start = row_time(read, tenant, row)?;
+        // If the clock went back within this range, its first timestamp is no lower bound.
+        if start <= time || start > end {
+            let range = lines(tail, tenant, row * STEP + 1, head.min((row + 1) * STEP))?;
+            for line in range.iter().rev() {
+                if (UNSET_BEFORE..=time).contains(&timestamp(line)?) {
+                    return Ok(line.seq);
+                }
             }
-        };
-        Ok(event.at > time)
-    };
-    Ok(first_later(first, behind, younger)? - 1)
+        }
+        end = start;
+    }
+    Ok(0)
 }

@@ -84,7 +84,7 @@ impl Projection for NamesFold {
                 None => Ok(()),
             },
             Body::Ext(ext) => match prune_moment(ext) {
-                Some(before) => prune(tables, before),
+                Some(before) => prune(tables, before, event.at),
                 None => Ok(()),
             },
             Body::KeyCreated(_)
@@ -283,7 +283,7 @@ pub(super) fn close_upload(
 }
 
 /// Removes history superseded before a moment, and buckets that were deleted before it.
-fn prune(tables: &mut Tables<'_>, before: Timestamp) -> Result<(), ViewError> {
+fn prune(tables: &mut Tables<'_>, before: Timestamp, now: Timestamp) -> Result<(), ViewError> {
     let end = rows::superseded_before(before);
     loop {
         let due = tables.rows(TableId::Superseded, &[], Some(&end))?.take(CHUNK);
@@ -310,7 +310,10 @@ fn prune(tables: &mut Tables<'_>, before: Timestamp) -> Result<(), ViewError> {
         tables.remove(TableId::GoneBuckets, &row)?;
     }
     let pruned = super::pruned_before(tables)?;
-    if pruned.is_none_or(|pruned| pruned < before) {
+    // A limit set by a clock that was ahead would hide all new history. Pruning at the epoch resets it.
+    let reset = before == Timestamp::default() && pruned.is_some_and(|pruned| pruned > now);
+    let before = if reset { now } else { before };
+    if reset || pruned.is_none_or(|pruned| pruned < before) {
         tables.put(
             TableId::Retention,
             super::PRUNED_KEY,
