@@ -3,6 +3,7 @@
 //! Owns: what may be typed. Never: does any of it; that is `commands`.
 
 mod bench;
+mod clock;
 mod config;
 mod data;
 mod disk;
@@ -16,6 +17,7 @@ mod power;
 mod upkeep;
 
 pub use bench::{BenchCommand, BenchHost};
+pub use clock::{Clock, ClockCommand};
 pub use config::{ConfigApply, ConfigCommand, ConfigDiff, ConfigSet, ConfigShow};
 pub use data::{AtArg, BucketCommand, Cat, Cp, Ls, Rm};
 pub use disk::DiskCommand;
@@ -203,6 +205,8 @@ pub enum Command {
     Cluster(ClusterCommand),
     /// Try what is forecast to be safe: a node, a switch, a breaker fails for a while
     Drill(Drill),
+    /// Show the clocks, or confirm the time after a jump or long downtime
+    Clock(Clock),
     /// Plan a lab: what it takes, costs and holds, from one inventory file
     #[command(
         subcommand,

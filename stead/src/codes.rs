@@ -20,6 +20,9 @@ pub const CLUSTER: Code = Code(85);
 /// Nobody leads, so nothing can be decided.
 pub const NO_LEADER: Code = Code(86);
 
+/// The node refused to confirm its system clock.
+pub const CLOCK_NOT_CONFIRMED: Code = Code(58);
+
 /// An inventory says what cannot be.
 pub const INVENTORY: Code = Code(87);
 /// A meter or UPS was not read.
@@ -46,6 +49,10 @@ const OWN: &[Page] = pages! {
     FOUND: "A check found something wrong",
         "The command did its work, and found something that is not as it must be; the lines above say what.",
         "Follow the next step beside each finding.";
+    CLOCK_NOT_CONFIRMED: "The system clock cannot be confirmed",
+        "The node's clock is outside the supported range, or differs from a quorum of members or from the time in \
+         the request. Nothing was changed.",
+        "Set the node's clock (`timedatectl set-ntp true`), then run `stead clock`.";
     MISMATCH: "What is stored is not what was sent",
         "The content identifier computed by this command differs from the one that the node answered: the bytes \
          changed on the way, or the file changed while it was read.",

@@ -6,6 +6,7 @@
 mod bench;
 mod bucket;
 mod cat;
+mod clock;
 mod cluster;
 mod config;
 mod console;
@@ -66,6 +67,7 @@ pub async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Leave { force } => cluster::leave(global, force).await,
         Command::Node(command) => cluster::node(global, command).await,
         Command::Cluster(command) => cluster::cluster(global, command).await,
+        Command::Clock(args) => clock::run(global, &args).await,
         Command::Drill(args) => drill::run(global, &args).await,
         Command::Plan(command) => plan::run(global, command).await,
         Command::Scrub(args) => upkeep::scrub(global, &args).await,

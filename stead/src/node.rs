@@ -10,6 +10,7 @@ mod address;
 mod background;
 mod ballast;
 mod bitswap;
+mod clock;
 mod collect;
 mod console;
 mod disks;
@@ -95,6 +96,7 @@ pub struct Node {
     store: LocalStore,
     drain: Duration,
     access_logs: AccessLogs,
+    clock: Arc<clock::ClusterClock>,
     write: WriteContext,
     // Last, so that the lock goes when all else has.
     directory: Directory,
@@ -104,6 +106,8 @@ pub struct Node {
 #[derive(Clone)]
 struct Ambient {
     clock: Clock,
+    /// The source of `clock`.
+    cluster_clock: Arc<clock::ClusterClock>,
     rng: Rng,
     tasks: Tasks,
     space: Space,
@@ -112,8 +116,10 @@ struct Ambient {
 impl Ambient {
     fn new(data: &Path, settings: &Settings) -> Self {
         let space = Space::new(data, reserve(data, settings));
+        let cluster_clock = clock::ClusterClock::open(data, Clock::system());
         Self {
-            clock: Clock::system(),
+            clock: Clock::from_source(cluster_clock.clone()),
+            cluster_clock,
             rng: Rng::system(),
             tasks: Tasks::new(),
             space,
@@ -210,6 +216,7 @@ impl Node {
             members::listens_at(data, known, port)?;
         }
 
+        ambient.cluster_clock.recover(&tail).await;
         let read = ReadContext::new(Parts {
             tenant: Tenant::main(),
             node: node.clone(),
@@ -257,11 +264,13 @@ impl Node {
             webhooks: webhooks.clone(),
         };
         let operations = Arc::new(
-            NodeOperations::new(data, read.clone(), live.clone(), Some(running))
+            NodeOperations::new(data, &ambient, read.clone(), live.clone(), Some(running))
                 .rooted(&root.credential.access_key),
         );
         let wake_to = settings.power.wake_to.clone();
-        raft.on_errand(power::errands(wake_to, operations.power.clone()));
+        let handler = power::errands(wake_to, operations.power.clone());
+        raft.on_errand(clock::rpc_handler(ambient.cluster_clock.clone(), handler));
+        clock::start(&ambient, &raft, &write).await;
         probe::set_probe(&read, &raft);
         let access_logs = AccessLogs::default();
         let front = Front {
@@ -297,6 +306,7 @@ impl Node {
             store,
             drain,
             access_logs,
+            clock: ambient.cluster_clock,
             write,
             directory,
         })
@@ -330,6 +340,7 @@ impl Node {
         let objects = Objects::new(self.write.clone());
         let _ = tokio::time::timeout(CORE_DRAIN, self.access_logs.deliver(&objects)).await;
         self.tasks.drain(TaskKind::Background, CORE_DRAIN).await;
+        self.clock.save().await;
         // It may have been given the lead back meanwhile.
         self.raft.hand_over().await;
         let failed = self.raft.failed();

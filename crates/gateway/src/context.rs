@@ -129,9 +129,25 @@ impl ReadContext {
         let _ = self.0.peers.set(peers);
     }
 
-    /// Now.
+    /// Cluster time, for timestamps. Use [`Self::retention_now`] to decide whether data may be destroyed.
     pub fn now(&self) -> Timestamp {
         Timestamp::from_micros(self.clock.now_micros())
+    }
+
+    /// The operating system's clock, for request signatures.
+    pub fn system_now(&self) -> Timestamp {
+        Timestamp::from_micros(self.clock.system_micros())
+    }
+
+    /// The time for expiry and object locks. Compare it with [corrected](Self::corrected) timestamps.
+    pub fn retention_now(&self) -> Timestamp {
+        Timestamp::from_micros(self.clock.retention_micros())
+    }
+
+    /// The latest real time at which a stored timestamp may have been taken.
+    pub fn corrected(&self, at: Timestamp) -> Timestamp {
+        let micros = at.as_micros();
+        Timestamp::from_micros(micros.saturating_add(self.clock.correction_micros(micros)))
     }
 
     /// A new event id, for this moment.

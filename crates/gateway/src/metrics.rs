@@ -1,5 +1,6 @@
 //! What is counted, in Prometheus' text form.
 
+mod clock;
 mod mesh;
 mod power;
 mod totals;
@@ -113,6 +114,7 @@ struct Inner {
     lifecycle: Family<ActionLabel, Counter>,
     peer_blocks: Family<ActionLabel, Counter>,
     webhooks: webhooks::Webhooks,
+    clock: clock::ClockGauges,
     power: power::Power,
     mesh: mesh::Mesh,
     levels: Levels,
@@ -152,6 +154,7 @@ impl Metrics {
             lifecycle: Family::default(),
             peer_blocks: Family::default(),
             webhooks: webhooks::Webhooks::default(),
+            clock: clock::ClockGauges::default(),
             power: power::Power::default(),
             mesh: mesh::Mesh::default(),
             levels: Levels::default(),
@@ -162,6 +165,7 @@ impl Metrics {
         inner.register(&mut registry);
         inner.levels.register(&mut registry);
         inner.webhooks.register(&mut registry);
+        inner.clock.register(&mut registry);
         inner.power.register(&mut registry);
         registry.register_collector(Box::new(inner.mesh.clone()));
         inner.registry = registry;
@@ -247,6 +251,7 @@ impl Metrics {
 
     /// Everything, in the OpenMetrics text form. Reads a few small files of `/proc`.
     pub fn render(&self, context: &ReadContext) -> String {
+        self.0.clock.update(&context.clock);
         let levels = &self.0.levels;
         levels.read(context);
         self.0.webhooks.read(context.views.position(&context.tenant));

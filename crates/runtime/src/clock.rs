@@ -14,6 +14,21 @@ pub trait TimeSource: Send + Sync + 'static {
 
     /// See [`Clock::slept`].
     fn slept(&self) -> Duration;
+
+    /// See [`Clock::system_micros`].
+    fn system_micros(&self) -> i64 {
+        self.now_micros()
+    }
+
+    /// See [`Clock::retention_micros`].
+    fn retention_micros(&self) -> i64 {
+        self.now_micros()
+    }
+
+    /// See [`Clock::correction_micros`].
+    fn correction_micros(&self, _timestamp: i64) -> i64 {
+        0
+    }
 }
 
 struct SystemTimeSource;
@@ -103,6 +118,22 @@ impl Clock {
     /// Microseconds since the Unix epoch.
     pub fn now_micros(&self) -> i64 {
         self.0.now_micros()
+    }
+
+    /// The operating system's clock, even if the source ignores it. Only for request signatures.
+    pub fn system_micros(&self) -> i64 {
+        self.0.system_micros()
+    }
+
+    /// The time for decisions that destroy data. On a node, it lags behind [`Self::now_micros`] after an
+    /// unconfirmed jump.
+    pub fn retention_micros(&self) -> i64 {
+        self.0.retention_micros()
+    }
+
+    /// How much too early a stored timestamp may be, because the clock was behind when it was taken.
+    pub fn correction_micros(&self, timestamp: i64) -> i64 {
+        self.0.correction_micros(timestamp)
     }
 
     /// A monotonic instant, for measuring how long something took. It stands still while the machine sleeps, as timers

@@ -82,7 +82,7 @@ fn signed(request: &Parts, context: &ReadContext, keys: &SigningKeys) -> Result<
         return Err(AuthError::Malformed("the service in its scope must be `stead`").into());
     }
     let identity = context.credentials().find(&claim.access_key)?;
-    sigv4::verify(&signable, &claim, identity.secret(), context.now(), keys)?;
+    sigv4::verify(&signable, &claim, identity.secret(), context.system_now(), keys)?;
     Ok(identity)
 }
 

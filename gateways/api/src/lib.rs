@@ -10,6 +10,7 @@
 mod auth;
 mod body;
 mod buckets;
+mod clock;
 mod cluster;
 mod config;
 mod console;

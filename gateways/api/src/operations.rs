@@ -68,6 +68,16 @@ pub trait Operations: Send + Sync + 'static {
     /// Cuts off what may fail, for a while, where the forecast is that everything goes on.
     async fn begin_drill(&self, wanted: &wire::BeginDrill) -> Result<wire::Drill, ApiError>;
 
+    /// The node's clocks.
+    fn clock_status(&self) -> Result<wire::ClockStatus, ApiError> {
+        Err(ApiError::invalid("this node has no retention clock"))
+    }
+
+    /// Confirms the node's system clock, so that retention time follows it.
+    async fn confirm_clock(&self, _request: &wire::ConfirmClock) -> Result<wire::ClockStatus, ApiError> {
+        Err(ApiError::invalid("this node has no retention clock"))
+    }
+
     /// Ends every drill; answers which nodes could not be told.
     async fn end_drill(&self) -> Result<Vec<String>, ApiError>;
 

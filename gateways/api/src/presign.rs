@@ -60,10 +60,10 @@ pub(crate) async fn presign(
             "a presigned URL lasts from a second to seven days",
         ));
     }
-    let now = shared.context().now();
+    let now = shared.context().system_now();
     if let Some(Extension(Until(until))) = until.filter(|_| !reads) {
         // What a token may change, it may not hand on for longer than itself.
-        let left = (until.as_micros() - now.as_micros()) / 1_000_000;
+        let left = (until.as_micros() - shared.context().now().as_micros()) / 1_000_000;
         seconds = seconds.min(u64::try_from(left).unwrap_or(0).max(1));
     }
     let endpoint = match &wanted.endpoint {

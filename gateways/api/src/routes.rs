@@ -66,6 +66,7 @@ pub(crate) fn is_about_data(path: &str) -> bool {
         "" | "status"
             | "overview"
             | "series"
+            | "clock"
             | "cluster"
             | "doctor"
             | "upkeep"

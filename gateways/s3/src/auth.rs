@@ -64,7 +64,7 @@ impl Keys {
             caller,
             headers,
             query,
-            now: self.context.now(),
+            now: self.context.system_now(),
             tags: None,
             said: &[],
             form_signed: None,

@@ -246,7 +246,7 @@ impl Service {
             let expected = head.headers.get("x-amz-expected-bucket-owner");
             self.gateway.check_expected_owner(bucket, expected)?;
         }
-        let now = Timestamp::from_micros(self.gateway.context().clock.now_micros());
+        let now = Timestamp::from_micros(self.gateway.context().clock.system_micros());
         signed_date::settle(&mut head.headers, now)?;
         presigned::verify(head, host.as_deref(), &target, &self.gateway.keys, now)?;
         Ok(target)

@@ -52,6 +52,11 @@ impl Kept {
     }
 }
 
+/// The time of the last scheduled GC run, or the Unix epoch if unknown.
+pub(super) fn last_run(data: &Path) -> Timestamp {
+    Kept::load(data, Timestamp::default()).since
+}
+
 /// How long it is between two collections.
 fn period(node: &NodeOperations) -> Duration {
     Duration::from_secs(node.live.now().gc.every_hours * 3600)

@@ -10,12 +10,9 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_client::wire::{Check, DiskState, Verdict};
-use stead_event::Timestamp;
 use stead_plan::votes::quorum;
 use stead_runtime::free_bytes;
 
-/// A moment that no clock that is set can be before: this release is younger.
-const BORN: Timestamp = Timestamp::from_micros(1_780_000_000_000_000);
 /// How long a page waits for the word of other nodes.
 const SOON: Duration = Duration::from_secs(3);
 /// Files that only their owner may read.
@@ -23,7 +20,7 @@ const PRIVATE: [&str; 3] = ["node.key", "secret.key", "root.json"];
 /// Open files below which a busy node runs out.
 const FILES: u64 = 4096;
 
-fn ok(name: &str, message: impl Into<String>) -> Check {
+pub(super) fn ok(name: &str, message: impl Into<String>) -> Check {
     Check {
         name: name.to_owned(),
         verdict: Verdict::Ok,
@@ -32,7 +29,7 @@ fn ok(name: &str, message: impl Into<String>) -> Check {
     }
 }
 
-fn warn(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
+pub(super) fn warn(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
     Check {
         name: name.to_owned(),
         verdict: Verdict::Warn,
@@ -41,7 +38,7 @@ fn warn(name: &str, message: impl Into<String>, next: impl Into<String>) -> Chec
     }
 }
 
-fn fail(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
+pub(super) fn fail(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
     Check {
         name: name.to_owned(),
         verdict: Verdict::Fail,
@@ -160,30 +157,7 @@ pub(super) fn space(node: &NodeOperations) -> Check {
     }
 }
 
-pub(super) fn clock(node: &NodeOperations) -> Check {
-    let now = node.read.now();
-    let next = "set the clock and keep it right (systemd-timesyncd, chrony)";
-    if now < BORN {
-        return fail(
-            "clock",
-            format!("the clock says {now}, which is in the past"),
-            next,
-        );
-    }
-    let head = node.read.tail.head(&node.read.tenant).seq;
-    let last = node.read.tail.read(&node.read.tenant, head.max(1), 1).ok();
-    let last = last.and_then(|lines| lines.first()?.event().ok());
-    match last {
-        Some(event) if event.at > now.plus_secs(60) => {
-            let message = format!(
-                "the last event is of {}, and the clock says {now}: it was set back",
-                event.at
-            );
-            warn("clock", message, next)
-        }
-        _ => ok("clock", format!("the clock says {now}, later than every event")),
-    }
-}
+pub(super) use super::clock::check as clock;
 
 pub(super) fn files() -> Check {
     match getrlimit(Resource::Nofile).maximum {

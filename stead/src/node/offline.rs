@@ -46,6 +46,7 @@ pub async fn open(directory: Directory) -> Result<Api, Failure> {
     let key = directory.node_key(&ambient.rng)?;
     let secrets = SecretBox::new(directory.storage_key(&ambient.rng)?);
     let (store, views, tail) = parts(&data, settings, &ambient).await?;
+    ambient.cluster_clock.recover(&tail).await;
     let read = ReadContext::new(Parts {
         tenant: Tenant::main(),
         node: node_id(&key),
@@ -60,8 +61,9 @@ pub async fn open(directory: Directory) -> Result<Api, Failure> {
         secrets,
         limits: Limits::default(),
     });
-    let operations =
-        Arc::new(NodeOperations::new(&data, read.clone(), live.clone(), None).holding(directory, key));
+    let operations = Arc::new(
+        NodeOperations::new(&data, &ambient, read.clone(), live.clone(), None).holding(directory, key),
+    );
     Ok(Api::new(Components {
         read,
         write: None,

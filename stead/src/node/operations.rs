@@ -3,6 +3,7 @@
 mod status;
 mod verify;
 
+use super::clock::{self, ClusterClock};
 use super::power::{self, LastPower, Waker};
 use super::settings;
 use super::{address, collect, console, disks, doctor, drill, members, overview, planner, removal, scrub};
@@ -46,6 +47,7 @@ pub struct Running {
 pub struct NodeOperations {
     pub(super) data: PathBuf,
     pub(super) read: ReadContext,
+    pub(super) clock: Arc<ClusterClock>,
     /// The settings, as it was started with them and as they are now.
     pub(super) live: Arc<Live>,
     pub(super) running: Option<Running>,
@@ -65,7 +67,13 @@ pub struct NodeOperations {
 }
 
 impl NodeOperations {
-    pub(super) fn new(data: &Path, read: ReadContext, live: Arc<Live>, running: Option<Running>) -> Self {
+    pub(super) fn new(
+        data: &Path,
+        ambient: &super::Ambient,
+        read: ReadContext,
+        live: Arc<Live>,
+        running: Option<Running>,
+    ) -> Self {
         let (began, started) = (read.clock.instant(), read.now());
         let power = LastPower::default();
         let scrubs = scrub::Scrubs::load(data, started);
@@ -79,6 +87,7 @@ impl NodeOperations {
         });
         Self {
             data: data.to_owned(),
+            clock: ambient.cluster_clock.clone(),
             read,
             live,
             running,
@@ -318,6 +327,14 @@ impl Operations for NodeOperations {
 
     async fn begin_drill(&self, wanted: &wire::BeginDrill) -> Result<wire::Drill, ApiError> {
         drill::begin(&self.running()?.raft, &self.read.node, wanted).await
+    }
+
+    fn clock_status(&self) -> Result<wire::ClockStatus, ApiError> {
+        Ok(clock::status(self))
+    }
+
+    async fn confirm_clock(&self, request: &wire::ConfirmClock) -> Result<wire::ClockStatus, ApiError> {
+        clock::confirm(self, request.time).await
     }
 
     async fn end_drill(&self) -> Result<Vec<String>, ApiError> {

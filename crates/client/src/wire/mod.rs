@@ -4,6 +4,7 @@
 //! left out rather than `null`. Sizes are in bytes, moments RFC 3339 in UTC, positions those of the log.
 #![allow(missing_docs)] // a field is documented where its name alone does not say it
 
+mod clock;
 mod cluster;
 mod config;
 mod guides;
@@ -21,6 +22,7 @@ mod series;
 mod start;
 mod upkeep;
 
+pub use clock::*;
 pub use cluster::*;
 pub use config::*;
 pub use guides::*;

@@ -232,8 +232,9 @@ pages! {
         "The request was not signed with this access key's secret, or was changed on its way.",
         "Check the secret key, the region and the host name; proxies must not rewrite path or headers.";
     CLOCK_SKEW = 203: "The clocks are too far apart",
-        "The request's time is more than 15 minutes from the node's.",
-        "Set the clocks of both machines (NTP).";
+        "The request's time is more than 15 minutes from the node's. As a health check: a system clock is wrong \
+         or unconfirmed, so expiry may be late.",
+        "Set the clocks of both machines (NTP). `stead clock` shows the node's clocks and the next step.";
     SECRET_KEY = 204: "A secret cannot be opened",
         "The access key's secret was sealed with another secret.key than the one in the data directory.",
         "Restore secret.key from the backup that belongs to the log, or create new access keys.";

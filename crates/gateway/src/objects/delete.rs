@@ -144,7 +144,7 @@ impl Objects {
         }
         let draft = self.deletion(&caller.identity, caller.via.clone(), bucket, target);
         // Looked at here so that the other keys of the same request are deleted all the same.
-        let locked = |record: &ObjectRecord| record.is_locked(draft.at, *bypass);
+        let locked = |record: &ObjectRecord| record.hold || self.active_retention(record, *bypass).is_some();
         if !makes_marker && current.as_ref().is_some_and(locked) {
             return Err(ObjectError::Locked {
                 bucket: bucket.to_owned(),

@@ -1,5 +1,6 @@
 //! Object lock: what a bucket's configuration says, and retention and holds of versions. That a lock is kept
 //! is not up to this module: whoever applies an append refuses what one forbids.
+//! That check uses the event's timestamp, so requests are first checked here against retention time.
 
 use super::{GetRequest, HoldRequest, Lock, ObjectError, Objects, Reader, RetainRequest};
 use crate::Caller;
@@ -72,6 +73,27 @@ impl LockConfig {
 }
 
 impl Reader {
+    /// A version's retention as it is enforced: a default period counts from the corrected time of the write.
+    pub fn effective_retention(&self, record: &ObjectRecord) -> Option<Retention> {
+        let mut retention = record.retention?;
+        // The log does not mark default retention, but it ends a whole number of days after the write.
+        // Earlier releases read the clock twice, which can shorten the period by a second.
+        let period = retention.until.as_secs() - record.at.as_secs();
+        if (period + 1) % DAY <= 1 {
+            let corrected = self.context().corrected(record.at);
+            retention.until = retention
+                .until
+                .plus_secs(corrected.as_secs() - record.at.as_secs());
+        }
+        Some(retention)
+    }
+
+    /// The retention that still protects a version at retention time.
+    pub(super) fn active_retention(&self, record: &ObjectRecord, bypass: bool) -> Option<Retention> {
+        self.effective_retention(record)
+            .filter(|retention| retention.binds(self.context().retention_now(), bypass))
+    }
+
     /// How a bucket locks objects; `None` where it does not.
     pub fn lock_config(&self, bucket: &str) -> Result<Option<LockConfig>, ObjectError> {
         let names = self.context().views.names()?;
@@ -161,6 +183,11 @@ impl Objects {
             caller,
         } = request;
         let record = self.lockable(&bucket, &key, version.as_deref(), &caller)?;
+        if let Some(old) = self.active_retention(&record, bypass)
+            && !retention.is_some_and(|new| new.mode == old.mode && new.until >= old.until)
+        {
+            return Err(ObjectError::Locked { bucket, key });
+        }
         let version = record.version_id().to_owned();
         let retained = ObjectRetained {
             bypass,

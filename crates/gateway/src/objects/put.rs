@@ -150,9 +150,13 @@ impl Objects {
             retention: put.retention,
             hold: put.hold,
         };
-        put.retention = self.lock_of_put(&bucket, asked, self.context().now())?.retention;
-        let draft = self.draft(who, put);
-        let Draft { id: event, at, .. } = draft;
+        let at = self.context().now();
+        put.retention = self.lock_of_put(&bucket, asked, at)?.retention;
+        let draft = Draft {
+            at,
+            ..self.draft(who, put)
+        };
+        let event = draft.id;
         let appended = match self.append(require, vec![draft], inline).await {
             Err(ObjectError::Precondition(why)) => return Err(self.unmet(&bucket, expected, why)),
             appended => appended?,

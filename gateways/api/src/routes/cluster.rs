@@ -1,7 +1,7 @@
 //! Nodes beside each other, and labs that are planned.
 
 use crate::openapi::{Endpoint, delete, get, post, put};
-use crate::{cluster, plan, wire};
+use crate::{clock, cluster, plan, wire};
 
 pub(super) fn nodes() -> Vec<Endpoint> {
     vec![
@@ -70,6 +70,21 @@ pub(super) fn nodes() -> Vec<Endpoint> {
             cluster::wake,
         )
         .json::<wire::Woken>(),
+        get(
+            "/api/v1/clock",
+            "cluster",
+            "System time, cluster time and retention time",
+            clock::show,
+        )
+        .json::<wire::ClockStatus>(),
+        post(
+            "/api/v1/clock/confirm",
+            "cluster",
+            "Confirms the node's system clock",
+            clock::confirm,
+        )
+        .takes::<wire::ConfirmClock>()
+        .json::<wire::ClockStatus>(),
         post(
             "/api/v1/cluster/drill",
             "cluster",

@@ -1,4 +1,4 @@
-//! Carries the rules out: once when the node starts, and then at every midnight.
+//! Carries the rules out: once when the node starts, and then at every midnight of retention time.
 //!
 //! Promises: every deletion is an event that names its rule; writers are never held up (a page of versions is
 //! looked at, a small batch is appended, and so on); what was not finished when the node stopped is found
@@ -18,7 +18,7 @@ const NAME: &str = "lifecycle";
 /// Versions or uploads that are looked at in one read.
 const PAGE: usize = 1000;
 /// The longest time between two looks at the clock: it may be set, and the machine may sleep.
-const LOOK: Duration = Duration::from_secs(60);
+const LOOK: Duration = Duration::from_secs(5);
 
 /// What one run did.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Lifecycle {
     }
 
     fn now(&self) -> Timestamp {
-        self.objects.context().now()
+        self.objects.context().retention_now()
     }
 
     /// Runs at once, and at every midnight, for ever.
@@ -76,7 +76,8 @@ impl Lifecycle {
 
     /// In short steps: the clock may be set.
     async fn wait_until(&self, next: Timestamp) {
-        while self.now() < next {
+        // Also ends when the clock steps back to an earlier day.
+        while self.day.next(self.now()) == next {
             let left = next.as_micros() - self.now().as_micros();
             let left = Duration::from_micros(u64::try_from(left).unwrap_or(0));
             tokio::time::sleep(left.min(LOOK)).await;
@@ -134,7 +135,9 @@ impl Lifecycle {
                 .names()?
                 .list_versions(bucket, &query)?;
             let mut due = Vec::new();
-            for entry in page.versions {
+            for mut entry in page.versions {
+                entry.record.retention = self.objects.effective_retention(&entry.record);
+                entry.record.at = self.objects.context().corrected(entry.record.at);
                 planner.look(entry, &mut due);
             }
             if page.next.is_none() {
@@ -172,7 +175,8 @@ impl Lifecycle {
         loop {
             let page = self.objects.context().views.names()?.uploads(bucket, &query)?;
             for upload in page.uploads {
-                let due = rules.abort(&upload.key, upload.started, self.day);
+                let started = self.objects.context().corrected(upload.started);
+                let due = rules.abort(&upload.key, started, self.day);
                 let Some(due) = due.filter(|due| due.at <= now) else {
                     continue;
                 };

@@ -131,7 +131,7 @@ impl Sender {
             .header(USER_AGENT, "Stead")
             .header(CONTENT_TYPE, "application/json");
         if let Some(secret) = &self.secret {
-            let now = self.context.now().as_secs();
+            let now = self.context.system_now().as_secs();
             let digest = sign(secret, now, &message);
             request = request.header("x-stead-signature", format!("t={now},v1={digest}"));
         }

@@ -72,7 +72,7 @@ impl S3Gateway {
             ));
         }
         if let Some(policy) = &policy {
-            policy.check(&form.fields, bucket, self.context().now())?;
+            policy.check(&form.fields, bucket, self.context().system_now())?;
         }
         check_key(&key)?;
         let identity = self.keys.signed_or_anonymous(signer);

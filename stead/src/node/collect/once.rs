@@ -1,5 +1,6 @@
 //! One collection: what nothing reaches any more is forgotten, and its blocks are freed.
 
+use crate::node::due::until;
 use crate::node::operations::NodeOperations;
 use crate::node::{overview, root};
 use std::time::Duration;
@@ -24,10 +25,7 @@ pub(in crate::node) async fn run(
     let grace = options
         .grace_secs
         .map_or(settings.gc.grace(), Duration::from_secs);
-    let before = node
-        .read
-        .now()
-        .plus_secs(-i64::try_from(retention.as_secs()).unwrap_or(i64::MAX));
+    let before = node.clock.cutoff(retention);
     // First of all: a node that is cut off is to change nothing.
     let uploading = running.raft.uploading().await.map_err(|error| {
         ApiError::from(stead_gateway::ObjectError::from(error))
@@ -46,13 +44,20 @@ pub(in crate::node) async fn run(
     let partial: Vec<_> = partial.filter(|pin| pin.partial).map(|pin| pin.cid).collect();
     let of = store.clone();
     let absent = blocking(move || stead_gateway::ipfs::absent(&of, &partial)).await;
+    let (grace, verify_clock) = block_grace(node, grace.max(uploading));
     let how = CollectOptions {
-        grace: grace.max(uploading),
+        grace,
         absent,
         dry_run: options.dry_run,
         ..CollectOptions::default()
     };
-    let keep = move || old_roots(index, now).chain(roots(&views, before));
+    let keep = move || {
+        let jumped = verify_clock().err().map(Err);
+        jumped
+            .into_iter()
+            .chain(old_roots(index, now))
+            .chain(roots(&views, before))
+    };
     let report = blocking(move || store.collect(keep, how))
         .await
         .map_err(stead_gateway::ObjectError::from)?;
@@ -69,6 +74,29 @@ pub(in crate::node) async fn run(
     };
     overview::collected(node, &result);
     Ok(result)
+}
+
+/// Converts a grace period in retention time to cluster time, which block timestamps use. The returned check
+/// fails if cluster time has since jumped forward, which would shorten the grace period.
+fn block_grace(
+    node: &NodeOperations,
+    grace: Duration,
+) -> (Duration, impl Fn() -> Result<(), BlockError> + use<>) {
+    let read = node.read.clone();
+    let (started, cutoff, now) = (read.clock.instant(), node.clock.cutoff(grace), read.now());
+    let verify = move || {
+        if until(read.now(), now) <= started.elapsed() + Duration::from_secs(5) {
+            return Ok(());
+        }
+        let cause = std::io::Error::other("the clock jumped; run GC again");
+        Err(BlockError::io("determine block ages", cause))
+    };
+    let extended = if grace.is_zero() {
+        grace
+    } else {
+        until(now, cutoff).max(grace)
+    };
+    (extended, verify)
 }
 
 /// Appends the event that forgets states superseded before `before`, if it could forget any. Answers

@@ -99,7 +99,7 @@ impl Use {
 async fn fall_asleep(read: &ReadContext, command: &str) {
     tracing::info!(command, "nobody uses this node: it goes to sleep");
     let begun = read.clock.instant();
-    let mut last = read.clock.now_micros();
+    let mut last = read.clock.system_micros();
     let mut child = match Command::new("sh").arg("-c").arg(command).spawn() {
         Ok(child) => child,
         Err(error) => {
@@ -108,7 +108,7 @@ async fn fall_asleep(read: &ReadContext, command: &str) {
     };
     while read.clock.instant().duration_since(begun) < FALLS {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let now = read.clock.now_micros();
+        let now = read.clock.system_micros();
         if now - last > SLEPT_MICROS {
             return tracing::info!(seconds = (now - last) / 1_000_000, "this node is awake again");
         }
