@@ -1,3 +1,5 @@
+//! Clock rules under jumps, restarts and downtime.
+
 use super::log::rebuild;
 use super::state::{DAY, EARLIEST, SECOND, Sample, State};
 use super::{ClusterClock, FILE};
