@@ -4,6 +4,7 @@
 
 mod backup;
 mod bench;
+mod clock;
 mod config;
 mod data;
 mod disk;
@@ -18,6 +19,7 @@ mod upkeep;
 
 pub use backup::BackupCommand;
 pub use bench::{BenchCommand, BenchHost};
+pub use clock::{Clock, ClockCommand};
 pub use config::{ConfigApply, ConfigCommand, ConfigDiff, ConfigSet, ConfigShow};
 pub use data::{AtArg, BucketCommand, Cat, Cp, Ls, Rm};
 pub use disk::DiskCommand;
@@ -211,6 +213,8 @@ pub enum Command {
     Cluster(ClusterCommand),
     /// Try what is forecast to be safe: a node, a switch, a breaker fails for a while
     Drill(Drill),
+    /// Show the clocks, or confirm the time after a jump or long downtime
+    Clock(Clock),
     /// Plan a lab: what it takes, costs and holds, from one inventory file
     #[command(
         subcommand,

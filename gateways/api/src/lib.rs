@@ -11,6 +11,7 @@ mod auth;
 mod backup;
 mod body;
 mod buckets;
+mod clock;
 mod cluster;
 mod config;
 mod console;

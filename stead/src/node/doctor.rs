@@ -9,12 +9,9 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_client::wire::{Check, Doctor, Health, ReferenceReport, Verdict};
-use stead_event::Timestamp;
 use stead_plan::votes::quorum;
 use stead_runtime::free_bytes;
 
-/// A moment that no clock that is set can be before: this release is younger.
-const BORN: Timestamp = Timestamp::from_micros(1_780_000_000_000_000);
 /// How long doctor waits for the other voters.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(30);
 /// Files that only their owner may read.
@@ -153,30 +150,7 @@ pub(super) fn space(node: &NodeOperations) -> Check {
     }
 }
 
-pub(super) fn clock(node: &NodeOperations) -> Check {
-    let now = node.read.now();
-    let next = "set the clock and keep it right (systemd-timesyncd, chrony)";
-    if now < BORN {
-        return fail(
-            "clock",
-            format!("the clock says {now}, which is in the past"),
-            next,
-        );
-    }
-    let head = node.read.tail.head(&node.read.tenant).seq;
-    let last = node.read.tail.read(&node.read.tenant, head.max(1), 1).ok();
-    let last = last.and_then(|lines| lines.first()?.event().ok());
-    match last {
-        Some(event) if event.at > now.plus_secs(60) => {
-            let message = format!(
-                "the last event is of {}, and the clock says {now}: it was set back",
-                event.at
-            );
-            warn("clock", message, next)
-        }
-        _ => ok("clock", format!("the clock says {now}, later than every event")),
-    }
-}
+pub(super) use super::clock::check as clock;
 
 pub(super) fn files() -> Check {
     match getrlimit(Resource::Nofile).maximum {

@@ -5,6 +5,7 @@
 #![allow(missing_docs)] // a field is documented where its name alone does not say it
 
 mod backup;
+mod clock;
 mod cluster;
 mod config;
 mod guides;
@@ -24,6 +25,7 @@ mod start;
 mod upkeep;
 
 pub use backup::*;
+pub use clock::*;
 pub use cluster::*;
 pub use config::*;
 pub use guides::*;
