@@ -27,6 +27,7 @@ mod path;
 mod plan;
 mod power;
 mod progress;
+mod reclaim;
 mod recover;
 mod rm;
 mod shell;

@@ -17,6 +17,7 @@ mod doctor;
 mod drill;
 mod due;
 mod heal;
+mod history_size;
 mod listeners;
 pub mod members;
 pub mod offline;
@@ -27,6 +28,7 @@ pub(crate) mod planner;
 mod power;
 mod probe;
 mod reach;
+mod reclaim;
 pub mod recovery;
 mod removal;
 mod root;
@@ -261,7 +263,8 @@ impl Node {
                 .rooted(&root.credential.access_key),
         );
         let wake_to = settings.power.wake_to.clone();
-        raft.on_errand(power::errands(wake_to, operations.power.clone()));
+        let power_requests = power::errands(wake_to, operations.power.clone());
+        raft.on_errand(reclaim::handler(&operations, power_requests));
         probe::set_probe(&read, &raft);
         let access_logs = AccessLogs::default();
         let front = Front {

@@ -31,6 +31,7 @@ mod placement;
 mod proposer;
 mod raft_log;
 mod recover;
+mod reserve;
 mod service;
 mod store;
 #[cfg(test)]

@@ -405,7 +405,7 @@ impl RaftLog {
             return Err(self.unavailable());
         }
         let inline: usize = append.blocks.iter().map(|(_, bytes)| bytes.len()).sum();
-        if !self.space.admits(inline as u64) {
+        if !self.space.admits(inline as u64) && !crate::reserve::admits(append, &self.space) {
             return Err(LogError::Full);
         }
         Ok(inline)

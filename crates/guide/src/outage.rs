@@ -307,6 +307,7 @@ mod tests {
             buckets: 0,
             objects: 0,
             object_bytes: 0,
+            history_bytes: 0,
             blocks: BlockStatus::default(),
             disks: Vec::new(),
             raft: None,

@@ -38,6 +38,13 @@ pub trait Operations: Send + Sync + 'static {
     /// Forgets what retention has passed for, and frees the blocks that nothing reaches.
     async fn collect(&self, options: wire::Collect, progress: Progress) -> Result<wire::Collected, ApiError>;
 
+    /// Runs [`Self::collect`] on every member.
+    async fn collect_cluster(&self, _options: wire::Collect) -> Result<wire::ClusterCollected, ApiError> {
+        Err(ApiError::invalid(
+            "this node does not support cluster-wide garbage collection",
+        ))
+    }
+
     /// Moves all blocks out of a directory, so that its disk can be taken away.
     async fn empty_disk(&self, path: &str, progress: Progress) -> Result<wire::EmptiedDisk, ApiError>;
 

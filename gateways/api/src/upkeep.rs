@@ -111,6 +111,20 @@ pub(crate) async fn collect(
     }))
 }
 
+/// `POST /api/v1/gc/cluster`
+pub(crate) async fn collect_cluster(
+    State(shared): State<Arc<Shared>>,
+    Extension(caller): Extension<Caller>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    caller.identity.check_administrator()?;
+    let options: wire::Collect = body::json(&headers, body).await?;
+    Ok(steps::answer(move |_| async move {
+        shared.operations.collect_cluster(options).await
+    }))
+}
+
 /// `POST /api/v1/disks/empty`
 pub(crate) async fn empty_disk(
     State(shared): State<Arc<Shared>>,

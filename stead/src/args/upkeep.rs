@@ -257,8 +257,14 @@ pub struct Scrub {
 #[command(after_help = "\
 Examples:
   stead gc --dry-run
-  stead gc --retention 7d --grace 1h")]
+  stead gc --retention 7d --grace 1h
+  stead gc --free-now --dry-run    show how much space history holds on each node
+  stead gc --free-now              discard history and free that space")]
 pub struct Gc {
+    /// Permanently discard all deleted and overwritten objects, and free their space on every node.
+    /// Keeps S3 versions, locked objects and running uploads
+    #[arg(long, conflicts_with_all = ["grace", "retention"])]
+    pub free_now: bool,
     /// Only tell what would be freed
     #[arg(long)]
     pub dry_run: bool,

@@ -41,6 +41,9 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
         "objects",
         format!("{objects} in {buckets}, {}", size(status.object_bytes)),
     );
+    if status.history_bytes > 0 {
+        row("history", super::reclaim::history(status.history_bytes));
+    }
     let blocks = &status.blocks;
     let (number, packs) = (count(blocks.blocks, "block"), count(blocks.packs, "pack"));
     row(

@@ -59,6 +59,9 @@ pub(super) async fn scrub(global: &Global, args: &Scrub) -> Result<u8, Failure> 
 }
 
 pub(super) async fn collect(global: &Global, args: &Gc) -> Result<u8, Failure> {
+    if args.free_now {
+        return super::reclaim::free_now(global, args.dry_run).await;
+    }
     let secs = |text: &Option<String>| -> Result<Option<u64>, Failure> {
         Ok(text
             .as_deref()
@@ -95,6 +98,7 @@ pub(super) async fn collect(global: &Global, args: &Gc) -> Result<u8, Failure> {
         output::line(format_args!("the disk got {} back", size(done.freed_bytes)));
     }
     if done.unreadable == 0 {
+        super::reclaim::print_history_hint(&client).await;
         return Ok(failure::OK);
     }
     let found = count(done.unreadable, "block");

@@ -19,17 +19,14 @@ const START: u64 = 12 << 20;
 /// The ballast is at most this part of a file system.
 const PART: u64 = 8;
 
-/// Before anything is opened: gives the ballast up where there is no room to start. Answers whether it did.
+/// Releases the ballast if there is too little space to start or to collect garbage. Returns whether it did.
 pub(super) fn give_up(data: &Path, space: &Space) -> bool {
     if space.has(START) {
         return false;
     }
     let given = std::fs::remove_file(data.join(FILE));
     match &given {
-        Ok(()) => tracing::warn!(
-            bytes = BYTES,
-            "the disk is full: the ballast is given up for this start"
-        ),
+        Ok(()) => tracing::warn!(bytes = BYTES, "the disk is full: the ballast was released"),
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             tracing::warn!("the disk is full, and there is no ballast")
         }

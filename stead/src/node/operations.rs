@@ -58,6 +58,8 @@ pub struct NodeOperations {
     pub(super) found: Mutex<wire::Upkeep>,
     /// When blocks were read back, and whether they are now.
     pub(super) scrubs: Arc<scrub::Scrubs>,
+    /// Cached size of the history.
+    history_size: super::history_size::HistorySize,
     /// What meters and UPSes said last.
     pub(super) power: LastPower,
     /// Wakes other nodes, where this one runs.
@@ -86,6 +88,7 @@ impl NodeOperations {
             began,
             started,
             root_key: None,
+            history_size: Default::default(),
             found: Mutex::new(found),
             scrubs,
             power,
@@ -209,6 +212,10 @@ impl Operations for NodeOperations {
         _progress: Progress,
     ) -> Result<wire::Collected, ApiError> {
         collect::run(self, options).await
+    }
+
+    async fn collect_cluster(&self, options: wire::Collect) -> Result<wire::ClusterCollected, ApiError> {
+        super::reclaim::on_all_nodes(self, options).await
     }
 
     async fn empty_disk(&self, path: &str, progress: Progress) -> Result<wire::EmptiedDisk, ApiError> {

@@ -20,6 +20,8 @@ pub(crate) enum Size {
     Small,
     /// Those of large objects, and what the collector moves: over all directories.
     Large,
+    /// Blocks that incremental compaction moves: to the directory with this index.
+    Into(usize),
 }
 
 /// The lane of small blocks; the lane of large ones of directory N is N behind [`FIRST_LARGE`].
@@ -182,6 +184,9 @@ impl Inner {
         if size == Size::Small {
             return self.write_batch(SMALL, 0, blocks, bytes);
         }
+        if let Size::Into(at) = size {
+            return self.write_batch(FIRST_LARGE + at, at, blocks, bytes);
+        }
         loop {
             let at = self.dirs.choose(&first.key, &self.space);
             match self.write_batch(FIRST_LARGE + at, at, blocks, bytes) {
@@ -274,7 +279,9 @@ impl Inner {
         // A dead entry may only name a record that is durable itself.
         self.sync()?;
         self.index.set(*key, Some(loc), None);
-        self.mark_dead(loc.pack, &[(loc.offset, key.cid())])?;
+        if let Some(pack) = self.pack(loc.pack).filter(|_| !self.options.read_only) {
+            pack.mark_dead(&[(loc.offset, key.cid())])?;
+        }
         self.sync()?;
         Ok(true)
     }
@@ -284,7 +291,14 @@ impl Inner {
         if self.options.read_only {
             return Ok(());
         }
-        self.pack(pack).map_or(Ok(()), |pack| pack.mark_dead(records))
+        match self.pack(pack).map_or(Ok(()), |pack| pack.mark_dead(records)) {
+            // GC and startup must work on a full disk. At worst, a crash or an index rebuild brings garbage back.
+            Err(BlockError::Full) => {
+                tracing::warn!(pack, "no space to extend the pack's dead list");
+                Ok(())
+            }
+            marked => marked,
+        }
     }
 
     /// Notes that a block's record cannot be read, so that the next put stores it anew.

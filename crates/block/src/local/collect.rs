@@ -12,23 +12,19 @@
 //! when the index on disk no longer names it. At the next start a retired pack is removed, and of two copies
 //! of a block the older is marked dead.
 
-use super::sync::FLUSH_CHANGES;
-use super::{Inner, LocalStore};
+use super::compact::Compaction;
+use super::{Inner, LocalStore, WriteGuard};
 use crate::index::Loc;
 use crate::key::Key;
-use crate::pack::file::remove_retired;
-use crate::pack::record::{PACK_HEADER_BYTES, RECORD_HEADER_BYTES};
+use crate::pack::record::RECORD_HEADER_BYTES;
 use crate::{BlockError, ipld};
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::path::PathBuf;
 use std::time::Duration;
 use stead_event::{Cid, cids};
 
 /// Blocks deleted at a time.
 const SWEEP_BLOCKS: usize = 16 * 1024;
-/// After so many bytes of retired packs the index is written, so that they can be removed.
-const RETIRED_BYTES: u64 = 4 << 30;
 
 /// What the collector may take.
 #[derive(Clone, Debug)]
@@ -39,7 +35,8 @@ pub struct CollectOptions {
     pub dry_run: bool,
     /// Nodes that are named but were never stored: a DAG from elsewhere may be kept in part.
     pub absent: HashSet<Cid>,
-    /// Packs of which more than this share (in percent) is dead are compacted.
+    /// Packs of which more than this share (in percent) is dead are compacted. A disk that is low on space
+    /// uses a lower threshold.
     pub compact_percent: u8,
 }
 
@@ -93,10 +90,14 @@ impl LocalStore {
     {
         let inner = &self.0;
         let _one = inner.collecting.lock();
-        inner.pins.watch();
-        let collected = Collection::run(inner, roots, &options);
-        inner.pins.unwatch();
-        collected
+        let _writes = self.protect_writes();
+        Collection::run(inner, roots, &options)
+    }
+
+    /// Starts protecting new writes ahead of [`Self::collect`]. In a cluster, take the guard before asking peers
+    /// about running uploads: an upload that starts after their reply is covered by nothing else.
+    pub fn protect_writes(&self) -> WriteGuard {
+        self.0.pins.watch()
     }
 }
 
@@ -108,9 +109,6 @@ struct Collection<'a> {
     report: CollectReport,
     /// Bytes of records that live on, by pack.
     live: HashMap<u32, u64>,
-    /// Packs that nothing lives in any more, and their bytes.
-    retired: Vec<(PathBuf, u32)>,
-    retired_bytes: u64,
 }
 
 impl<'a> Collection<'a> {
@@ -125,8 +123,6 @@ impl<'a> Collection<'a> {
             began: inner.now_seconds().into(),
             report: CollectReport::default(),
             live: HashMap::new(),
-            retired: Vec::new(),
-            retired_bytes: 0,
         };
         let marked = this.mark(roots())?;
         inner.collected.forget(&marked.blocks);
@@ -146,8 +142,7 @@ impl<'a> Collection<'a> {
         }
         this.sweep(&marked)?;
         drop(marked);
-        this.compact(&ends)?;
-        this.remove_retired()?;
+        Compaction::new(inner, options, &mut this.report).run(&ends, &this.live)?;
         Ok(this.report)
     }
 
@@ -217,6 +212,7 @@ impl<'a> Collection<'a> {
         let grace = self.options.grace.as_secs();
         let mut after = None;
         loop {
+            let batch = self.inner.index_batch().min(SWEEP_BLOCKS);
             let mut dead = Vec::new();
             let (report, live) = (&mut self.report, &mut self.live);
             self.inner.index.walk(after, &mut |key, loc| {
@@ -229,15 +225,16 @@ impl<'a> Collection<'a> {
                     report.reachable += u64::from(reached);
                     report.protected += u64::from(!reached);
                 }
-                dead.len() < SWEEP_BLOCKS
+                dead.len() < batch
             })?;
-            let Some((last, _)) = dead.last() else {
-                return self.inner.sync();
-            };
-            after = Some(*last);
+            // A short batch means that the walk reached the end of the index.
+            after = dead.get(batch - 1).map(|(last, _)| *last);
             self.delete(dead)?;
-            if self.inner.index.pending() > FLUSH_CHANGES {
+            if self.inner.flush_due() {
                 self.inner.flush()?;
+            }
+            if after.is_none() {
+                return self.inner.sync();
             }
         }
     }
@@ -275,51 +272,6 @@ impl<'a> Collection<'a> {
             Ok(unchanged)
         });
         deleted.unwrap_or(Ok(false))
-    }
-
-    fn compact(&mut self, ends: &BTreeMap<u32, u64>) -> Result<(), BlockError> {
-        for (number, end) in ends {
-            let body = end.saturating_sub(PACK_HEADER_BYTES);
-            let live = self.live.get(number).copied().unwrap_or(0);
-            let dead = body.saturating_sub(live);
-            if dead * 100 <= body * u64::from(self.options.compact_percent) || dead == 0 {
-                continue;
-            }
-            if self.options.dry_run {
-                self.report.freed_bytes += dead;
-            } else if self.inner.space.has(live + (16 << 20)) {
-                self.compact_pack(*number)?;
-            } else {
-                tracing::warn!(pack = number, "there is no room to compact the pack");
-            }
-        }
-        Ok(())
-    }
-
-    fn compact_pack(&mut self, number: u32) -> Result<(), BlockError> {
-        let Some(moved) = self.inner.move_pack(number)? else {
-            return Ok(());
-        };
-        self.retired.push((moved.dir, number));
-        self.retired_bytes += moved.size;
-        self.report.packs_removed += 1;
-        self.report.freed_bytes += moved.size.saturating_sub(moved.copied);
-        if self.retired_bytes >= RETIRED_BYTES {
-            self.remove_retired()?;
-        }
-        Ok(())
-    }
-
-    /// Removes retired packs, once the index on disk does not name them any more.
-    fn remove_retired(&mut self) -> Result<(), BlockError> {
-        if self.retired.is_empty() {
-            return Ok(());
-        }
-        self.inner.flush()?;
-        self.retired_bytes = 0;
-        self.retired
-            .drain(..)
-            .try_for_each(|(dir, number)| remove_retired(&dir, number))
     }
 }
 

@@ -38,6 +38,10 @@ impl Inner {
 
     /// Sees to it that nothing more is appended to a pack.
     pub(super) fn close_pack(&self, number: u32) {
+        // Spares first: otherwise a lane that was already checked could still pick the pack up.
+        for supply in self.supply.lock().iter_mut() {
+            supply.spare.retain(|(pack, _)| pack.number() != number);
+        }
         for lane in &self.lanes {
             let mut lane = lane.lock();
             if lane
@@ -47,9 +51,6 @@ impl Inner {
             {
                 lane.active = None;
             }
-        }
-        for supply in self.supply.lock().iter_mut() {
-            supply.spare.retain(|(pack, _)| pack.number() != number);
         }
     }
 }

@@ -8,6 +8,7 @@
 mod append;
 mod collect;
 mod collected;
+mod compact;
 mod directories;
 mod dirs;
 mod files;
@@ -19,6 +20,7 @@ mod rebuild;
 mod register;
 mod relocate;
 mod scrub;
+mod shrink;
 mod sync;
 mod torn;
 mod whole;
@@ -28,7 +30,7 @@ pub use collect::{CollectOptions, CollectReport};
 pub use directories::Emptied;
 pub use dirs::{Directory, DirectoryState};
 pub use give_up::GivenUp;
-pub use pin::Pin;
+pub use pin::{Pin, WriteGuard};
 pub use scrub::{Damage, ScrubOptions, ScrubProgress, ScrubReport};
 pub use writer::{BlockWriter, Written};
 

@@ -16,6 +16,8 @@ struct Table {
     /// While a collection runs: what was unpinned meanwhile. Its root may be younger than the roots that the
     /// collection goes by.
     released: Option<HashSet<Key>>,
+    /// Number of live [`WriteGuard`]s.
+    guards: usize,
     /// When uploads began whose blocks other nodes are sent, by number.
     uploads: BTreeMap<u64, Instant>,
     /// The last upload's number.
@@ -31,6 +33,26 @@ pub struct Pin {
     upload: Option<u64>,
 }
 
+/// Protects every block that is stored or pinned during its lifetime from garbage collection.
+#[must_use = "blocks are protected only while the guard lives"]
+pub struct WriteGuard(Arc<Pins>);
+
+impl Drop for WriteGuard {
+    fn drop(&mut self) {
+        let mut table = self.0.0.lock();
+        table.guards -= 1;
+        if table.guards == 0 {
+            table.released = None;
+        }
+    }
+}
+
+impl std::fmt::Debug for WriteGuard {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("WriteGuard")
+    }
+}
+
 impl Pins {
     pub fn pin(self: &Arc<Self>, keys: impl Iterator<Item = Key>) -> Pin {
         let mut pin = Pin {
@@ -42,14 +64,12 @@ impl Pins {
         pin
     }
 
-    /// A collection begins.
-    pub fn watch(&self) {
-        self.0.lock().released = Some(HashSet::new());
-    }
-
-    /// A collection has ended.
-    pub fn unwatch(&self) {
-        self.0.lock().released = None;
+    /// Records released pins until the last guard is dropped.
+    pub fn watch(self: &Arc<Self>) -> WriteGuard {
+        let mut table = self.0.lock();
+        table.guards += 1;
+        table.released.get_or_insert_default();
+        WriteGuard(self.clone())
     }
 
     /// For how long the oldest upload has been going on whose blocks other nodes are sent.

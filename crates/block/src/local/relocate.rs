@@ -10,7 +10,6 @@ use crate::pack::record::{PACK_HEADER_BYTES, RECORD_HEADER_BYTES};
 use crate::pack::scan::{Found, Scan};
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// A pack that was retired after what lived in it was copied.
@@ -31,7 +30,7 @@ impl Inner {
             return Ok(None);
         };
         self.close_pack(number);
-        let Some(copied) = self.copy_live(&pack)? else {
+        let Some(copied) = self.copy_live(&pack, PACK_HEADER_BYTES, Size::Large)? else {
             return Ok(None);
         };
         let size = pack.len()?;
@@ -66,13 +65,13 @@ impl Inner {
         Ok(())
     }
 
-    /// Copies what lives in a pack into others, durably, keeping each block's time. Answers the bytes of the
-    /// copies, or `None` where something in the pack cannot be read, so that it must stay.
-    fn copy_live(&self, pack: &Arc<Pack>) -> Result<Option<u64>, BlockError> {
+    /// Durably copies the live records at or after offset `from` into other packs, keeping their timestamps.
+    /// Returns the bytes copied, or `None` if a live record is unreadable and the range must be kept.
+    pub(super) fn copy_live(&self, pack: &Pack, from: u64, to: Size) -> Result<Option<u64>, BlockError> {
         let (mut copied, mut gaps) = (0, false);
         let losses = self.losses.load(Ordering::Acquire);
         let mut buffer = Vec::new();
-        for found in Scan::new(pack, PACK_HEADER_BYTES, pack.len()?, u64::MAX) {
+        for found in Scan::new(pack, from, pack.len()?, u64::MAX) {
             let Found::Record { offset, record, .. } = found? else {
                 gaps = true;
                 continue;
@@ -96,7 +95,7 @@ impl Inner {
                 seconds,
                 old: Some(loc),
             };
-            self.append_claimed(Size::Large, &[incoming])?;
+            self.append_claimed(to, &[incoming])?;
             copied += record.bytes();
         }
         self.sync()?;
@@ -106,7 +105,7 @@ impl Inner {
             self.flush()?;
             let mut left = false;
             self.index.walk(None, &mut |_, loc| {
-                left = loc.pack == pack.number();
+                left = loc.pack == pack.number() && u64::from(loc.offset) >= from;
                 !left
             })?;
             if left {

@@ -208,6 +208,8 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
     fn gaps(&mut self, pack: &Pack, mut gaps: Vec<(u64, u64)>) -> Result<(), BlockError> {
         let torn = self.inner.torn.lock().clone();
         gaps.retain(|(from, _)| !torn.contains(&(pack.number(), *from)));
+        // Compaction may have truncated the pack during the scan.
+        gaps.retain(|(from, _)| *from < pack.shrunk_to());
         if gaps.is_empty() {
             return Ok(());
         }

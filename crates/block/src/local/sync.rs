@@ -12,11 +12,17 @@ use std::sync::atomic::Ordering;
 use stead_runtime::TaskKind;
 
 /// The index is written to disk when so many changes are pending,
-pub(super) const FLUSH_CHANGES: usize = 64 * 1024;
+const FLUSH_CHANGES: usize = 64 * 1024;
 /// or so many bytes were appended: what a start after a crash has to read and check.
 const FLUSH_BYTES: u64 = 256 * 1024 * 1024;
 /// Bytes of disk that writing the index may take besides its changes.
-const FLUSH_ROOM: u64 = 4 * 1024 * 1024;
+pub(super) const FLUSH_ROOM: u64 = 4 * 1024 * 1024;
+/// Size of an index page. A commit rewrites at most one per change.
+const PAGE_BYTES: u64 = 4096;
+/// Upper bound on the index size per block: 50 bytes, in pages that are at least a third full.
+const ENTRY_BYTES: u64 = 192;
+/// Smallest batch of index changes that is worth a commit.
+const MIN_CHANGES: usize = 256;
 /// At this many pending changes, appending waits for the index.
 const WAIT_CHANGES: usize = 4 * FLUSH_CHANGES;
 
@@ -128,15 +134,32 @@ impl Inner {
         self.covering(|covered| covered)
     }
 
+    /// Upper bound on the disk space for the next index commit. It rewrites at most the whole index.
+    fn commit_bytes(&self) -> u64 {
+        let pending = self.index.pending() as u64;
+        (pending * PAGE_BYTES).min((self.index.totals().blocks + pending) * ENTRY_BYTES)
+    }
+
+    /// Number of index changes that can be committed within an eighth of the free space.
+    pub(super) fn index_batch(&self) -> usize {
+        let pages = self.space.free().unwrap_or(u64::MAX) / 8 / PAGE_BYTES;
+        pages.clamp(MIN_CHANGES as u64, FLUSH_CHANGES as u64) as usize
+    }
+
+    /// Whether to commit the index. Batches shrink as the disk fills, so that GC can still commit the last one.
+    pub(super) fn flush_due(&self) -> bool {
+        let pending = self.index.pending();
+        pending >= MIN_CHANGES && pending >= self.index_batch()
+    }
+
     /// Syncs, and writes all that is pending into the index on disk.
     pub(super) fn flush(&self) -> Result<(), BlockError> {
         let _one = self.flushing.lock();
         if self.index.take_damaged() || self.index.is_rebuilding() {
             self.rebuild_running()?;
         }
-        // redb is of no use any more after it met a full disk; so it is not let near one. A page for each
-        // change is the most that a commit writes, but for what a small one writes anyway.
-        if !self.options.read_only && !self.space.has(self.index.pending() as u64 * 4096 + FLUSH_ROOM) {
+        // redb is of no use any more after it met a full disk; so it is not let near one.
+        if !self.options.read_only && !self.space.has(self.commit_bytes() + FLUSH_ROOM) {
             return Err(BlockError::Full);
         }
         self.unindexed.store(0, Ordering::Relaxed);
@@ -168,7 +191,7 @@ impl Inner {
             self.report(self.flush());
         } else if self.index.wants_rebuild()
             || self.index.is_rebuilding()
-            || pending >= FLUSH_CHANGES
+            || self.flush_due()
             || self.unindexed.load(Ordering::Relaxed) >= FLUSH_BYTES
         {
             self.flush_behind();

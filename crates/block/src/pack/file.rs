@@ -22,6 +22,8 @@ pub(crate) struct Pack {
     dirty: AtomicBool,
     /// Everything before this is known to be durable.
     synced: AtomicU64,
+    /// See [`Self::shrunk_to`].
+    shrunk_to: AtomicU64,
     dead: Mutex<Option<Dead>>,
 }
 
@@ -90,6 +92,7 @@ impl Pack {
             path,
             dirty: AtomicBool::new(false),
             synced: AtomicU64::new(0),
+            shrunk_to: AtomicU64::new(u64::MAX),
             dead: Mutex::new(None),
         })
     }
@@ -124,6 +127,7 @@ impl Pack {
                     path,
                     dirty: AtomicBool::new(false),
                     synced: AtomicU64::new(0),
+                    shrunk_to: AtomicU64::new(u64::MAX),
                     dead: Mutex::new(None),
                 };
                 Ok(Some((pack, bad)))
@@ -310,6 +314,8 @@ impl Pack {
         let list = self.open_dead(&mut dead)?;
         let entries = records
             .iter()
+            // An entry for a truncated record could match a later record at the same offset.
+            .filter(|(offset, _)| u64::from(*offset) < self.shrunk_to())
             .filter_map(|(offset, cid)| self.header.encode_dead(*offset, cid));
         let bytes: Vec<u8> = entries.flatten().collect();
         list.file
@@ -318,6 +324,38 @@ impl Pack {
         list.len += bytes.len() as u64;
         list.dirty = true;
         Ok(())
+    }
+
+    /// The offset at which compaction truncated the pack since it was opened, or `u64::MAX`.
+    pub fn shrunk_to(&self) -> u64 {
+        self.shrunk_to.load(Ordering::Acquire)
+    }
+
+    /// Prepares truncation to `len`: durably erases the dead entries at or after that offset. The pack may
+    /// grow again after a restart, and a stale entry would then delete a live record.
+    ///
+    /// Entries are zeroed in place, so a torn write can only invalidate entries, which readers skip.
+    pub fn prepare_shrink(&self, len: u64) -> Result<(), BlockError> {
+        let failed = |e| self.failed("trimming the dead list of", e);
+        let mut dead = self.dead.lock();
+        self.shrunk_to.fetch_min(len, Ordering::AcqRel);
+        let mut bytes = match std::fs::read(self.path.with_extension("dead")) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+            read => read.map_err(failed)?,
+        };
+        for entry in bytes.chunks_exact_mut(DEAD_BYTES) {
+            if self
+                .header
+                .parse_dead(entry)
+                .is_ok_and(|(offset, _)| u64::from(offset) >= len)
+            {
+                entry.fill(0);
+            }
+        }
+        let file = &self.open_dead(&mut dead)?.file;
+        file.write_all_at(&bytes, 0)
+            .and_then(|()| file.sync_data())
+            .map_err(failed)
     }
 
     /// The dead list from byte `from`: offsets and digest prefixes, and where the list ends now. Damaged

@@ -24,6 +24,9 @@ pub struct Status {
     pub objects: u64,
     /// Of current objects.
     pub object_bytes: u64,
+    /// Size of the deleted and overwritten objects in history, before deduplication and replication.
+    #[serde(default)]
+    pub history_bytes: u64,
     pub blocks: BlockStatus,
     /// The directories that blocks are kept in, the data directory's own first.
     #[serde(default)]

@@ -120,6 +120,24 @@ pub struct Collected {
     pub unreadable: u64,
 }
 
+/// `POST /api/v1/gc/cluster`
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterCollected {
+    /// One entry per member.
+    pub nodes: Vec<NodeCollected>,
+}
+
+/// The outcome of garbage collection on one member: a result or an error.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct NodeCollected {
+    pub id: String,
+    pub name: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<Collected>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
 /// `POST /api/v1/view/rebuild`
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Rebuilt {

@@ -76,7 +76,8 @@ pages! {
     DISK_FULL = 50: "The disk is full",
         "There is no room for this write beside the reserve that the node keeps for itself. Nothing was stored; \
          reading goes on.",
-        "Free space or delete objects and run `stead gc`; service resumes by itself.";
+        "Delete objects, then run `stead gc --free-now`, which permanently discards deleted and overwritten objects. \
+         If that fails too, free 16 MiB on the data directory's disk first. Writes resume automatically.";
     BUSY = 51: "Too many writes are waiting",
         "The queue of writes is full. Nothing was stored.",
         "Try again a little later, with fewer at once.";

@@ -133,7 +133,7 @@ pub enum ObjectError {
     NoSuchLock(String),
     #[error("{0} locks are held, which is as many as there may be")]
     TooManyLocks(usize),
-    #[error("the disk is full: nothing was stored")]
+    #[error("the disk is full: nothing was stored; `stead gc --free-now` frees the space of deleted objects")]
     Full,
     #[error("too many writes are waiting; try again")]
     Busy,

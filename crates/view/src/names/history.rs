@@ -61,6 +61,13 @@ impl Names {
         Ok(None)
     }
 
+    /// Total size of the deleted and overwritten objects in history, before deduplication and replication.
+    /// Scans the history table.
+    pub fn history_bytes(&self) -> Result<u64, ViewError> {
+        let rows = self.snapshot.owned_rows(TableId::History)?;
+        rows.map(|row| Ok(row?.value::<StoredObject>()?.size)).sum()
+    }
+
     /// The bucket that had the name at `position`.
     pub fn bucket_at(&self, name: &str, position: Position) -> Result<Option<BucketRecord>, ViewError> {
         Ok(self.bucket_then(name, position)?.map(StoredBucket::record))

@@ -85,6 +85,14 @@ pub(super) fn work() -> Vec<Endpoint> {
         .takes::<wire::Collect>()
         .steps::<wire::Collected>(),
         post(
+            "/api/v1/gc/cluster",
+            "upkeep",
+            "Runs garbage collection on every member",
+            upkeep::collect_cluster,
+        )
+        .takes::<wire::Collect>()
+        .steps::<wire::ClusterCollected>(),
+        post(
             "/api/v1/disks/empty",
             "upkeep",
             "Moves all blocks out of a directory, so that its disk can be taken away",

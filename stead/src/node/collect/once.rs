@@ -1,7 +1,7 @@
 //! One collection: what nothing reaches any more is forgotten, and its blocks are freed.
 
 use crate::node::operations::NodeOperations;
-use crate::node::{overview, root};
+use crate::node::{overview, reclaim, root};
 use std::time::Duration;
 use stead_block::{BlockError, CollectOptions};
 use stead_client::wire;
@@ -28,6 +28,7 @@ pub(in crate::node) async fn run(
         .read
         .now()
         .plus_secs(-i64::try_from(retention.as_secs()).unwrap_or(i64::MAX));
+    let new_writes = reclaim::prepare(node);
     // First of all: a node that is cut off is to change nothing.
     let uploading = running.raft.uploading().await.map_err(|error| {
         ApiError::from(stead_gateway::ObjectError::from(error))
@@ -50,12 +51,15 @@ pub(in crate::node) async fn run(
         grace: grace.max(uploading),
         absent,
         dry_run: options.dry_run,
-        ..CollectOptions::default()
+        compact_percent: reclaim::compact_percent(&options),
     };
     let keep = move || old_roots(index, now).chain(roots(&views, before));
-    let report = blocking(move || store.collect(keep, how))
-        .await
-        .map_err(stead_gateway::ObjectError::from)?;
+    let report = blocking(move || {
+        let _held = new_writes;
+        store.collect(keep, how)
+    })
+    .await
+    .map_err(stead_gateway::ObjectError::from)?;
     let result = wire::Collected {
         dry_run: options.dry_run,
         pruned,

@@ -42,6 +42,7 @@ impl NodeOperations {
             buckets: buckets.len() as u64,
             objects: counts.0,
             object_bytes: counts.1,
+            history_bytes: self.history_size.bytes(&self.read).await?,
             blocks: wire::BlockStatus {
                 blocks: stat.blocks,
                 bytes: stat.bytes,

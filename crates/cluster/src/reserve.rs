@@ -1,0 +1,29 @@
+//! Appends that may use the disk reserve, because they are the only way to free a full disk.
+
+use stead_event::Body;
+use stead_log::Append;
+use stead_runtime::Space;
+
+/// Free space required to prune history: slightly more than the views need to apply an entry.
+const PRUNE_BYTES: u64 = 9 << 20;
+/// Free space required to delete. It is higher, so that deletes cannot lock out the prune that must follow.
+const DELETE_BYTES: u64 = 12 << 20;
+/// Owner of the extension event that prunes history.
+const PRUNE_OWNER: &str = "names";
+
+/// Whether the append only releases data, and enough of the reserve is left to apply it.
+pub(crate) fn admits(append: &Append, space: &Space) -> bool {
+    let required = append
+        .events
+        .iter()
+        .try_fold(0, |bytes: u64, event| match &event.body {
+            Body::ObjectDeleted(_)
+            | Body::BucketDeleted(_)
+            | Body::UploadAborted(_)
+            | Body::IpfsUnpinned(_)
+            | Body::IpfsUnpublished(_) => Some(DELETE_BYTES),
+            Body::Ext(ext) if ext.owner == PRUNE_OWNER => Some(bytes.max(PRUNE_BYTES)),
+            _ => None,
+        });
+    append.blocks.is_empty() && required.is_some_and(|bytes| space.has(bytes))
+}
