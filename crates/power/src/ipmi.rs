@@ -92,17 +92,19 @@ fn parse(output: &str) -> Result<Vec<Found>, Why> {
         let mut matching = fields.clone().filter(|(own, _)| own.trim() == name);
         matching.next().map(|(_, value)| value.trim())
     };
-    if let Some(state) = field("Power reading state is")
-        && state != "activated"
-    {
-        return Err(Why::NoMeter(format!("power reading is {}", quote(state))));
-    }
     let reading = field("Instantaneous power reading")
         .ok_or_else(|| Why::answer(format!("no instantaneous power in {}", quote(output.trim()))))?;
     let watts = reading.strip_suffix("Watts").unwrap_or(reading).trim();
-    let watts = watts
+    let watts: f64 = watts
         .parse()
         .map_err(|_| Why::answer(format!("{} is no power in watts", quote(reading))))?;
+    // OpenBMC reports valid readings as "deactivated". Without a sensor it reports 0 W.
+    if let Some(state) = field("Power reading state is")
+        && state != "activated"
+        && watts == 0.0
+    {
+        return Err(Why::NoMeter(format!("power reading is {}", quote(state))));
+    }
     Ok(vec![Found {
         device: "dcmi".to_owned(),
         watts: Some(watts),
@@ -132,7 +134,8 @@ mod tests {
         let found = parse(ANSWER).unwrap();
         assert_eq!((found.len(), found[0].watts), (1, Some(216.0)));
         let off = ANSWER.replace("  activated", "  deactivated");
-        assert!(matches!(parse(&off), Err(Why::NoMeter(_))));
+        assert_eq!(parse(&off).unwrap()[0].watts, Some(216.0));
+        assert!(matches!(parse(&off.replace("216", "0")), Err(Why::NoMeter(_))));
         assert!(matches!(parse("DCMI request failed"), Err(Why::Answer(_))));
         assert!(matches!(
             parse("Instantaneous power reading: many Watts"),

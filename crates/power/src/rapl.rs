@@ -87,10 +87,11 @@ impl Rapl {
             let joules = used_uj(was, zone) as f64 / 1e6;
             let total = self.used.entry(id.clone()).or_default();
             *total += joules;
-            // `intel-rapl:0:1` is a part of `intel-rapl:0`.
+            // `intel-rapl:0:1` is a part of `intel-rapl:0`, except DRAM: sysfs lists it under the package,
+            // but the package counter excludes it (https://github.com/powercap/powercap/issues/3).
             let above = id.rsplit_once(':').map(|(above, _)| above.to_owned());
             let part_of = above
-                .filter(|above| now.contains_key(above))
+                .filter(|above| zone.name != "dram" && now.contains_key(above))
                 .or_else(|| psys.clone().filter(|psys| psys != id));
             let label = |id: &str| format!("{id} {}", now.get(id).map_or("", |zone| zone.name.as_str()));
             found.push(Found {
@@ -227,6 +228,23 @@ mod tests {
                 ("intel-rapl:1 psys", Some(3.0), None),
             ]
         );
+    }
+
+    #[test]
+    fn dram_is_outside_the_package_but_inside_psys() {
+        let root = tempfile::tempdir().unwrap();
+        let dram_parent = || {
+            let zones = zones(root.path()).unwrap();
+            Rapl::new(root.path())
+                .compare(&zones, &zones, 1.0)
+                .remove(1)
+                .part_of
+        };
+        write(root.path(), "intel-rapl:0", "package-0", "0");
+        write(root.path(), "intel-rapl:0:2", "dram", "0");
+        assert_eq!(dram_parent(), None);
+        write(root.path(), "intel-rapl:1", "psys", "0");
+        assert_eq!(dram_parent().as_deref(), Some("intel-rapl:1 psys"));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use crate::error::Why;
 use crate::http::{self, Address};
-use crate::source::Found;
+use crate::source::{Found, consumption};
 use hyper::StatusCode;
 use serde_json::Value;
 
@@ -42,12 +42,31 @@ fn later_generation(status: &Value) -> Result<Vec<Found>, Why> {
         }
         found.push(Found {
             device: name.clone(),
-            watts: Some(number(power, name)?),
-            energy_wh: counter(component.pointer("/aenergy/total"), name)?,
+            watts: Some(component_watts(component, power, name)?),
+            energy_wh: counter(energy(status, name), name)?,
             part_of: None,
         });
     }
     some(found)
+}
+
+/// A component's consumption. The total of a three-phase meter nets export against import, so phases are summed here.
+fn component_watts(component: &Value, total: &Value, name: &str) -> Result<f64, Why> {
+    let phases = ["a_act_power", "b_act_power", "c_act_power"].into_iter();
+    let phases = phases.filter_map(|phase| component.get(phase)?.as_f64());
+    match phases.map(consumption).reduce(|sum, watts| sum + watts) {
+        Some(watts) => Ok(watts),
+        None => number(total, name).map(consumption),
+    }
+}
+
+/// A component's energy counter, in Wh. Energy meters keep it in a separate data component with the same id.
+fn energy<'a>(status: &'a Value, name: &str) -> Option<&'a Value> {
+    match name.split_once(':') {
+        Some(("em1", id)) => status.get(format!("em1data:{id}"))?.get("total_act_energy"),
+        Some(("em", id)) => status.get(format!("emdata:{id}"))?.get("total_act"),
+        _ => status.get(name)?.pointer("/aenergy/total"),
+    }
 }
 
 fn first_generation(status: &Value) -> Result<Vec<Found>, Why> {
@@ -65,7 +84,7 @@ fn first_generation(status: &Value) -> Result<Vec<Found>, Why> {
                 continue;
             };
             found.push(Found {
-                watts: Some(number(power, &name)?),
+                watts: Some(consumption(number(power, &name)?)),
                 energy_wh: counter(meter.get("total"), &name)?.map(|total| total / per_wh),
                 device: name,
                 part_of: None,

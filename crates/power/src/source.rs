@@ -83,6 +83,16 @@ pub(crate) fn within(value: f64, most: f64) -> Option<f64> {
     (0.0..=most).contains(&value).then_some(value)
 }
 
+/// The power drawn, from a bidirectional meter's reading. Export and noise on an idle phase are negative, and count
+/// as zero so that they cannot hide load on another channel. Implausible values pass through, to be rejected.
+pub(crate) fn consumption(watts: f64) -> f64 {
+    if (-MAX_WATTS..=0.0).contains(&watts) {
+        0.0
+    } else {
+        watts
+    }
+}
+
 /// A source of readings.
 #[derive(Debug)]
 pub enum Source {

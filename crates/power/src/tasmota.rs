@@ -5,7 +5,7 @@
 
 use crate::error::{Why, quote};
 use crate::http::{self, Address};
-use crate::source::Found;
+use crate::source::{Found, consumption};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
@@ -45,7 +45,7 @@ fn parse(answer: &Value) -> Result<Vec<Found>, Why> {
     };
     let found = watts.iter().enumerate().map(|(at, watts)| Found {
         device: format!("energy:{at}"),
-        watts: Some(*watts),
+        watts: Some(consumption(*watts)),
         energy_wh: totals.get(at).map(|kwh| kwh * 1000.0),
         part_of: None,
     });

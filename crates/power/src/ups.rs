@@ -2,7 +2,8 @@
 //!
 //! Source: the variables `ups.status`, `battery.charge` (%), `battery.runtime` (s), `ups.load` (%), `ups.realpower` and
 //! `ups.realpower.nominal` (W) of NUT (docs/nut-names.txt; status tokens in docs/new-drivers.txt).
-//! Promises: a contradiction is [`Supply::Unknown`]. A number that cannot be is left out and told in [`Ups::doubts`].
+//! Promises: a contradiction is [`Supply::Unknown`], unless it includes `FSD` or both `OB` and `LB`.
+//! A number that cannot be is left out and told in [`Ups::doubts`].
 //! Never: decides what follows; [`crate::watch`] does.
 
 use crate::error::quote;
@@ -118,18 +119,22 @@ impl Ups {
 fn supply(status: &[String]) -> Supply {
     let has = |word: &str| status.iter().any(|own| own == word);
     let unknown = |why: &str| Supply::Unknown(format!("{why} ({})", quote(&status.join(" "))));
+    // As in NUT's upsmon, no other flag overrides a forced shutdown.
+    if has("FSD") {
+        return Supply::SwitchesOff;
+    }
     if has("NOCOMM") || has("WAIT") {
         return unknown("its driver has no word from it");
     }
     match (has("OL"), has("OB")) {
+        // A calibration drains the battery on purpose, while mains power is available.
+        (_, true) if has("LB") && !has("CAL") => Supply::BatteryLow,
         (true, true) => unknown("it says both on mains and on battery"),
-        _ if has("FSD") => Supply::SwitchesOff,
+        // `OFF` must not hide a discharge: a node that reads this status still has power.
+        (false, true) => Supply::Battery,
         _ if has("OFF") => unknown("it says that its sockets are off"),
         (false, false) => unknown("it says neither on mains nor on battery"),
         (true, false) => Supply::Mains,
-        // In a calibration it empties its battery on purpose, with mains at hand.
-        (false, true) if has("LB") && !has("CAL") => Supply::BatteryLow,
-        (false, true) => Supply::Battery,
     }
 }
 
@@ -155,17 +160,14 @@ mod tests {
         assert_eq!(supply("OB LB CAL"), Supply::Battery);
         assert_eq!(supply("FSD OB LB"), Supply::SwitchesOff);
         assert_eq!(supply("FSD OL"), Supply::SwitchesOff);
-        for unknown in [
-            "",
-            "OL OB",
-            "FSD OL OB",
-            "LB",
-            "OL OFF",
-            "NOCOMM",
-            "WAIT",
-            "ol",
-            "0L",
-        ] {
+        for forced in ["FSD OL OB", "FSD OL OB LB", "FSD WAIT", "FSD OB CAL", "FSD OFF"] {
+            assert_eq!(supply(forced), Supply::SwitchesOff, "{forced}");
+        }
+        for low in ["OB OFF LB", "OB OFF OB LB", "OL OB LB", "ALARM OB LB BYPASS"] {
+            assert_eq!(supply(low), Supply::BatteryLow, "{low}");
+        }
+        assert_eq!(supply("OB OFF"), Supply::Battery);
+        for unknown in ["", "OL OB", "LB", "OL OFF", "NOCOMM", "WAIT", "ol", "0L"] {
             assert!(matches!(supply(unknown), Supply::Unknown(_)), "{unknown:?}");
         }
         assert!(matches!(judged(&[]).supply, Supply::Unknown(_)));

@@ -86,6 +86,8 @@ impl Watch {
                 return Verdict::Fine;
             }
             Supply::BatteryLow => Some("it says that its battery is low (LB)".to_owned()),
+            // A calibration runs the battery below any limit, then returns to mains power.
+            Supply::Battery if ups.status.iter().any(|flag| flag == "CAL") => None,
             Supply::Battery => self.below(ups),
         };
         self.known(true, now);
@@ -179,6 +181,13 @@ mod tests {
             0
         );
         assert_eq!(stops(&[("FSD OL", "90", "900")]), 1);
+    }
+
+    #[test]
+    fn a_calibration_stops_nothing_unless_it_ends_on_battery() {
+        let (calibrating, outage) = (("OB LB CAL", "5", "10"), ("OB OFF", "5", "10"));
+        assert_eq!(stops(&[calibrating; 5]), 0);
+        assert_eq!(stops(&[calibrating, outage, outage]), 1);
     }
 
     #[test]

@@ -115,6 +115,35 @@ async fn a_shelly_of_any_generation_is_read() {
 }
 
 #[tokio::test]
+async fn energy_meters_report_counters_and_negative_power_counts_as_zero() {
+    let pro = r#"{"em:0":{"a_act_power":900,"b_act_power":-700,"c_act_power":null,"total_act_power":200},
+        "emdata:0":{"total_act":2485.5,"total_act_ret":90},
+        "em1:0":{"act_power":-2200},"em1data:0":{"total_act_energy":120,"total_act_ret_energy":4102},
+        "em1:1":{"act_power":70},"em1data:1":{"total_act_energy":883}}"#;
+    let mut readings = shelly(&device(move |_| ok(pro)).await).await.unwrap();
+    readings.sort_by(|a, b| a.device.cmp(&b.device));
+    assert_eq!(
+        short(&readings),
+        [
+            ("em1:0", Some(0.0), Some(120.0)),
+            ("em1:1", Some(70.0), Some(883.0)),
+            ("em:0", Some(900.0), Some(2485.5))
+        ]
+    );
+
+    let address = device(|path| match path {
+        "/status " => ok(r#"{"emeters":[{"power":-1.5},{"power":60}]}"#),
+        "/cm?cmnd=Status%2010 " => ok(r#"{"StatusSNS":{"ENERGY":{"Power":[-1.5,60]}}}"#),
+        _ => NOT_FOUND.to_owned(),
+    })
+    .await;
+    for readings in [shelly(&address).await, tasmota(&address).await] {
+        let watts: Vec<_> = readings.unwrap().iter().map(|reading| reading.watts).collect();
+        assert_eq!(watts, [Some(0.0), Some(60.0)]);
+    }
+}
+
+#[tokio::test]
 async fn a_tasmota_is_read_with_its_login_and_channels() {
     let address = device(|path| match path {
         "/cm?cmnd=Status%2010 " => ok(TASMOTA),
@@ -149,7 +178,7 @@ async fn a_tasmota_is_read_with_its_login_and_channels() {
 async fn what_measures_nothing_or_lies_is_an_error_that_names_the_device() {
     let cases = [
         (r#"{"switch:0":{"id":0,"output":true}}"#, "measures no power"),
-        (r#"{"switch:0":{"apower":-12.5}}"#, "cannot be"),
+        (r#"{"switch:0":{"apower":-1e9}}"#, "cannot be"),
         (r#"{"switch:0":{"apower":1e9}}"#, "cannot be"),
         (r#"{"switch:0":{"apower":"12"}}"#, "not understood"),
         (

@@ -29,7 +29,11 @@ proptest! {
     #[test]
     fn contradiction_is_unknown_and_numbers_are_possible(ups in any_ups()) {
         let has = |word: &str| ups.status.iter().any(|own| own == word);
-        if has("OL") && has("OB") {
+        if has("FSD") {
+            prop_assert_eq!(&ups.supply, &Supply::SwitchesOff);
+        } else if has("OB") && has("LB") && !has("CAL") && !has("WAIT") {
+            prop_assert_eq!(&ups.supply, &Supply::BatteryLow);
+        } else if has("OL") && has("OB") {
             prop_assert!(matches!(ups.supply, Supply::Unknown(_)));
         }
         if ups.supply == Supply::Mains {
