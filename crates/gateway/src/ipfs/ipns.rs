@@ -91,6 +91,11 @@ pub struct Record {
     pub ttl_nanos: u64,
 }
 
+/// The input of the V1 signature. It ends in the validity type's name, not its number.
+fn v1_signed_data(value: &[u8], validity: &[u8]) -> Vec<u8> {
+    [value, validity, b"EOL"].concat()
+}
+
 /// A record of `value`, signed with the name's key.
 pub fn sign(key: &SigningKey, value: &str, sequence: u64, now: Timestamp) -> Result<Vec<u8>, IpfsError> {
     let until = now.plus_secs(VALIDITY_SECS).to_string();
@@ -103,7 +108,7 @@ pub fn sign(key: &SigningKey, value: &str, sequence: u64, now: Timestamp) -> Res
         ("Value".to_owned(), Ipld::Bytes(value.as_bytes().to_vec())),
     ]));
     let data = serde_ipld_dagcbor::to_vec(&data).map_err(|_| IpfsError::Record("it does not encode"))?;
-    let old = [value.as_bytes(), until.as_bytes(), b"0"].concat();
+    let old = v1_signed_data(value.as_bytes(), until.as_bytes());
     let new = [V2_PREFIX, &data].concat();
     let mut record = Vec::with_capacity(512);
     pb_message::put_bytes(&mut record, 1, value.as_bytes());
@@ -200,6 +205,22 @@ mod tests {
             changed[at] ^= 1;
             let same = verify(&name, &changed).is_ok_and(|found| found == said);
             assert!(verify(&name, &changed).is_err() || same, "byte {at}");
+        }
+    }
+
+    #[test]
+    fn the_v1_signature_covers_the_same_data_as_the_specifications_record() {
+        let name = "k51qzi5uqu5dlkw8pxuw9qmqayfdeh4kfebhmreauqdc6a7c3y7d5i9fi8mk9w";
+        let reference = std::fs::read(format!("../../tests/ipfs/fixtures/{name}_v1-v2.ipns-record")).unwrap();
+        let reference_key = key_of(&parse_name(name).unwrap()).unwrap();
+        let key = SigningKey::from_bytes(&[7; 32]);
+        let own = sign(&key, "/ipfs/bafkqaaa", 3, Timestamp::from_micros(0)).unwrap();
+        for (key, record) in [(reference_key, reference), (key.verifying_key(), own)] {
+            let fields = pb_message::fields(&record).unwrap();
+            let field = |number| fields.iter().find_map(|field| field.bytes(number)).unwrap();
+            let signature = Signature::from_slice(field(2)).unwrap();
+            key.verify(&v1_signed_data(field(1), field(4)), &signature)
+                .unwrap();
         }
     }
 
