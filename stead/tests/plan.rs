@@ -316,3 +316,33 @@ fn the_catalogue_is_listed_by_words_and_kinds() {
     assert_eq!((exit, out.as_str()), (Some(1), ""));
     assert!(err.contains("toaster") && err.contains("idle_w"), "{err}");
 }
+
+fn lab_of(nodes: u8, redundancy: &str) -> String {
+    let node = |n| format!("[[node]]\nname = 'n{n}'\ndisk = [{{ kind = 'ssd', size_gb = 100 }}]\n");
+    (0..nodes).map(node).collect::<String>() + &format!("[[data]]\nname = 'd'\nredundancy = '{redundancy}'\n")
+}
+
+#[test]
+fn the_planner_accepts_the_same_erasure_codes_as_the_block_store() {
+    for (k, m) in (1..=16).flat_map(|k| (1..=8).map(move |m| (k, m))) {
+        let lab = stead_plan::Lab::read(&lab_of(k + m, &format!("{k}+{m}"))).unwrap();
+        let accepted = stead_plan::Budget::of(&lab.resolve().unwrap()).is_within();
+        assert_eq!(
+            accepted,
+            stead_block::stripe::Scheme::new(k, m).is_some(),
+            "{k}+{m}"
+        );
+    }
+}
+
+#[test]
+fn lose_fails_for_unlisted_sites_and_impossible_labs() {
+    let home = Home::new();
+    for (redundancy, kind, expected) in [("3", "node", 0), ("3", "site", 1), ("2+4", "node", 1)] {
+        home.file("lab.toml", lab_of(5, redundancy).as_bytes());
+        let command = ["plan", "lose", "--survive", kind, "--json"];
+        for command in [&command[..4], &command[..]] {
+            assert_eq!(code(&home, command).0, Some(expected), "{redundancy} {command:?}");
+        }
+    }
+}

@@ -6,6 +6,7 @@
 
 mod backup;
 mod circuits;
+mod feasibility;
 mod hints;
 mod noise;
 mod poe;
@@ -88,6 +89,8 @@ pub struct Budget {
     pub currency: String,
     /// The worst of all verdicts.
     pub verdict: Verdict,
+    /// Reasons why the lab cannot work or the cluster would refuse it, each with a next step.
+    pub problems: Vec<String>,
     /// Each breaker.
     pub circuits: Vec<CircuitBudget>,
     /// Each battery.
@@ -120,7 +123,8 @@ impl Budget {
         let pdus = backup::pdus(lab, &shares, &mut notes);
         let poe = poe::all(lab, &shares, &mut notes);
         let totals = totals::of(lab, &shares, &mut notes);
-        let usable = storage::usable(lab, &totals, &mut notes);
+        let mut usable = storage::usable(lab, &totals, &mut notes);
+        let problems = feasibility::check(lab, &mut usable);
         let per = storage::per(lab, &totals);
         let devices = devices(lab, &mut notes);
         let all = circuits.iter().map(|circuit| circuit.verdict);
@@ -128,7 +132,7 @@ impl Budget {
         let all = all.chain(pdus.iter().map(|pdu| pdu.verdict));
         let all = all.chain(poe.iter().map(|switch| switch.verdict));
         let too_much = usable.iter().any(|usable| usable.fits == Some(false));
-        let all = all.chain(too_much.then_some(Verdict::Over));
+        let all = all.chain((too_much || !problems.is_empty()).then_some(Verdict::Over));
         Self {
             name: lab.lab.name.clone(),
             currency: match lab.lab.currency.as_str() {
@@ -136,6 +140,7 @@ impl Budget {
                 money => money.to_owned(),
             },
             verdict: all.max().unwrap_or(Verdict::Unknown),
+            problems,
             circuits,
             upses,
             pdus,

@@ -60,12 +60,12 @@ pub struct Per {
 }
 
 /// A machine with the size of all its disks for data.
-struct Holder {
+pub(super) struct Holder {
     id: ThingId,
-    size: f64,
+    pub size: f64,
 }
 
-fn holders(lab: &Resolved) -> Vec<Holder> {
+pub(super) fn holders(lab: &Resolved) -> Vec<Holder> {
     let nodes = lab.of_kind(ThingKind::Node).filter(|(id, _)| {
         let node = lab.node(*id);
         node.is_some_and(|node| {
@@ -147,13 +147,8 @@ fn fewer(name: &str, policy: Policy, (stored, machines): (usize, usize)) -> Opti
         return None;
     }
     Some(match (policy.redundancy(), stored) {
-        (Redundancy::Erasure { .. }, _) => format!(
-            "`{name}` is kept as {policy}: until there are {wanted} nodes with disks, some have several pieces of one \
-             block, which are lost together."
-        ),
-        (_, 0) => format!(
-            "`{name}` is kept as {policy}: a writer waits for {wanted} nodes with disks, and there are fewer."
-        ),
+        // These are errors, which `feasibility` reports.
+        (Redundancy::Erasure { .. }, _) | (_, 0) => return None,
         (_, copies) => format!(
             "`{name}` is kept as {copies} {} until there is a {} node with disks.",
             if copies == 1 { "copy" } else { "copies" },
@@ -176,7 +171,7 @@ fn room(lab: &Resolved, holders: &[Holder], (policy, stored): (Policy, usize)) -
 }
 
 /// The sizes of all racks, circuits, switches and sites, for each of these that is known of all machines.
-fn domains(lab: &Resolved, holders: &[Holder]) -> Vec<Vec<f64>> {
+pub(super) fn domains(lab: &Resolved, holders: &[Holder]) -> Vec<Vec<f64>> {
     let only = |mut all: Vec<ThingId>| (all.len() == 1).then(|| all.remove(0));
     let switch = |id: ThingId| {
         let mut ends: Vec<ThingId> = lab

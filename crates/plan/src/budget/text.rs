@@ -35,6 +35,7 @@ impl Display for Budget {
             Verdict::MayBeOver => writeln!(f, "{name}: NOT within its limits for certain")?,
             Verdict::Over => writeln!(f, "{name}: NOT within its limits")?,
         }
+        self.problems.iter().try_for_each(|problem| wrapped(f, problem))?;
         self.limits(f)?;
         self.together(f)?;
         self.room(f)?;

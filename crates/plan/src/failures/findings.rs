@@ -13,7 +13,7 @@ use crate::votes;
 
 /// Those of a lab.
 pub(super) fn of(at: &Forecaster<'_>, singles: &[Single]) -> Vec<String> {
-    let (mut found, whole) = (Vec::new(), at.whole());
+    let (mut found, whole) = (at.budget.problems.clone(), at.whole());
     // From what is nearest to the machines to what feeds it.
     let kinds = [
         ThingKind::Switch,

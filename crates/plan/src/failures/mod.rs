@@ -18,6 +18,7 @@ mod all;
 mod bits;
 mod close;
 mod copies;
+mod coverage;
 mod failure;
 mod findings;
 mod fixes;
@@ -31,6 +32,8 @@ mod verdict;
 mod words;
 
 pub use all::{Counts, Doubles, Pair, Single, WORST};
+pub(crate) use coverage::disconnected;
+pub use coverage::unverifiable;
 pub use failure::{Failure, FailureKind, Named};
 pub use fixes::{Fix, badness, fixes, per_year, risk};
 pub use judge::Forecaster;

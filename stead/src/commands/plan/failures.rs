@@ -6,8 +6,9 @@ use crate::args::{Global, PlanLose, PlanWhatIf};
 use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output;
+use stead_plan::Budget;
 use stead_plan::design::worst_of;
-use stead_plan::failures::{FailureKind, Forecaster, Report, Verdict, WhatIf, understand};
+use stead_plan::failures::{FailureKind, Forecaster, Report, Verdict, WhatIf, understand, unverifiable};
 use stead_plan::lab::Resolved;
 use stead_plan::live::Live;
 
@@ -31,14 +32,25 @@ const KINDS: [FailureKind; 13] = [
 pub(super) fn lose(global: &Global, args: &PlanLose) -> Result<u8, Failure> {
     let lab = resolved(global, &args.file)?;
     let survive = kinds(&args.survive, &KINDS)?;
-    let report = Report::of(&Forecaster::new(&lab), args.double);
+    let mut report = Report::of(&Forecaster::new(&lab), args.double);
+    let mut gaps: Vec<String> = survive
+        .iter()
+        .filter_map(|kind| unverifiable(&lab, *kind))
+        .collect();
+    gaps.sort();
+    gaps.dedup();
+    report.findings.extend(gaps.iter().cloned());
+    let problem = gaps.into_iter().chain(Budget::of(&lab).problems).next();
     let asked = survive.iter().map(|kind| worst_of(&report.singles, *kind)).max();
     let worst = asked.unwrap_or(report.worst).max(report.now.worst());
     if global.json {
         output::json(&report);
-        return Ok(code(worst));
+        return Ok(problem.map_or(code(worst), |_| failure::FAILED));
     }
     output::print(&report.to_string());
+    if let Some(problem) = problem {
+        return Err(Failure::new(codes::FOUND, problem).next("Complete or correct the inventory."));
+    }
     let next = match report.fixes.is_empty() {
         true => "`stead plan design` proposes labs that bear what you ask for.",
         false => "WHAT HELPS, above, has the changes to make.",

@@ -20,6 +20,12 @@ pub(super) fn rows(budget: &Budget) -> Vec<Row> {
         false => String::new(),
     };
     let mut rows = vec![("Limits".to_owned(), verdict.to_owned())];
+    rows.extend(
+        budget
+            .problems
+            .iter()
+            .map(|problem| ("Problem".to_owned(), problem.clone())),
+    );
     for circuit in &budget.circuits {
         let says = format!(
             "{} of {} W{}",

@@ -30,5 +30,5 @@ pub(super) fn passed(before: &Budget, after: &Budget) -> bool {
         let worse = was.is_none_or(|was| was.fits != Some(false) || now.usable_tb < was.usable_tb);
         now.fits == Some(false) && worse
     });
-    loaded || filled
+    loaded || filled || after.problems.len() > before.problems.len()
 }
