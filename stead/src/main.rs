@@ -8,6 +8,7 @@ mod codes;
 mod commands;
 mod config;
 mod directory;
+mod encoding;
 mod failure;
 mod inventory;
 mod logging;

@@ -293,7 +293,7 @@ impl Settings {
     /// Reads the file of a data directory; the defaults where there is none.
     pub fn own(data: &Path) -> Result<(Self, String), Failure> {
         let path = data.join(FILE);
-        let text = match std::fs::read_to_string(&path) {
+        let text = match std::fs::read(&path).and_then(crate::encoding::utf8) {
             Ok(text) => text,
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => {
                 return Ok((Self::default(), String::new()));
@@ -307,7 +307,7 @@ impl Settings {
 
     /// Settings from the text of a file; why it is not valid.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let settings: Self = toml::from_str(text).map_err(|e| e.to_string().trim_end().to_owned())?;
+        let settings: Self = toml::from_str(text).map_err(|e| stead_plan::toml_error::describe(text, &e))?;
         settings.validate()?;
         Ok(settings)
     }

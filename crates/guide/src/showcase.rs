@@ -188,8 +188,8 @@ impl Showcase {
     /// # Errors
     /// What is wrong with it.
     pub fn read(text: &str) -> Result<Self, ShowcaseError> {
-        let read: Self =
-            toml::from_str(text).map_err(|why| ShowcaseError::Toml(why.to_string().trim().to_owned()))?;
+        let read: Self = toml::from_str(text)
+            .map_err(|why| ShowcaseError::Toml(stead_plan::toml_error::describe(text, &why)))?;
         if read.format != FORMAT {
             return Err(ShowcaseError::Format(read.format));
         }

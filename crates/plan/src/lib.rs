@@ -21,6 +21,7 @@ pub mod place;
 pub mod policy;
 pub mod rules;
 pub mod survive;
+pub mod toml_error;
 pub mod votes;
 
 pub use budget::Budget;

@@ -17,7 +17,7 @@ pub fn check(document: &str) -> Result<Settings, String> {
     }
     let table: toml::Table = document
         .parse()
-        .map_err(|error: toml::de::Error| error.to_string().trim_end().to_owned())?;
+        .map_err(|error| stead_plan::toml_error::describe(document, &error))?;
     let known = leaves(&Settings::default());
     for name in names(&table) {
         if !known.iter().any(|(known, _)| *known == name) {

@@ -77,7 +77,8 @@ fn syntax(text: &str, error: &toml::de::Error) -> LabError {
     let wrong = LabError::new(
         Kind::Syntax,
         seen(&message),
-        "Mend the line; the format is TOML 1.0 (toml.io).",
+        crate::toml_error::hint(text, error)
+            .unwrap_or_else(|| "Fix the line; the format is TOML 1.0 (toml.io).".to_owned()),
     );
     match error.span() {
         Some(span) => wrong.at(text, span.start),

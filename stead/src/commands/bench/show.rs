@@ -35,9 +35,11 @@ pub(super) fn others(path: &Path) -> Result<Vec<Showcase>, Failure> {
 }
 
 fn one(path: &Path) -> Result<Showcase, Failure> {
-    let mut text = String::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(MOST_BYTES).read_to_string(&mut text));
-    read.map_err(|why| Failure::io(path.display(), &why))?;
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(MOST_BYTES).read_to_end(&mut bytes));
+    let text = read
+        .and_then(|_| crate::encoding::utf8(bytes))
+        .map_err(|why| Failure::io(path.display(), &why))?;
     Showcase::read(&text).map_err(|why| {
         Failure::new(
             codes::LOCAL_FILE,

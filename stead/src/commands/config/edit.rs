@@ -29,7 +29,9 @@ pub(super) async fn edit(global: &Global, client: &Client, message: &str) -> Res
     loop {
         std::fs::write(file.path(), &text).map_err(failed)?;
         open(file.path())?;
-        let edited = std::fs::read_to_string(file.path()).map_err(failed)?;
+        let edited = std::fs::read(file.path())
+            .and_then(crate::encoding::utf8)
+            .map_err(failed)?;
         if edited == text {
             output::line("nothing was changed");
             return Ok(failure::OK);

@@ -119,12 +119,8 @@ async fn change(global: &Global, client: &Client, wanted: wire::SetConfig) -> Re
 
 /// A file's document.
 fn document(path: &Path) -> Result<String, Failure> {
-    let utf8 = |bytes| {
-        String::from_utf8(bytes)
-            .map_err(|e| std::io::Error::new(std::io::ErrorKind::InvalidData, e.utf8_error()))
-    };
     input::bytes(path, DOCUMENT_BYTES)
-        .and_then(utf8)
+        .and_then(crate::encoding::utf8)
         .map_err(|e| Failure::io(format_args!("cannot read {}", path.display()), &e))
 }
 

@@ -73,10 +73,7 @@ fn text(path: &Path, most: usize) -> Result<String, Failure> {
         }
     };
     let bytes = input::bytes(path, most).map_err(failed)?;
-    String::from_utf8(bytes).map_err(|e| {
-        let at = e.utf8_error().valid_up_to();
-        wrong(format!("{} is not UTF-8 (byte {at})", path.display()))
-    })
+    crate::encoding::utf8(bytes).map_err(|e| wrong(format!("{}: {e}", path.display())))
 }
 
 /// Writes a file, over one that is there only where that is asked for.
