@@ -73,7 +73,7 @@ def test_a_node_tells_what_feeds_it_and_stops_when_that_fails(cluster, nut):
     nut.freeze("rack")
     assert "stale" in is_fed_by(node, "unknown", MAX_AGE + 20)["why"]
     assert "stead_ups_on_battery{" not in metrics(node)
-    nut.says("rack", **FINE | dict(ups_status="OL OB"))
+    nut.says("rack", **FINE | dict(ups_status="OL OB LB"))
     nut.thaw("rack")
     wait(lambda: "both" in rack(node).get("why", ""), "a contradiction is told")
     time.sleep(4)
