@@ -13,7 +13,6 @@ import urllib.parse
 
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
-
 from nodes import PATIENCE, wait_for
 from test_full import MIB, fill
 
@@ -164,7 +163,7 @@ def test_free_now_keeps_locked_versions_and_running_uploads(three):
     first, second, _ = three.nodes
     s3 = first.s3()
     s3.create_bucket(Bucket="box", ObjectLockEnabledForBucket=True)
-    until = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=1)
+    until = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1)
     lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": until}
     version = s3.put_object(Bucket="box", Key="locked", Body=body("locked"), **lock)["VersionId"]
     s3.delete_object(Bucket="box", Key="locked")

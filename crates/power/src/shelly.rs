@@ -52,11 +52,13 @@ fn later_generation(status: &Value) -> Result<Vec<Found>, Why> {
 
 /// A component's consumption. The total of a three-phase meter nets export against import, so phases are summed here.
 fn component_watts(component: &Value, total: &Value, name: &str) -> Result<f64, Why> {
+    let measures_export = name.starts_with("em") || component.get("ret_aenergy").is_some();
     let phases = ["a_act_power", "b_act_power", "c_act_power"].into_iter();
     let phases = phases.filter_map(|phase| component.get(phase)?.as_f64());
     match phases.map(consumption).reduce(|sum, watts| sum + watts) {
         Some(watts) => Ok(watts),
-        None => number(total, name).map(consumption),
+        None if measures_export => number(total, name).map(consumption),
+        None => number(total, name),
     }
 }
 

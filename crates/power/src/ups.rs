@@ -2,7 +2,7 @@
 //!
 //! Source: the variables `ups.status`, `battery.charge` (%), `battery.runtime` (s), `ups.load` (%), `ups.realpower` and
 //! `ups.realpower.nominal` (W) of NUT (docs/nut-names.txt; status tokens in docs/new-drivers.txt).
-//! Promises: a contradiction is [`Supply::Unknown`], unless it includes `FSD` or both `OB` and `LB`.
+//! Promises: a contradiction is [`Supply::Unknown`], unless it reports `FSD` or an empty battery.
 //! A number that cannot be is left out and told in [`Ups::doubts`].
 //! Never: decides what follows; [`crate::watch`] does.
 
@@ -16,6 +16,9 @@ const MAX_RUNTIME_SECONDS: f64 = 4.0 * 86_400.0;
 
 /// More than this of its load a UPS does not carry, in percent.
 const MAX_LOAD_PERCENT: f64 = 300.0;
+
+/// Above this charge, a status with `OL`, `OB` and `LB` is a driver fault and not an empty battery.
+const CHARGED_PERCENT: f64 = 50.0;
 
 /// What feeds the sockets of a UPS.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -103,7 +106,7 @@ impl Ups {
             .unwrap_or_default();
         Self {
             name: name.to_owned(),
-            supply: supply(&status),
+            supply: supply(&status, charge_percent),
             replace_battery: status.iter().any(|word| word == "RB"),
             status,
             charge_percent,
@@ -116,7 +119,7 @@ impl Ups {
 }
 
 /// What the words of `ups.status` mean together.
-fn supply(status: &[String]) -> Supply {
+fn supply(status: &[String], charge_percent: Option<f64>) -> Supply {
     let has = |word: &str| status.iter().any(|own| own == word);
     let unknown = |why: &str| Supply::Unknown(format!("{why} ({})", quote(&status.join(" "))));
     // As in NUT's upsmon, no other flag overrides a forced shutdown.
@@ -126,9 +129,10 @@ fn supply(status: &[String]) -> Supply {
     if has("NOCOMM") || has("WAIT") {
         return unknown("its driver has no word from it");
     }
+    let refuted = has("OL") && charge_percent.is_some_and(|charge| charge > CHARGED_PERCENT);
     match (has("OL"), has("OB")) {
         // A calibration drains the battery on purpose, while mains power is available.
-        (_, true) if has("LB") && !has("CAL") => Supply::BatteryLow,
+        (_, true) if has("LB") && !has("CAL") && !refuted => Supply::BatteryLow,
         (true, true) => unknown("it says both on mains and on battery"),
         // `OFF` must not hide a discharge: a node that reads this status still has power.
         (false, true) => Supply::Battery,

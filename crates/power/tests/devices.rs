@@ -178,7 +178,8 @@ async fn a_tasmota_is_read_with_its_login_and_channels() {
 async fn what_measures_nothing_or_lies_is_an_error_that_names_the_device() {
     let cases = [
         (r#"{"switch:0":{"id":0,"output":true}}"#, "measures no power"),
-        (r#"{"switch:0":{"apower":-1e9}}"#, "cannot be"),
+        (r#"{"switch:0":{"apower":-12.5}}"#, "cannot be"),
+        (r#"{"em1:0":{"act_power":-1e9}}"#, "cannot be"),
         (r#"{"switch:0":{"apower":1e9}}"#, "cannot be"),
         (r#"{"switch:0":{"apower":"12"}}"#, "not understood"),
         (

@@ -29,9 +29,10 @@ proptest! {
     #[test]
     fn contradiction_is_unknown_and_numbers_are_possible(ups in any_ups()) {
         let has = |word: &str| ups.status.iter().any(|own| own == word);
+        let refuted = has("OL") && ups.charge_percent == Some(100.0);
         if has("FSD") {
             prop_assert_eq!(&ups.supply, &Supply::SwitchesOff);
-        } else if has("OB") && has("LB") && !has("CAL") && !has("WAIT") {
+        } else if has("OB") && has("LB") && !has("CAL") && !has("WAIT") && !refuted {
             prop_assert_eq!(&ups.supply, &Supply::BatteryLow);
         } else if has("OL") && has("OB") {
             prop_assert!(matches!(ups.supply, Supply::Unknown(_)));
