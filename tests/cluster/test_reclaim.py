@@ -186,3 +186,20 @@ def test_free_now_keeps_locked_versions_and_running_uploads(three):
     assert s3.get_object(Bucket="box", Key="slow")["Body"].read() == data
     assert s3.get_object(Bucket="box", Key="locked", VersionId=version)["Body"].read() == body("locked")
     assert_intact(second, ["parts"])
+
+
+def test_index_commits_for_many_small_objects_fit_in_the_reserve(cluster, disk):
+    path = disk(1)
+    node = cluster.found()
+    s3 = node.s3()
+    s3.create_bucket(Bucket="box")
+    # At one page per block, committing these to the index would need more than the free space.
+    keys = [f"{number:04}" for number in range(3000)]
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda key: s3.put_object(Bucket="box", Key=key, Body=key.encode() * 256), keys))
+    kept, _ = delete_every(3, node, keys)
+    leave_free(path, 15)
+    [report] = node.json("gc", "--free-now")["nodes"]
+    assert (report["result"]["deleted"], report["result"]["packs_removed"]) == (1000, 1)
+    assert node.json("scrub")["blocks"] == len(kept)
+    assert s3.get_object(Bucket="box", Key=kept[-1])["Body"].read() == kept[-1].encode() * 256
