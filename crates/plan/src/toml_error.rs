@@ -55,6 +55,7 @@ fn look_alike(character: char) -> Option<(&'static str, &'static str)> {
         }
         '\u{2010}'..='\u{2015}' | '\u{2212}' => ("a typographic dash", "Replace it with a hyphen"),
         '\u{ff01}'..='\u{ff5e}' => ("a full-width character", "Replace it with its ASCII form"),
+        '`' => ("a backtick", "Remove the Markdown code fence"),
         '\r' => (
             "a lone carriage return",
             "Save the file with LF or CRLF line endings",
@@ -86,6 +87,7 @@ mod tests {
             ("a = 1\n\u{a0}\nb = 2", "Line 2, column 1"),
             ("a = \u{201c}x y\u{201d}", "typographic quote"),
             ("a = '#'\u{200b}", "invisible"),
+            ("```toml\na = 1\n```", "Markdown"),
             ("a = \u{2212}1", "dash"),
         ] {
             let hint = hint_for(text).expect(text);

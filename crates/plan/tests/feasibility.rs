@@ -57,6 +57,7 @@ fn shards_and_strict_replicas_need_a_storage_node_each() {
 
 #[test]
 fn physical_limits_are_checked() {
+    check(&nodes(&[1], ""), "", "is empty");
     let rack = |units| {
         format!("[[rack]]\nname = 'r'\nkind = '19-inch'\nunits = {units}\n")
             + &nodes(&[1; 3], "rack = 'r'\nheight_u = 2")

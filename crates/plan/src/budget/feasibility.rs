@@ -17,6 +17,9 @@ const POE_PORT_W: f64 = 90.0;
 
 /// Returns all problems. Clears `fits` for datasets that fit separately but not together.
 pub(super) fn check(lab: &Resolved, usable: &mut [Usable]) -> Vec<String> {
+    if lab.things.is_empty() {
+        return vec!["The inventory is empty. `stead plan init -` prints an example.".to_owned()];
+    }
     let holders = holders(lab);
     let nodes = match holders.len() {
         0 => storage_nodes(lab),
