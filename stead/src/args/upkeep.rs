@@ -258,7 +258,7 @@ pub struct Scrub {
 Examples:
   stead gc --dry-run
   stead gc --retention 7d --grace 1h
-  stead gc --free-now --dry-run    show how much space history holds on each node
+  stead gc --free-now --dry-run    show the space that history holds
   stead gc --free-now              discard history and free that space")]
 pub struct Gc {
     /// Permanently discard all deleted and overwritten objects, and free their space on every node.
