@@ -29,6 +29,7 @@ mod path;
 mod plan;
 mod power;
 mod progress;
+mod reclaim;
 mod recover;
 mod rm;
 mod scrub;

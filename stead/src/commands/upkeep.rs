@@ -11,6 +11,9 @@ use http::Method;
 use stead_client::wire;
 
 pub(super) async fn collect(global: &Global, args: &Gc) -> Result<u8, Failure> {
+    if args.free_now {
+        return super::reclaim::free_now(global, args.dry_run).await;
+    }
     let secs = |text: &Option<String>| -> Result<Option<u64>, Failure> {
         Ok(text
             .as_deref()
@@ -47,6 +50,7 @@ pub(super) async fn collect(global: &Global, args: &Gc) -> Result<u8, Failure> {
         output::line(format_args!("the disk got {} back", size(done.freed_bytes)));
     }
     if done.unreadable == 0 {
+        super::reclaim::print_history_hint(&client).await;
         return Ok(failure::OK);
     }
     let found = count(done.unreadable, "block");

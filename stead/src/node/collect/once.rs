@@ -2,7 +2,7 @@
 
 use crate::node::due::until;
 use crate::node::operations::NodeOperations;
-use crate::node::{overview, root};
+use crate::node::{overview, reclaim, root};
 use std::time::Duration;
 use stead_block::{BlockError, CollectOptions};
 use stead_client::wire;
@@ -26,6 +26,7 @@ pub(in crate::node) async fn run(
         .grace_secs
         .map_or(settings.gc.grace(), Duration::from_secs);
     let before = node.clock.cutoff(retention);
+    let new_writes = reclaim::prepare(node);
     // First of all: a node that is cut off is to change nothing.
     let uploading = running.raft.uploading().await.map_err(|error| {
         ApiError::from(stead_gateway::ObjectError::from(error))
@@ -49,7 +50,7 @@ pub(in crate::node) async fn run(
         grace,
         absent,
         dry_run: options.dry_run,
-        ..CollectOptions::default()
+        compact_percent: reclaim::compact_percent(&options),
     };
     let keep = move || {
         let jumped = verify_clock().err().map(Err);
@@ -58,7 +59,7 @@ pub(in crate::node) async fn run(
             .chain(old_roots(index, now))
             .chain(roots(&views, before))
     };
-    let report = blocking(move || store.collect(keep, how))
+    let report = blocking(move || {let _held = new_writes; store.collect(keep, how)})
         .await
         .map_err(stead_gateway::ObjectError::from)?;
     let result = wire::Collected {
