@@ -225,7 +225,7 @@ impl Stripe {
         let longest = data.iter().map(|block| block.bytes.len()).max().unwrap_or(0);
         let bytes = piece_bytes(longest);
         let filled = data.iter().map(|block| filled(&block.bytes, bytes));
-        let coded = reed_solomon_simd::encode(data.len(), scheme.m.into(), filled.collect::<Vec<_>>());
+        let coded = reed_solomon_simd::encode(data.len(), scheme.m.into(), filled);
         let parity: Vec<Block> = coded
             .map_err(wrong)?
             .into_iter()

@@ -5,6 +5,7 @@ use super::{LocalStore, Pin};
 use crate::elsewhere::Lot;
 use crate::key::Key;
 use crate::stripe::{self, Durability, Keep, Scheme, Stripe};
+use crate::unixfs::LEAF_BYTES;
 use crate::{Block, BlockError, Copying, Elsewhere};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -47,10 +48,17 @@ pub struct Written {
 /// Stripes over what is written.
 struct Striping {
     scheme: Scheme,
-    /// Data of the next one.
-    gathered: Vec<Block>,
+    /// Leaves of the next stripe. They are read back for coding, so a stalled upload holds no blocks in memory.
+    gathered: Vec<Cid>,
     /// Those that are made.
     made: Vec<Cid>,
+}
+
+impl Striping {
+    /// Data and parity, and the encoder's copy of both.
+    fn coding_bytes(&self) -> usize {
+        2 * self.scheme.pieces() * LEAF_BYTES
+    }
 }
 
 /// Copies of what is written, made beside the writing.
@@ -184,9 +192,9 @@ impl BlockWriter {
         self.put(block)?;
         match &mut self.stripes {
             Some(stripes) if block.cid.codec() == cids::RAW => {
-                stripes.gathered.push(block.clone());
+                stripes.gathered.push(block.cid);
                 match stripes.gathered.len() >= stripes.scheme.k.into() {
-                    true => self.stripe(),
+                    true => self.end_stripe(),
                     false => Ok(()),
                 }
             }
@@ -197,15 +205,34 @@ impl BlockWriter {
         }
     }
 
-    /// Makes a stripe of what is gathered. One block alone is in none, and kept as copies.
-    fn stripe(&mut self) -> Result<(), BlockError> {
+    /// Estimated bytes that [`Self::end_stripe`] allocates.
+    pub fn stripe_memory(&self) -> usize {
+        match &self.stripes {
+            Some(stripes) if stripes.gathered.len() > 1 => stripes.coding_bytes(),
+            Some(stripes) => stripes.gathered.len() * LEAF_BYTES,
+            None => 0,
+        }
+    }
+
+    /// Estimated bytes that writing the next leaf allocates. Zero unless it completes a stripe.
+    pub fn next_leaf_memory(&self) -> usize {
+        match &self.stripes {
+            Some(stripes) if stripes.gathered.len() + 1 >= stripes.scheme.k.into() => stripes.coding_bytes(),
+            _ => 0,
+        }
+    }
+
+    /// Codes the leaves written since the last stripe; a single leaf is replicated instead. Blocks the thread.
+    pub fn end_stripe(&mut self) -> Result<(), BlockError> {
         let Some(stripes) = &mut self.stripes else {
             return Ok(());
         };
         let mut gathered = std::mem::take(&mut stripes.gathered);
         // Blocks that are the same are one block, and one piece.
         let mut seen = std::collections::HashSet::new();
-        gathered.retain(|block| seen.insert(block.cid));
+        gathered.retain(|cid| seen.insert(*cid));
+        let read = |cid| self.store.read(&cid).map(|bytes| Block { cid, bytes });
+        let gathered = gathered.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;
         let [_, _, ..] = gathered.as_slice() else {
             gathered.iter().for_each(|block| self.copy(block));
             return Ok(());
@@ -225,7 +252,7 @@ impl BlockWriter {
 
     /// The last stripe, and the list of all of them; answers its root.
     fn stripes(&mut self) -> Result<Option<Cid>, BlockError> {
-        self.stripe()?;
+        self.end_stripe()?;
         let Some(stripes) = self.stripes.take() else {
             return Ok(None);
         };

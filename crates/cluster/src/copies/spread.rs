@@ -19,10 +19,17 @@ use tokio::sync::{Semaphore, mpsc};
 const AT_ONCE: usize = 4;
 /// Lots that may wait for one node.
 const WAITING: usize = 64;
+/// Batches that may wait for their quorum at once. Further writers queue, instead of overflowing [`WAITING`] and failing.
+const CONCURRENT_BATCHES: usize = 16;
 
 /// How much is under way to each node.
-#[derive(Default)]
-pub(crate) struct Lanes(parking_lot::Mutex<HashMap<NodeId, Lane>>);
+pub(crate) struct Lanes(parking_lot::Mutex<HashMap<NodeId, Lane>>, Semaphore);
+
+impl Default for Lanes {
+    fn default() -> Self {
+        Self(Default::default(), Semaphore::new(CONCURRENT_BATCHES))
+    }
+}
 
 #[derive(Clone)]
 struct Lane {
@@ -173,6 +180,7 @@ impl<'a> Waiting<'a> {
 
 /// Sends blocks to the nodes that are to hold them, and returns when enough have them.
 pub(super) async fn spread(log: &Arc<RaftLog>, store: &LocalStore, lot: &Lot) -> Result<(), BlockError> {
+    let _slot = log.lanes.1.acquire().await;
     let (mut waiting, lots) = Waiting::new(log, lot);
     if waiting.is_met() && lots.is_empty() {
         return Ok(());
