@@ -1,5 +1,6 @@
 //! Bound addresses: TCP, or a Unix socket that only the owner can open.
 
+use super::TrustedProxies;
 use std::fs::Permissions;
 use std::io;
 use std::net::SocketAddr;
@@ -13,7 +14,7 @@ const BACKLOG: u32 = 4096;
 
 /// A bound address.
 #[derive(Debug)]
-pub struct Listener(Kind);
+pub struct Listener(Kind, TrustedProxies);
 
 #[derive(Debug)]
 enum Kind {
@@ -37,7 +38,10 @@ impl Listener {
         // A restart is not kept waiting by connections of before that are still closing.
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
-        Ok(Self(Kind::Tcp(socket.listen(BACKLOG)?)))
+        Ok(Self(
+            Kind::Tcp(socket.listen(BACKLOG)?),
+            TrustedProxies::default(),
+        ))
     }
 
     /// Binds a Unix socket, mode 0600. A stale socket file is replaced; one that somebody answers on is
@@ -58,7 +62,21 @@ impl Listener {
         let listener = UnixListener::bind(&fresh)?;
         std::fs::set_permissions(&fresh, Permissions::from_mode(0o600))?;
         std::fs::rename(&fresh, path)?;
-        Ok(Self(Kind::Unix(listener, path.to_owned())))
+        Ok(Self(
+            Kind::Unix(listener, path.to_owned()),
+            TrustedProxies::default(),
+        ))
+    }
+
+    /// Accepts forwarding headers from these proxies.
+    #[must_use]
+    pub fn behind(mut self, proxies: TrustedProxies) -> Self {
+        self.1 = proxies;
+        self
+    }
+
+    pub(super) fn proxies(&self) -> &TrustedProxies {
+        &self.1
     }
 
     /// The bound TCP address; `None` for a Unix socket.

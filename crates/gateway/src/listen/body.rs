@@ -70,16 +70,20 @@ impl Body {
         }
     }
 
-    /// What will be left of the body, should it be dropped before its end. `None` where nothing is to be read: it is
-    /// large, it has no length, or the client waits to be asked for it.
+    /// Receives the rest of the body if it is dropped before its end. `None` if there is no body.
+    /// `waits` is true if the client expects `100 Continue`.
     pub(super) fn leftover(&mut self, waits: bool) -> Option<Leftover> {
-        let length = self.inner.as_ref()?.size_hint().exact()?;
-        if waits || length == 0 || length > UNWANTED_MAX {
+        if self.is_end_stream() {
             return None;
         }
-        let (sender, receiver) = oneshot::channel();
+        let drain = !waits
+            && self
+                .size_hint()
+                .exact()
+                .is_some_and(|length| length <= UNWANTED_MAX);
+        let (sender, body) = oneshot::channel();
         self.unwanted = Some(sender);
-        Some(Leftover(receiver))
+        Some(Leftover { body, drain })
     }
 
     /// Bytes received so far.
@@ -129,7 +133,10 @@ impl http_body::Body for Body {
         };
         match Pin::new(inner).poll_frame(cx) {
             Poll::Pending => self.wait(cx),
-            Poll::Ready(None) => Poll::Ready(None),
+            Poll::Ready(None) => {
+                self.unwanted = None;
+                Poll::Ready(None)
+            }
             Poll::Ready(Some(Err(e))) => Poll::Ready(Some(Err(BodyError::Interrupted(Box::new(e))))),
             Poll::Ready(Some(Ok(frame))) => {
                 let arrived = self.arrived(frame.data_ref().map_or(0, Bytes::len));
@@ -160,14 +167,19 @@ impl Drop for Body {
 
 /// The end of a body that nobody read.
 #[derive(Debug)]
-pub(super) struct Leftover(oneshot::Receiver<Incoming>);
+pub(super) struct Leftover {
+    body: oneshot::Receiver<Incoming>,
+    /// Whether reading it is cheaper than a new connection.
+    drain: bool,
+}
 
 impl Leftover {
-    /// Reads it, so that a client that is still sending it finds the answer and not a closed connection.
-    pub async fn read(mut self) {
-        let Ok(mut body) = self.0.try_recv() else { return };
+    /// Discards a small remainder. Returns whether the connection can serve another request.
+    pub async fn read(mut self) -> bool {
+        let Ok(mut body) = self.body.try_recv() else {
+            return true;
+        };
         let to_the_end = async { while let Some(Ok(_)) = body.frame().await {} };
-        // Who is slower than that learns of the refusal by the close.
-        let _ = tokio::time::timeout(UNWANTED_PATIENCE, to_the_end).await;
+        self.drain && tokio::time::timeout(UNWANTED_PATIENCE, to_the_end).await.is_ok()
     }
 }

@@ -3,17 +3,20 @@
 //! Promises: small answers leave in one write, without Nagle's delay; a connection, a head, a body and an
 //! answer that do not move are ended after a bound; no more than a set number of connections is open; at
 //! shutdown requests in flight are finished, within a bound.
-//! Never: looks into a request. What is answered is the [`Service`]'s.
+//! Never: interprets a request beyond its forwarding headers. The [`Service`] produces the response.
 
 mod bind;
 mod body;
 mod connection;
+mod linger;
 mod loopback;
+mod proxy;
 mod serve;
 
 pub use bind::Listener;
 pub use body::{Body, BodyError};
 pub use loopback::loopback;
+pub use proxy::{SECURE_TRANSPORT, TrustedProxies, is_secure, scheme};
 pub use serve::serve;
 
 use crate::Metrics;
@@ -25,7 +28,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use stead_runtime::{Clock, Tasks};
 
-/// The other side of a connection.
+/// The client: the other side of the connection, or the address that a trusted proxy reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Peer {
     /// Its address; `None` over a Unix socket, whose only possible peer is the node's owner.

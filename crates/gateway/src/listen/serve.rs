@@ -2,12 +2,13 @@
 
 use super::bind::Accepted;
 use super::connection::{InRequest, Marked, Marks, Patience};
-use super::{Body, ListenOptions, Listener, Peer, Runtime, Service};
+use super::linger::linger;
+use super::{Body, ListenOptions, Listener, Peer, Runtime, Service, TrustedProxies};
 use bytes::Bytes;
 use http::header::{CONNECTION, EXPECT, HeaderValue};
 use http::{Request, Response, StatusCode};
 use http_body::{Frame, SizeHint};
-use http_body_util::{Either, Empty};
+use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -37,6 +38,7 @@ struct Connections {
     open: Mutex<Open>,
     gauge: Gauge,
     draining: AtomicBool,
+    proxies: TrustedProxies,
 }
 
 /// By number, and the last number given.
@@ -89,6 +91,7 @@ pub async fn serve<S: Service>(listener: Listener, service: S, options: ListenOp
         open: Mutex::default(),
         gauge: runtime.metrics.connections(options.name),
         draining: AtomicBool::new(false),
+        proxies: listener.proxies().clone(),
     });
     let mut shutdown = runtime.tasks.shutdown_signal();
     let mut sweep = tokio::time::interval(SWEEP_EVERY);
@@ -207,10 +210,10 @@ fn spawn<T, S>(
         stall: options.body_stall,
         rate: options.body_rate,
     };
-    let io = TokioIo::new(Marked {
+    let io = Marked {
         inner: stream,
         marks: marks.clone(),
-    });
+    };
     let head_bytes = options.head_bytes;
     // The lock is held until the task is on the list; a task that ends at once waits for it.
     let mut open = connections.open.lock();
@@ -234,7 +237,7 @@ fn spawn<T, S>(
 }
 
 async fn connection<T, S>(
-    io: TokioIo<Marked<T>>,
+    mut io: Marked<T>,
     answering: Answering<S>,
     head_bytes: usize,
 ) -> Result<(), hyper::Error>
@@ -251,8 +254,10 @@ where
         .max_buf_size(head_bytes)
         .max_headers(HEADERS_MAX)
         .header_read_timeout(None) // it would end idle connections, too; the sweep knows the difference
-        .serve_connection(io, service)
-        .await
+        .serve_connection(TokioIo::new(&mut io), service)
+        .await?;
+    Box::pin(linger(io.inner)).await;
+    Ok(())
 }
 
 /// What it takes to answer a request of one connection.
@@ -268,7 +273,7 @@ struct Answering<S> {
     rate: u64,
 }
 
-type Answer<B> = Either<B, Empty<Bytes>>;
+type Answer<B> = Either<B, Full<Bytes>>;
 
 /// The parser stops reading a head at its limit, but may have read up to that much more by then.
 fn head_bytes(request: &Request<Body>) -> usize {
@@ -283,9 +288,9 @@ fn head_bytes(request: &Request<Body>) -> usize {
         .sum::<usize>()
 }
 
-fn too_large<B>() -> Response<Answer<B>> {
-    let mut response = Response::new(Either::Right(Empty::new()));
-    *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+fn reject<B>(status: StatusCode, message: &'static str) -> Response<Answer<B>> {
+    let mut response = Response::new(Either::Right(Full::from(message)));
+    *response.status_mut() = status;
     response
         .headers_mut()
         .insert(CONNECTION, HeaderValue::from_static("close"));
@@ -300,14 +305,18 @@ impl<S: Service> Answering<S> {
         let waits = request.headers().contains_key(EXPECT);
         let leftover = request.body_mut().leftover(waits);
         let mut response = if head_bytes(&request) <= self.head_bytes {
-            self.service.call(self.peer, request).await.map(Either::Left)
+            match self.connections.proxies.resolve(self.peer, request.headers_mut()) {
+                Ok(client) => self.service.call(client, request).await.map(Either::Left),
+                Err(message) => reject(StatusCode::BAD_REQUEST, message),
+            }
         } else {
-            too_large()
+            reject(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "")
         };
-        if let Some(leftover) = leftover {
-            leftover.read().await;
-        }
-        if self.connections.draining.load(Ordering::Acquire) {
+        let reusable = match leftover {
+            Some(leftover) => leftover.read().await,
+            None => true,
+        };
+        if !reusable || self.connections.draining.load(Ordering::Acquire) {
             response
                 .headers_mut()
                 .insert(CONNECTION, HeaderValue::from_static("close"));

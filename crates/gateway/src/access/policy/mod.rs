@@ -21,6 +21,7 @@ mod tests;
 
 pub use evaluate::{Subject, Verdict};
 pub use keys::Key;
+pub(crate) use net::Network;
 
 use crate::access::Action;
 use condition::Condition;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 /// A network: an address and how many of its leading bits count. IPv4 lies within IPv6 as mapped addresses do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Network {
+pub(crate) struct Network {
     bits: u128,
     length: u32,
     v4: bool,
@@ -19,7 +19,7 @@ fn bits(address: IpAddr) -> (u128, bool) {
 
 impl Network {
     /// `192.0.2.0/24`, `2001:db8::/32`, or one address.
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (address, length) = match text.split_once('/') {
             Some((address, length)) => (address, Some(length)),
             None => (text, None),
@@ -35,7 +35,7 @@ impl Network {
     }
 
     /// Whether an address lies in it.
-    pub(super) fn has(&self, address: IpAddr) -> bool {
+    pub(crate) fn has(&self, address: IpAddr) -> bool {
         let (bits, v4) = bits(address);
         let mask = u128::MAX.checked_shl(128 - self.length).unwrap_or(0);
         v4 == self.v4 && bits & mask == self.bits & mask
