@@ -3,6 +3,7 @@
 
 use crate::access::Access;
 use crate::ipfs::Peers;
+use crate::transfer::Budget;
 use crate::{Credentials, Metrics, ObjectError, SecretBox};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
@@ -79,6 +80,7 @@ pub struct ReadContext(Arc<Inner>);
 
 struct Inner {
     parts: Parts,
+    transfers: OnceLock<Budget>,
     credentials: Credentials,
     access: Access,
     published: OnceLock<stead_view::published::Index>,
@@ -92,6 +94,7 @@ impl ReadContext {
         let access = Access::new(parts.views.clone(), parts.clock.clone());
         Self(Arc::new(Inner {
             parts,
+            transfers: OnceLock::new(),
             credentials,
             access,
             published: OnceLock::new(),
@@ -102,6 +105,16 @@ impl ReadContext {
     /// The access keys, unsealed as they are needed.
     pub fn credentials(&self) -> &Credentials {
         &self.0.credentials
+    }
+
+    /// The buffer budget of uploads and downloads.
+    pub fn transfers(&self) -> &Budget {
+        self.0.transfers.get_or_init(|| Budget::fallback(&self.metrics))
+    }
+
+    /// Sets the buffer budget. Has no effect after the first transfer.
+    pub fn set_transfers(&self, budget: Budget) {
+        let _ = self.0.transfers.set(budget);
     }
 
     /// Who may do what.

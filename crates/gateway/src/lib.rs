@@ -22,6 +22,7 @@ pub mod secrets;
 pub mod sigv2;
 pub mod sigv4;
 pub mod tokens;
+pub mod transfer;
 
 pub use codes::Code;
 pub use context::{Limits, ReadContext, WriteContext};

@@ -3,11 +3,13 @@
 mod mesh;
 mod power;
 mod totals;
+mod transfers;
 mod webhooks;
 
 pub use mesh::Peer;
 pub use power::{PowerRound, UpsFigures};
 pub use totals::{Latency, Totals};
+pub(crate) use transfers::TransferMetrics;
 
 use crate::ReadContext;
 use parking_lot::Mutex;
@@ -112,6 +114,7 @@ struct Inner {
     events: Counter,
     lifecycle: Family<ActionLabel, Counter>,
     peer_blocks: Family<ActionLabel, Counter>,
+    transfers: TransferMetrics,
     webhooks: webhooks::Webhooks,
     power: power::Power,
     mesh: mesh::Mesh,
@@ -151,6 +154,7 @@ impl Metrics {
             events: Counter::default(),
             lifecycle: Family::default(),
             peer_blocks: Family::default(),
+            transfers: TransferMetrics::default(),
             webhooks: webhooks::Webhooks::default(),
             power: power::Power::default(),
             mesh: mesh::Mesh::default(),
@@ -161,6 +165,7 @@ impl Metrics {
         };
         inner.register(&mut registry);
         inner.levels.register(&mut registry);
+        inner.transfers.register(&mut registry);
         inner.webhooks.register(&mut registry);
         inner.power.register(&mut registry);
         registry.register_collector(Box::new(inner.mesh.clone()));

@@ -7,8 +7,8 @@ use http_body::{Frame, SizeHint};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use stead_event::Cid;
-use stead_gateway::ObjectError;
 use stead_gateway::ipfs::{BlockBody, IpfsError};
+use stead_gateway::{ObjectError, ReadContext};
 
 /// The body of an answer.
 pub struct IpfsBody(BlockBody);
@@ -34,6 +34,12 @@ impl From<Bytes> for IpfsBody {
     fn from(bytes: Bytes) -> Self {
         Self(BlockBody::of(bytes))
     }
+}
+
+/// Charges a response that is already in memory to the transfer budget.
+pub async fn budgeted(answer: Answer, context: &ReadContext) -> Result<Answer, Refusal> {
+    let (head, IpfsBody(body)) = answer.into_parts();
+    Ok(Answer::from_parts(head, body.budgeted(context).await?.into()))
 }
 
 impl http_body::Body for IpfsBody {

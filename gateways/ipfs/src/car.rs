@@ -90,7 +90,7 @@ impl Ipfs {
             BlockBody::unsized_empty().into()
         } else {
             let pieces = CarPieces::new(self.blocks().clone(), found, wanted.scope, wanted.dups);
-            BlockBody::ahead(Box::new(pieces), None, &self.context().tasks)
+            BlockBody::stream(Box::new(pieces), None, self.context())
                 .await?
                 .into()
         };

@@ -116,7 +116,11 @@ impl Ipfs {
         }
         let cached = request.only_if_cached();
         let location = request.content_location(format);
-        let mut answer = self.in_format(request, format, &parameters).await;
+        let lookup = async {
+            let answer = self.in_format(request, format, &parameters).await?;
+            answer::budgeted(answer, self.context()).await
+        };
+        let mut answer = self.context().transfers().resolve(Box::pin(lookup)).await;
         match &mut answer {
             // Nothing is fetched for a reader, so what is not here is not here for either.
             Err(Refusal::Absent) if cached => {

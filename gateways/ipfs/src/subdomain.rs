@@ -13,7 +13,7 @@ const DOMAIN: &str = "localhost";
 /// The longest label of a host's name.
 const LABEL: usize = 63;
 
-/// What a request's `Host` says. `X-Forwarded-Host` is not looked at: anybody can send it.
+/// What a request's `Host` says. The listener has already applied the `X-Forwarded-Host` of a trusted proxy.
 pub enum Host<'a> {
     /// A root in the name.
     Root(Namespace, &'a str),
@@ -85,11 +85,11 @@ pub fn redirect(parts: &Parts, request: &Request) -> Option<Result<Answer, Refus
         .as_ref()
         .map(|query| format!("?{query}"))
         .unwrap_or_default();
-    // A proxy before this may have spoken TLS.
+    // The gateway specification honors this header from anybody: it only affects the sender's own redirect.
     let forwarded = parts.headers.get("x-forwarded-proto");
     let scheme = match forwarded.is_some_and(|scheme| scheme.as_bytes() == b"https") {
         true => "https",
-        false => "http",
+        false => stead_gateway::listen::scheme(&parts.headers),
     };
     let to = format!(
         "{scheme}://{label}.{}.{place}/{below}{query}",

@@ -5,6 +5,7 @@
 
 use super::IpfsError;
 use crate::objects::{BodyError, ObjectError};
+use crate::transfer::{Budget, Chunk, FRAME_BYTES, Lease};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::{Stream, StreamExt};
 use ipld_core::ipld::Ipld;
@@ -52,11 +53,11 @@ impl<'a> CarReader<'a> {
         if car.fill(V2.len()).await? && car.buffer[..V2.len()] == V2 {
             car.skip_to_data().await?;
         }
-        let header = car
-            .section(HEADER_MAX)
+        let length = car
+            .section_length(HEADER_MAX)
             .await?
             .ok_or_else(|| wrong("it is empty"))?;
-        car.roots = roots(&header)?;
+        car.roots = roots(&car.read_exact(length).await?)?;
         Ok(car)
     }
 
@@ -129,7 +130,7 @@ impl<'a> CarReader<'a> {
         Ok(self.buffer.split_to(bytes as usize).freeze())
     }
 
-    async fn section(&mut self, max: u64) -> Result<Option<Bytes>, ObjectError> {
+    async fn section_length(&mut self, max: u64) -> Result<Option<u64>, ObjectError> {
         let Some(length) = self.length().await? else {
             return Ok(None);
         };
@@ -141,25 +142,46 @@ impl<'a> CarReader<'a> {
                 "a section has {length} bytes; at most {max} are taken"
             )));
         }
+        Ok(Some(length))
+    }
+
+    async fn read_exact(&mut self, length: u64) -> Result<Bytes, ObjectError> {
         if !self.fill(length as usize).await? {
             return Err(wrong("it ends within a block"));
         }
-        self.take(length).map(Some)
+        self.take(length)
     }
 
-    /// The next block, checked; `None` at the end.
-    pub async fn next(&mut self) -> Result<Option<(Cid, Bytes)>, ObjectError> {
-        let Some(mut section) = self.section(SECTION_MAX).await? else {
+    /// The next block, verified; `None` at the end. Store the block and drop its lease before the next call.
+    pub(super) async fn next(
+        &mut self,
+        budget: &Budget,
+    ) -> Result<Option<(Cid, Bytes, Option<Lease>)>, ObjectError> {
+        let Some(length) = self.section_length(SECTION_MAX).await? else {
             return Ok(None);
         };
-        let mut reader = section.as_ref();
-        let cid = Cid::read_bytes(&mut reader).map_err(|_| wrong("a section does not begin with a CID"))?;
-        let begin = section.len() - reader.len();
-        section.advance(begin);
-        check(&cid, &section)?;
-        // A copy, so that a small block does not keep a large buffer.
-        Ok(Some((cid, Bytes::copy_from_slice(&section))))
+        let (section, work) = if length <= FRAME_BYTES as u64 {
+            (self.read_exact(length).await?, None)
+        } else {
+            let mut chunk = Chunk::new(budget, length as usize).await?;
+            while chunk.free() > 0 {
+                let piece = self.read_exact(chunk.free().min(FRAME_BYTES) as u64).await?;
+                chunk.push(piece).await?;
+            }
+            let (section, work) = chunk.load(budget, length as usize).await?;
+            (section, Some(work))
+        };
+        block(section).map(|(cid, bytes)| Some((cid, bytes, work)))
     }
+}
+
+/// Splits a section into its CID and its verified bytes.
+fn block(section: Bytes) -> Result<(Cid, Bytes), ObjectError> {
+    let mut bytes = section.as_ref();
+    let cid = Cid::read_bytes(&mut bytes).map_err(|_| wrong("a section does not begin with a CID"))?;
+    check(&cid, bytes)?;
+    // A copy, so that a small block does not keep a large buffer.
+    Ok((cid, Bytes::copy_from_slice(bytes)))
 }
 
 /// That a block is its CID's, and of a kind that is understood.

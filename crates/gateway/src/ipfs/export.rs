@@ -19,6 +19,6 @@ impl Objects {
             Walked::Absent | Walked::NoEntry(_) => return Err(IpfsError::Missing(Box::new(cid)).into()),
         };
         let pieces = CarPieces::new(blocks, &found, Scope::All, false);
-        BlockBody::ahead(Box::new(pieces), None, &context.tasks).await
+        BlockBody::stream(Box::new(pieces), None, &context).await
     }
 }

@@ -167,6 +167,6 @@ impl PublishedBlocks {
         }
         let length = range.end - range.start;
         let pieces = FilePieces::new(self.store().clone(), root, size, range);
-        BlockBody::ahead(Box::new(pieces), Some(length), &self.context().tasks).await
+        BlockBody::stream(Box::new(pieces), Some(length), self.context()).await
     }
 }

@@ -144,7 +144,7 @@ impl Objects {
         }
         let store = self.context().store.clone();
         let mut taken = Taken::new(&store);
-        while let Some((cid, bytes)) = car.next().await? {
+        while let Some((cid, bytes, work)) = car.next(self.context().transfers()).await? {
             if !self
                 .context()
                 .space
@@ -153,6 +153,10 @@ impl Objects {
                 return Err(ObjectError::Full);
             }
             taken.push(cid, bytes).await?;
+            // Hold no more than a frame while waiting for the client.
+            if work.is_some() || taken.size > crate::transfer::FRAME_BYTES {
+                taken.flush().await?;
+            }
         }
         taken.flush().await?;
         let roots = car.roots;
@@ -238,7 +242,7 @@ impl Objects {
             BlockBody::of(Bytes::new())
         } else {
             let pieces = FilePieces::new(context.store.clone(), file.cid, file.size, 0..file.size);
-            BlockBody::ahead(Box::new(pieces), Some(file.size), &context.tasks).await?
+            BlockBody::stream(Box::new(pieces), Some(file.size), context).await?
         };
         let body = body.map(|bytes| bytes.map_err(|error| BodyError::Malformed(error.to_string())));
         let put = PutRequest {

@@ -1,94 +1,99 @@
-//! Bodies made of blocks: read ahead off the async threads, a little at a time, as long as they are wanted.
+//! Response bodies made of blocks, read off the async threads within the transfer budget.
 
 use crate::objects::ObjectError;
+use crate::transfer::{BLOCK_BYTES, Batch, Budget, Download, FRAME_BYTES};
+use crate::{Metrics, ReadContext};
 use bytes::{Bytes, BytesMut};
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, stream};
 use http_body::Frame;
-use std::collections::VecDeque;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
-use stead_runtime::{TaskKind, Tasks, blocking};
-use tokio::sync::mpsc;
-
-/// Bytes that are read at a time (1 MiB, or one block where that is more).
-const AT_ONCE: usize = 1 << 20;
-/// Reads that wait to be asked for.
-const AHEAD: usize = 2;
+use std::task::{Context, Poll};
+use stead_runtime::{Tasks, blocking};
 
 /// The pieces of a body, in their order. Ends after an error.
 pub type Pieces = Box<dyn Iterator<Item = Result<Bytes, ObjectError>> + Send>;
-type Batch = Result<VecDeque<Bytes>, ObjectError>;
 
-/// A body of pieces. At most three batches are in memory.
+/// A body of pieces.
 pub struct BlockBody {
-    /// Bytes still to come, where that is known.
-    left: Option<u64>,
-    ready: VecDeque<Bytes>,
-    ahead: Option<mpsc::Receiver<Batch>>,
+    download: Download,
+    budgeted: bool,
 }
 
 impl BlockBody {
     /// Bytes that are there.
     pub fn of(bytes: Bytes) -> Self {
         Self {
-            left: Some(bytes.len() as u64),
-            ready: VecDeque::from_iter((!bytes.is_empty()).then_some(bytes)),
-            ahead: None,
+            download: Download::of(bytes),
+            budgeted: false,
         }
     }
 
     /// Nothing, of a length that is not told.
     pub fn unsized_empty() -> Self {
         Self {
-            left: None,
-            ready: VecDeque::new(),
-            ahead: None,
+            download: Download::default(),
+            budgeted: true,
         }
     }
 
-    /// Reads the first piece, so that what fails there is a clean error, and goes on in a task.
-    pub async fn ahead(pieces: Pieces, length: Option<u64>, tasks: &Tasks) -> Result<Self, ObjectError> {
-        let (first, rest) = next(pieces).await;
-        Self::behind(first.unwrap_or_else(|| Ok(VecDeque::new()))?, rest, length, tasks)
-    }
-
-    /// The same for a body that is worth nothing in part: what fails within the first mebibyte is a clean error.
-    pub async fn ahead_or_nothing(pieces: Pieces, tasks: &Tasks) -> Result<Self, ObjectError> {
-        let (first, mut rest) = next(pieces).await;
-        let ready = first.unwrap_or_else(|| Ok(VecDeque::new()))?;
-        let got: usize = ready.iter().map(Bytes::len).sum();
-        if got < AT_ONCE
-            && let Some(more) = rest.next()
-        {
-            // Only an error can still be there.
-            more?;
-        }
-        Self::behind(ready, rest, None, tasks)
-    }
-
-    fn behind(
-        ready: VecDeque<Bytes>,
-        rest: Pieces,
+    /// Streams `pieces` within the node's budget. An error in the first piece is returned here.
+    pub async fn stream(
+        pieces: Pieces,
         length: Option<u64>,
+        context: &ReadContext,
+    ) -> Result<Self, ObjectError> {
+        Self::start(pieces, length, false, context.transfers(), &context.tasks).await
+    }
+
+    /// Like [`Self::stream`], but any error in the first MiB is returned here.
+    pub(super) async fn stream_strict(pieces: Pieces, context: &ReadContext) -> Result<Self, ObjectError> {
+        Self::start(pieces, None, true, context.transfers(), &context.tasks).await
+    }
+
+    /// Like [`Self::stream`], outside the node's budget.
+    pub async fn ahead(pieces: Pieces, length: Option<u64>, tasks: &Tasks) -> Result<Self, ObjectError> {
+        Self::start(pieces, length, false, &Budget::fallback(&Metrics::new()), tasks).await
+    }
+
+    /// Like [`Self::ahead`], but any error in the first MiB is returned here.
+    pub async fn ahead_or_nothing(pieces: Pieces, tasks: &Tasks) -> Result<Self, ObjectError> {
+        Self::start(pieces, None, true, &Budget::fallback(&Metrics::new()), tasks).await
+    }
+
+    /// Moves a large body made by [`Self::of`] into the node's budget. Other bodies stay as they are.
+    pub async fn budgeted(self, context: &ReadContext) -> Result<Self, ObjectError> {
+        match self.download.peek() {
+            Some(bytes) if !self.budgeted && bytes.len() > FRAME_BYTES => {
+                let pieces: Pieces = Box::new(std::iter::once(Ok(bytes.clone())));
+                Self::stream(pieces, self.download.remaining(), context).await
+            }
+            _ => Ok(self),
+        }
+    }
+
+    async fn start(
+        pieces: Pieces,
+        length: Option<u64>,
+        strict: bool,
+        budget: &Budget,
         tasks: &Tasks,
     ) -> Result<Self, ObjectError> {
-        let got: u64 = ready.iter().map(|bytes| bytes.len() as u64).sum();
-        let mut body = Self {
-            left: length,
-            ready,
-            ahead: None,
+        let source = Source {
+            pieces,
+            strict,
+            budget: budget.clone(),
         };
-        if length.is_none_or(|length| got < length) {
-            let (out, ahead) = mpsc::channel(AHEAD);
-            tasks.spawn(TaskKind::Connection, "block-read-ahead", pump(rest, out));
-            body.ahead = Some(ahead);
-        }
-        Ok(body)
+        let batches = stream::try_unfold(source, Source::next).boxed();
+        let download = Download::start(batches, length, budget, tasks).await?;
+        Ok(Self {
+            download,
+            budgeted: true,
+        })
     }
 
     /// The first bytes, where they are there already.
     pub fn first(&mut self) -> Option<Bytes> {
-        self.ready.front().cloned()
+        self.download.peek().cloned()
     }
 
     /// All of it at once, for what is known to be small.
@@ -99,49 +104,42 @@ impl BlockBody {
         }
         Ok(bytes.freeze())
     }
-
-    fn fail(&mut self, error: ObjectError) -> Poll<Option<Result<Bytes, ObjectError>>> {
-        (self.left, self.ahead) = (Some(0), None);
-        Poll::Ready(Some(Err(error)))
-    }
 }
 
-/// The next pieces, about a mebibyte of them.
-async fn next(mut pieces: Pieces) -> (Option<Batch>, Pieces) {
-    blocking(move || {
-        let (mut batch, mut size) = (VecDeque::new(), 0);
-        while size < AT_ONCE {
-            match pieces.next() {
-                Some(Ok(bytes)) => {
-                    size += bytes.len();
-                    batch.push_back(bytes);
+/// Groups pieces into batches of about one block.
+struct Source {
+    pieces: Pieces,
+    /// Whether an error discards the pieces before it in the next batch.
+    strict: bool,
+    budget: Budget,
+}
+
+impl Source {
+    async fn next(mut self) -> Result<Option<(Batch, Self)>, ObjectError> {
+        // Any piece may have to come from another node.
+        let _turn = self.budget.remote(BLOCK_BYTES).await;
+        let work = self.budget.work(BLOCK_BYTES).await;
+        blocking(move || {
+            let (mut pieces, mut size) = (Vec::new(), 0);
+            while size < BLOCK_BYTES {
+                match self.pieces.next() {
+                    Some(Ok(bytes)) => {
+                        size += bytes.len();
+                        pieces.push(bytes);
+                    }
+                    Some(Err(error)) if self.strict || pieces.is_empty() => return Err(error),
+                    Some(Err(error)) => {
+                        self.pieces = Box::new(std::iter::once(Err(error)));
+                        break;
+                    }
+                    None => break,
                 }
-                Some(Err(error)) if batch.is_empty() => return (Some(Err(error)), pieces),
-                // What is there goes out first; an iterator that failed is asked once more.
-                Some(Err(error)) => {
-                    let failed: Pieces = Box::new(std::iter::once(Err(error)));
-                    return (Some(Ok(batch)), failed);
-                }
-                None => break,
             }
-        }
-        let batch = (!batch.is_empty()).then_some(Ok(batch));
-        (batch, pieces)
-    })
-    .await
-}
-
-async fn pump(mut pieces: Pieces, out: mpsc::Sender<Batch>) {
-    // A place is taken before anything is read: that bounds what is in memory.
-    while let Ok(place) = out.reserve().await {
-        let (batch, rest) = next(pieces).await;
-        pieces = rest;
-        let Some(batch) = batch else { return };
-        let failed = batch.is_err();
-        place.send(batch);
-        if failed {
-            return;
-        }
+            self.strict = false;
+            let memory = size.max(BLOCK_BYTES);
+            Ok((!pieces.is_empty()).then_some((Batch { pieces, memory, work }, self)))
+        })
+        .await
     }
 }
 
@@ -149,30 +147,7 @@ impl Stream for BlockBody {
     type Item = Result<Bytes, ObjectError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        loop {
-            if let Some(bytes) = self.ready.pop_front() {
-                let size = bytes.len() as u64;
-                if self.left.is_some_and(|left| left < size) {
-                    return self.fail(ObjectError::Damaged("the file's tree is too long".into()));
-                }
-                self.left = self.left.map(|left| left - size);
-                return Poll::Ready(Some(Ok(bytes)));
-            }
-            let Some(ahead) = &mut self.ahead else {
-                return Poll::Ready(None);
-            };
-            match ready!(ahead.poll_recv(cx)) {
-                Some(Ok(batch)) => self.ready = batch,
-                Some(Err(error)) => return self.fail(error),
-                None if self.left.is_some_and(|left| left > 0) => {
-                    return self.fail(ObjectError::Damaged("the file's tree is too short".into()));
-                }
-                None => {
-                    self.ahead = None;
-                    return Poll::Ready(None);
-                }
-            }
-        }
+        self.download.poll_next_unpin(cx)
     }
 }
 
@@ -188,13 +163,13 @@ impl http_body::Body for BlockBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.ready.is_empty() && (self.ahead.is_none() || self.left == Some(0))
+        self.download.is_finished()
     }
 
     fn size_hint(&self) -> http_body::SizeHint {
-        match self.left {
-            Some(left) => http_body::SizeHint::with_exact(left),
-            None => http_body::SizeHint::default(),
-        }
+        self.download
+            .remaining()
+            .map(http_body::SizeHint::with_exact)
+            .unwrap_or_default()
     }
 }

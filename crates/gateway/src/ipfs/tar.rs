@@ -245,7 +245,7 @@ impl PublishedBlocks {
         let plain = name.filter(|name| !name.contains('/') && join("", name).as_deref() == Some(*name));
         let name = plain.map_or_else(|| found.cid.to_string(), str::to_owned);
         let pieces = TarPieces::new(self.clone(), found.cid, name);
-        BlockBody::ahead_or_nothing(Box::new(pieces), &self.context().tasks).await
+        BlockBody::stream_strict(Box::new(pieces), self.context()).await
     }
 }
 

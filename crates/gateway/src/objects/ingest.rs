@@ -4,19 +4,19 @@
 //! arrives where it has at most 16 KiB: a hop to another thread costs more (10 to 20 µs) than the hashes
 //! of so few bytes. A larger body is cut into chunks of 1 MiB and three things overlap: receiving the next
 //! chunk, the digests that must see the bytes in order (MD5, the checksum), and naming and writing the
-//! leaf. At most six chunks are in memory: one being filled, one waiting to be handed on, and one waiting
-//! and one in work in each of the two stages; mostly the stages share them.
+//! leaf. Every chunk counts against the node's [transfer budget](crate::transfer).
 
-use super::chunks::{CHUNK_BYTES, Chunk, Chunks};
 use super::cipher::Cipher;
 use super::digest::{Claims, Digester, Digests};
 use super::lanes::Lanes;
 use super::{BodyError, ObjectError, Verify};
 use crate::ReadContext;
+use crate::transfer::{BLOCK_BYTES, Budget, Chunk, Lease};
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt};
 use sha2::{Digest, Sha256};
 use std::pin::Pin;
+use std::sync::Arc;
 use stead_block::unixfs::DagBuilder;
 use stead_block::{Block, BlockWriter, Durability};
 use stead_event::body::Checksum;
@@ -34,7 +34,6 @@ pub(super) type Incoming<'a> = Pin<&'a mut (dyn Stream<Item = Result<Bytes, Body
 /// What the large bodies of a writer share. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct Intake {
-    chunks: Chunks,
     lanes: Lanes,
 }
 
@@ -202,25 +201,28 @@ async fn large(
     let (to_digest, digest_in) = mpsc::channel(1);
     let (to_store, store_in) = mpsc::channel(1);
     let digester = Digester::new(claims.algorithm, claims.sha256.is_some());
-    let cutter = Cutter {
-        chunks: &intake.chunks,
-        chunk: intake.chunks.take(),
+    let budget = context.transfers();
+    let receiver = Receiver {
+        body,
+        frame: head,
         size: 0,
-        outs: [to_digest, to_store],
+        limit,
+        budget,
+        cipher: keeping.cipher.as_ref(),
     };
     let (received, digests, stored) = tokio::join!(
-        receive(cutter, head, body, limit),
+        receiver.run(to_store),
         digest_stage(digester, &intake.lanes, digest_in),
-        store_stage(
-            context.store.writer_of(keeping.durability),
-            store_in,
-            keeping.cipher
-        ),
+        store_stage(context, &keeping, store_in, to_digest),
     );
     // Where storing failed, receiving has stopped because of it.
     let (mut writer, dag) = stored?;
     received?;
     let checksum = claims.check(&digests)?;
+    if writer.stripe_memory() > 0 {
+        let _work = budget.work(writer.stripe_memory()).await;
+        writer = blocking(move || writer.end_stripe().map(|()| writer)).await?;
+    }
     let finished = dag.finish();
     for block in finished.blocks {
         writer.write(block).await?;
@@ -238,64 +240,75 @@ async fn large(
     })
 }
 
-/// Cuts frames into chunks and hands each to both stages.
-struct Cutter<'a> {
-    chunks: &'a Chunks,
-    chunk: Chunk,
+/// Cuts a body into chunks.
+struct Receiver<'a, 'body> {
+    body: Incoming<'body>,
+    /// Received, and not yet in a chunk.
+    frame: Bytes,
+    /// Bytes in chunks so far.
     size: u64,
-    outs: [mpsc::Sender<Bytes>; 2],
-}
-
-impl Cutter<'_> {
-    /// Answers `false` where a stage has given up.
-    async fn push(&mut self, mut frame: Bytes) -> bool {
-        self.size += frame.len() as u64;
-        while !frame.is_empty() {
-            if self.chunk.fill(&mut frame) && !self.hand_on().await {
-                return false;
-            }
-        }
-        true
-    }
-
-    async fn hand_on(&mut self) -> bool {
-        let full = std::mem::replace(&mut self.chunk, self.chunks.take()).share();
-        for out in &self.outs {
-            if out.send(full.clone()).await.is_err() {
-                return false;
-            }
-        }
-        true
-    }
-}
-
-async fn receive(
-    mut cutter: Cutter<'_>,
-    head: Bytes,
-    mut body: Incoming<'_>,
     limit: Limit,
-) -> Result<(), ObjectError> {
-    let mut going = cutter.push(head).await;
-    while going {
-        let Some(frame) = body.next().await else { break };
-        let frame = frame?;
-        limit.admits(cutter.size + frame.len() as u64)?;
-        going = cutter.push(frame).await;
-    }
-    if let Some(expected) = limit.announced.filter(|length| going && *length != cutter.size) {
-        return Err(ObjectError::Length {
-            expected,
-            got: cutter.size,
-        });
-    }
-    if going && !cutter.chunk.is_empty() {
-        cutter.hand_on().await;
-    }
-    Ok(())
+    budget: &'a Budget,
+    cipher: Option<&'a Cipher>,
 }
 
-async fn digest_stage(mut digester: Digester, lanes: &Lanes, mut chunks: mpsc::Receiver<Bytes>) -> Digests {
-    while let Some(chunk) = chunks.recv().await {
+impl Receiver<'_, '_> {
+    async fn run(mut self, out: mpsc::Sender<Chunk>) -> Result<(), ObjectError> {
+        let mut more = self.fill().await?;
+        while more {
+            // The store stage reports its own error.
+            let Ok(slot) = out.reserve().await else {
+                return Ok(());
+            };
+            let left = self.limit.announced.map_or(u64::MAX, |length| length - self.size);
+            let mut chunk = Chunk::new(self.budget, left.min(BLOCK_BYTES as u64) as usize).await?;
+            while more && chunk.free() > 0 {
+                let mut piece = self.frame.split_to(self.frame.len().min(chunk.free()));
+                // The plaintext of an encrypted object must not reach the disk.
+                if let Some(cipher) = self.cipher.filter(|_| chunk.is_spooled()) {
+                    let (cipher, offset) = (cipher.clone(), self.size);
+                    piece = blocking(move || encrypted(&cipher, offset, &piece)).await;
+                }
+                self.size += piece.len() as u64;
+                chunk.push(piece).await?;
+                more = chunk.free() == 0 || self.fill().await?;
+            }
+            slot.send(chunk);
+            more = more && self.fill().await?;
+        }
+        match self.limit.announced {
+            Some(expected) if expected != self.size => Err(ObjectError::Length {
+                expected,
+                got: self.size,
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Waits until `frame` has bytes. Returns false at the end of the body.
+    async fn fill(&mut self) -> Result<bool, ObjectError> {
+        while self.frame.is_empty() {
+            // Even an empty slice keeps its buffer allocated.
+            self.frame = Bytes::new();
+            let Some(frame) = self.body.next().await else {
+                return Ok(false);
+            };
+            self.frame = frame?;
+            self.limit.admits(self.size + self.frame.len() as u64)?;
+        }
+        Ok(true)
+    }
+}
+
+/// A chunk's plaintext, and the work lease that both stages share for it.
+type Plaintext = (Bytes, Arc<Lease>);
+
+async fn digest_stage(
+    mut digester: Digester,
+    lanes: &Lanes,
+    mut chunks: mpsc::Receiver<Plaintext>,
+) -> Digests {
+    while let Some((chunk, _work)) = chunks.recv().await {
         let Digester { md5, mut others } = digester;
         let beside = chunk.clone();
         let others = blocking(move || {
@@ -309,24 +322,37 @@ async fn digest_stage(mut digester: Digester, lanes: &Lanes, mut chunks: mpsc::R
 }
 
 async fn store_stage(
-    mut writer: BlockWriter,
-    mut chunks: mpsc::Receiver<Bytes>,
-    cipher: Option<Cipher>,
+    context: &ReadContext,
+    keeping: &Keeping,
+    mut chunks: mpsc::Receiver<Chunk>,
+    to_digest: mpsc::Sender<Plaintext>,
 ) -> Result<(BlockWriter, DagBuilder), ObjectError> {
+    let mut writer = context.store.writer_of(keeping.durability);
     let mut dag = DagBuilder::new();
     let mut offset = 0;
-    while let Some(bytes) = chunks.recv().await {
-        debug_assert!(bytes.len() <= CHUNK_BYTES);
-        let (cipher, start) = (cipher.clone(), offset);
-        offset += bytes.len() as u64;
+    while let (Ok(digest), Some(chunk)) = (to_digest.reserve().await, chunks.recv().await) {
+        let (size, spooled) = (chunk.len(), chunk.is_spooled());
+        let extra = writer.next_leaf_memory() + keeping.cipher.as_ref().map_or(0, |_| size);
+        let (bytes, work) = chunk.load(context.transfers(), extra).await?;
+        let input = bytes.clone();
+        let converted = match keeping.cipher.clone() {
+            Some(cipher) => blocking(move || encrypted(&cipher, offset, &input)).await,
+            None => input,
+        };
+        // A spooled chunk is already encrypted, and in counter mode the same operation decrypts.
+        let (plain, stored) = if spooled {
+            (converted, bytes)
+        } else {
+            (bytes, converted)
+        };
+        let work = Arc::new(work);
+        digest.send((plain, work.clone()));
+        offset += size as u64;
         (writer, dag) = blocking(move || {
-            let size = bytes.len() as u64;
-            let leaf = Block::raw(match &cipher {
-                None => bytes,
-                Some(cipher) => encrypted(cipher, start, &bytes),
-            });
+            let _work = work;
+            let leaf = Block::raw(stored);
             writer.write_blocking(&leaf)?;
-            for node in dag.push(leaf.cid, size) {
+            for node in dag.push(leaf.cid, size as u64) {
                 writer.write_blocking(&node)?;
             }
             Ok::<_, ObjectError>((writer, dag))

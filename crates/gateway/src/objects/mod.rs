@@ -9,7 +9,6 @@
 mod append;
 mod buckets;
 pub mod checksum;
-mod chunks;
 mod cipher;
 mod complete;
 mod config;

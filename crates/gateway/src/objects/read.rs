@@ -2,22 +2,21 @@
 
 use super::cipher::Runs;
 use super::{ByteRange, CustomerKey, GetRequest, ObjectError, Opened, Reader};
+use crate::ReadContext;
+use crate::transfer::{BLOCK_BYTES, Batch, Download, FRAME_BYTES};
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, StreamExt, stream};
 use http_body::Frame;
 use std::ops::Range;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
+use stead_block::BlockError;
 use stead_block::unixfs::Leaves;
-use stead_block::{BlockError, LocalStore};
 use stead_event::{Cid, Position, Timestamp, cids};
 use stead_log::command::INLINE_MAX;
-use stead_runtime::{TaskKind, Tasks, blocking};
+use stead_runtime::blocking;
 use stead_view::{Names, ObjectRecord};
-use tokio::sync::mpsc;
 
-/// Blocks that are read before the client asks for them.
-const READ_AHEAD: usize = 2;
 /// How often a state that changes while it is being pinned is looked for again.
 const PIN_TRIES: u32 = 16;
 
@@ -133,37 +132,38 @@ impl Reader {
         let cid = record
             .cid
             .ok_or_else(|| ObjectError::Damaged("an object without a CID".into()))?;
-        let mut body = self.open(cid, size, range.clone()).await?;
-        body.runs = runs.map(|runs| runs.from(range.start));
+        let body = ObjectBody {
+            download: self.open(cid, size, range.clone()).await?,
+            runs: runs.map(|runs| runs.from(range.start)),
+        };
         Ok(Opened { range, size, body })
     }
 
     #[allow(clippy::result_large_err)] // the closures' error is the block store's own
-    async fn open(&self, cid: Cid, size: u64, range: Range<u64>) -> Result<ObjectBody, ObjectError> {
-        let store = &self.context.store;
+    async fn open(&self, cid: Cid, size: u64, range: Range<u64>) -> Result<Download, ObjectError> {
+        let context = &self.context;
+        let store = context.store.clone();
         if range.is_empty() {
-            return Ok(ObjectBody::ready(Bytes::new()));
+            return Ok(Download::of(Bytes::new()));
         }
-        if cid.codec() == cids::RAW {
-            let here = if size <= INLINE_MAX as u64 {
-                // One small block, most likely in the page cache: a hop would cost more than the read.
-                store.read_here(&cid)
-            } else {
-                let store = store.clone();
-                blocking(move || store.read_here(&cid)).await
-            };
-            let bytes = store.or_elsewhere(&cid, here).await?;
-            return slice(&cid, bytes, range).map(ObjectBody::ready);
+        if cid.codec() == cids::RAW && size <= INLINE_MAX as u64 {
+            // One small block, most likely in the page cache: a hop would cost more than the read.
+            let bytes = store.or_elsewhere(&cid, store.read_here(&cid)).await?;
+            return slice(&cid, bytes, range).map(Download::of);
         }
-        let reading = store.clone();
-        let leaves = Leaves::new(move |cid: &Cid| reading.read(cid), cid, size, Some(range.clone()));
-        ObjectBody::ahead(
-            store.clone(),
-            Box::new(leaves),
-            range.end - range.start,
-            &self.context.tasks,
-        )
-        .await
+        let length = range.end - range.start;
+        let source = Source {
+            context: context.clone(),
+            leaves: Box::new(Leaves::new(
+                move |cid: &Cid| store.read(cid),
+                cid,
+                size,
+                Some(range),
+            )),
+            block_bytes: size.min(BLOCK_BYTES as u64) as usize,
+        };
+        let batches = stream::try_unfold(source, Source::next).boxed();
+        Download::start(batches, Some(length), context.transfers(), &context.tasks).await
     }
 }
 
@@ -196,96 +196,65 @@ impl ByteRange {
 
 type LeafIterator = Box<dyn Iterator<Item = Result<stead_block::unixfs::Leaf, BlockError>> + Send>;
 
+/// Reads the leaves of an object, each under a work lease.
+struct Source {
+    context: ReadContext,
+    leaves: LeafIterator,
+    block_bytes: usize,
+}
+
+impl Source {
+    async fn next(mut self) -> Result<Option<(Batch, Self)>, ObjectError> {
+        let context = self.context.clone();
+        let budget = context.transfers();
+        let mut work = budget.work(self.block_bytes).await;
+        let next = blocking(move || {
+            let leaf = self.leaves.next()?;
+            Some(leaf.map(|leaf| (self.context.store.read_here(&leaf.cid), leaf, self)))
+        });
+        let Some((mut block, leaf, source)) = next.await.transpose()? else {
+            return Ok(None);
+        };
+        let memory = leaf.size as usize;
+        if block.is_err() {
+            drop(work);
+            let _turn = budget.remote(memory).await;
+            work = budget.work(memory).await;
+            block = context.store.or_elsewhere(&leaf.cid, block).await;
+        }
+        let pieces = vec![slice(&leaf.cid, block?, leaf.slice)?];
+        Ok(Some((Batch { pieces, memory, work }, source)))
+    }
+}
+
 /// The bytes of an object. Small ones are ready at once; large ones are read ahead off the async threads.
 pub struct ObjectBody {
-    left: u64,
-    ready: Option<Bytes>,
-    ahead: Option<mpsc::Receiver<Result<Bytes, ObjectError>>>,
+    download: Download,
     /// Where the bytes are encrypted: what decrypts them.
     runs: Option<Runs>,
 }
 
 impl ObjectBody {
-    fn ready(bytes: Bytes) -> Self {
-        Self {
-            left: bytes.len() as u64,
-            ready: Some(bytes).filter(|b| !b.is_empty()),
-            ahead: None,
-            runs: None,
-        }
-    }
-
-    /// Reads the first block, and goes on reading in a task as long as the body is wanted.
-    async fn ahead(
-        store: LocalStore,
-        leaves: LeafIterator,
-        left: u64,
-        tasks: &Tasks,
-    ) -> Result<Self, ObjectError> {
-        let (first, leaves) = next_block(&store, leaves).await;
-        let first = first.ok_or_else(|| ObjectError::Damaged("the object's tree is too short".into()))??;
-        if first.len() as u64 >= left {
-            return Ok(Self::ready(first));
-        }
-        let (out, ahead) = mpsc::channel(READ_AHEAD);
-        tasks.spawn(TaskKind::Connection, "read-ahead", pump(store, leaves, out));
-        Ok(Self {
-            left,
-            ready: Some(first),
-            ahead: Some(ahead),
-            runs: None,
-        })
-    }
-
     /// Bytes still to come.
     pub fn remaining(&self) -> u64 {
-        self.left
+        self.download.remaining().unwrap_or(0)
     }
 
-    /// All bytes at once, where they are in memory already (an object of one block).
+    /// All bytes at once, where they are in memory already (an object of one block). Decrypted bytes are a copy
+    /// outside the transfer budget: servers should stream anything larger than [`FRAME_BYTES`].
     pub fn take_small(&mut self) -> Option<Bytes> {
-        if self.ahead.is_some() {
-            return None;
-        }
-        self.left = 0;
-        let bytes = self.ready.take().unwrap_or_default();
-        Some(self.plain(bytes))
+        self.download.take_whole().map(|bytes| self.plain(bytes))
     }
-}
 
-async fn next_block(
-    store: &LocalStore,
-    mut leaves: LeafIterator,
-) -> (Option<Result<Bytes, ObjectError>>, LeafIterator) {
-    let reading = store.clone();
-    let (next, leaves) = blocking(move || {
-        let next = leaves
-            .next()
-            .map(|leaf| leaf.map(|leaf| (reading.read_here(&leaf.cid), leaf)));
-        (next, leaves)
-    })
-    .await;
-    let block = match next {
-        None => None,
-        Some(Err(error)) => Some(Err(error.into())),
-        Some(Ok((here, leaf))) => Some(match store.or_elsewhere(&leaf.cid, here).await {
-            Ok(bytes) => slice(&leaf.cid, bytes, leaf.slice),
-            Err(error) => Err(error.into()),
-        }),
-    };
-    (block, leaves)
-}
+    /// Like [`Self::take_small`], only for bodies of at most [`FRAME_BYTES`].
+    pub fn take_frame(&mut self) -> Option<Bytes> {
+        (self.remaining() <= FRAME_BYTES as u64).then(|| self.take_small())?
+    }
 
-async fn pump(store: LocalStore, mut leaves: LeafIterator, out: mpsc::Sender<Result<Bytes, ObjectError>>) {
-    // A place in the channel is taken before the block is read: that bounds what is in memory.
-    while let Ok(place) = out.reserve().await {
-        let (next, rest) = next_block(&store, leaves).await;
-        leaves = rest;
-        let Some(block) = next else { return };
-        let failed = block.is_err();
-        place.send(block);
-        if failed {
-            return;
+    fn plain(&mut self, bytes: Bytes) -> Bytes {
+        match &mut self.runs {
+            None => bytes,
+            Some(runs) => runs.next(bytes),
         }
     }
 }
@@ -294,41 +263,15 @@ impl Stream for ObjectBody {
     type Item = Result<Bytes, ObjectError>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if let Some(bytes) = self.ready.take() {
-            self.left = self.left.saturating_sub(bytes.len() as u64);
-            return Poll::Ready(Some(Ok(self.plain(bytes))));
-        }
-        let Some(ahead) = &mut self.ahead else {
-            return Poll::Ready(None);
-        };
-        match ready!(ahead.poll_recv(cx)) {
-            Some(Ok(bytes)) if bytes.len() as u64 <= self.left => {
-                self.left -= bytes.len() as u64;
-                Poll::Ready(Some(Ok(self.plain(bytes))))
-            }
-            Some(Ok(_)) => self.fail(ObjectError::Damaged("the object's tree is too long".into())),
-            Some(Err(error)) => self.fail(error),
-            None if self.left > 0 => self.fail(ObjectError::Damaged("the object's tree is too short".into())),
-            None => Poll::Ready(None),
-        }
+        // Decryption copies, and the copy is outside the budget.
+        let max = self.runs.as_ref().map_or(usize::MAX, |_| FRAME_BYTES);
+        self.download
+            .poll_frame(cx, max)
+            .map_ok(|bytes| self.plain(bytes))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        (usize::from(self.left > 0), None)
-    }
-}
-
-impl ObjectBody {
-    fn plain(&mut self, bytes: Bytes) -> Bytes {
-        match &mut self.runs {
-            None => bytes,
-            Some(runs) => runs.next(bytes),
-        }
-    }
-
-    fn fail(&mut self, error: ObjectError) -> Poll<Option<Result<Bytes, ObjectError>>> {
-        (self.left, self.ahead) = (0, None);
-        Poll::Ready(Some(Err(error)))
+        (usize::from(self.remaining() > 0), None)
     }
 }
 
@@ -344,11 +287,11 @@ impl http_body::Body for ObjectBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.left == 0 && self.ready.is_none()
+        self.download.is_finished()
     }
 
     fn size_hint(&self) -> http_body::SizeHint {
-        http_body::SizeHint::with_exact(self.left)
+        http_body::SizeHint::with_exact(self.remaining())
     }
 }
 

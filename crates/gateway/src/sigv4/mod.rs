@@ -7,11 +7,13 @@
 mod canonical;
 mod keys;
 mod parse;
+mod rechunk;
 mod sign;
 mod verify;
 
 pub use keys::SigningKeys;
 pub use parse::parse;
+pub use rechunk::Rechunker;
 pub use sign::Signer;
 pub use verify::{verify, verify_text};
 

@@ -286,7 +286,7 @@ impl Making {
         let entry = Entry::new(item.name, item.size, item.modified);
         let mut text = BytesMut::from(&self.directory.begin(&entry)[..]);
         let mut crc = Digest::new(CrcAlgorithm::Crc32IsoHdlc);
-        match opened.body.take_small() {
+        match opened.body.take_frame() {
             Some(bytes) => {
                 crc.update(&bytes);
                 text.extend_from_slice(&bytes);

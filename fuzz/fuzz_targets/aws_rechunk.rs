@@ -1,0 +1,17 @@
+//! Arbitrary `aws-chunked` bodies never panic, and no output piece is larger than a frame or a size line.
+#![no_main]
+
+use bytes::Bytes;
+use libfuzzer_sys::fuzz_target;
+use stead_gateway::sigv4::Rechunker;
+
+fuzz_target!(|data: &[u8]| {
+    let Some((size, body)) = data.split_first() else {
+        return;
+    };
+    let mut rechunker = Rechunker::default();
+    for frame in body.chunks(usize::from(*size) + 1) {
+        let pieces = rechunker.push(Bytes::copy_from_slice(frame));
+        assert!(pieces.iter().all(|piece| piece.len() <= frame.len().max(10)));
+    }
+});

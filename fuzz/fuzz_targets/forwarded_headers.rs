@@ -1,0 +1,33 @@
+//! Arbitrary forwarding headers never panic, and never turn a TCP client into the socket's owner.
+#![no_main]
+
+use http::{HeaderMap, HeaderValue};
+use libfuzzer_sys::fuzz_target;
+use stead_gateway::listen::{Peer, TrustedProxies};
+
+const NAMES: [&str; 5] = [
+    "x-forwarded-for",
+    "x-forwarded-proto",
+    "x-forwarded-host",
+    "host",
+    "authorization",
+];
+
+fuzz_target!(|data: &[u8]| {
+    let mut headers = HeaderMap::new();
+    for (name, line) in NAMES
+        .iter()
+        .cycle()
+        .zip(data.split(|byte| *byte == b'\n'))
+        .take(256)
+    {
+        if let Ok(value) = HeaderValue::from_bytes(line) {
+            headers.append(*name, value);
+        }
+    }
+    let trusted = TrustedProxies::parse(&["10.0.0.0/8".into()]).expect("a valid network");
+    let remote = Some(([10, 0, 0, 1], 1).into());
+    if let Ok(client) = trusted.resolve(Peer { remote }, &mut headers) {
+        assert!(!client.is_local());
+    }
+});
