@@ -8,7 +8,7 @@ import time
 import pytest
 
 from conftest import keys_of, refused
-from raw import UNSIGNED, md5
+from raw import STREAMING, UNSIGNED, md5
 
 
 def test_keys_that_are_too_long(raw, s3, bucket):
@@ -66,8 +66,10 @@ def test_short_chunked_bodies(raw, s3, bucket):
 def test_no_length(raw, s3, bucket):
     path = f"/{bucket}/k"
     signed = raw.sign("PUT", path)
-    answer = raw.send("PUT", path, "", {**signed, "transfer-encoding": "chunked"}, b"1\r\nx\r\n0\r\n\r\n")
-    assert answer == ("MissingContentLength", 411), answer
+    with socket.create_connection((raw.name, raw.port), timeout=30) as connection:
+        lines = [f"PUT {path} HTTP/1.1", *(f"{name}: {value}" for name, value in signed.items()), "", ""]
+        connection.sendall("\r\n".join(lines).encode())
+        assert connection.recv(12) == b"HTTP/1.1 411"
     assert keys_of(s3, bucket) == []
 
 
@@ -224,9 +226,9 @@ def test_methods_that_a_resource_does_not_have(raw, s3, bucket):
     assert keys_of(s3, bucket) == ["k"]
 
 
-def test_a_body_without_a_length(raw, s3, bucket):
+def test_aws_chunks_without_a_decoded_length(raw, s3, bucket):
     body = b"1\r\nx\r\n0\r\n\r\n"
-    answer = raw.call("PUT", f"/{bucket}/k", headers={"transfer-encoding": "chunked"}, body=body, payload=UNSIGNED)
+    answer = raw.call("PUT", f"/{bucket}/k", headers={"transfer-encoding": "chunked"}, body=body, payload=STREAMING)
     assert answer == ("MissingContentLength", 411)
     assert keys_of(s3, bucket) == []
 

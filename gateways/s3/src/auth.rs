@@ -3,6 +3,7 @@
 use crate::actions::{self, Rule};
 use crate::errors;
 use crate::facts::Facts;
+use crate::redispatch::Verified;
 use crate::service::Arrival;
 use crate::target::query_value;
 use http::{Extensions, HeaderMap};
@@ -141,9 +142,16 @@ impl S3Auth for Keys {
 #[async_trait::async_trait]
 impl S3Access for Keys {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result<()> {
-        let identity = self.signed_by(context.credentials())?;
+        let verified = context.extensions_mut().get::<Arc<Verified>>().cloned();
+        let identity = match &verified {
+            Some(verified) => verified.identity.clone(),
+            None => self.signed_by(context.credentials())?,
+        };
         let caller = enter(context.extensions_mut(), identity);
-        let facts = self.facts(&caller, context.headers(), context.uri().query());
+        let facts = match &verified {
+            Some(verified) => self.facts(&caller, &verified.headers, verified.uri.query()),
+            None => self.facts(&caller, context.headers(), context.uri().query()),
+        };
         let path = context.s3_path();
         let (bucket, key) = match path.as_object() {
             Some((bucket, key)) => (bucket, Some(key)),

@@ -113,10 +113,12 @@ impl Checked {
             .and_then(|length| length.to_str().ok()?.parse::<u64>().ok())
             // An empty document has no last bytes to be checked with: it is at its end.
             .filter(|left| *left > 0 || kind == Kind::Chunks);
+        let mut headers = headers.clone();
+        crate::normalize::drop_empty_headers(&http::Method::PUT, &mut headers);
         Self {
             inner,
             kind,
-            headers: headers.clone(),
+            headers,
             read: BytesMut::new(),
             left,
             ended: false,
@@ -202,11 +204,7 @@ fn ends_in_empty_chunk(end: &[u8]) -> bool {
 
 /// Checks a whole document: against what its headers claim, and for elements that it cannot have.
 fn check(headers: &HeaderMap, document: &[u8], checksums: bool) -> S3Result<()> {
-    let mut digest = [0; 32];
-    let signed = headers
-        .get("x-amz-content-sha256")
-        .map_or(&b""[..], |hash| hash.as_bytes());
-    if hex::decode_to_slice(signed, &mut digest).is_ok() && digest != Sha256::checksum(document) {
+    if claims::sha256(headers).is_some_and(|signed| signed != Sha256::checksum(document)) {
         return Err(errors::sha256_mismatch());
     }
     if let Some(expected) = claims::md5(headers)?

@@ -1,6 +1,6 @@
 //! What a request claims about its body: length, `Content-MD5`, checksums in headers or trailers.
 
-use crate::errors;
+use crate::{errors, framing};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
@@ -42,8 +42,9 @@ pub fn has_digest(headers: &HeaderMap) -> bool {
 /// `InvalidDigest`, `InvalidRequest`, `MissingContentLength` or `EntityTooLarge`: claims that contradict
 /// themselves are refused before the body is read.
 pub fn of_put(headers: &HeaderMap, trailers: Option<TrailingHeaders>) -> S3Result<Verify> {
-    let content_length = length(headers)?;
-    if content_length > BODY_MAX {
+    let unknown_length = framing::has_unknown_length(headers);
+    let content_length = (!unknown_length).then(|| length(headers)).transpose()?;
+    if content_length.is_some_and(|length| length > BODY_MAX) {
         return Err(s3_error!(EntityTooLarge));
     }
     let checksum = match trailing(headers)? {
@@ -61,11 +62,17 @@ pub fn of_put(headers: &HeaderMap, trailers: Option<TrailingHeaders>) -> S3Resul
         None => in_headers(headers)?,
     };
     Ok(Verify {
-        content_length: Some(content_length),
+        content_length,
         md5: md5(headers)?,
-        sha256: None,
+        // `s3s` verifies the hash of every other body.
+        sha256: unknown_length.then(|| sha256(headers)).flatten(),
         checksum,
     })
+}
+
+/// The hash in `x-amz-content-sha256`, if it holds one.
+pub fn sha256(headers: &HeaderMap) -> Option<[u8; 32]> {
+    hex::FromHex::from_hex(headers.get("x-amz-content-sha256")?).ok()
 }
 
 /// The length of the body, decoded.

@@ -193,7 +193,7 @@ impl S3Gateway {
             .body_with(record, range, key)
             .await
             .map_err(errors::from_object)?;
-        match opened.body.take_small() {
+        match opened.body.take_frame() {
             Some(bytes) => Ok(Body::from(bytes)),
             None => Ok(Body::http_body(opened.body)),
         }

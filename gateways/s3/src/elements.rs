@@ -18,6 +18,7 @@ const KNOWN: &[(&str, &[&str])] = &[
     ("BucketLoggingStatus", &["LoggingEnabled"]),
     ("CORSConfiguration", &["CORSRule"]),
     ("CompleteMultipartUpload", &["Part"]),
+    ("CompletedMultipartUpload", &["Part"]),
     ("Delete", &["Object", "Quiet"]),
     ("LegalHold", &["Status"]),
     ("LifecycleConfiguration", &["Rule"]),

@@ -10,7 +10,7 @@ use percent_encoding::percent_decode_str;
 use std::net::SocketAddr;
 use stead_event::{TextMap, Timestamp};
 use stead_gateway::access::policy::{Key, Values};
-use stead_gateway::{Caller, sigv2};
+use stead_gateway::{Caller, listen, sigv2};
 
 /// A request, to a condition. Nothing is read before it is asked for.
 #[derive(Clone, Copy, Debug)]
@@ -145,8 +145,7 @@ impl Values for Facts<'_> {
         let one = |value: Option<String>| value.map(|value| vec![value]);
         match key.name {
             "aws:SourceIp" => one(self.source_ip()),
-            // The listener speaks plain HTTP.
-            "aws:SecureTransport" => one(Some("false".into())),
+            "aws:SecureTransport" => one(Some(listen::is_secure(self.headers).to_string())),
             "aws:UserAgent" => one(self.header("user-agent")),
             "aws:Referer" => one(self.header("referer")),
             "aws:RequestedRegion" => one(Some(self.region.to_owned())),

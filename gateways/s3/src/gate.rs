@@ -5,7 +5,7 @@
 //! here. Signature Version 2 in a query is passed on to [`crate::presigned`]; why the one and not the other
 //! is said in [`stead_gateway::sigv2`].
 
-use crate::target::{Target, check_version, query_pairs};
+use crate::target::{Target, check_version, is_extension, query_pairs};
 use crate::{claims, dates, details};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, header};
@@ -72,7 +72,9 @@ fn has(query: &Query, name: &str) -> bool {
 }
 
 fn signature(head: &Parts, query: &Query, region: &str) -> S3Result<()> {
-    if head.headers.contains_key("x-amz-security-token") || has(query, "X-Amz-Security-Token") {
+    let mut tokens = head.headers.get_all("x-amz-security-token").iter();
+    let is_token = |(name, value): &(String, String)| name == "X-Amz-Security-Token" && !value.is_empty();
+    if tokens.any(|token| !token.is_empty()) || query.iter().any(is_token) {
         // There are no temporary credentials here that it could belong to.
         return Err(s3_error!(InvalidToken));
     }
@@ -275,7 +277,7 @@ const KNOWN: [&str; 28] = [
     "versioning",
 ];
 /// Queries that change nothing.
-const SILENT: [&str; 4] = ["x-id", "id", "select-type", "website"];
+const SILENT: [&str; 3] = ["id", "select-type", "website"];
 /// Sub-resources that Amazon's buckets have, and none here. Programs put what they like into the queries of reads, so
 /// there only these are refused.
 const OF_AMAZONS_BUCKETS: [&str; 8] = [
@@ -311,13 +313,10 @@ fn sub_resource(method: &Method, target: &Target, query: &Query) -> S3Result<()>
     }
     let presigned_v2 = has(query, "Signature") || has(query, "AWSAccessKeyId");
     let own = |name: &str| presigned_v2 && sigv2::is_own(name);
-    let unknown = query.iter().map(|(name, _)| name.as_str()).find(|name| {
-        !KNOWN.contains(name)
-            && !SILENT.contains(name)
-            && !name.starts_with("X-Amz-")
-            && !name.starts_with("x-amz-")
-            && !own(name)
-    });
+    let unknown = query
+        .iter()
+        .map(|(name, _)| name.as_str())
+        .find(|name| !KNOWN.contains(name) && !SILENT.contains(name) && !is_extension(name) && !own(name));
     if let Some(name) = unknown {
         return Err(not_here(name));
     }

@@ -45,9 +45,14 @@ pub fn hoist(headers: &mut HeaderMap, query: Option<&str>) {
         let Ok(name) = HeaderName::try_from(name) else {
             continue;
         };
-        // What no header can say is no value that anything takes.
+        // An invalid option must stay invalid; an empty one would count as absent.
+        let invalid = if name.as_str().starts_with("x-amz-meta-") {
+            ""
+        } else {
+            "?"
+        };
         let value = HeaderValue::from_bytes(value.as_bytes());
-        headers.insert(name, value.unwrap_or(HeaderValue::from_static("")));
+        headers.insert(name, value.unwrap_or(HeaderValue::from_static(invalid)));
     }
 }
 

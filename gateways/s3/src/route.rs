@@ -11,7 +11,8 @@ use crate::claims;
 use crate::data;
 use crate::facts::Facts;
 use crate::service::S3Gateway;
-use crate::target::{Target, query_pairs, query_value};
+use crate::target::{Target, is_extension, query_pairs, query_value};
+use crate::{framing, normalize, redispatch};
 use http::{Extensions, HeaderMap, Method, Response, Uri};
 use s3s::route::S3Route;
 use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
@@ -45,8 +46,7 @@ pub fn is_data(method: &Method, query: Option<&str>, headers: &HeaderMap, target
 
 /// Whether a request makes a bucket: a `PUT` of one without a sub-resource.
 fn makes_bucket(method: &Method, query: Option<&str>, target: &Target) -> bool {
-    let says_nothing =
-        |name: &str| name == "x-id" || name.to_ascii_lowercase().starts_with("x-amz-") || sigv2::is_own(name);
+    let says_nothing = |name: &str| is_extension(name) || sigv2::is_own(name);
     *method == Method::PUT
         && matches!(target, Target::Bucket(_))
         && query_pairs(query.unwrap_or_default()).all(|(name, _)| says_nothing(&name))
@@ -57,6 +57,16 @@ fn deletes_many(method: &Method, query: Option<&str>, target: &Target) -> bool {
     *method == Method::POST && matches!(target, Target::Bucket(_)) && query_value(query, "delete").is_some()
 }
 
+/// Whether this route serves the request itself, without an operation of `s3s`.
+fn is_direct(method: &Method, uri: &Uri, headers: &HeaderMap, known: &Extensions) -> bool {
+    target(known).is_ok_and(|target| {
+        let query = uri.query();
+        is_data(method, query, headers, target)
+            || makes_bucket(method, query, target)
+            || deletes_many(method, query, target)
+    })
+}
+
 /// What the gate found the request to be about.
 fn target(known: &Extensions) -> S3Result<&Target> {
     known.get::<Target>().ok_or_else(|| s3_error!(InvalidURI))
@@ -65,15 +75,21 @@ fn target(known: &Extensions) -> S3Result<&Target> {
 #[async_trait::async_trait]
 impl S3Route for DataPlane {
     fn is_match(&self, method: &Method, uri: &Uri, headers: &HeaderMap, known: &mut Extensions) -> bool {
-        target(known).is_ok_and(|target| {
-            let query = uri.query();
-            is_data(method, query, headers, target)
-                || makes_bucket(method, query, target)
-                || deletes_many(method, query, target)
-        })
+        is_direct(method, uri, headers, known) || normalize::is_needed(method, uri, headers)
     }
 
     async fn check_access(&self, request: &mut S3Request<Body>) -> S3Result<()> {
+        framing::reattach(request);
+        normalize::head(&self.0, request)?;
+        if !is_direct(
+            &request.method,
+            &request.uri,
+            &request.headers,
+            &request.extensions,
+        ) {
+            // `call` redispatches it, and `Keys::check` authorizes it once the operation is known.
+            return Ok(());
+        }
         let identity = self.0.keys.signed_by(request.credentials.as_ref())?;
         ask_for_checksum(&mut request.headers, request.uri.query());
         if query_value(request.uri.query(), "uploadId").is_some() {
@@ -109,6 +125,14 @@ impl S3Route for DataPlane {
     }
 
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
+        if !is_direct(
+            &request.method,
+            &request.uri,
+            &request.headers,
+            &request.extensions,
+        ) {
+            return Box::pin(redispatch::call(&self.0, request)).await.map(into_s3s);
+        }
         let caller = auth::caller(&request.extensions)?;
         let (bucket, key) = match target(&request.extensions)?.clone() {
             Target::Object { bucket, key } => (bucket, key),
@@ -141,6 +165,7 @@ impl S3Route for DataPlane {
 fn into_s3s(answer: Response<Body>) -> S3Response<Body> {
     let (head, body) = answer.into_parts();
     let mut response = S3Response::with_headers(body, head.headers);
+    response.extensions = head.extensions;
     response.status = Some(head.status);
     response
 }

@@ -5,8 +5,8 @@ use crate::body::{Checked, Findings, Kind, Rest, Tracked};
 use crate::errors::{self, About};
 use crate::host::Domains;
 use crate::logging::Seen;
-use crate::target::{Target, query_value};
-use crate::{S3Options, gate, ops, post, presigned, route, signed_date, xml};
+use crate::target::{Target, is_extension, query_pairs, query_value};
+use crate::{S3Options, framing, gate, ops, post, presigned, route, signed_date, xml};
 use http::header::{
     ACCESS_CONTROL_REQUEST_METHOD, CONNECTION, HOST, HeaderName, HeaderValue, ORIGIN, SERVER, USER_AGENT,
 };
@@ -112,6 +112,15 @@ impl S3Gateway {
         }
     }
 
+    /// An `s3s` service that authenticates, authorizes and runs this gateway's operations.
+    pub(crate) fn dispatcher(self: &Arc<Self>) -> S3ServiceBuilder {
+        let mut builder = S3ServiceBuilder::new(ops::Operations(self.clone()));
+        builder.set_auth(self.keys.clone());
+        builder.set_access(self.keys.clone());
+        builder.set_host(self.domains.clone());
+        builder
+    }
+
     /// What a request is about, by its host and path.
     pub(crate) fn target(&self, head: &Parts) -> S3Result<Target> {
         let host = host(head);
@@ -174,10 +183,7 @@ impl Service {
     }
 
     fn of(gateway: Arc<S3Gateway>) -> Self {
-        let mut builder = S3ServiceBuilder::new(ops::Operations(gateway.clone()));
-        builder.set_auth(gateway.keys.clone());
-        builder.set_access(gateway.keys.clone());
-        builder.set_host(gateway.domains.clone());
+        let mut builder = gateway.dispatcher();
         builder.set_route(route::DataPlane(gateway.clone()));
         Self {
             gateway,
@@ -244,7 +250,8 @@ impl Service {
         presigned::hoist(&mut head.headers, head.uri.query());
         if let Some(bucket) = target.bucket() {
             let expected = head.headers.get("x-amz-expected-bucket-owner");
-            self.gateway.check_expected_owner(bucket, expected)?;
+            self.gateway
+                .check_expected_owner(bucket, expected.filter(|owner| !owner.is_empty()))?;
         }
         let now = Timestamp::from_micros(self.gateway.context().clock.now_micros());
         signed_date::settle(&mut head.headers, now)?;
@@ -294,7 +301,7 @@ impl Service {
             Some(kind) => Body::http_body_unsync(Checked::new(body, kind, &head.headers, findings.clone())),
             None => body,
         };
-        let mut request = Request::from_parts(head, body);
+        let mut request = framing::prepare(head, body);
         request.extensions_mut().insert(arrival.clone());
         request.extensions_mut().insert(target.clone());
         match self.s3s.call(request).await {
@@ -332,7 +339,8 @@ fn is_upload_form(head: &Parts) -> bool {
 
 /// What can only be a form.
 fn is_plain_post(head: &Parts) -> bool {
-    head.method == Method::POST && head.uri.query().is_none_or(str::is_empty)
+    head.method == Method::POST
+        && query_pairs(head.uri.query().unwrap_or_default()).all(|(name, _)| is_extension(&name))
 }
 
 fn not_a_form(target: &Target) -> s3s::S3Error {

@@ -98,6 +98,11 @@ pub fn query_pairs(query: &str) -> impl Iterator<Item = (String, String)> + '_ {
     })
 }
 
+/// Whether a query parameter starts with `x-`. Such a name never selects a sub-resource.
+pub fn is_extension(name: &str) -> bool {
+    name.starts_with("x-") || name.starts_with("X-")
+}
+
 /// The first value of `name` in a query.
 pub fn query_value(query: Option<&str>, name: &str) -> Option<String> {
     query_pairs(query?)

@@ -98,7 +98,8 @@ macro_rules! operations {
 
         #[async_trait::async_trait]
         impl S3 for Operations {
-            $(async fn $name(&self, request: S3Request<$input>) -> S3Result<S3Response<$output>> {
+            $(async fn $name(&self, mut request: S3Request<$input>) -> S3Result<S3Response<$output>> {
+                crate::redispatch::restore(&mut request);
                 self.0.$name(request).await
             })*
         }

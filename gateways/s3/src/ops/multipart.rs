@@ -15,6 +15,7 @@ use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 use stead_event::body as event;
 use stead_gateway::ObjectError;
+use stead_gateway::listen::scheme;
 use stead_gateway::objects::{self, Algorithm, CompleteRequest, StartRequest};
 use stead_view::{PartRecord, UploadPage, UploadQuery, UploadRecord};
 
@@ -417,7 +418,11 @@ fn completed(
         e_tag: Some(tag(etag)),
         key: Some(printable(&input.key)),
         // Host and path say the bucket as the client says it.
-        location: Some(format!("http://{host}{}", request.uri.path())),
+        location: Some(format!(
+            "{}://{host}{}",
+            scheme(&request.headers),
+            request.uri.path()
+        )),
         version_id: version,
         ..Default::default()
     };

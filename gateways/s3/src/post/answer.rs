@@ -8,6 +8,7 @@ use http::request::Parts;
 use http::{Response, StatusCode, Uri};
 use percent_encoding::{AsciiSet, utf8_percent_encode};
 use s3s::Body;
+use stead_gateway::listen::scheme;
 
 /// What stays as it is in a value of a query.
 const VALUE: &AsciiSet = &KEY.add(b'/');
@@ -56,7 +57,7 @@ impl Stored<'_> {
         let path = self.head.uri.path().trim_end_matches('/');
         let key = utf8_percent_encode(self.key, KEY);
         match host {
-            Some(host) => format!("http://{host}{path}/{key}"),
+            Some(host) => format!("{}://{host}{path}/{key}", scheme(&self.head.headers)),
             None => format!("{path}/{key}"),
         }
     }

@@ -34,6 +34,7 @@ use s3s::{Body, S3Error, S3Result, s3_error};
 use std::sync::{Arc, Mutex, PoisonError};
 use stead_event::Via;
 use stead_gateway::Caller;
+use stead_gateway::listen::SECURE_TRANSPORT;
 use stead_gateway::objects::{BodyError, Verify};
 
 /// What forms are called in events.
@@ -142,7 +143,7 @@ const CONTENT: [&str; 7] = [
 /// The fields as headers of a put, beside what the browser says of itself: policies may ask for it.
 fn headers(form: &Form, browser: &HeaderMap) -> S3Result<HeaderMap> {
     let mut headers = HeaderMap::new();
-    for name in [REFERER, USER_AGENT] {
+    for name in [REFERER, USER_AGENT, SECURE_TRANSPORT] {
         if let Some(value) = browser.get(&name) {
             headers.insert(name, value.clone());
         }
@@ -166,6 +167,7 @@ fn headers(form: &Form, browser: &HeaderMap) -> S3Result<HeaderMap> {
         let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| bad())?;
         headers.insert(header, value);
     }
+    crate::normalize::drop_empty_headers(&http::Method::POST, &mut headers);
     Ok(headers)
 }
 

@@ -120,7 +120,7 @@ impl Rule {
     }
 
     /// Where it leads, for a site that is asked for at `host`.
-    pub fn leads(&self, key: &str, host: &str) -> (StatusCode, String) {
+    pub fn leads(&self, key: &str, scheme: &str, host: &str) -> (StatusCode, String) {
         let key = match (&self.replace_key, &self.replace_prefix) {
             (Some(whole), _) => whole.clone(),
             (None, Some(begin)) => {
@@ -130,7 +130,7 @@ impl Rule {
             (None, None) => key.to_owned(),
         };
         let status = self.status.and_then(|code| StatusCode::from_u16(code).ok());
-        let protocol = self.protocol.as_deref().unwrap_or("http");
+        let protocol = self.protocol.as_deref().unwrap_or(scheme);
         let host = self.host.as_deref().unwrap_or(host);
         let place = format!("{protocol}://{host}/{}", path(&key));
         (status.unwrap_or(StatusCode::MOVED_PERMANENTLY), place)
@@ -197,7 +197,7 @@ mod tests {
         assert!(moved.is_about("docs/a", None) && !moved.is_about("a", None));
         assert!(!moved.is_about("docs/a", Some(404)));
         assert_eq!(
-            moved.leads("docs/a b", "h:1"),
+            moved.leads("docs/a b", "http", "h:1"),
             (StatusCode::FOUND, "http://h:1/pages/a%20b".into())
         );
         let lost = Rule {
@@ -208,6 +208,6 @@ mod tests {
             ..Rule::default()
         };
         assert!(lost.is_about("x", Some(404)) && !lost.is_about("x", None));
-        assert_eq!(lost.leads("x", "h").1, "https://example.com/lost");
+        assert_eq!(lost.leads("x", "http", "h").1, "https://example.com/lost");
     }
 }

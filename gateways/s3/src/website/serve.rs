@@ -7,11 +7,13 @@ use crate::errors;
 use crate::service::{Arrival, S3Gateway};
 use crate::target::Target;
 use http::header::{
-    CONTENT_LENGTH, HOST, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE,
+    CONTENT_LENGTH, HOST, HeaderName, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE,
+    IF_UNMODIFIED_SINCE, RANGE, REFERER, USER_AGENT,
 };
 use http::request::Parts;
-use http::{HeaderMap, Method, Response, StatusCode};
+use http::{Method, Response, StatusCode};
 use s3s::{Body, S3Error, S3Result, s3_error};
+use stead_gateway::listen::{SECURE_TRANSPORT, scheme};
 use stead_gateway::objects::GetRequest;
 use stead_gateway::{Caller, Identity, access};
 use stead_view::ObjectRecord;
@@ -74,7 +76,7 @@ impl S3Gateway {
         let Visit { site, key, head, .. } = visit;
         if let Some(all) = &site.elsewhere {
             let rest = head.uri.path_and_query().map_or("/", |path| path.as_str());
-            let protocol = all.protocol.as_deref().unwrap_or("http");
+            let protocol = all.protocol.as_deref().unwrap_or(scheme(&head.headers));
             let place = format!("{protocol}://{}{rest}", all.host);
             return Ok(page::redirect(StatusCode::MOVED_PERMANENTLY, &place));
         }
@@ -137,17 +139,23 @@ impl S3Gateway {
             IF_MODIFIED_SINCE,
             IF_UNMODIFIED_SINCE,
         ];
-        let asked = &visit.head.headers;
-        let headers = conditions
-            .into_iter()
-            .filter_map(|name| Some((name.clone(), asked.get(name)?.clone())))
-            .collect();
-        self.read_as(visit, key, &headers).await
+        self.read_as(visit, key, &conditions).await
     }
 
-    async fn read_as(&self, visit: &Visit<'_>, key: &str, headers: &HeaderMap) -> S3Result<Response<Body>> {
+    /// Reads a key with the visitor's `conditions`, and the headers that a policy can test.
+    async fn read_as(
+        &self,
+        visit: &Visit<'_>,
+        key: &str,
+        conditions: &[HeaderName],
+    ) -> S3Result<Response<Body>> {
+        let headers = [REFERER, USER_AGENT, SECURE_TRANSPORT]
+            .iter()
+            .chain(conditions)
+            .filter_map(|name| Some((name.clone(), visit.head.headers.get(name)?.clone())))
+            .collect();
         let ask = Ask {
-            headers,
+            headers: &headers,
             query: None,
             bucket: visit.bucket,
             key,
@@ -165,7 +173,7 @@ impl S3Gateway {
     ) -> S3Result<Response<Body>> {
         let status = refused.status_code().unwrap_or(StatusCode::NOT_FOUND);
         let shown = match self.find(visit, key) {
-            Ok(_) => self.read_as(visit, key, &HeaderMap::new()).await,
+            Ok(_) => self.read_as(visit, key, &[]).await,
             Err(error) => Err(error),
         };
         let Ok(mut answer) = shown else {
@@ -192,7 +200,7 @@ impl Visit<'_> {
             .iter()
             .find(|rule| rule.is_about(&self.key, failed))?;
         let host = self.head.headers.get(HOST).and_then(|host| host.to_str().ok());
-        let (status, place) = rule.leads(&self.key, host.unwrap_or(self.bucket));
+        let (status, place) = rule.leads(&self.key, scheme(&self.head.headers), host.unwrap_or(self.bucket));
         Some(page::redirect(status, &place))
     }
 }
