@@ -224,6 +224,7 @@ impl Node {
             secrets,
             limits: Limits::default(),
         });
+        listeners::set_transfer_budget(&read, data, settings);
         let write = WriteContext::new(read.clone(), log);
         let leases = LeaseKeeper::new(write.clone());
         background::leases(&ambient, &raft, leases);
@@ -243,14 +244,15 @@ impl Node {
 
         let drain = Duration::from_secs(settings.drain.seconds);
         let doors = SignIn::new(read.clone());
-        let console_link = console::link(&doors, endpoints.get("web"), &Identity::local("owner"))
+        let public = settings.proxy.public_endpoints(&endpoints);
+        let console_link = console::link(&doors, public.get("web"), &Identity::local("owner"))
             .map(|link| link.url)
             .unwrap_or_default();
         let declared = settings.webhook.iter().map(Webhook::declared);
         let webhooks = Webhooks::new(declared.collect());
         let running = Running {
             raft: raft.clone(),
-            endpoints: endpoints.clone(),
+            endpoints: public,
             write: write.clone(),
             doors: doors.clone(),
             key,

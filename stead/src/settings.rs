@@ -5,9 +5,11 @@
 
 mod place;
 mod power;
+mod proxy;
 
 pub use place::{Place, Placed};
 pub use power::{FedBy, Power, Sleep};
+pub use proxy::Proxy;
 
 use crate::codes;
 use crate::failure::Failure;
@@ -32,6 +34,8 @@ pub struct Settings {
     pub web: Web,
     /// The IPFS gateway.
     pub ipfs: Ipfs,
+    /// Reverse proxies in front of the gateways.
+    pub proxy: Proxy,
     /// The way to other nodes.
     pub mesh: Mesh,
     /// Where the node sits.
@@ -151,6 +155,8 @@ pub struct Storage {
     pub reserve_mib: u64,
     /// Memory for views, in MiB.
     pub cache_mib: usize,
+    /// Memory for the buffers of all uploads and downloads, in MiB.
+    pub buffer_mib: usize,
     /// Directories for blocks besides the data directory's own, one on each further disk.
     pub blocks: Vec<PathBuf>,
     /// How much this node holds beside others, in GiB; 0 is the size of its file systems.
@@ -257,6 +263,7 @@ impl Default for Storage {
         Self {
             reserve_mib: 64,
             cache_mib: 16,
+            buffer_mib: stead_gateway::transfer::DEFAULT_MIB,
             blocks: Vec::new(),
             capacity_gib: 0,
             segment_mib: 64,
@@ -322,6 +329,7 @@ impl Settings {
         };
         within("storage.reserve_mib", self.storage.reserve_mib, 1, 1 << 20)?;
         within("storage.cache_mib", self.storage.cache_mib as u64, 1, 1 << 16)?;
+        within("storage.buffer_mib", self.storage.buffer_mib as u64, 8, 1 << 16)?;
         within("storage.capacity_gib", self.storage.capacity_gib, 0, 1 << 30)?;
         if let Some(relative) = self.storage.blocks.iter().find(|path| !path.is_absolute()) {
             return Err(format!(
@@ -363,6 +371,7 @@ impl Settings {
         )?;
         within("s3.access_log_seconds", self.s3.access_log_seconds, 1, 86_400)?;
         self.ipfs.validate()?;
+        self.proxy.validate()?;
         self.power.validate()?;
         let listening = [
             ("s3", self.s3.listen),

@@ -226,6 +226,7 @@ fn value(query: &str, name: &str) -> Option<String> {
 #[derive(Clone)]
 struct Known {
     remote: Option<String>,
+    secure: bool,
     agent: Option<String>,
     referer: Option<String>,
     prefix: Option<String>,
@@ -246,6 +247,7 @@ impl Known {
         };
         Self {
             remote: remote(),
+            secure: stead_gateway::listen::is_secure(&request.headers),
             agent: header("user-agent"),
             referer: header("referer"),
             prefix: value(query, "prefix"),
@@ -259,7 +261,7 @@ impl Values for Known {
     fn get(&self, key: &Key) -> Option<Vec<String>> {
         let found = match key.name {
             "aws:SourceIp" => self.remote.clone(),
-            "aws:SecureTransport" => Some("false".to_owned()),
+            "aws:SecureTransport" => Some(self.secure.to_string()),
             "aws:UserAgent" => self.agent.clone(),
             "aws:Referer" => self.referer.clone(),
             "s3:prefix" => self.prefix.clone(),

@@ -55,6 +55,9 @@ where
         HeaderValue::from_static("application/x-ndjson"),
     );
     response
+        .headers_mut()
+        .insert("x-accel-buffering", HeaderValue::from_static("no"));
+    response
 }
 
 async fn next<T>(running: &mut Running<T>) -> wire::Step<T> {

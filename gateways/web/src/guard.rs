@@ -4,6 +4,7 @@ use http::header::{COOKIE, HOST, HeaderName, ORIGIN};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 use std::net::IpAddr;
+use stead_gateway::listen::is_secure;
 use subtle::ConstantTimeEq;
 
 /// Carries the session's token on requests that change something.
@@ -54,7 +55,11 @@ pub(crate) fn is_same_origin(parts: &Parts) -> bool {
         None => true,
         Some(origin) => {
             let origin = origin.to_str().unwrap_or_default();
-            let own = origin.strip_prefix("http://").or(origin.strip_prefix("https://"));
+            // An untrusted proxy may have terminated TLS, so `https` is always acceptable.
+            let plain = origin
+                .strip_prefix("http://")
+                .filter(|_| !is_secure(&parts.headers));
+            let own = plain.or(origin.strip_prefix("https://"));
             own.is_some() && own == host(parts)
         }
     };

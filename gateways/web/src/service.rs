@@ -10,7 +10,7 @@ use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use serde::{Deserialize, Serialize};
-use stead_gateway::listen::{Body, Peer};
+use stead_gateway::listen::{Body, Peer, is_secure};
 use stead_gateway::metrics::Answered;
 use stead_gateway::{Code, codes};
 
@@ -230,15 +230,20 @@ impl Web {
             self.0.doors.leave(before);
         }
         let mut response = answer(StatusCode::OK, "application/json", "{}");
-        self.set_cookie(&mut response, &entered.id, None);
+        self.set_cookie(parts, &mut response, &entered.id, None);
         response
     }
 
-    /// Not `Secure`: the console is reached without TLS on loopback, where some browsers would drop it.
-    fn set_cookie(&self, response: &mut Response<Answer>, value: &str, age: Option<u32>) {
+    /// `Secure` only over TLS: some browsers drop such a cookie on plain loopback.
+    fn set_cookie(&self, request: &Parts, response: &mut Response<Answer>, value: &str, age: Option<u32>) {
         let age = age.map(|age| format!("; Max-Age={age}")).unwrap_or_default();
+        let secure = if is_secure(&request.headers) {
+            "; Secure"
+        } else {
+            ""
+        };
         let text = format!(
-            "{}={value}; Path=/; HttpOnly; SameSite=Strict{age}",
+            "{}={value}; Path=/; HttpOnly; SameSite=Strict{secure}{age}",
             self.0.cookie
         );
         if let Ok(value) = HeaderValue::from_str(&text) {
@@ -280,7 +285,7 @@ impl Web {
             self.0.doors.leave(id);
         }
         let mut response = answer(StatusCode::OK, "application/json", "{}");
-        self.set_cookie(&mut response, "", Some(0));
+        self.set_cookie(parts, &mut response, "", Some(0));
         response
     }
 

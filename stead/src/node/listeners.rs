@@ -16,7 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_gateway::ipfs::PublishedBlocks;
 use stead_gateway::listen::{ListenOptions, Runtime};
-use stead_gateway::{Gateway, Listener, WriteContext};
+use stead_gateway::transfer::Budget;
+use stead_gateway::{Gateway, Listener, ReadContext, WriteContext};
 use stead_gateway_api::{Api, ApiGateway, Components};
 use stead_gateway_ipfs::{Ipfs, IpfsGateway};
 use stead_gateway_s3::lifecycle::Day;
@@ -68,6 +69,10 @@ impl Ports {
     }
 
     pub(super) async fn bind(settings: &Settings, listen: Listen) -> Result<Self, Failure> {
+        let proxies = settings
+            .proxy
+            .networks()
+            .map_err(|why| Failure::new(codes::SETTINGS, why))?;
         let s3_address = listen.s3.unwrap_or(settings.s3.listen);
         let s3 = bind("S3", s3_address).await?;
         let api_address = match (listen.api, listen.s3) {
@@ -88,6 +93,7 @@ impl Ports {
             (None, None) => settings.ipfs.listen,
         };
         let ipfs = bind("IPFS", ipfs_address).await?;
+        let [s3, api, web, ipfs] = [s3, api, web, ipfs].map(|listener| listener.behind(proxies.clone()));
         Ok(Self { s3, api, web, ipfs })
     }
 
@@ -202,6 +208,12 @@ impl Listeners {
         tasks.spawn(TaskKind::Listener, "api", api.clone().serve(self.api));
         tasks.spawn(TaskKind::Listener, "socket", api.serve(self.socket));
     }
+}
+
+/// Gives all gateways one buffer budget, with its temporary files in the data directory.
+pub(super) fn set_transfer_budget(context: &ReadContext, data: &Path, settings: &Settings) {
+    let bytes = settings.storage.buffer_mib.saturating_mul(1 << 20);
+    context.set_transfers(Budget::new(bytes, data, context.space.clone(), &context.metrics));
 }
 
 fn s3_options(settings: &Settings, webhooks: Webhooks, access_logs: AccessLogs) -> S3Options {

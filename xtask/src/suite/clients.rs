@@ -182,7 +182,7 @@ pub fn ipfs(session: &Session) -> Outcome {
 /// Several nodes as processes of their own, which the tests start and kill themselves: one file of them.
 pub fn cluster(session: &Session, file: &str) -> Outcome {
     let python = python()?;
-    steps::need(&["ip", "faketime", "rclone", "restic", "s3cmd"])?;
+    steps::need(&["ip", "faketime", "nginx", "openssl", "rclone", "restic", "s3cmd"])?;
     let work = paths::scratch(&format!("client-{}", session.name))?;
     let mut command = command(&python, &binary(Build::Test)?, &work);
     command.args(PYTEST).arg(format!("tests/{file}"));
