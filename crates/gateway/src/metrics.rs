@@ -1,15 +1,17 @@
 //! What is counted, in Prometheus' text form.
 
-mod health;
 mod clock;
+mod health;
 mod mesh;
 mod power;
 mod totals;
+mod transfers;
 mod webhooks;
 
 pub use mesh::Peer;
 pub use power::{PowerRound, UpsFigures};
 pub use totals::{Latency, Totals};
+pub(crate) use transfers::TransferMetrics;
 
 use crate::ReadContext;
 use parking_lot::Mutex;
@@ -115,6 +117,7 @@ struct Inner {
     events: Counter,
     lifecycle: Family<ActionLabel, Counter>,
     peer_blocks: Family<ActionLabel, Counter>,
+    transfers: TransferMetrics,
     webhooks: webhooks::Webhooks,
     clock: clock::ClockGauges,
     power: power::Power,
@@ -156,6 +159,7 @@ impl Metrics {
             events: Counter::default(),
             lifecycle: Family::default(),
             peer_blocks: Family::default(),
+            transfers: TransferMetrics::default(),
             webhooks: webhooks::Webhooks::default(),
             clock: clock::ClockGauges::default(),
             power: power::Power::default(),
@@ -168,6 +172,7 @@ impl Metrics {
         };
         inner.register(&mut registry);
         inner.levels.register(&mut registry);
+        inner.transfers.register(&mut registry);
         inner.webhooks.register(&mut registry);
         inner.clock.register(&mut registry);
         inner.power.register(&mut registry);

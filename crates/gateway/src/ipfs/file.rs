@@ -169,6 +169,6 @@ impl PublishedBlocks {
         let blocks = self.clone();
         let pieces = FilePieces::new(self.store().clone(), root, size, range)
             .map(move |piece| blocks.check_public(&root).and(piece));
-        BlockBody::ahead(Box::new(pieces), Some(length), &self.context().tasks).await
+        BlockBody::stream(Box::new(pieces), Some(length), self.context()).await
     }
 }

@@ -59,9 +59,12 @@ pub(in crate::node) async fn run(
             .chain(old_roots(index, now))
             .chain(roots(&views, before))
     };
-    let report = blocking(move || {let _held = new_writes; store.collect(keep, how)})
-        .await
-        .map_err(stead_gateway::ObjectError::from)?;
+    let report = blocking(move || {
+        let _held = new_writes;
+        store.collect(keep, how)
+    })
+    .await
+    .map_err(stead_gateway::ObjectError::from)?;
     let result = wire::Collected {
         dry_run: options.dry_run,
         pruned,
