@@ -348,3 +348,15 @@ async fn a_unix_socket_is_private_replaces_a_stale_one_and_refuses_a_live_one() 
     assert_eq!(tasks.drain(TaskKind::Listener, Duration::from_secs(5)).await, 0);
     assert!(!path.exists());
 }
+
+#[tokio::test]
+async fn shutdown_waits_for_the_last_frame_of_a_response() {
+    let (address, tasks) = start(ListenOptions::new("test")).await;
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    // One frame that exceeds the socket buffers.
+    send(&mut stream, &post(&("x".repeat(16 << 20) + "end"))).await;
+    assert!(first(&mut stream).await.starts_with("HTTP/1.1 200"));
+    tasks.shutdown();
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert!(all(&mut stream).await.ends_with("end"));
+}

@@ -32,6 +32,8 @@ pub(super) struct Marks {
     moved: AtomicU64,
     /// Whether a write waits for the client.
     writing: AtomicBool,
+    /// Whether the end of a response is still in the write buffer. hyper drops a body before it sends the last frame.
+    unflushed: AtomicBool,
 }
 
 /// How long each state may last.
@@ -52,6 +54,7 @@ impl Marks {
             since: AtomicU64::new(0),
             moved: AtomicU64::new(0),
             writing: AtomicBool::new(false),
+            unflushed: AtomicBool::new(false),
         })
     }
 
@@ -97,10 +100,12 @@ impl Marks {
         let past = |mark: &AtomicU64, bound: Duration| {
             now.saturating_sub(mark.load(Ordering::Acquire)) > bound.as_millis() as u64
         };
+        let stalled = self.writing.load(Ordering::Acquire) && past(&self.moved, patience.stall);
         match self.phase.load(Ordering::Acquire) {
+            IDLE | HEAD if self.unflushed.load(Ordering::Acquire) => stalled,
             IDLE => past(&self.since, patience.idle) && self.enter(IDLE, CLOSING),
             HEAD => past(&self.since, patience.head) && self.enter(HEAD, CLOSING),
-            BUSY => self.writing.load(Ordering::Acquire) && past(&self.moved, patience.stall),
+            BUSY => stalled,
             _ => true,
         }
     }
@@ -111,6 +116,7 @@ pub(super) struct InRequest(Arc<Marks>);
 
 impl Drop for InRequest {
     fn drop(&mut self) {
+        self.0.unflushed.store(true, Ordering::Release);
         self.0.enter(BUSY, IDLE);
     }
 }
@@ -158,6 +164,8 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Marked<T> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // hyper flushes the socket only after it has emptied its own buffer.
+        self.marks.unflushed.store(false, Ordering::Release);
         Pin::new(&mut self.inner).poll_flush(cx)
     }
 
