@@ -1,0 +1,125 @@
+"""Describes a release's interface and sample data. Run as a script, it records them in tests/compat."""
+
+import json
+import os
+import re
+import shutil
+import sys
+import tarfile
+import tempfile
+import urllib.request
+from pathlib import Path
+
+from nodes import Node
+
+FIXTURES = Path(__file__).parent.parent / "compat"
+PARTS = [b"first part " * 500_000, b"last part"]
+CUSTOMER_KEY = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+POLICY = {
+    "Version": "2012-10-17",
+    "Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::plain/note"}],
+}
+
+
+def fetch(node, endpoint, path):
+    with urllib.request.urlopen(node.ready["endpoints"][endpoint] + path, timeout=60) as response:
+        return response.read().decode()
+
+
+def commands(node, words=()):
+    text = node.run(*words, "-h").stdout
+    name = " ".join(["command stead", *words])
+    yield name
+    if words:
+        text = re.sub(r"Common options:\n(.+\n)+", "", text)
+    for flags in re.findall(r"^ {2,6}(?:(-\w), )?(--[\w-]+)", text, re.MULTILINE):
+        yield from (f"{name} {flag}" for flag in flags if flag not in ("", "-h", "--help"))
+    section = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    for word in re.findall(r"^  ([\w-]+)", section, re.MULTILINE):
+        if word != "help":
+            yield from commands(node, (*words, word))
+
+
+def fields(path, schema):
+    if not isinstance(schema, dict):
+        return
+    for value in [schema["const"]] if "const" in schema else schema.get("enum", []):
+        yield f"{path} = {value}"
+    for name, field in schema.get("properties", {}).items():
+        yield f"{path}.{name}"
+        yield from fields(f"{path}.{name}", field)
+    for variant in schema.get("oneOf", []) + schema.get("anyOf", []):
+        yield from fields(path, variant)
+
+
+def interface(node):
+    """One line for each name that a program can depend on."""
+    yield from commands(node)
+    yield from (f"setting {setting['name']}" for setting in node.json("config", "show")["settings"])
+    yield from (f"error {code}" for code in re.findall(r"STEAD-\d+", node.run("explain").stdout))
+    yield from (f"metric {name}" for name in re.findall(r"# TYPE (.+)", fetch(node, "api", "/metrics")))
+    yield from (f"json ready.{name}" for name in node.ready)
+    document = json.loads(fetch(node, "api", "/api/v1/openapi.json"))
+    for path, methods in document["paths"].items():
+        for method, operation in methods.items():
+            route = f"route {method.upper()} {path}"
+            yield route
+            yield from (f"{route} ?{one['name']}" for one in operation.get("parameters", []) if one["in"] == "query")
+    for name, schema in document["components"]["schemas"].items():
+        # Instances of generic types are numbered in the order of their routes.
+        yield from fields(f"json {name.rstrip('0123456789')}", schema)
+
+
+def populate(node):
+    s3 = node.s3()
+    s3.create_bucket(Bucket="plain")
+    s3.put_object(Bucket="plain", Key="note", Body=b"overwritten")
+    s3.put_object(Bucket="plain", Key="note", Body=b"current", Metadata={"colour": "red"}, Tagging="kind=note")
+    s3.put_object(Bucket="plain", Key="sse-s3", Body=b"server key", ServerSideEncryption="AES256")
+    s3.put_object(Bucket="plain", Key="sse-c", Body=b"customer key", **CUSTOMER_KEY)
+    s3.put_bucket_policy(Bucket="plain", Policy=json.dumps(POLICY))
+    for key in ("multipart", "open"):
+        upload = s3.create_multipart_upload(Bucket="plain", Key=key)["UploadId"]
+        for number, part in enumerate(PARTS, 1):
+            s3.upload_part(Bucket="plain", Key=key, UploadId=upload, PartNumber=number, Body=part)
+    complete(s3, "multipart")
+    s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+    lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": "2099-01-01T00:00:00Z"}
+    for body in (b"one", b"two"):
+        s3.put_object(Bucket="locked", Key="record", Body=body, **lock)
+    s3.delete_object(Bucket="locked", Key="record")
+    s3.create_bucket(Bucket="site")
+    s3.put_object(Bucket="site", Key="page", Body=b"published")
+    node.run("ipfs", "publish", "site")
+    node.run("config", "set", "gc.retention_days", "36500")
+
+
+def complete(s3, key):
+    (upload,) = s3.list_multipart_uploads(Bucket="plain", Prefix=key)["Uploads"]
+    upload = {"Bucket": "plain", "Key": key, "UploadId": upload["UploadId"]}
+    parts = [{"PartNumber": part["PartNumber"], "ETag": part["ETag"]} for part in s3.list_parts(**upload)["Parts"]]
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+
+
+def record(name, node):
+    if name.startswith("interface"):
+        (FIXTURES / f"{name}.txt").write_text("\n".join(sorted(set(interface(node)))) + "\n")
+        return
+    populate(node)
+    directory = node.data
+    if name.startswith("backup"):
+        directory += ".backup"
+        node.run("backup", "create", directory)
+    assert node.stop() == 0
+    with tarfile.open(FIXTURES / f"{name}.tar.xz", "w:xz") as archive:
+        archive.add(directory, ".", filter=lambda entry: None if entry.name == "./ballast" else entry)
+
+
+if __name__ == "__main__":
+    scratch = tempfile.mkdtemp()
+    recorded = Node(os.path.join(scratch, "data"), 1)
+    try:
+        record(sys.argv[1], recorded.start("--name", "fixture"))
+    finally:
+        recorded.end()
+        shutil.rmtree(scratch)

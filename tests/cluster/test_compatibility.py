@@ -1,0 +1,74 @@
+"""Released interfaces only grow, and released data directories and backups open whole."""
+
+import json
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from botocore.exceptions import ClientError
+from compatibility import (
+    CUSTOMER_KEY,
+    FIXTURES,
+    PARTS,
+    POLICY,
+    complete,
+    fetch,
+    interface,
+)
+from test_backup import empty_node, restored
+
+
+def unpack(name, directory):
+    Path(directory).mkdir(exist_ok=True)
+    subprocess.run(["tar", "--no-same-owner", "-xf", FIXTURES / f"{name}.tar.xz", "-C", directory], check=True)
+
+
+def check_sample_data(node):
+    node.run("gc", "--grace", "0s")
+    s3 = node.s3()
+
+    def read(key, bucket="plain", **options):
+        return s3.get_object(Bucket=bucket, Key=key, **options)["Body"].read()
+
+    assert node.run("cat", "plain/note", "--at", "2").stdout == "overwritten"
+    assert s3.head_object(Bucket="plain", Key="note")["Metadata"] == {"colour": "red"}
+    assert s3.get_object_tagging(Bucket="plain", Key="note")["TagSet"] == [{"Key": "kind", "Value": "note"}]
+    assert json.loads(s3.get_bucket_policy(Bucket="plain")["Policy"]) == POLICY
+    assert fetch(node, "s3", "/plain/note") == "current"
+    assert (read("sse-s3"), read("sse-c", **CUSTOMER_KEY)) == (b"server key", b"customer key")
+    complete(s3, "open")
+    assert read("multipart") == read("open") == b"".join(PARTS)
+
+    listing = s3.list_object_versions(Bucket="locked")
+    versions = [version["VersionId"] for version in listing["Versions"]]
+    assert [read("record", "locked", VersionId=version) for version in versions] == [b"two", b"one"]
+    assert len(listing["DeleteMarkers"]) == 1
+    with pytest.raises(ClientError, match="AccessDenied"):
+        s3.delete_object(Bucket="locked", Key="record", VersionId=versions[0])
+
+    root = re.search(r"bafy\w+", node.run("ipfs", "ls", "--json").stdout)[0]
+    assert fetch(node, "ipfs", f"/ipfs/{root}/page") == "published"
+    node.run("log", "verify")
+    node.run("scrub")
+    assert node.json("view", "rebuild")["equal"]
+
+
+def test_the_released_interface_only_grows(cluster):
+    released = (FIXTURES / "interface-3c48d1b.txt").read_text().splitlines()
+    assert sorted(set(released) - set(interface(cluster.found()))) == []
+
+
+@pytest.mark.parametrize("views", ["kept", "deleted"])
+def test_a_data_directory_of_format_1_opens_whole(cluster, views):
+    node = empty_node(cluster)
+    unpack("data-1", node.data)
+    if views == "deleted":
+        shutil.rmtree(f"{node.data}/state")
+    check_sample_data(node.start())
+
+
+def test_a_backup_of_format_1_restores_whole(cluster, tmp_path):
+    unpack("backup-1", tmp_path)
+    check_sample_data(restored(cluster, tmp_path))
