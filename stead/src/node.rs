@@ -23,6 +23,7 @@ mod history_size;
 mod last_backup;
 mod listeners;
 pub mod members;
+mod name;
 pub mod offline;
 mod opening;
 mod operations;
@@ -157,13 +158,13 @@ impl Node {
             name,
             joining,
         } = start;
-        let name = name.unwrap_or_else(members::label);
         let (directory, live, ports) = open(data, listen).await?;
         quarantine::ensure_absent(data)?;
         let settings = live.begun();
         let mut binding = Binding::acquire(data, &settings.storage.blocks)?;
         let relay = relay.or_else(|| settings.mesh.relay.clone());
         let ambient = Ambient::new(data, settings);
+        let name = name::resolve(data, name);
         let facts = members::facts(data, settings, &name);
         ballast::give_up(data, &ambient.space);
         let listeners = ports.beside_socket(data).await?;

@@ -28,3 +28,12 @@ def test_a_node_is_replaced_under_its_old_name_and_ambiguous_names_are_rejected(
     new.wait_ready()
     cluster.settle(voters=3)
     assert set(states(first)) == {*kept, new.status()["node"]}
+
+
+def test_a_name_survives_a_restart_without_the_flag(cluster):
+    node = cluster.found("--name", "attic")
+    cluster.add("--name", "cellar")
+    node.stop()
+    node.start()
+    cluster.add("--name", "shed")
+    assert sorted(member["name"] for member in node.status()["nodes"]) == ["attic", "cellar", "shed"]

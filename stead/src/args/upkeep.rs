@@ -89,7 +89,7 @@ pub struct UpHow {
     /// The relay server where nodes meet that do not reach each other [default: none]
     #[arg(long, value_name = "URL")]
     pub mesh_relay: Option<String>,
-    /// What people call this node, said when it begins or joins [default: the machine's name]
+    /// The node's name; later starts keep it [default: the host name]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
 }
