@@ -203,3 +203,24 @@ def test_index_commits_for_many_small_objects_fit_in_the_reserve(cluster, disk):
     assert (report["result"]["deleted"], report["result"]["packs_removed"]) == (1000, 1)
     assert node.json("scrub")["blocks"] == len(kept)
     assert s3.get_object(Bucket="box", Key=kept[-1])["Body"].read() == kept[-1].encode() * 256
+
+
+def test_a_key_can_be_revoked_on_a_full_disk(cluster, disk):
+    path = disk(1)
+    node = cluster.found()
+    key = node.json("key", "create", "leaked")
+    leave_free(path, 16)
+    node.run("key", "revoke", key["access_key"])
+    with pytest.raises(ClientError, match="InvalidAccessKeyId"):
+        node.s3(access_key=key["access_key"], secret_key=key["secret_key"]).list_buckets()
+
+
+def test_an_upload_may_exceed_the_free_space_of_the_data_directory(cluster, disk):
+    path = disk(1)
+    (path / "stead.toml").write_text(f'[storage]\nblocks = ["{disk("large", 2000)}"]\n')
+    s3 = cluster.found().s3()
+    s3.create_bucket(Bucket="box")
+    leave_free(path, 40)
+    content = random.Random(0).randbytes(30 * MIB)
+    s3.put_object(Bucket="box", Key="large", Body=content)
+    assert s3.get_object(Bucket="box", Key="large")["Body"].read() == content

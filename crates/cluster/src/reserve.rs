@@ -1,4 +1,4 @@
-//! Appends that may use the disk reserve, because they are the only way to free a full disk.
+//! Appends that may use the disk reserve: those that free a full disk, and key revocations.
 
 use stead_event::Body;
 use stead_log::Append;
@@ -11,7 +11,7 @@ const DELETE_BYTES: u64 = 12 << 20;
 /// Owner of the extension event that prunes history.
 const PRUNE_OWNER: &str = "names";
 
-/// Whether the append only releases data, and enough of the reserve is left to apply it.
+/// Whether the append only releases data or access, and enough of the reserve is left to apply it.
 pub(crate) fn admits(append: &Append, space: &Space) -> bool {
     let required = append
         .events
@@ -19,6 +19,7 @@ pub(crate) fn admits(append: &Append, space: &Space) -> bool {
         .try_fold(0, |bytes: u64, event| match &event.body {
             Body::ObjectDeleted(_)
             | Body::BucketDeleted(_)
+            | Body::KeyRevoked(_)
             | Body::UploadAborted(_)
             | Body::IpfsUnpinned(_)
             | Body::IpfsUnpublished(_) => Some(DELETE_BYTES),

@@ -51,6 +51,18 @@ impl LocalStore {
         dirs::capacity(packs, more)
     }
 
+    /// Whether an upload of this size fits on all disks together, outside their reserves.
+    pub fn has_space_for(&self, bytes: u64) -> bool {
+        let (dirs, space) = (&self.0.dirs.all, &self.0.space);
+        let usable = dirs.iter().filter(|dir| dir.state() == DirectoryState::InUse);
+        let disks = dirs::once_each(usable.map(|dir| (dir.device, &dir.path)));
+        let free = disks
+            .iter()
+            .map(|path| free_bytes(path).unwrap_or(0).saturating_sub(space.reserve()));
+        // The data directory's disk must still take the event.
+        space.admits(bytes) || space.admits(0) && free.sum::<u64>() >= bytes
+    }
+
     /// Free and total bytes of the file systems that packs are in, each counted once.
     pub fn room(&self) -> (u64, u64) {
         let usable = |dir: &&Dir| dir.state() == DirectoryState::InUse;

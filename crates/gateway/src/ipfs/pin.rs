@@ -94,7 +94,7 @@ impl Objects {
                 return Err(IpfsError::Limit(format!("a DAG has more than {BLOCKS_MAX} blocks")).into());
             }
             if new {
-                if !self.context().space.admits(bytes.len() as u64) {
+                if !self.context().store.has_space_for(bytes.len() as u64) {
                     return Err(ObjectError::Full);
                 }
                 taken.push(cid, bytes).await?;

@@ -83,7 +83,7 @@ pub(super) async fn ingest(
     match start {
         Start::Whole(bytes) => small(bytes, claims, keeping.cipher).await,
         Start::Large(head) => {
-            if !context.space.admits(claims.length.unwrap_or(0)) {
+            if !context.store.has_space_for(claims.length.unwrap_or(0)) {
                 return Err(ObjectError::Full);
             }
             large(context, intake, (head, body), claims, limit, keeping).await
