@@ -272,3 +272,37 @@ def test_erasure_coding_distinguishes_degraded_unverified_and_lost(cluster):
     offline.start()
     wait_for(lambda: ("lost", "object", "key") in scrub(leader)[1])
     wait_health(other, "critical")
+
+
+def test_scrub_restores_the_blocks_of_a_sealed_segment_from_its_file(cluster, tmp_path):
+    cluster.settings = "[storage]\nsegment_mib = 1\n"
+    node = cluster.found()
+    node.s3().create_bucket(Bucket="box")
+    for number in range(1000):
+        (tmp_path / str(number)).touch()
+    node.run("cp", "-r", str(tmp_path), f"box/{'x' * 900}/", limit=300)
+    node.stop()
+    node.start()
+    wait_for(lambda: any(pathlib.Path(node.data, "log", "main").glob("*.zst")))
+    node.stop()
+    delete_packs(node)
+    assert {finding[:2] for finding in scrub(node)[1]} == {("lost", "segment")}
+    wait_health(node.start(), "degraded")
+    assert scrub(node) == (0, set())
+
+
+def test_a_restored_single_node_rebuilds_shards_while_parity_suffices(three, tmp_path):
+    source = three.leader()
+    striped(source, "2+1")
+    one, two = os.urandom(2 * MIB), os.urandom(2 * MIB)
+    store(source, {"one": one, "two": two})
+    source.run("backup", "create", str(tmp_path / "backup"))
+    three.end()
+    node = three.new()
+    node.run("backup", "restore", str(tmp_path / "backup"))
+    three.nodes.append(node.start())
+    assert scrub(node) == (0, set())
+    for shard in (one[:MIB], two[:MIB], two[MIB:]):
+        change(node, shard, b"\x01")
+    assert scrub(node) == (1, {("lost", "object", "two")})
+    check_all(node, {"one": one})
