@@ -173,13 +173,16 @@ def test_what_is_no_ticket_is_refused_before_anything_is_made(cluster):
     assert not (cluster.directory / "1").exists()
 
 
+# Below the ephemeral range, where a listener on port 0 could take the port before the test uses it.
+PORTS = iter(range(20000, 30000, 10))
+
+
 def free_port():
     """One that is free by TCP and by UDP: a member answers at both."""
-    while True:
+    for port in PORTS:
         with socket.socket() as tcp, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
-            tcp.bind(("127.0.0.1", 0))
-            port = tcp.getsockname()[1]
             try:
+                tcp.bind(("127.0.0.1", port))
                 udp.bind(("127.0.0.1", port))
                 return port
             except OSError:
