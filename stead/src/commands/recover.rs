@@ -38,6 +38,11 @@ pub(super) async fn run(global: &Global, sure: bool, dry_run: bool) -> Result<u8
     };
     if !global.json {
         show(&losses);
+        if let Some(quarantine) = stead_cluster::Quarantine::read(&data.join("raft")) {
+            output::line(format_args!(
+                "warning: other members may hold acknowledged writes that this node lacks: {quarantine}"
+            ));
+        }
     }
     if sure {
         recovery::decide(&held)?;

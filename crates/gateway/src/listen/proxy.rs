@@ -9,7 +9,7 @@ use http::header::{AUTHORIZATION, HOST};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 /// Marks a request that reached a trusted proxy over TLS. The listener removes it from all incoming requests.
 pub const SECURE_TRANSPORT: HeaderName = HeaderName::from_static("x-stead-secure-transport");
@@ -57,7 +57,11 @@ impl TrustedProxies {
     /// A trusted proxy sent an invalid header. Using the proxy's own address instead could grant access.
     pub fn resolve(&self, peer: Peer, headers: &mut HeaderMap) -> Result<Peer, &'static str> {
         headers.remove(SECURE_TRANSPORT);
-        let Some(mut client) = peer.remote.filter(|remote| self.contains(remote.ip())) else {
+        let trusted = peer.remote.filter(|remote| self.contains(remote.ip()));
+        if trusted.is_some() != headers.contains_key("x-forwarded-for") {
+            warn_once(peer, trusted.is_some());
+        }
+        let Some(mut client) = trusted else {
             return Ok(peer);
         };
         // Each proxy appends its own peer. Entries left of the first untrusted one come from the client.
@@ -75,6 +79,18 @@ impl TrustedProxies {
         restore_signed(headers);
         Ok(Peer { remote: Some(client) })
     }
+}
+
+/// Reports the first request that suggests a misconfigured proxy.
+fn warn_once(peer: Peer, trusted: bool) {
+    static WARNED: [Once; 2] = [Once::new(), Once::new()];
+    let problem = match trusted {
+        true => "a request from an address in proxy.trusted has no X-Forwarded-For header",
+        false => "ignoring X-Forwarded-For from an address that is not in proxy.trusted",
+    };
+    WARNED[usize::from(trusted)].call_once(|| {
+        tracing::warn!(peer = ?peer.remote, "{problem}; if this is a proxy, policies see its address instead of the client's");
+    });
 }
 
 /// The elements of a comma-separated header, over all of its lines.

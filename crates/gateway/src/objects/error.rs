@@ -46,7 +46,7 @@ pub enum ObjectError {
         key: String,
         upload: String,
     },
-    #[error("the access key {0} does not exist or was revoked")]
+    #[error("the access key {0} does not exist or was revoked; use the key's id, not its name")]
     NoSuchAccessKey(String),
     #[error("bucket {0} exists already")]
     BucketExists(String),

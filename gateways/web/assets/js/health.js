@@ -1,3 +1,4 @@
+// @ts-check
 // The overall health badge of the Overview and Health pages.
 
 import { h, icon } from './dom.js';
