@@ -26,7 +26,8 @@ pub const FORMAT: u32 = 1;
 
 const FORMAT_FILE: &str = "format";
 const LOCK_FILE: &str = "lock";
-const NODE_KEY: &str = "node.key";
+/// The file of the node's identity.
+pub const NODE_KEY: &str = "node.key";
 /// The file of the key that seals stored secrets.
 pub const SECRET_KEY: &str = "secret.key";
 /// The file of the root credential.

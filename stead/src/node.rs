@@ -20,6 +20,7 @@ mod due;
 mod heal;
 mod health;
 mod history_size;
+mod key_files;
 mod last_backup;
 mod listeners;
 pub mod members;

@@ -227,13 +227,14 @@ def test_a_restore_keeps_retention_but_not_the_original_disks(cluster, backup, t
 
 def test_a_full_backup_disk_keeps_earlier_snapshots(cluster, node, backup):
     backup.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=40m", "backup", backup], check=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=50m", "backup", backup], check=True)
     try:
         objects = some(1)
         put_all(node, objects)
         node.run("backup", "create", backup)
         put_all(node, some(10, "more"))
         assert "STEAD-0050" in refused(node, "backup", "create", backup)
+        assert "backup" in json.dumps(node.status()["warnings"])
         subprocess.run(["mount", "-o", "remount,ro", backup], check=True)
         node.run("backup", "verify", backup)
         check_all(restored(cluster, backup), objects)
@@ -241,6 +242,18 @@ def test_a_full_backup_disk_keeps_earlier_snapshots(cluster, node, backup):
         assert node.json("backup", "create", backup)["copied"]["bytes"] < 20 * MIB
     finally:
         subprocess.run(["umount", backup], check=True)
+
+
+def test_wrong_key_files_fail_doctor_and_the_backup(node, backup):
+    for name in ("node.key", "root.json", "secret.key"):
+        path = Path(node.data, name)
+        original = path.read_text()
+        path.write_text("ab" * 32)
+        assert name in refused(node, "doctor")
+        path.write_text(original)
+    node.stop()
+    path.write_text("ab" * 32)
+    assert "secret.key" in refused(node.start(), "backup", "create", backup)
 
 
 def test_wrong_directories_and_remote_callers_are_refused(node, backup, tmp_path):

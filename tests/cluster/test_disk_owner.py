@@ -45,6 +45,7 @@ def test_a_copy_is_refused_before_while_and_after_the_original_runs(cluster, nod
     node.stop()
     assert "older copy" in refused(copy, *UP)
     assert "older copy" in refused(copy, "scrub")
+    assert "still exists" in refused(copy, "disk", "claim")
     check_all(node.start(), OBJECTS)
 
 
@@ -69,6 +70,15 @@ def test_a_linked_directory_is_protected(cluster, tmp_path, name):
     os.symlink(tmp_path / name, f"{node.data}/{name}")
     node.start().stop()
     assert "STEAD-0015" in refused(copy_of(cluster, node), *UP)
+    check_all(node.start(), OBJECTS)
+
+
+def test_an_older_copy_of_a_disk_needs_a_claim(node, tmp_path):
+    copy_tree(tmp_path / "disk", tmp_path / "old")
+    node.start().kill()
+    name_disks(node, tmp_path / "old")
+    assert "older copy of the disk" in refused(node, *UP)
+    node.run("disk", "claim")
     check_all(node.start(), OBJECTS)
 
 

@@ -17,7 +17,8 @@ const SNAPSHOTS: &str = "snapshots";
 /// Left by a failed verification. The next backup rereads every block instead of trusting the index.
 const RECHECK: &str = "recheck";
 /// Free space kept for the index, the manifest and pruning.
-const RESERVE_BYTES: u64 = 64 << 20;
+const MIN_RESERVE_BYTES: u64 = 12 << 20;
+const MAX_RESERVE_BYTES: u64 = 64 << 20;
 
 /// An open backup directory. Readers share it; a writer excludes all other processes.
 pub struct Repository {
@@ -67,9 +68,17 @@ impl Repository {
         let marker = path.join(MARKER);
         match fs::read(&marker) {
             Ok(format) if format.trim_ascii() == FORMAT.as_bytes() => {}
-            Ok(_) => return Err(refused(&marker, "is damaged or names a newer backup format")),
+            Ok(_) => {
+                return Err(refused(
+                    &marker,
+                    "names a newer backup format, or is damaged and should contain `1`",
+                ));
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(refused(path, "is not a Stead backup"));
+                return Err(refused(
+                    path,
+                    "is not a Stead backup: it has no `stead-backup` file",
+                ));
             }
             Err(error) => return Err(io(error)),
         }
@@ -96,7 +105,10 @@ impl Repository {
             read_only,
             ..LocalOptions::default()
         };
-        let space = Space::new(path, RESERVE_BYTES.min(total_bytes(path).map_err(&io)? / 10));
+        let space = Space::new(
+            path,
+            (total_bytes(path).map_err(&io)? / 10).clamp(MIN_RESERVE_BYTES, MAX_RESERVE_BYTES),
+        );
         Ok(Self {
             path: path.to_owned(),
             store: LocalStore::open(&path.join("packs"), &path.join("index"), options, space)?,

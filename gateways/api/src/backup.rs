@@ -66,6 +66,7 @@ async fn state(
     Extension(caller): Extension<Caller>,
 ) -> Result<Response, ApiError> {
     authorize(&caller)?;
+    shared.operations.check_backup_keys()?;
     let views = &shared.context().views;
     // One read transaction provides both the heads and the roots.
     let names = Arc::new(views.names()?);

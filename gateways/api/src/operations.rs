@@ -48,6 +48,11 @@ pub trait Operations: Send + Sync + 'static {
     /// Moves all blocks out of a directory, so that its disk can be taken away.
     async fn empty_disk(&self, path: &str, progress: Progress) -> Result<wire::EmptiedDisk, ApiError>;
 
+    /// Fails if the key files that a backup copies do not match the data.
+    fn check_backup_keys(&self) -> Result<(), ApiError> {
+        Err(ApiError::invalid("this node does not support backups"))
+    }
+
     /// Remembers the outcome of a backup. May block.
     fn record_backup(&self, _outcome: wire::LastBackup) -> Result<(), ApiError> {
         Err(ApiError::invalid("this node does not record backups"))

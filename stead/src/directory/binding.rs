@@ -26,7 +26,14 @@ const STORE_MARKER: &str = "stead-blocks.json";
 /// Subdirectories that operators move to another disk and link back.
 const LINKABLE: [&str; 4] = ["blocks", "log", "raft", "state"];
 
-type Generations = BTreeMap<String, u64>;
+type Generations = BTreeMap<String, Expected>;
+
+/// The generations that a disk may have. They differ if the last update of the disk failed or was interrupted.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+struct Expected {
+    min: u64,
+    max: u64,
+}
 
 #[derive(Serialize, Deserialize)]
 struct Owner {
@@ -53,11 +60,27 @@ impl Binding {
     /// Checks ownership and locks the directories that exist. Writes nothing.
     pub fn acquire(data: &Path, blocks: &[PathBuf]) -> Result<Self, Failure> {
         check(data, blocks)?;
-        Self::take_over(data, blocks)
+        Self::locked(data, blocks)
     }
 
-    /// Locks the directories without checking ownership.
+    /// Locks the directories whatever their generation, unless their owner still exists.
     pub fn take_over(data: &Path, blocks: &[PathBuf]) -> Result<Self, Failure> {
+        let binding = Self::locked(data, blocks)?;
+        for path in external(data, blocks) {
+            if let Ok(owner) = read::<Owner>(&path.join(OWNER))
+                && !owner.is_copied_to(&path)
+                && owner.exists_apart_from(data)
+            {
+                let message = format!("{} still exists and owns {}", owner.data, path.display());
+                return Err(Failure::new(codes::DISK_OWNER, message).next(
+                    "start that directory instead; if it is unusable, rename it and repeat the command",
+                ));
+            }
+        }
+        Ok(binding)
+    }
+
+    fn locked(data: &Path, blocks: &[PathBuf]) -> Result<Self, Failure> {
         let mut binding = Self {
             data: canonical(data),
             blocks: blocks.to_vec(),
@@ -110,21 +133,23 @@ impl Binding {
             Err(_) => (hex::encode(Rng::system().bytes::<16>()), 0),
         };
         let mut known = generations(&self.data);
-        let generation = known
-            .get(&id)
-            .map_or(on_disk, |own| on_disk.max(*own))
-            .saturating_add(1);
-        known.insert(id.clone(), generation);
-        write_private(&self.data.join(GENERATIONS), &serde_json::to_vec(&known)?)?;
+        let before = known.get(&id).copied().unwrap_or_default();
+        let generation = on_disk.max(before.max).saturating_add(1);
+        let mut expect_from = |min| {
+            known.insert(id.clone(), Expected { min, max: generation });
+            write_private(&self.data.join(GENERATIONS), &serde_json::to_vec(&known)?)
+        };
+        expect_from(before.min)?;
         let owner = Owner {
-            id,
+            id: id.clone(),
             generation,
             path: path.display().to_string(),
             data: self.data.display().to_string(),
             inode: fs::metadata(&self.data)?.ino(),
             running,
         };
-        write_private(&path.join(OWNER), &serde_json::to_vec(&owner)?)
+        write_private(&path.join(OWNER), &serde_json::to_vec(&owner)?)?;
+        expect_from(generation)
     }
 }
 
@@ -143,7 +168,7 @@ pub fn check(data: &Path, blocks: &[PathBuf]) -> Result<(), Failure> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(refuse(&format!("its {OWNER} is unreadable: {error}"))),
         };
-        let Some(generation) = known.get(&owner.id) else {
+        let Some(expected) = known.get(&owner.id) else {
             let reason = format!(
                 "it belongs to another node, or a newer copy of this one, in {}",
                 owner.data
@@ -154,7 +179,11 @@ pub fn check(data: &Path, blocks: &[PathBuf]) -> Result<(), Failure> {
                 ..refuse(&reason)
             });
         };
-        if let Some(reason) = owner.conflict(data, &path, *generation) {
+        if owner.generation < expected.min {
+            return Err(refuse("it is an older copy of the disk that this node used last")
+                .next("mount the current disk; if it is lost, run `stead disk claim`, then `stead scrub`"));
+        }
+        if let Some(reason) = owner.conflict(data, &path, expected.max) {
             return Err(refuse(&reason));
         }
     }
@@ -168,8 +197,21 @@ pub fn release(path: &Path) {
 }
 
 impl Owner {
+    /// Whether `path` is a copy of the directory that this record was written to.
+    fn is_copied_to(&self, path: &Path) -> bool {
+        let recorded = Path::new(&self.path);
+        recorded.join(OWNER).exists() && identity(recorded) != identity(path)
+    }
+
+    /// Whether the owner is another directory than `data`, and is still in place.
+    fn exists_apart_from(&self, data: &Path) -> bool {
+        let original = Path::new(&self.data);
+        let current = |expected: &Expected| expected.max >= self.generation;
+        identity(original) != identity(data) && generations(original).get(&self.id).is_some_and(current)
+    }
+
     fn conflict(&self, data: &Path, path: &Path, generation: u64) -> Option<String> {
-        let (this, original) = (data.display(), Path::new(&self.data));
+        let this = data.display();
         if generation < self.generation {
             return Some(format!(
                 "{this} is an older copy of its data directory (generation {generation}; the disk is at {}, \
@@ -177,14 +219,10 @@ impl Owner {
                 self.generation, self.data
             ));
         }
-        let identity = |path: &Path| fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino()));
-        let recorded = Path::new(&self.path);
-        let disk_is_copy = recorded.join(OWNER).exists() && identity(recorded) != identity(path);
-        if disk_is_copy {
+        if self.is_copied_to(path) {
             return None;
         }
-        let original_is_current = generations(original).get(&self.id) >= Some(&self.generation);
-        if original_is_current && identity(original) != identity(data) {
+        if self.exists_apart_from(data) {
             return Some(format!(
                 "{this} is a copy of {}, which still owns the disk",
                 self.data
@@ -210,6 +248,10 @@ fn external(data: &Path, blocks: &[PathBuf]) -> Vec<PathBuf> {
         .filter(|path| !path.starts_with(&data))
         .chain(mounted.map(|path| canonical(path)))
         .collect()
+}
+
+fn identity(path: &Path) -> Option<(u64, u64)> {
+    fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino()))
 }
 
 fn canonical(path: &Path) -> PathBuf {

@@ -1,6 +1,7 @@
 //! `doctor`: runs the expensive checks, then reports every check of [`super::health`] with its next step.
 
 use super::health;
+use super::key_files;
 use super::members::voting;
 use super::operations::NodeOperations;
 use crate::settings::Settings;
@@ -83,6 +84,9 @@ fn directory(node: &NodeOperations) -> Check {
 }
 
 pub(super) fn private_files(node: &NodeOperations) -> Check {
+    if let Err(failure) = key_files::check_shared(node).and_then(|()| key_files::check_identity(node)) {
+        return fail("keys", failure.message, failure.next);
+    }
     for name in PRIVATE {
         let path = node.data.join(name);
         match std::fs::metadata(&path) {

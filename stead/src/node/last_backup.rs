@@ -40,10 +40,14 @@ pub(super) fn check(node: &NodeOperations) -> Check {
     node.read
         .metrics
         .set_last_backup(last_success.unwrap_or_default());
-    let when = format!("{} UTC, at log position {}", moment(last.at), last.position);
+    let when = format!("{} UTC", moment(last.at));
     if last.complete {
         return doctor::ok("backup", format!("last created {when}"));
     }
-    let next = "run `stead scrub`, resolve what it reports, and repeat `stead backup create` on this node";
-    doctor::warn("backup", format!("the last backup ({when}) is incomplete"), next)
+    let next = "repeat `stead backup create` on this node, and follow the next step that it prints";
+    doctor::warn(
+        "backup",
+        format!("the last backup ({when}) failed or is incomplete"),
+        next,
+    )
 }

@@ -235,6 +235,12 @@ impl Operations for NodeOperations {
         disks::empty(&self.read.store, path, progress).await
     }
 
+    fn check_backup_keys(&self) -> Result<(), ApiError> {
+        super::key_files::check_shared(self).map_err(|failure| {
+            ApiError::new(StatusCode::CONFLICT, codes::KEY_FILE, failure.message).next(failure.next)
+        })
+    }
+
     fn record_backup(&self, outcome: wire::LastBackup) -> Result<(), ApiError> {
         super::last_backup::record(self, outcome).map_err(|error| ApiError::internal(error.to_string()))
     }

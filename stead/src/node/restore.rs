@@ -7,7 +7,7 @@ use super::Ambient;
 use super::opening::{open_engine, open_store};
 use crate::codes;
 use crate::config::{self, Live};
-use crate::directory::binding::Binding;
+use crate::directory::binding::{self, Binding};
 use crate::directory::{self, Directory, ROOT_FILE, SECRET_KEY, node_id};
 use crate::failure::Failure;
 use crate::output::count;
@@ -44,16 +44,8 @@ pub fn node_files(data: &Path) -> Result<BTreeMap<String, String>, Failure> {
             }
         }
     }
-    // A snapshot with a broken file would verify, but not restore.
-    directory::read_root(data)?;
+    // A snapshot with invalid settings would verify, but not restore. The node checks the keys.
     Settings::own(data)?;
-    if files
-        .get(SECRET_KEY)
-        .is_none_or(|key| hex::decode_to_slice(key.trim(), &mut [0; 32]).is_err())
-    {
-        let message = format!("{} is missing or damaged", data.join(SECRET_KEY).display());
-        return Err(Failure::new(codes::KEY_FILE, message));
-    }
     Ok(files)
 }
 
@@ -75,6 +67,9 @@ pub async fn run(
             codes::SETTINGS,
             format!("cannot merge the settings: {}", error.message()),
         )
+    })?;
+    binding::check(data, &prepared.storage.blocks).map_err(|failure| {
+        failure.next("list only new, empty directories in storage.blocks; they may be on the same disks")
     })?;
     let directory = Directory::begin_restore(data)?;
     let mut binding = Binding::acquire(data, &prepared.storage.blocks)?;

@@ -25,6 +25,6 @@ pub enum BackupLine {
 pub struct LastBackup {
     #[schemars(with = "String")]
     pub at: Timestamp,
-    pub position: Position,
+    /// False if the backup failed or lacks objects.
     pub complete: bool,
 }

@@ -54,7 +54,8 @@ pages! {
         "A directory in storage.blocks, or behind a symbolic link in the data directory, is bound to another \
          copy of the data directory. Garbage collection by this copy would delete the other one's objects.",
         "Start the original; test restores with `stead backup restore`. To move a node, stop it, move the \
-         directory and leave no copy at the old path. If the original is lost, run `stead disk claim`.";
+         directory and leave no copy at the old path. If the original is lost, `stead disk claim` \
+         accepts this copy and gives up all newer objects.";
     BACKUP_REFUSED = 16: "The backup directory cannot be used",
         "The directory is not a backup, is in use, has a newer format or holds the backup of another cluster. \
          Nothing was changed.",
@@ -62,7 +63,8 @@ pages! {
     BACKUP_DAMAGED = 17: "The backup is damaged or incomplete",
         "A file of the backup is missing or fails its checksum, or the cluster could not read some blocks when \
          the snapshot was created.",
-        "Run `stead backup verify DIR` for details, then `stead backup create DIR` to repair it from the cluster.";
+        "Run `stead backup verify DIR` for details, and restore an intact snapshot with --snapshot. If the \
+         cluster is online, `stead backup create DIR` adds one; `stead backup prune DIR --keep 1` drops the others.";
     RESTORE_UNFINISHED = 18: "A restore into this directory did not finish",
         "`stead backup restore` is still running, was interrupted or failed. The directory holds only part of \
          the data, so no node starts on it.",
@@ -257,7 +259,7 @@ pages! {
 
     ACCESS_DENIED = 200: "Not allowed",
         "The access key is valid, but its scope does not include this.",
-        "Use another key, or make one with a wider scope: `stead key create`.";
+        "Check the bucket's policy, and the key's scope with `stead key list`.";
     UNKNOWN_KEY = 201: "The access key is not known",
         "The access key does not exist or was revoked.",
         "Check the access key; `stead key list` shows those there are.";

@@ -17,11 +17,10 @@ use report::Report;
 use serde_json::json;
 use source::NodeSource;
 use std::num::NonZeroUsize;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use stead_backup::{BackupError, Repository, Totals, Verification};
 use stead_client::wire;
-use stead_event::Timestamp;
-use stead_runtime::Clock;
 use tokio::task::block_in_place;
 
 pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, Failure> {
@@ -43,22 +42,34 @@ async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
     let data = local_directory(global)?;
     let client = find(global, Needs::Node).await?;
     check_separate(dir, &data)?;
-    let files = restore::node_files(&data)?;
+    let clock = client.get::<wire::ClockStatus>(Url::new("/api/v1/clock")).await;
+    let at = clock
+        .map_err(|failure| failure.next("check that the node runs the same release as this command"))?
+        .time;
     let repository = Repository::open_or_init(dir)?;
-    let at = Timestamp::from_micros(Clock::system().now_micros());
-    let mut source = NodeSource::new(&client);
-    let created = block_in_place(|| repository.create(&mut source, files, at, &spinner("copying", global)))?;
+    let device = |path: &Path| path.metadata().ok().map(|meta| meta.dev());
+    if device(dir) == device(&data) && !global.json {
+        output::aside(
+            "warning: the backup is on the same file system as the node; is the backup disk mounted?",
+        );
+    }
+    let created = restore::node_files(&data).and_then(|files| {
+        let mut source = NodeSource::new(&client);
+        Ok(block_in_place(|| {
+            repository.create(&mut source, files, at, &spinner("copying", global))
+        })?)
+    });
     let last = wire::LastBackup {
         at,
-        position: created.snapshot.position(),
-        complete: created.snapshot.complete,
+        complete: created.as_ref().is_ok_and(|created| created.snapshot.complete),
     };
     if let Err(error) = client.put(Url::new("/api/v1/backup/last"), &last).await {
         tracing::warn!(
             error = error.message,
-            "the snapshot is saved, but the node did not record it"
+            "the node did not record the outcome of the backup"
         );
     }
+    let created = created?;
     Report::new(&created.snapshot, created.missing).print_copied("created", created.copied, global);
     if !last.complete {
         let message = "the snapshot is incomplete: the cluster could not read the objects listed above";
@@ -187,8 +198,8 @@ impl From<BackupError> for Failure {
                 Err(error) => Self::new(codes::LOG_DAMAGED, error.to_string()),
             },
             error if error.is_full() => Self::new(codes::DISK_FULL, "the destination disk is full").next(
-                "free space there (`stead backup prune` removes old snapshots) and repeat the command; \
-                 existing snapshots are intact",
+                "free space there and repeat the command, which resumes; on a backup disk, \
+                 `stead backup prune` needs 12 MiB free to reclaim old snapshots",
             ),
             error => Self::new(codes::FILE, error.to_string()),
         }
