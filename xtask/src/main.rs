@@ -36,7 +36,7 @@ type Outcome<T = ()> = Result<T, Failure>;
 const HELP: &str = "\
 cargo xtask <chore>
 
-  test [--skip-clients] [--only NAME]... [--jobs N]
+  test [--full] [--skip-clients] [--only NAME]... [--jobs N]
                                            everything: format, lints, tidy, tests, clients, crash, torture
        [--list]                            the names that --only takes
   tidy                                     the rules of the tree: layers, fences, sizes, docs

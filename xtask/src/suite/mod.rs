@@ -45,7 +45,8 @@ const JOBS: u64 = 3;
 pub fn run(mut args: Args) -> Outcome {
     let skip_clients = args.flag("--skip-clients");
     let only = args.values("--only")?;
-    let rounds = args.number("--rounds", 50)?;
+    let full = args.flag("--full");
+    let rounds = args.number("--rounds", if full { 50 } else { 12 })?;
     let jobs = args.number("--jobs", JOBS)?.max(1);
     let list = args.flag("--list");
     args.done()?;
