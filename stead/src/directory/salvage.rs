@@ -1,6 +1,7 @@
 //! Starts a new node from `log/` and `blocks/` alone, when the rest of a data directory is lost.
 
-use super::{FOREIGN_ALLOWED, ROOT_FILE, SECRET_KEY};
+use super::{FOREIGN_ALLOWED, ROOT_FILE, SECRET_KEY, write_private};
+use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::{fs, io};
 
@@ -26,8 +27,47 @@ pub(super) fn prepare(data: &Path) -> io::Result<()> {
     if !data.join(SECRET_KEY).exists() {
         tracing::warn!("secret.key is missing: existing access keys and encrypted objects are unusable");
     }
+    for tenant in fs::read_dir(data.join("log"))? {
+        let tenant = tenant?;
+        if tenant.file_type()?.is_dir() {
+            set_aside_torn_line(&tenant.path())?;
+        }
+    }
     match fs::remove_file(data.join("log/applied")) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => fs::File::open(data.join("log"))?.sync_all(),
     }
+}
+
+/// Moves an incomplete last line of a tenant's log to `<segment>.<offset>.torn`. Other damage still fails the start.
+fn set_aside_torn_line(dir: &Path) -> io::Result<()> {
+    let mut last = String::new();
+    for entry in fs::read_dir(dir)? {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        let stem = name.trim_end_matches(".zst").strip_suffix(".jsonl");
+        if stem.is_some_and(|stem| stem.parse::<u64>().is_ok()) {
+            last = last.max(name);
+        }
+    }
+    if !last.ends_with(".jsonl") {
+        return Ok(());
+    }
+    let segment = fs::File::options().read(true).write(true).open(dir.join(&last))?;
+    let (mut reader, mut line, mut offset) = (BufReader::new(&segment), Vec::new(), 0);
+    while reader.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
+        offset += line.len() as u64;
+        line.clear();
+    }
+    if line.is_empty() {
+        return Ok(());
+    }
+    let saved = dir.join(format!("{last}.{offset}.torn"));
+    write_private(&saved, &line)?;
+    tracing::warn!(
+        saved = %saved.display(),
+        bytes = line.len(),
+        "removing an incomplete last line from the log; its event and any later ones are lost"
+    );
+    segment.set_len(offset)?;
+    segment.sync_all()
 }
