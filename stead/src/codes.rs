@@ -117,6 +117,11 @@ pub fn find(code: &str) -> Option<&'static Page> {
     explain(code).or_else(|| OWN.iter().find(own))
 }
 
+/// The next step on a code's page.
+pub fn next_step(code: Code) -> &'static str {
+    find(&code.to_string()).map_or("", |page| page.next)
+}
+
 fn number(code: &str) -> Option<Code> {
     let text = code.trim().to_ascii_lowercase();
     text.strip_prefix("stead-")

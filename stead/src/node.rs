@@ -42,6 +42,7 @@ mod scrub;
 mod seal;
 pub mod selector;
 mod settings;
+mod wal;
 mod wants;
 mod whom;
 
@@ -162,6 +163,7 @@ impl Node {
         quarantine::ensure_absent(data)?;
         let settings = live.begun();
         let mut binding = Binding::acquire(data, &settings.storage.blocks)?;
+        wal::ensure_replayable(data)?;
         let relay = relay.or_else(|| settings.mesh.relay.clone());
         let ambient = Ambient::new(data, settings);
         let name = name::resolve(data, name);

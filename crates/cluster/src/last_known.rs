@@ -111,7 +111,7 @@ pub(crate) fn with_members(
     ))
 }
 
-fn options(dir: &Path, durable: Option<LogId>) -> WalOptions {
+pub(crate) fn options(dir: &Path, durable: Option<LogId>) -> WalOptions {
     WalOptions {
         dir: dir.to_owned(),
         segment_bytes: 4096, // none is made where the log is only read

@@ -61,7 +61,7 @@ pub use raft_log::{RaftLog, start};
 pub use recover::decide_to_recover;
 pub use ticket::{Ticket, TicketError};
 pub use types::{FOUNDER, Facts, Start};
-pub use wal::Damage;
+pub use wal::{Damage, WalCoverage};
 
 /// What the libraries of the cluster log where nobody says otherwise, as a filter. `openraft` would warn of a node that is away
 /// at every heartbeat and every entry; `iroh` notes every datagram that it sends, which costs time although nothing of it is

@@ -214,6 +214,16 @@ impl RaftLog {
         }
     }
 
+    /// A write-ahead log file that was deleted, replaced or truncated while in use.
+    pub fn lost_wal_file(&self) -> Option<PathBuf> {
+        self.wal.lost_file()
+    }
+
+    /// Whether this node is the only voter.
+    pub fn is_sole_voter(&self) -> bool {
+        self.status().voters.into_iter().eq([self.number])
+    }
+
     /// The highest Raft index in the write-ahead log or a checkpoint.
     pub(crate) fn last_index(&self) -> u64 {
         let status = self.status();

@@ -216,7 +216,10 @@ fn later(points: &mut Points, others: &Points) {
 }
 
 /// The database of a directory as it stands, with whatever is written to it kept in memory.
-fn offline_database(paths: &Paths, cache_bytes: usize) -> Result<Option<(Database, Progress)>, ViewError> {
+pub(crate) fn offline_database(
+    paths: &Paths,
+    cache_bytes: usize,
+) -> Result<Option<(Database, Progress)>, ViewError> {
     if !paths.database.exists() {
         return Ok(None);
     }

@@ -178,9 +178,7 @@ pub(super) async fn verify(global: &Global, args: &LogVerify) -> Result<u8, Fail
         return Ok(failure::OK);
     }
     let message = "the log is not what it was";
-    Err(Failure::new(codes::FOUND, message).next(
-        "keep a copy of the directory as it is; restore the named segment from a backup, then verify again",
-    ))
+    Err(Failure::new(codes::FOUND, message).next(codes::next_step(codes::LOG_DAMAGED)))
 }
 
 /// The text of a checkpoint. A blank file is refused: the node would take it for none at all.

@@ -17,7 +17,7 @@ pub(super) use monitor::spawn;
 pub(super) use references::check as check_references;
 
 use super::operations::NodeOperations;
-use super::{doctor, last_backup, overview, power, quarantine};
+use super::{doctor, last_backup, overview, power, quarantine, wal};
 use crate::codes::{self, Code};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,6 +35,7 @@ const CHECKS: &[(Code, CheckFn)] = &[
     (codes::STATE_DAMAGED, doctor::views),
     (codes::BLOCK_DAMAGED, storage::disks),
     (codes::BLOCK_DAMAGED, storage::blocks),
+    (codes::RAFT_DAMAGED, wal::check),
     (codes::QUARANTINED, quarantine::check),
     (codes::BACKUP_DAMAGED, last_backup::check),
 ];
@@ -109,8 +110,7 @@ fn local_checks(node: &NodeOperations) -> Vec<(Code, Check)> {
     checks.extend(storage::packs(node).map(|check| (codes::BLOCK_DAMAGED, check)));
     checks.extend(storage::redundancy(node).map(|check| (codes::REDUCED_REDUNDANCY, check)));
     for (tenant, damage) in node.findings.damaged_logs() {
-        let next = "run `stead scrub` to repair a sealed segment; otherwise stop the node, copy the directory, and \
-                    restore the named segment from a backup";
+        let next = codes::next_step(codes::LOG_DAMAGED);
         checks.push((
             codes::LOG_DAMAGED,
             doctor::fail(&format!("log of {tenant}"), damage, next),

@@ -14,9 +14,10 @@ use std::sync::Arc;
 use stead_block::{BlockError, LocalOptions, LocalStore};
 use stead_cluster::{ClusterError, ClusterOptions, RaftLog, Together};
 use stead_gateway::ReadContext;
+use stead_log::SegmentError;
 use stead_runtime::{blocking, free_bytes};
 use stead_view::published::Index;
-use stead_view::{Engine, EngineOptions};
+use stead_view::{Engine, EngineOptions, ViewError};
 
 /// How long a public directory is still answered after it changed, in seconds: whoever reads it goes on.
 const OLD_ROOTS_SECS: u32 = 600;
@@ -86,10 +87,22 @@ pub(super) async fn open_engine(
     };
     blocking(move || Engine::open(options, store))
         .await
-        .map_err(|e| match e {
-            e if e.is_full() => full(data),
-            e => Failure::new(codes::START, format!("the log and its views do not open: {e}")),
-        })
+        .map_err(|error| engine_failure(data, &error))
+}
+
+/// The error for a log or views that cannot be opened.
+pub(super) fn engine_failure(data: &Path, error: &ViewError) -> Failure {
+    let failure = Failure::new(
+        codes::START,
+        format!("the log and its views do not open: {error}"),
+    );
+    match error {
+        _ if error.is_full() => full(data),
+        ViewError::Log { source, .. } if !matches!(**source, SegmentError::Io { .. }) => {
+            failure.next(codes::next_step(codes::LOG_DAMAGED))
+        }
+        _ => failure,
+    }
 }
 
 pub(super) async fn start_raft(
@@ -121,7 +134,7 @@ pub(super) async fn start_raft(
                 exit: failure::OK,
                 ..Failure::new(codes::START, e.to_string())
             },
-            e => Failure::new(codes::START, format!("consensus does not start: {e}")),
+            e => super::wal::start_failure(&e),
         })
 }
 

@@ -25,6 +25,11 @@ impl Look {
         self.0.last()
     }
 
+    /// The last purged entry.
+    pub fn purged(&self) -> Option<LogId> {
+        self.0.purged
+    }
+
     /// The last entry known committed.
     pub fn committed(&self) -> Option<LogId> {
         self.0.committed

@@ -6,6 +6,7 @@
 //! Never: decides what is committed, or what may be purged.
 
 mod look;
+mod loss;
 mod prepare;
 mod record;
 mod recover;
@@ -17,6 +18,7 @@ mod vote;
 mod writer;
 
 pub(crate) use look::Look;
+pub use loss::WalCoverage;
 pub(crate) use segment::sync_dir;
 
 use crate::ClusterError;
@@ -234,7 +236,10 @@ impl Wal {
             }
         }
         for segment in &removed {
-            std::fs::remove_file(&segment.path)?;
+            match std::fs::remove_file(&segment.path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
         }
         if removed.is_empty() {
             Ok(())

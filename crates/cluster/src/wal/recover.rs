@@ -387,9 +387,8 @@ fn damage(scan: &Scan, at: usize, index: u64, options: &WalOptions) -> Damage {
             .to_owned()
     } else {
         format!(
-            "Acknowledged writes from that entry on are in this file only ({durable} are stored elsewhere). \
-             Restore the file from a copy, or restore this node from a backup; to go on without them, move \
-             the .wal files from this one on out of the directory."
+            "Acknowledged writes from that entry on cannot be replayed (the last checkpoint has {durable}). \
+             A last-resort start keeps those that reached log/: see `stead explain 32`."
         )
     };
     Damage {

@@ -263,10 +263,10 @@ fn a_member_of_a_cluster_is_not_told_to_forget_what_it_has_acknowledged() {
             _ => panic!("is served"),
         }
     };
-    assert!(advice(false).contains("move the .wal files"));
+    assert!(advice(false).contains("last-resort start"));
     let member = advice(true);
     assert!(
-        member.contains("stead node remove") && !member.contains("move the .wal files"),
+        member.contains("stead node remove") && !member.contains("last-resort start"),
         "{member}"
     );
 }

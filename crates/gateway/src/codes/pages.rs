@@ -75,10 +75,18 @@ pages! {
     LOG_DAMAGED = 31: "A line of the log is damaged",
         "A segment of the log does not verify: a line was changed, is missing, or is out of order. The message \
          names segment and position. Other segments stay readable.",
-        "Restore the named segment from a copy and run `stead log verify`; then check the disk.";
+        "If the node still runs, try `stead backup create DIR` before stopping it; `stead scrub` repairs sealed \
+         segments. Otherwise replace a cluster member (`stead approve CODE --instead-of NODE`). On a single node, \
+         export objects with `stead cp -r`, which works offline, and run `stead backup restore`. If only the end \
+         of the log is missing, you can instead copy log/, blocks/, secret.key, root.json and any stead.toml to an \
+         empty directory and run `stead up` on it (last-resort start).";
     RAFT_DAMAGED = 32: "The write-ahead log is damaged",
-        "A record in raft/ that is not applied durably yet does not have its checksum.",
-        "Follow the message: it names the file and what can be kept. Keep a copy of raft/ before any change.";
+        "Entries written to raft/ since the last checkpoint are missing or corrupt. The node refuses to start, \
+         because it would lose acknowledged writes.",
+        "Keep this directory; `stead cp -r` exports its objects offline. If other members have a quorum, join with \
+         an empty directory and run `stead approve CODE --instead-of NODE`. Otherwise copy log/, blocks/, \
+         secret.key, root.json and any stead.toml to an empty directory and run `stead up` on it (last-resort \
+         start), or run `stead backup restore`.";
     BLOCK_DAMAGED = 33: "A block is damaged or missing",
         "A block's bytes do not have their checksum, or the block is not there. It is never served; everything \
          else keeps working.",
@@ -89,7 +97,9 @@ pages! {
         "Try again in a moment; `stead status` shows how far it is.";
     DIVERGED = 35: "Log and state do not fit together",
         "What the log says and what the node remembers of it contradict each other, as after a partial restore.",
-        "Follow the message; restore log/, blocks/ and raft/ from the same backup.";
+        "If the node still runs, try `stead backup create DIR` first; `stead cp -r` also exports objects offline. \
+         Then replace the member, use the last-resort start (both in `stead explain 32`), or run \
+         `stead backup restore`.";
     NODE_OFFLINE = 36: "A node is offline",
         "A cluster member does not respond to the leader, or its state is unknown. The cluster tolerates fewer \
          failures until the node returns.",

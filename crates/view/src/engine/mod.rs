@@ -8,12 +8,14 @@ mod core;
 mod open;
 mod preconditions;
 mod refold;
+mod replay;
 #[cfg(test)]
 mod testing;
 
 pub(crate) use self::core::Core;
 pub(crate) use self::open::Paths;
 pub(crate) use self::refold::{begin, compare, fold, put_in_place, rebuild};
+pub use self::replay::PendingReplay;
 
 use crate::{ViewError, Views};
 use parking_lot::Mutex;
