@@ -52,6 +52,14 @@ pub(super) async fn empty(
     progress: Progress,
 ) -> Result<wire::EmptiedDisk, ApiError> {
     let (store, path) = (store.clone(), PathBuf::from(path));
+    let is_offline = store
+        .directories()
+        .iter()
+        .any(|dir| dir.path == path && matches!(dir.state, DirectoryState::Away | DirectoryState::Failed));
+    let next = match is_offline {
+        true => "mount the disk and restart the node; if it is gone for good, remove it from storage.blocks",
+        false => "`stead disk list` shows the block directories",
+    };
     let told = move |done, total| progress(wire::Progress { done, total });
     let emptying = move || {
         let emptied = store.empty_directory(&path, told)?;
@@ -68,7 +76,7 @@ pub(super) async fn empty(
         }),
         Err(error @ BlockError::Directory { .. }) => {
             let refused = ApiError::new(StatusCode::NOT_FOUND, codes::SETTINGS, error.to_string());
-            Err(refused.next("`stead disk list` names those that there are"))
+            Err(refused.next(next))
         }
         Err(error) => Err(stead_gateway::ObjectError::from(error).into()),
     }

@@ -100,6 +100,13 @@ impl LocalStore {
             why: why.to_owned(),
         };
         let at = inner.dirs.all.iter().position(|dir| dir.path == path);
+        let is_offline = match at {
+            Some(at) => inner.dirs.all[at].state() == DirectoryState::Failed,
+            None => inner.dirs.away.iter().any(|dir| dir.path == path),
+        };
+        if is_offline {
+            return Err(refused("its disk is offline, so its blocks cannot be moved"));
+        }
         let at = at.ok_or_else(|| refused("it is not one of this node's directories of blocks"))?;
         if at == 0 {
             return Err(refused("it is the data directory's own, which stays"));
