@@ -44,10 +44,11 @@ pub(super) async fn run(global: &Global, args: &Scrub) -> Result<u8, Failure> {
     ];
     let problems = problems.into_iter().filter(|(number, _)| *number > 0);
     let problems: Vec<_> = problems.map(|(number, noun)| count(number, noun)).collect();
-    Err(
-        Failure::new(codes::FOUND, format!("scrub found {}", problems.join(", ")))
-            .next("run `stead doctor` for the remaining problems and their next steps"),
-    )
+    let next = match !report.recovered_packs.is_empty() && references.is_ok() {
+        true => "run `stead scrub` again to verify the repair",
+        false => "run `stead doctor` for the remaining problems and their next steps",
+    };
+    Err(Failure::new(codes::FOUND, format!("scrub found {}", problems.join(", "))).next(next))
 }
 
 fn print_files(report: &Scrubbed) {
@@ -71,6 +72,13 @@ fn print_files(report: &Scrubbed) {
         output::line(format_args!(
             "fail  {pack} was deleted or moved while in use: {outcome}"
         ));
+    }
+    for pack in &report.recovered_packs {
+        if !report.unlinked_packs.contains(pack) {
+            output::line(format_args!(
+                "fixed {pack} was removed after its intact blocks were copied to another pack"
+            ));
+        }
     }
     for file in &report.restored {
         output::line(format_args!(

@@ -217,6 +217,18 @@ async fn recover_packs(node: &NodeOperations, found: &mut wire::Scrubbed) {
     }
 }
 
+/// Replaces truncated packs and packs with damage outside any block. Returns whether it replaced one.
+async fn rewrite_packs(node: &NodeOperations, found: &mut wire::Scrubbed, nothing_lost: bool) -> bool {
+    let store = node.read.store.clone();
+    let unnamed = found.damaged.iter().filter(|damage| damage.cid.is_none());
+    let numbers: Vec<u32> = unnamed.map(|damage| damage.pack).collect();
+    let rewritten = blocking(move || store.rewrite_damaged_packs(&numbers, nothing_lost)).await;
+    found
+        .recovered_packs
+        .extend(rewritten.iter().map(|path| path.display().to_string()));
+    !rewritten.is_empty()
+}
+
 fn add(found: &mut wire::Scrubbed, report: ScrubReport) {
     found.blocks += report.blocks;
     found.bytes += report.bytes;
@@ -248,7 +260,10 @@ async fn finish(node: &NodeOperations, mut found: wire::Scrubbed) -> Result<wire
         node.reverify_logs(!found.lost.is_empty()).await;
     }
     if found.complete {
-        let references = health::check_references(node).await?;
+        let mut references = health::check_references(node).await?;
+        if is_whole && rewrite_packs(node, &mut found, references.is_ok()).await {
+            references = health::check_references(node).await?;
+        }
         if let Some(running) = node.running.as_ref().filter(|_| !references.affected.is_empty()) {
             running.raft.request_repair();
         }

@@ -12,6 +12,7 @@ pub(crate) use db::{Covered, Db, open_db, open_db_on};
 
 use crate::BlockError;
 use crate::key::Key;
+use crate::pack::record::RECORD_HEADER_BYTES;
 use cache::Cache;
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, HashMap};
@@ -46,6 +47,11 @@ impl Loc {
             chunk.copy_from_slice(&word.to_le_bytes());
         }
         bytes
+    }
+
+    /// The offset after the record's last byte.
+    pub fn end(&self) -> u64 {
+        u64::from(self.offset) + RECORD_HEADER_BYTES as u64 + u64::from(self.len)
     }
 
     /// Whether both are the same record.

@@ -1,6 +1,6 @@
 //! Appending blocks to packs, and taking them out again.
 
-use super::Inner;
+use super::{DirectoryState, Inner};
 use crate::index::Loc;
 use crate::key::Key;
 use crate::pack::Pack;
@@ -140,7 +140,7 @@ impl Inner {
         }
         let _claims = self.stripes.lock_all(seen.iter());
         incoming.retain_mut(|block| match self.index.lookup(&block.key) {
-            Ok(Some(loc)) if self.is_there(&loc) => {
+            Ok(Some(loc)) if self.is_there(&loc) && !self.is_lost_at_restart(&loc) => {
                 // As young as if it had not been here: something is to name it.
                 if loc.seconds < seconds {
                     let renewed = Loc { seconds, ..loc };
@@ -190,6 +190,8 @@ impl Inner {
         loop {
             let at = self.dirs.choose(&first.key, &self.space);
             match self.write_batch(FIRST_LARGE + at, at, blocks, bytes) {
+                // The directory stopped taking writes after it was chosen.
+                Err(BlockError::Io { .. }) if self.dirs.all[at].state() == DirectoryState::Leaving => {}
                 // The own directory has the log, too: without it nothing goes on.
                 Err(error @ BlockError::Io { .. }) if at != 0 => self.lose_directory(at, &error),
                 done => return done,
@@ -208,7 +210,7 @@ impl Inner {
         if lane
             .active
             .as_ref()
-            .is_none_or(|(_, end)| end + bytes > self.options.pack_bytes)
+            .is_none_or(|(pack, end)| !self.can_append(pack, end + bytes))
         {
             lane.active = None;
             lane.active = Some(self.next_pack(at, bytes)?);

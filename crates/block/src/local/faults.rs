@@ -1,9 +1,10 @@
-//! Faults of an open store: damaged blocks, failed syncs, and pack files that were deleted while in use.
+//! Faults of an open store: damaged blocks, failed syncs, and pack files that were changed or deleted while in use.
 //!
 //! A deleted pack stays readable through its file descriptor, so no read fails until the next start.
 
-use super::LocalStore;
+use super::{Inner, LocalStore};
 use crate::BlockError;
+use crate::index::Loc;
 use crate::key::Key;
 use crate::pack::Pack;
 use crate::pack::file::remove_retired;
@@ -13,9 +14,24 @@ use std::sync::atomic::Ordering;
 use stead_event::Cid;
 
 impl LocalStore {
-    /// Increases whenever a block is found damaged or a directory fails. Starts at zero when the store opens.
+    /// Increases whenever a block or pack is found damaged or a directory fails. Starts at zero when the store opens.
     pub fn fault_count(&self) -> u64 {
-        self.0.index.damage_count() + self.0.losses.load(Ordering::Acquire)
+        self.0.index.damage_count()
+            + self.0.pack_faults.load(Ordering::Acquire)
+            + self.0.losses.load(Ordering::Acquire)
+    }
+
+    /// Inspects all pack files, and returns the paths of those that were truncated or overwritten while open.
+    pub fn check_packs(&self) -> Vec<PathBuf> {
+        let mut packs = self.0.open_packs();
+        packs.iter().for_each(|pack| self.0.inspect(pack, false));
+        packs.retain(|pack| pack.had_fault() && pack.is_corrupt());
+        packs.iter().map(|pack| pack.path().to_owned()).collect()
+    }
+
+    /// Whether the pack with this number is open.
+    pub fn has_pack(&self, number: u32) -> bool {
+        self.0.pack(number).is_some()
     }
 
     /// Whether the index marks the block as damaged.
@@ -45,15 +61,7 @@ impl LocalStore {
             return Ok(Vec::new());
         }
         let _exclusive = inner.collecting.lock();
-        // The copies must not go to another unlinked pack, or to the mount point of a disk that is gone.
-        for pack in &packs {
-            inner.close_pack(pack.number());
-            if let Some(at) = inner.further_directory(pack)
-                && !pack.dir().join(super::register::MARKER).exists()
-            {
-                inner.dirs.all[at].set_leaving(true);
-            }
-        }
+        packs.iter().for_each(|pack| inner.inspect(pack, false));
         let mut recovered = Vec::new();
         for pack in packs {
             if inner.move_pack(pack.number())?.is_some() {
@@ -66,10 +74,56 @@ impl LocalStore {
     }
 
     fn unlinked(&self) -> Vec<Arc<Pack>> {
-        let mut packs: Vec<Arc<Pack>> = self.0.packs.read().values().cloned().collect();
+        let mut packs = self.0.open_packs();
         // GC may have removed a pack since the list was taken.
         packs.retain(|pack| !pack.is_linked() && self.0.pack(pack.number()).is_some());
-        packs.sort_unstable_by_key(|pack| pack.number());
         packs
+    }
+}
+
+impl Inner {
+    /// Runs [`Pack::inspect`] and counts a change as a fault.
+    pub(super) fn inspect(&self, pack: &Pack, read_header: bool) {
+        let changed = pack.inspect(read_header);
+        // GC may have removed the pack meanwhile.
+        if !pack.had_fault() || self.pack(pack.number()).is_none() {
+            return;
+        }
+        let condition = pack.condition();
+        // New packs must not go to the mount point of a disk that is gone.
+        if condition.unlinked
+            && let Some(at) = self.further_directory(pack)
+            && !pack.dir().join(super::register::MARKER).exists()
+        {
+            self.dirs.all[at].set_leaving(true);
+        }
+        if changed {
+            let path = pack.path().display();
+            tracing::error!(%path, ?condition, "a pack file changed while in use and takes no more writes");
+            self.pack_faults.fetch_add(1, Ordering::AcqRel);
+        }
+    }
+
+    /// Whether an external change to its pack means that a restart would not find the record.
+    pub(super) fn is_lost_at_restart(&self, loc: &Loc) -> bool {
+        let Some(pack) = self.pack(loc.pack) else {
+            return false;
+        };
+        self.inspect(&pack, false);
+        let is_lost = pack.condition().unlinked || pack.is_corrupt() && !self.is_there(loc);
+        // If GC removed the pack meanwhile, it copied the record first.
+        is_lost && self.pack(loc.pack).is_some()
+    }
+
+    /// Fails if a pack fault destroyed one of these blocks, so that the write is not acknowledged.
+    pub(super) fn verify_stored(&self, keys: &[Key]) -> Result<(), BlockError> {
+        // Writes continue while the index is being rebuilt.
+        let mut locations = keys.iter().filter_map(|key| self.index.lookup(key).ok()?);
+        if locations.any(|loc| self.is_lost_at_restart(&loc)) {
+            let error =
+                std::io::Error::other("a pack file was changed or deleted during the write; try again");
+            return Err(BlockError::io("storing blocks", error));
+        }
+        Ok(())
     }
 }

@@ -1,8 +1,9 @@
 //! Which pack is appended to next.
 
-use super::Inner;
+use super::{DirectoryState, Inner};
 use crate::BlockError;
 use crate::pack::Pack;
+use crate::pack::file::sync_dir;
 use std::sync::Arc;
 
 /// Where a directory's next active pack comes from.
@@ -19,17 +20,42 @@ impl Inner {
         self.packs.read().get(&number).cloned()
     }
 
+    /// All open packs, by number.
+    pub(super) fn open_packs(&self) -> Vec<Arc<Pack>> {
+        let mut packs: Vec<Arc<Pack>> = self.packs.read().values().cloned().collect();
+        packs.sort_unstable_by_key(|pack| pack.number());
+        packs
+    }
+
+    /// Whether the pack may grow to `end`. An append to a truncated file would leave a hole that hides the loss.
+    pub(super) fn can_append(&self, pack: &Pack, end: u64) -> bool {
+        self.inspect(pack, true);
+        !pack.had_fault() && end <= self.options.pack_bytes
+    }
+
     /// A pack of a directory to append to, and where it ends. The caller holds the lane.
     pub(super) fn next_pack(&self, at: usize, room: u64) -> Result<(Arc<Pack>, u64), BlockError> {
         let mut supplies = self.supply.lock();
         let supply = &mut supplies[at];
         while let Some((pack, end)) = supply.spare.pop() {
-            if end + room <= self.options.pack_bytes && self.pack(pack.number()).is_some() {
+            if self.can_append(&pack, end + room) && self.pack(pack.number()).is_some() {
                 return Ok((pack, end));
             }
         }
+        let dir = &self.dirs.all[at];
+        if dir.state() == DirectoryState::Leaving {
+            let error = std::io::Error::other("the directory no longer takes writes");
+            return Err(BlockError::io(
+                format!("creating a pack in {}", dir.path.display()),
+                error,
+            ));
+        }
+        // The main directory may have been deleted with its packs, and the log cannot advance without it.
+        if at == 0 && std::fs::create_dir(&dir.path).is_ok() {
+            dir.path.parent().map_or(Ok(()), sync_dir)?;
+        }
         let salt = u64::from_le_bytes(self.options.rng.bytes());
-        let pack = Arc::new(Pack::create(&self.dirs.all[at].path, supply.next, salt)?);
+        let pack = Arc::new(Pack::create(&dir.path, supply.next, salt)?);
         supply.next += 1;
         let end = pack.len()?;
         self.packs.write().insert(pack.number(), pack.clone());

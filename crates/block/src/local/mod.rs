@@ -20,6 +20,7 @@ mod read;
 mod rebuild;
 mod register;
 mod relocate;
+mod rewrite;
 mod scrub;
 mod shrink;
 mod sync;
@@ -112,6 +113,8 @@ pub(crate) struct Inner {
     syncer: Syncer,
     /// Counts directories that failed: what was written before may be lost with one.
     losses: AtomicU64,
+    /// Counts external changes to open packs.
+    pack_faults: AtomicU64,
     /// What the index covers of packs that are away.
     away_covered: Mutex<BTreeMap<u32, Covered>>,
     /// Held by whoever writes the index to disk or rebuilds it.

@@ -79,6 +79,7 @@ pub(super) fn open(
         pins: Arc::new(Pins::default()),
         syncer: Default::default(),
         losses: Default::default(),
+        pack_faults: Default::default(),
         away_covered: Mutex::new(away_covered),
         flushing: Mutex::new(()),
         flush_asked: Default::default(),
@@ -195,6 +196,7 @@ impl Inner {
             } else {
                 // What was cut off is named by its blocks' errors; nothing may come to stand in its place.
                 tracing::error!(pack = number, end, from, "the pack is shorter than it was");
+                pack.set_truncated_from(from);
             }
         }
         let retired = self.dirs.numbers("gone")?;

@@ -97,6 +97,10 @@ impl Pins {
 }
 
 impl Pin {
+    pub(super) fn keys(&self) -> &[Key] {
+        &self.keys
+    }
+
     /// Adds blocks.
     pub(crate) fn extend(&mut self, keys: impl Iterator<Item = Key>) {
         let mut table = self.pins.0.lock();

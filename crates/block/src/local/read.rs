@@ -18,8 +18,12 @@ impl Inner {
     /// Whether a block can be expected to be readable: not known to be damaged, its pack open and long enough.
     /// The data itself is not looked at.
     pub(super) fn is_there(&self, loc: &Loc) -> bool {
-        let end = u64::from(loc.offset) + RECORD_HEADER_BYTES as u64 + u64::from(loc.len);
-        let reaches = |pack: Arc<Pack>| pack.len().is_ok_and(|len| end <= len);
+        let reaches = |pack: Arc<Pack>| {
+            let condition = pack.condition();
+            // An unlinked pack is still readable, but a cluster must not count it as a replica.
+            let is_gone = condition.overwritten || condition.unlinked && self.elsewhere.get().is_some();
+            !is_gone && pack.len().is_ok_and(|len| loc.end() <= len)
+        };
         !loc.bad && self.pack(loc.pack).is_some_and(reaches)
     }
 

@@ -100,7 +100,8 @@ impl Inner {
         }
         self.sync()?;
         self.unless_lost_since(losses)?;
-        if gaps {
+        self.inspect(pack, false);
+        if gaps || pack.is_corrupt() {
             // A record whose header is damaged was not seen by the scan, but the index may know of it.
             self.flush()?;
             let mut left = false;

@@ -12,6 +12,9 @@ use std::time::Duration;
 use stead_event::{Cid, cids};
 use stead_runtime::{Shutdown, blocking};
 
+/// The end of the gap that stands for the part of a pack lost by truncation.
+const MISSING_TAIL: u64 = u64::MAX;
+
 /// How fast to scrub, and when to stop.
 #[derive(Clone, Debug, Default)]
 pub struct ScrubOptions {
@@ -116,6 +119,7 @@ struct Scrubber<'a, P> {
 impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
     /// Answers `false` where it was told to stop.
     fn pack(&mut self, pack: &Pack) -> Result<bool, BlockError> {
+        self.inner.inspect(pack, true);
         let end = self
             .inner
             .covered()?
@@ -152,6 +156,9 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
             if self.options.shutdown.as_ref().is_some_and(Shutdown::is_set) {
                 return Ok(false);
             }
+        }
+        if pack.condition().truncated {
+            gaps.push((end, MISSING_TAIL));
         }
         self.gaps(pack, gaps)?;
         Ok(true)
@@ -236,7 +243,8 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
         })?;
         for gap in &gaps {
             let mut known = lost.iter().filter(|(of, _, _)| of == gap).peekable();
-            if known.peek().is_none() {
+            // A missing tail without blocks is no damage: a crash during compaction leaves one.
+            if known.peek().is_none() && gap.1 != MISSING_TAIL {
                 self.damage(
                     None,
                     pack,
@@ -250,7 +258,11 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
                     Some(key.cid()),
                     pack,
                     loc.offset.into(),
-                    "the record's header is damaged",
+                    if loc.end() > pack.len()? {
+                        "the pack was truncated"
+                    } else {
+                        "the record's header is damaged"
+                    },
                 );
             }
         }

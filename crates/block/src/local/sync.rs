@@ -164,6 +164,12 @@ impl Inner {
         }
         self.unindexed.store(0, Ordering::Relaxed);
         let frozen = self.covering(|mut covered| {
+            // Keep a truncated pack's old length. Otherwise the next start would append over its lost records.
+            for (number, end) in &mut covered {
+                end.pack = end
+                    .pack
+                    .max(self.pack(*number).map_or(0, |pack| pack.expected_len()));
+            }
             covered.extend(
                 self.away_covered
                     .lock()

@@ -310,17 +310,18 @@ impl BlockWriter {
         if let Some(copies) = &mut self.copies {
             copies.begin(&store);
         }
-        blocking(move || {
+        let pin = blocking(move || {
             store.sync()?;
             store.0.unless_lost_since(self.losses)?;
+            store.0.verify_stored(self.pin.keys())?;
             store.0.ask_flush();
-            Ok::<_, BlockError>(())
+            Ok::<_, BlockError>(self.pin)
         })
         .await?;
         if let Some(copies) = &mut self.copies {
             copies.wait(0).await?;
         }
-        Ok(self.pin)
+        Ok(pin)
     }
 
     /// As [`Self::finish`], on the calling thread, which must not be one that async tasks run on.
@@ -331,6 +332,7 @@ impl BlockWriter {
         }
         self.store.sync()?;
         self.store.0.unless_lost_since(self.losses)?;
+        self.store.0.verify_stored(self.pin.keys())?;
         self.store.0.ask_flush();
         for lot in self.copies.into_iter().flat_map(|copies| copies.lots) {
             lot.blocking_recv().unwrap_or_else(|_| Err(never()))?;

@@ -1,5 +1,6 @@
 //! A pack's files: opening, positioned reads and writes, the list of dead records.
 
+use super::condition::Tracking;
 use super::record::{DEAD_BYTES, PACK_HEADER_BYTES, PackHeader, RECORD_HEADER_BYTES, Record, RecordError};
 use crate::BlockError;
 use bytes::Bytes;
@@ -25,6 +26,7 @@ pub(crate) struct Pack {
     /// See [`Self::shrunk_to`].
     shrunk_to: AtomicU64,
     dead: Mutex<Option<Dead>>,
+    pub(super) tracking: Tracking,
 }
 
 #[derive(Debug)]
@@ -93,6 +95,7 @@ impl Pack {
             dirty: AtomicBool::new(false),
             synced: AtomicU64::new(0),
             shrunk_to: AtomicU64::new(u64::MAX),
+            tracking: Tracking::new(PACK_HEADER_BYTES),
             dead: Mutex::new(None),
         })
     }
@@ -128,6 +131,7 @@ impl Pack {
                     dirty: AtomicBool::new(false),
                     synced: AtomicU64::new(0),
                     shrunk_to: AtomicU64::new(u64::MAX),
+                    tracking: Tracking::new(len),
                     dead: Mutex::new(None),
                 };
                 Ok(Some((pack, bad)))
@@ -168,6 +172,7 @@ impl Pack {
 
     /// Cuts what was left behind by a write that never completed.
     pub fn truncate(&self, len: u64) -> Result<(), BlockError> {
+        self.tracking.expected_len.store(len, Ordering::Release);
         let cut = self.file.set_len(len);
         self.set_dirty();
         cut.map_err(|e| self.failed("truncating", e))
@@ -209,6 +214,11 @@ impl Pack {
         let written = self.write_parts(offset, parts);
         if written.is_err() {
             let _ = self.file.set_len(offset); // best effort: the caller's offset has not moved either
+        } else {
+            let bytes: usize = parts.iter().map(|part| part.len()).sum();
+            self.tracking
+                .expected_len
+                .store(offset + bytes as u64, Ordering::Release);
         }
         // Not before: a sync that began meanwhile would take the mark and leave the bytes.
         self.set_dirty();

@@ -4,6 +4,7 @@
 //! ([`scan`]). A pack can be read without any index: records name themselves, and a bad one is stepped over
 //! to the next good one.
 
+mod condition;
 pub(crate) mod file;
 pub mod record;
 pub(crate) mod scan;

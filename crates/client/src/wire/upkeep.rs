@@ -70,7 +70,7 @@ pub struct Scrubbed {
     /// Pack files that were deleted or moved while the node had them open.
     #[serde(default)]
     pub unlinked_packs: Vec<String>,
-    /// The unlinked packs whose blocks were copied to new packs.
+    /// The unlinked or damaged packs whose blocks were copied to new packs.
     #[serde(default)]
     pub recovered_packs: Vec<String>,
     /// Absent if the scrub was interrupted or ran on an older release.

@@ -9,6 +9,7 @@ use crate::node::operations::NodeOperations;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_client::wire::Health;
+use stead_runtime::blocking;
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -47,6 +48,8 @@ async fn recheck(node: Arc<NodeOperations>) {
     let (mut repaired_faults, mut checked_faults, mut checked_members) = (0, 0, Vec::new());
     let mut not_before = Instant::now();
     loop {
+        let store = node.read.store.clone();
+        blocking(move || store.check_packs()).await;
         let faults = node.read.store.fault_count();
         if std::mem::replace(&mut repaired_faults, faults) != faults {
             running.raft.request_repair();

@@ -11,6 +11,8 @@ pub(super) const BLOCKS: &str = "blocks";
 pub(super) const REDUNDANCY: &str = "redundancy";
 /// Objects that a message names.
 const EXAMPLES: usize = 3;
+const REPAIR_PACKS: &str = "check the disk and upload any lost objects again; then run `stead scrub`, which rewrites \
+                            damaged packs if there is free space. `stead gc` removes unreferenced damaged blocks";
 
 /// Whether every configured block directory is usable. The `blocks` check reports the effect on data.
 pub(super) fn disks(node: &NodeOperations) -> Check {
@@ -44,7 +46,7 @@ pub(super) fn disks(node: &NodeOperations) -> Check {
     warn("disks", problems.join(", "), next)
 }
 
-/// Reports open packs that are no longer on disk, and unrepaired damage from the last scrub.
+/// Reports open packs that were deleted or truncated, and unrepaired damage from the last scrub.
 pub(super) fn packs(node: &NodeOperations) -> Option<Check> {
     let store = &node.read.store;
     let unlinked = store.unlinked_packs();
@@ -60,9 +62,18 @@ pub(super) fn packs(node: &NodeOperations) -> Option<Check> {
             "do not stop the node: run `stead scrub` to copy the blocks out of the open files",
         ));
     }
+    let corrupt = store.check_packs();
+    if let Some(first) = corrupt.first() {
+        let files = count(corrupt.len() as u64, "pack file");
+        let message = format!(
+            "{files} truncated or overwritten while in use, including {}",
+            first.display()
+        );
+        return Some(warn("packs", message, REPAIR_PACKS));
+    }
     let is_unrepaired = |block: &&DamagedBlock| match block.cid.as_ref().and_then(|cid| cid.parse().ok()) {
         Some(cid) => store.is_damaged(&cid).unwrap_or(true),
-        None => true,
+        None => store.has_pack(block.pack),
     };
     let scrub = node.scrubs.last().map(|last| last.result).unwrap_or_default();
     let damaged = scrub.damaged.iter().filter(is_unrepaired).count() as u64;
@@ -71,11 +82,7 @@ pub(super) fn packs(node: &NodeOperations) -> Option<Check> {
             "{} from the last scrub not repaired",
             count(damaged, "damaged block")
         );
-        return Some(warn(
-            "packs",
-            message,
-            "run `stead scrub` for the list, and check the disk",
-        ));
+        return Some(warn("packs", message, REPAIR_PACKS));
     }
     None
 }
