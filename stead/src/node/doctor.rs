@@ -108,7 +108,11 @@ pub(super) fn private_files(node: &NodeOperations) -> Check {
             Ok(_) => {}
             Err(e) => {
                 let message = format!("{} cannot be looked at: {e}", path.display());
-                return fail("keys", message, "restore it from a backup");
+                return fail(
+                    "keys",
+                    message,
+                    "copy it from another member or from a restored backup",
+                );
             }
         }
     }

@@ -40,11 +40,12 @@ pages! {
     FORMAT_FILE = 7: "The directory's format file is not readable",
         "The file that names the directory's format is missing or damaged, so the format is not known. It is \
          never guessed at.",
-        "Restore the file from a backup; its content is in docs/ARCHITECTURE.md for each release.";
+        "Write the file again; its content is in docs/ARCHITECTURE.md for each release.";
     KEY_FILE = 8: "The node's key is missing or damaged",
         "node.key or secret.key is missing beside existing data, has wrong permissions, or does not hold a key. \
          With a new key this would be another node.",
-        "Restore the file from a backup, mode 0600. Access keys can be made anew; a node's identity cannot.";
+        "Put the file back with mode 0600. Other members and restored backups have the same secret.key and \
+         root.json. Without node.key, replace the member or see the last-resort start in `stead explain 32`.";
     SOCKET = 9: "The node's socket cannot be made",
         "The socket in the data directory could not be bound; mostly its path is too long (107 bytes) or the \
          file system has no sockets.",

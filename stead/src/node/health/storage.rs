@@ -42,7 +42,7 @@ pub(super) fn disks(node: &NodeOperations) -> Check {
         let total = configured.len() + 1;
         return ok("disks", format!("{total}/{total} block directories online"));
     }
-    let next = "mount the disk and restart the node; if the disk is gone for good, remove it from storage.blocks first";
+    let next = "mount the disk and restart the node; if the disk is permanently lost, remove it from storage.blocks first";
     warn("disks", problems.join(", "), next)
 }
 
