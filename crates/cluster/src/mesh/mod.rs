@@ -188,6 +188,13 @@ impl Mesh {
     pub fn serve(self: &Arc<Self>, service: Arc<dyn Service>) {
         // Called once, by whoever composes the node.
         let _ = self.service.set(service.clone());
+        // A joining node connects before it can serve, and the member may reuse that connection.
+        let earlier = self.connections.lock().clone();
+        for (node, connection) in &earlier {
+            if let Some(process) = self.process(node) {
+                self.serve_outgoing(node, connection, process);
+            }
+        }
         let serving = serve::accept(self.clone(), self.endpoint.clone(), self.tasks.clone(), service);
         self.tasks.spawn(TaskKind::Core, "mesh", serving);
     }
@@ -388,6 +395,12 @@ impl Mesh {
         };
         self.note_here(node);
         self.connections.lock().insert(node.clone(), connection.clone());
+        self.serve_outgoing(node, &connection, process);
+        Ok(connection)
+    }
+
+    /// Serves the peer's requests on a connection that this node opened.
+    fn serve_outgoing(self: &Arc<Self>, node: &NodeId, connection: &Connection, process: Incarnation) {
         if let Some(service) = self.service.get() {
             let answering = serve::questions(
                 connection.clone(),
@@ -398,7 +411,6 @@ impl Mesh {
             );
             self.tasks.spawn(TaskKind::Core, "mesh-connection", answering);
         }
-        Ok(connection)
     }
 
     async fn connect(&self, node: &NodeId) -> Result<(Connection, Incarnation), String> {

@@ -147,3 +147,14 @@ async fn a_node_is_found_at_its_address_whatever_else_is_said_of_it() {
     assert!(asking.find_at(&name, &liar.addresses()).await.is_err());
     assert!(asking.find_at(&name, &there.addresses()).await.is_ok());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_opened_before_serving_carries_requests_both_ways() {
+    let (member, joiner) = (mesh(1).await, mesh(2).await);
+    member.serve(Arc::new(Answers(AtomicBool::new(true))));
+    joiner.learn(member.own(), member.addresses());
+    joiner.reach(member.own()).await.expect("connects");
+    joiner.serve(Arc::new(Answers(AtomicBool::new(true))));
+    let reply = member.ask(joiner.own(), &Ask::ReadIndex, LIMIT).await;
+    assert!(matches!(reply, Ok(Reply::Done)), "{reply:?}");
+}
