@@ -100,6 +100,14 @@ impl Greeted {
         Self(Arc::new(Mutex::new(Some(process))))
     }
 
+    /// Whether the peer is the member's current process and accepts requests on this connection. Releases without
+    /// verification do not accept them on the connection that they joined through.
+    fn serves_requests(&self, mesh: &Mesh, from: &NodeId) -> bool {
+        let process = *self.0.lock();
+        mesh.session(from)
+            .is_some_and(|session| Some(session.process) == process && session.process.supports_verify())
+    }
+
     /// Whether questions of a member are answered.
     fn may_ask(&self, mesh: &Mesh, from: &NodeId) -> bool {
         self.0
@@ -155,6 +163,10 @@ async fn question(
         return;
     }
     let member = service.is_member(&from);
+    if member && greeted.serves_requests(mesh, &from) && mesh.open(&from).is_none() {
+        // After an address change, the peer's connection may work while dialling it fails.
+        mesh.adopt(&from, connection);
+    }
     let reply = match ask {
         Ask::Hail(process) if member => match mesh.meet(&from, process, connection).await {
             Ok(()) => {
