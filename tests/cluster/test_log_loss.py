@@ -110,6 +110,7 @@ def test_last_resort_start_with_an_external_disk(cluster):
     delete(node)
     copy = last_resort_copy(cluster, node)
     assert "disk claim" in refusal(copy)
+    os.rename(node.data, f"{node.data}.damaged")
     copy.run("disk", "claim")
     assert read(copy.start()) == OBJECTS
 
