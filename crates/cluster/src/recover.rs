@@ -19,7 +19,7 @@ fn path(dir: &Path) -> PathBuf {
     dir.join(FILE)
 }
 
-/// Notes that the next start goes on alone, and ends a quarantine.
+/// Makes the next start form a single-node cluster, and ends a quarantine.
 ///
 /// # Errors
 /// Where the Raft directory cannot be written.

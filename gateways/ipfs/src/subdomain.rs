@@ -13,7 +13,7 @@ const DOMAIN: &str = "localhost";
 /// The longest label of a host's name.
 const LABEL: usize = 63;
 
-/// What a request's `Host` says. The listener has already applied the `X-Forwarded-Host` of a trusted proxy.
+/// Parses the request's `Host`. The listener has already applied the `X-Forwarded-Host` of a trusted proxy.
 pub enum Host<'a> {
     /// A root in the name.
     Root(Namespace, &'a str),

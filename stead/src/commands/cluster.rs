@@ -353,7 +353,7 @@ async fn remove_with(
 ) -> Result<(), Failure> {
     client.call(Method::DELETE, member(node, force)).await?;
     if !global.json {
-        output::line(format!("node {name} is no member any more"));
+        output::line(format!("node {name} was removed"));
     }
     Ok(())
 }

@@ -57,7 +57,7 @@ pub(super) async fn empty(
         .iter()
         .any(|dir| dir.path == path && matches!(dir.state, DirectoryState::Away | DirectoryState::Failed));
     let next = match is_offline {
-        true => "mount the disk and restart the node; if it is gone for good, remove it from storage.blocks",
+        true => "mount the disk and restart the node; if it is lost, remove it from storage.blocks",
         false => "`stead disk list` shows the block directories",
     };
     let told = move |done, total| progress(wire::Progress { done, total });
