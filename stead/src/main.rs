@@ -7,25 +7,19 @@
 
 mod args;
 mod client;
-mod codes;
 mod commands;
-mod config;
-mod directory;
-mod encoding;
-mod failure;
-mod inventory;
 mod logging;
-mod machine;
-mod node;
+mod modules;
 mod output;
 mod process;
-mod settings;
 mod when;
 
 use args::{Cli, Command};
 use clap::Parser;
 use failure::Failure;
 use std::process::ExitCode;
+use stead_module::{codes, encoding, failure};
+use stead_node::{directory, inventory, machine};
 
 fn main() -> ExitCode {
     process::tune_memory();
@@ -35,7 +29,10 @@ fn main() -> ExitCode {
     match start(cli) {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
-            failure.report(json);
+            match json {
+                true => output::aside(serde_json::json!({ "error": failure })),
+                false => output::aside(&failure),
+            }
             ExitCode::from(failure.exit)
         }
     }

@@ -1,7 +1,6 @@
 //! The process: its runtime, its memory and its limits.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
@@ -60,17 +59,4 @@ pub fn raise_open_files() -> Option<u64> {
         }
     }
     getrlimit(Resource::Nofile).current
-}
-
-/// Asks this very process to end, as its operator would. However often: a second signal is an operator's who does not want
-/// to wait until it has ended well.
-pub fn terminate() {
-    static ASKED: AtomicBool = AtomicBool::new(false);
-    if ASKED.swap(true, Ordering::SeqCst) {
-        return;
-    }
-    let own = rustix::process::getpid();
-    if let Err(error) = rustix::process::kill_process(own, rustix::process::Signal::TERM) {
-        tracing::error!(%error, "this process cannot be asked to end");
-    }
 }

@@ -52,6 +52,7 @@ impl Shutdown {
 struct Running {
     next: u64,
     tasks: Vec<(u64, TaskInfo)>,
+    groups: Vec<Tasks>,
 }
 
 /// Spawns, lists and ends tasks; cheap to clone.
@@ -88,6 +89,19 @@ impl Tasks {
             running: Arc::default(),
             stop: Arc::new(watch::Sender::new(false)),
         }
+    }
+
+    /// A group that can be shut down by itself. The parent also lists, shuts down and drains the group's tasks.
+    #[must_use]
+    pub fn group(&self) -> Self {
+        let group = Self::new();
+        let mut running = self.running.lock();
+        running
+            .groups
+            .retain(|group| Arc::strong_count(&group.running) > 1);
+        running.groups.push(group.clone());
+        group.stop.send_replace(*self.stop.borrow());
+        group
     }
 
     #[allow(clippy::disallowed_methods)] // this is the one place
@@ -145,16 +159,14 @@ impl Tasks {
     /// Asks every task to end; does not wait.
     pub fn shutdown(&self) {
         self.stop.send_replace(true);
+        self.running.lock().groups.iter().for_each(Self::shutdown);
     }
 
     /// What runs now.
     pub fn list(&self) -> Vec<TaskInfo> {
-        self.running
-            .lock()
-            .tasks
-            .iter()
-            .map(|(_, info)| info.clone())
-            .collect()
+        let running = self.running.lock();
+        let own = running.tasks.iter().map(|(_, info)| info.clone());
+        own.chain(running.groups.iter().flat_map(Self::list)).collect()
     }
 
     /// Waits until no task of `kind` runs, at most `bound`. Answers how many still do.
@@ -162,13 +174,7 @@ impl Tasks {
     pub async fn drain(&self, kind: TaskKind, bound: Duration) -> usize {
         let until = Instant::now() + bound;
         loop {
-            let left = self
-                .running
-                .lock()
-                .tasks
-                .iter()
-                .filter(|(_, info)| info.kind == kind)
-                .count();
+            let left = self.list().iter().filter(|info| info.kind == kind).count();
             if left == 0 || Instant::now() >= until {
                 return left;
             }

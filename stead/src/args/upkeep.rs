@@ -92,6 +92,9 @@ pub struct UpHow {
     /// The node's name; later starts keep it [default: the host name]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
+    /// Optional services to run; `stead module list` shows them
+    #[arg(long, value_name = "NAME[,NAME]", value_delimiter = ',')]
+    pub enable: Vec<String>,
 }
 
 /// `approve`

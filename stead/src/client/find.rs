@@ -5,7 +5,6 @@ use crate::args::Global;
 use crate::codes;
 use crate::directory::{self, Directory};
 use crate::failure::Failure;
-use crate::node::offline;
 use crate::output;
 use http::Method;
 use std::path::{Path, PathBuf};
@@ -13,6 +12,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_client::{Key, Url};
+use stead_node::offline;
 
 /// After so long without an answer a person is told that the node is there, and silent.
 const SILENT: Duration = Duration::from_secs(2);
@@ -161,7 +161,8 @@ async fn in_directory(global: &Global, path: &Path, needs: Needs) -> Result<Clie
             failure
         }
     })?;
-    let api = offline::open(held).await?;
+    let registry = crate::modules::node(held.path()).registry()?;
+    let api = offline::open(held, registry).await?;
     let local = stead_client::Client::new(Arc::new(Local(Box::new(api))));
     Ok(Client::new(local, identity))
 }

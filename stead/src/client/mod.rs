@@ -44,20 +44,6 @@ impl Transport for Local {
     }
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::Refused(problem) => (*problem).into(),
-            Error::Unreachable(why) => Self::new(codes::NOT_RUNNING, why),
-            Error::Broken(_) => Self::new(codes::NOT_RUNNING, error.to_string())
-                .next("repeat the command; if it happens again, look at the node's log"),
-            Error::NotUnderstood(why) => Self::new(codes::PROTOCOL, why),
-            Error::Invalid(why) => Self::usage(why),
-            Error::Source(_) => Self::new(codes::FILE, error.to_string()),
-        }
-    }
-}
-
 /// An answer that broke off.
 pub fn broken(error: &BodyError) -> Failure {
     Error::Broken(error.to_string()).into()

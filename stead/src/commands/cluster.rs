@@ -5,12 +5,12 @@ use crate::args::{Approve, ClusterCommand, Global, NodeCommand};
 use crate::client::{Client, Needs, Url, find};
 use crate::codes;
 use crate::failure::{self, Failure};
-use crate::node::selector::select;
 use crate::output::{self, Align, Table};
 use http::Method;
 use stead_client::wire;
 use stead_cluster::Ticket;
 use stead_event::NodeId;
+use stead_node::selector::select;
 use stead_plan::votes::{odd, quorum};
 
 pub(super) async fn ticket(global: &Global) -> Result<u8, Failure> {

@@ -7,9 +7,9 @@ use crate::args::Global;
 use crate::codes;
 use crate::directory;
 use crate::failure::{self, Failure};
-use crate::node::recovery::{self, Losses, LostName, NAMES, Other};
 use crate::output::{self, Align, Table, count, moment, size};
 use stead_event::NodeId;
+use stead_node::recovery::{self, Losses, LostName, NAMES, Other};
 
 /// Lost versions that people are shown by name.
 const SHOWN: usize = 5;
@@ -179,7 +179,7 @@ fn called(name: &LostName) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::recovery::report::{LogEnd, Lost};
+    use stead_node::recovery::report::{LogEnd, Lost};
 
     fn other(name: &str, voter: bool) -> Other {
         Other {

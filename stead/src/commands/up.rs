@@ -3,13 +3,13 @@
 use crate::args::{Global, NEARBY, Up};
 use crate::directory;
 use crate::failure::{self, Failure};
-use crate::node::{Joining, Listen, Node, Start, Whom};
 use crate::{output, process};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 use stead_cluster::Relay;
+use stead_node::{Builder, JoinTarget, Node};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The exit code after a second Ctrl-C, as shells count it.
@@ -18,31 +18,9 @@ const INTERRUPTED: u8 = 130;
 pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     let mut signals = Signals::new()?;
     process::raise_open_files();
-    let data = global.data.clone().unwrap_or_else(directory::default_path);
-    let listen = Listen {
-        s3: args.how.listen,
-        api: args.how.api_listen,
-        web: args.how.web_listen,
-        ipfs: args.how.ipfs_listen,
-        mesh: args.how.mesh_listen,
-    };
-    let relay = args.how.mesh_relay.as_deref().map(str::parse::<Relay>);
-    let relay = relay.transpose().map_err(|why| Failure::usage(why.to_string()))?;
-    let json = global.json;
-    let waiting = move |code: &str| show_code(json, code);
-    let joining = match &args.join {
-        Some(whom) => Some(Joining {
-            whom: match whom.as_str() {
-                NEARBY => Whom::Nearby,
-                whom => whom.parse::<Whom>().map_err(Failure::usage)?,
-            },
-            witness: args.witness,
-            waiting: &waiting,
-        }),
-        None => None,
-    };
+    let builder = builder(global, args)?;
     let node = tokio::select! {
-        node = Node::start(&data, Start { listen, relay, name: args.how.name.clone(), joining }) => node?,
+        node = builder.start() => node?,
         signal = signals.next() => {
             tracing::info!(signal, "given up before it was up");
             return Ok(INTERRUPTED);
@@ -53,7 +31,10 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     } else {
         screen(&node);
     }
-    let signal = signals.next().await;
+    let signal = tokio::select! {
+        signal = signals.next() => signal,
+        () = node.stop_requested() => "none",
+    };
     tracing::info!(signal, "stopping: running requests may end");
     if !global.json && output::is_terminal() {
         output::line("\nStopping; running requests may end. Ctrl-C again stops at once.");
@@ -70,6 +51,55 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
             std::process::exit(INTERRUPTED.into());
         }
     }
+}
+
+fn builder(global: &Global, args: &Up) -> Result<Builder, Failure> {
+    let (data, how) = (
+        global.data.clone().unwrap_or_else(directory::default_path),
+        &args.how,
+    );
+    let mut builder = how
+        .enable
+        .iter()
+        .fold(crate::modules::node(&data), Builder::enable);
+    if let Some(base) = how.listen {
+        builder = builder.listen(base);
+    }
+    for (name, address) in [
+        ("api", how.api_listen),
+        ("web", how.web_listen),
+        ("ipfs", how.ipfs_listen),
+        ("mesh", how.mesh_listen),
+    ] {
+        if let Some(address) = address {
+            builder = builder.listen_on(name, address);
+        }
+    }
+    if let Some(name) = &how.name {
+        builder = builder.name(name);
+    }
+    if let Some(relay) = &how.mesh_relay {
+        builder = builder.relay(
+            relay
+                .parse::<Relay>()
+                .map_err(|why| Failure::usage(why.to_string()))?,
+        );
+    }
+    let target = match args.join.as_deref() {
+        None => return Ok(builder),
+        Some(NEARBY) => JoinTarget::Nearby,
+        Some(target) => target.parse().map_err(Failure::usage)?,
+    };
+    let json = global.json;
+    Ok(builder
+        .witness(args.witness)
+        .join(target, move |code| show_code(json, code)))
+}
+
+fn console_link(node: &Node) -> String {
+    let links = node.service::<stead_node::operations::ConsoleLinks>();
+    let link = links.and_then(|links| links(&stead_gateway::Identity::local("owner")).ok());
+    link.map(|link| link.url).unwrap_or_default()
 }
 
 /// What somebody has to type at a member before this node goes on.
@@ -120,30 +150,34 @@ struct Ready<'a> {
 fn ready_line(node: &Node) {
     output::json(&Ready {
         ready: true,
-        endpoints: &node.endpoints,
-        access_key: &node.root.credential.access_key,
-        secret_key: &node.root.credential.secret_key,
-        console_link: &node.console_link,
+        endpoints: &node.endpoints(),
+        access_key: &node.root().credential.access_key,
+        secret_key: &node.root().credential.secret_key,
+        console_link: &console_link(node),
         data: node.data(),
     });
 }
 
 /// For people.
 fn screen(node: &Node) {
-    let endpoint = |name: &str| node.endpoints.get(name).map(String::as_str).unwrap_or_default();
+    let mut endpoints = node.endpoints();
+    let mut endpoint = |name: &str| endpoints.remove(name).unwrap_or_default();
     let (s3, api, data) = (endpoint("s3"), endpoint("api"), node.data().display());
     let web = endpoint("web");
     let mut text = format!(
         "Stead is up.\n\n  data  {data}\n  S3    {s3}\n  API   {api}\n  web   {web}\n  IPFS  {}\n",
         endpoint("ipfs")
     );
+    for (name, address) in endpoints {
+        text.push_str(&format!("  {name:<4}  {address}\n"));
+    }
     text.push_str(&format!(
         "\nThe console, signed in (works once, for ten minutes; `stead console` prints another):\n\n  {}\n",
-        node.console_link
+        console_link(node)
     ));
-    let key = &node.root.credential.access_key;
-    if node.root.new {
-        let secret = &node.root.credential.secret_key;
+    let key = &node.root().credential.access_key;
+    if node.root().new {
+        let secret = &node.root().credential.secret_key;
         text.push_str(&format!(
             "\nThe first access key (shown this once; `stead key create NAME` makes more):\n\
              \n  export AWS_ACCESS_KEY_ID={key}\

@@ -10,7 +10,6 @@ use crate::args::{BackupCommand, Global};
 use crate::client::{Needs, Url, find, local_directory};
 use crate::codes;
 use crate::failure::{self, Failure};
-use crate::node::restore;
 use crate::output::{self, count, size};
 use indicatif::ProgressFinish;
 use report::Report;
@@ -19,8 +18,9 @@ use source::NodeSource;
 use std::num::NonZeroUsize;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use stead_backup::{BackupError, Repository, Totals, Verification};
+use stead_backup::{Repository, Totals, Verification};
 use stead_client::wire;
+use stead_node::restore;
 use tokio::task::block_in_place;
 
 pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, Failure> {
@@ -186,22 +186,4 @@ fn check_separate(target: &Path, source: &Path) -> Result<(), Failure> {
 fn spinner(action: &str, global: &Global) -> impl Fn(Totals) {
     let bar = progress::spinner(action, global.json).with_finish(ProgressFinish::AndClear);
     move |totals| bar.set_message(size(totals.bytes))
-}
-
-impl From<BackupError> for Failure {
-    fn from(error: BackupError) -> Self {
-        match error {
-            BackupError::Refused(message) => Self::new(codes::BACKUP_REFUSED, message),
-            BackupError::Damaged(message) => Self::new(codes::BACKUP_DAMAGED, message),
-            BackupError::Source(error) => match error.downcast::<Self>() {
-                Ok(failure) => *failure,
-                Err(error) => Self::new(codes::LOG_DAMAGED, error.to_string()),
-            },
-            error if error.is_full() => Self::new(codes::DISK_FULL, "the destination disk is full").next(
-                "free space there and repeat the command, which resumes; on a backup disk, \
-                 `stead backup prune` needs 12 MiB free to reclaim old snapshots",
-            ),
-            error => Self::new(codes::FILE, error.to_string()),
-        }
-    }
 }

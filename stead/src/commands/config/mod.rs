@@ -7,14 +7,14 @@ use super::input;
 use crate::args::{ConfigApply, ConfigCommand, ConfigDiff, ConfigSet, Global};
 use crate::client::{Client, Needs, Url, find, json_request, read};
 use crate::codes;
-use crate::config::DOCUMENT_BYTES;
 use crate::failure::{self, Failure};
 use crate::output;
-use crate::settings::Placed;
 use http::Method;
 use similar::TextDiff;
 use std::path::Path;
 use stead_client::wire;
+use stead_node::config::DOCUMENT_BYTES;
+use stead_node::settings::Placed;
 use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, Value};
 
 pub(super) async fn run(global: &Global, command: ConfigCommand) -> Result<u8, Failure> {
@@ -226,7 +226,7 @@ async fn diff(global: &Global, client: &Client, args: &ConfigDiff) -> Result<u8,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::check;
+    use stead_node::config::check;
 
     #[test]
     fn places_take_the_place_of_those_before_and_leave_all_else() {

@@ -4,10 +4,10 @@ use super::{current, revision};
 use crate::args::{ConfigShow, Global};
 use crate::client::{Client, Url};
 use crate::codes;
-use crate::config::text;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table};
 use stead_client::wire::{self, Origin};
+use stead_node::config::text;
 
 pub(super) async fn show(global: &Global, client: &Client, args: &ConfigShow) -> Result<u8, Failure> {
     if let Some(number) = args.revision {

@@ -9,9 +9,9 @@ use crate::codes;
 use crate::commands::config::share_places;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table};
-use crate::settings::Placed;
 use serde::Serialize;
 use stead_client::wire;
+use stead_node::settings::Placed;
 use stead_plan::ClusterMap;
 
 /// How the cluster had a machine before.

@@ -3,8 +3,8 @@
 use crate::args::Global;
 use crate::client::{Needs, Url, find};
 use crate::failure::Failure;
-use crate::node::planner;
 use stead_client::wire;
+use stead_node::planner;
 use stead_plan::live::Live;
 
 /// How the cluster is now, by the node that is asked.

@@ -1,0 +1,133 @@
+//! What a person is told when a command fails: a stable code, what failed, why, and the next step.
+//!
+//! Owns: [`Failure`], its text on standard error, and the exit codes.
+//! Never: decides what to do about it.
+
+use crate::codes;
+use serde::Serialize;
+use std::fmt;
+use stead_backup::BackupError;
+use stead_client::wire;
+use stead_gateway::Code;
+
+/// The command did what it was asked to.
+pub const OK: u8 = 0;
+/// It did not.
+pub const FAILED: u8 = 1;
+/// It was asked in a way that it does not understand.
+pub const USAGE: u8 = 2;
+
+/// Why a command failed, as its user should hear it.
+#[derive(Clone, Debug, Serialize)]
+pub struct Failure {
+    /// `STEAD-nnnn`; `stead explain` has its page.
+    pub code: String,
+    /// What failed, and why, in one sentence without a full stop.
+    pub message: String,
+    /// What to do next; empty where there is nothing more to say.
+    pub next: String,
+    /// The process's exit code.
+    #[serde(skip)]
+    pub exit: u8,
+}
+
+impl Failure {
+    /// A failure with the code's own next step.
+    pub fn new(code: Code, message: impl Into<String>) -> Self {
+        let code = code.to_string();
+        let next = crate::codes::find(&code)
+            .map(|page| page.next.to_owned())
+            .unwrap_or_default();
+        Self {
+            code,
+            message: message.into(),
+            next,
+            exit: FAILED,
+        }
+    }
+
+    /// Whether it has this code.
+    pub fn is(&self, code: Code) -> bool {
+        self.code == code.to_string()
+    }
+
+    /// The same with a next step that fits the case better.
+    pub fn next(mut self, next: impl Into<String>) -> Self {
+        self.next = next.into();
+        self
+    }
+
+    /// A command line that cannot be understood.
+    pub fn usage(message: impl Into<String>) -> Self {
+        Self {
+            exit: USAGE,
+            ..Self::new(crate::codes::USAGE, message)
+        }
+    }
+
+    /// A file that could not be read or written.
+    pub fn io(what: impl fmt::Display, source: &std::io::Error) -> Self {
+        use std::io::ErrorKind;
+        let code = match source.kind() {
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => crate::codes::DISK_FULL,
+            _ => crate::codes::FILE,
+        };
+        Self::new(code, format!("{what}: {source}"))
+    }
+}
+
+impl From<wire::Problem> for Failure {
+    fn from(error: wire::Problem) -> Self {
+        Self {
+            code: error.code,
+            message: error.detail,
+            next: error.next,
+            exit: FAILED,
+        }
+    }
+}
+
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Self {
+        match error {
+            BackupError::Refused(message) => Self::new(codes::BACKUP_REFUSED, message),
+            BackupError::Damaged(message) => Self::new(codes::BACKUP_DAMAGED, message),
+            BackupError::Source(error) => match error.downcast::<Self>() {
+                Ok(failure) => *failure,
+                Err(error) => Self::new(codes::LOG_DAMAGED, error.to_string()),
+            },
+            error if error.is_full() => Self::new(codes::DISK_FULL, "the destination disk is full").next(
+                "free space there and repeat the command, which resumes; on a backup disk, \
+                 `stead backup prune` needs 12 MiB free to reclaim old snapshots",
+            ),
+            error => Self::new(codes::FILE, error.to_string()),
+        }
+    }
+}
+
+impl From<stead_client::Error> for Failure {
+    fn from(error: stead_client::Error) -> Self {
+        use stead_client::Error;
+        match error {
+            Error::Refused(problem) => (*problem).into(),
+            Error::Unreachable(why) => Self::new(codes::NOT_RUNNING, why),
+            Error::Broken(_) => Self::new(codes::NOT_RUNNING, error.to_string())
+                .next("repeat the command; if it happens again, look at the node's log"),
+            Error::NotUnderstood(why) => Self::new(codes::PROTOCOL, why),
+            Error::Invalid(why) => Self::usage(why),
+            Error::Source(_) => Self::new(codes::FILE, error.to_string()),
+        }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "error[{}]: {}", self.code, self.message)?;
+        if !self.next.is_empty() {
+            write!(f, "\nnext step: {}", self.next)?;
+        }
+        Ok(())
+    }
+}
+
+impl std::error::Error for Failure {}

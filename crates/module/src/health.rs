@@ -1,0 +1,29 @@
+//! Results of health checks.
+
+pub use stead_client::wire::{Check, Verdict};
+
+/// A check that looked and found no problem.
+pub fn ok(name: &str, message: impl Into<String>) -> Check {
+    Check {
+        verdict: Verdict::Ok,
+        ..warn(name, message, "")
+    }
+}
+
+/// A problem that makes the node degraded, with the operator's next step.
+pub fn warn(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
+    Check {
+        name: name.to_owned(),
+        verdict: Verdict::Warn,
+        message: message.into(),
+        next: next.into(),
+    }
+}
+
+/// A critical problem, with the operator's next step.
+pub fn fail(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
+    Check {
+        verdict: Verdict::Fail,
+        ..warn(name, message, next)
+    }
+}

@@ -1,0 +1,236 @@
+//! A running module's handle to its node.
+
+use crate::codes::{self, Code};
+use crate::health::Check;
+use crate::{Failure, Registry};
+use parking_lot::Mutex;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::any::Any;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use stead_cluster::RaftLog;
+use stead_event::NodeId;
+use stead_gateway::listen::{ListenOptions, Runtime};
+use stead_gateway::{Listener, WriteContext};
+use stead_runtime::{TaskKind, Tasks};
+use tokio::sync::watch;
+
+/// Poll interval for leadership changes.
+const LEADER_POLL: Duration = Duration::from_millis(250);
+
+/// The parts of a node that all modules share. Only `stead-node` builds it.
+#[doc(hidden)]
+#[allow(missing_docs)]
+pub struct Core {
+    pub data: PathBuf,
+    pub context: WriteContext,
+    pub cluster: Arc<RaftLog>,
+    pub registry: Registry,
+    pub node_key: [u8; 32],
+    pub root_access_key: String,
+    pub drain: Duration,
+    pub ready: watch::Sender<bool>,
+    pub socket: Mutex<Option<Listener>>,
+    pub stop_requested: watch::Sender<bool>,
+}
+
+/// Gives a module access to its node, and tracks what it starts. Cheap to clone.
+#[derive(Clone)]
+pub struct Host {
+    name: &'static str,
+    core: Arc<Core>,
+    tasks: Tasks,
+    listener: Arc<Mutex<Option<Listener>>>,
+}
+
+impl Host {
+    #[doc(hidden)]
+    pub fn new(name: &'static str, core: Arc<Core>, listener: Option<Listener>) -> Self {
+        Self {
+            name,
+            tasks: core.context.tasks.group(),
+            core,
+            listener: Arc::new(Mutex::new(listener)),
+        }
+    }
+
+    /// The module's name.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// The data directory. Files that a module keeps there are neither replicated nor backed up.
+    pub fn data(&self) -> &Path {
+        &self.core.data
+    }
+
+    /// The log, views, blocks, clock and metrics.
+    pub fn context(&self) -> &WriteContext {
+        &self.core.context
+    }
+
+    /// Cluster membership and consensus.
+    pub fn cluster(&self) -> &Arc<RaftLog> {
+        &self.core.cluster
+    }
+
+    /// The node's modules and their services.
+    pub fn registry(&self) -> &Registry {
+        &self.core.registry
+    }
+
+    /// The node's secret Ed25519 key, for protocols that need a stable peer identity.
+    pub fn node_key(&self) -> [u8; 32] {
+        self.core.node_key
+    }
+
+    /// The id of the administrator's first access key.
+    pub fn root_access_key(&self) -> &str {
+        &self.core.root_access_key
+    }
+
+    /// The module's tasks. Their shutdown signal fires when the module or the node stops.
+    pub fn tasks(&self) -> &Tasks {
+        &self.tasks
+    }
+
+    /// Takes the listener that [`Manifest::listen`](crate::Manifest::listen) declared.
+    pub fn listener(&self) -> Result<Listener, Failure> {
+        self.listener.lock().take().ok_or_else(|| {
+            let message = format!(
+                "module {} declares no listener, or has already taken it",
+                self.name
+            );
+            Failure::new(codes::START, message)
+        })
+    }
+
+    /// Takes the socket that [`Manifest::control_socket`](crate::Manifest::control_socket) declared.
+    pub fn control_socket(&self) -> Option<Listener> {
+        self.core.socket.lock().take()
+    }
+
+    /// Runs a server loop once all modules have started. It must drain and return on the shutdown signal.
+    pub fn serve(&self, name: &str, server: impl Future<Output = ()> + Send + 'static) {
+        let mut ready = self.core.ready.subscribe();
+        let mut stop = self.tasks.shutdown_signal();
+        self.tasks.spawn(TaskKind::Listener, name, async move {
+            tokio::select! {
+                _ = ready.wait_for(|ready| *ready) => {}
+                () = stop.wait() => return,
+            }
+            server.await;
+        });
+    }
+
+    /// The clock, tasks and metrics for a server loop.
+    pub fn runtime(&self) -> Runtime {
+        Runtime {
+            clock: self.context().clock.clone(),
+            tasks: self.tasks.clone(),
+            metrics: self.context().metrics.clone(),
+        }
+    }
+
+    /// The default connection limits, with the node's drain time.
+    pub fn listen_options(&self) -> ListenOptions {
+        ListenOptions {
+            drain: self.core.drain,
+            ..ListenOptions::new(self.name)
+        }
+    }
+
+    /// Publishes the address of a listener that the module bound itself.
+    pub fn add_endpoint(&self, address: String) {
+        self.registry().add_endpoint(self.name, address);
+    }
+
+    /// Runs a worker on this node. When the module stops, the worker is cancelled at its next await.
+    pub fn spawn(&self, name: &str, worker: impl Future<Output = ()> + Send + 'static) {
+        let mut stop = self.tasks.shutdown_signal();
+        self.tasks.spawn(TaskKind::Background, name, async move {
+            tokio::select! {
+                () = worker => {}
+                () = stop.wait() => {}
+            }
+        });
+    }
+
+    /// Starts a worker each time this node becomes the leader, and cancels it when leadership ends.
+    ///
+    /// Two workers can overlap during an election, so guard their writes with preconditions.
+    pub fn spawn_on_leader<F>(&self, name: &str, worker: impl Fn() -> F + Send + 'static)
+    where
+        F: Future<Output = ()> + Send,
+    {
+        let context = self.context().clone();
+        self.spawn(name, async move {
+            loop {
+                wait_for_role(&context, true).await;
+                tokio::select! {
+                    () = worker() => wait_for_role(&context, false).await,
+                    () = wait_for_role(&context, false) => {}
+                }
+            }
+        });
+    }
+
+    /// Makes a service available to API routes, other modules and the embedding program.
+    pub fn provide<T: Any + Send + Sync>(&self, service: Arc<T>) {
+        self.registry().provide(self.name, service);
+    }
+
+    /// A service of the node or of a module that was registered earlier.
+    pub fn require<T: Any + Send + Sync>(&self) -> Result<Arc<T>, Failure> {
+        self.registry().service().ok_or_else(|| {
+            let service = std::any::type_name::<T>();
+            Failure::new(codes::START, format!("module {} requires {service}", self.name))
+                .next("register and enable the module that provides it first")
+        })
+    }
+
+    /// Adds checks to `status`, `doctor`, the metrics and the console. They run every few seconds and must not block.
+    pub fn health_check(&self, check: impl Fn() -> Vec<(Code, Check)> + Send + Sync + 'static) {
+        self.registry().add_check(self.name, check);
+    }
+
+    /// Handles [broadcasts](Self::broadcast). `Q` must be an enum whose variant names no other module uses.
+    pub fn on_rpc<Q, R, F>(&self, handler: impl Fn(Q) -> F + Send + Sync + 'static)
+    where
+        Q: DeserializeOwned,
+        R: Serialize,
+        F: Future<Output = Result<R, String>> + Send + 'static,
+    {
+        self.registry().add_rpc(self.name, handler);
+    }
+
+    /// Sends a request to all members, including this one. Members that do not respond in time are omitted.
+    pub async fn broadcast<R: DeserializeOwned>(
+        &self,
+        request: &(impl Serialize + Sync),
+        timeout: Duration,
+    ) -> Vec<(NodeId, Result<R, String>)> {
+        let request = match serde_json::to_vec(request) {
+            Ok(request) => request,
+            Err(error) => return vec![(self.context().node.clone(), Err(error.to_string()))],
+        };
+        let decode = |bytes: bytes::Bytes| serde_json::from_slice(&bytes).map_err(|error| error.to_string());
+        let responses = self.cluster().errand(request.into(), timeout).await.into_iter();
+        responses
+            .map(|(node, response)| (node, response.and_then(decode)))
+            .collect()
+    }
+
+    /// Asks the program that owns the node to stop it.
+    pub fn request_stop(&self) {
+        self.core.stop_requested.send_replace(true);
+    }
+}
+
+async fn wait_for_role(context: &WriteContext, leader: bool) {
+    while context.leads() != leader {
+        tokio::time::sleep(LEADER_POLL).await;
+    }
+}

@@ -1,0 +1,37 @@
+//! The interface that a module is written against.
+//!
+//! A module has two halves. Its [`Manifest`] declares what holds whether or not the module runs: settings, state and
+//! API routes. [`Module::start`] starts listeners, workers and health checks through a [`Host`], and the node removes
+//! all of them when the module is disabled.
+
+pub mod codes;
+pub mod encoding;
+pub mod failure;
+pub mod health;
+mod host;
+mod manifest;
+mod registry;
+pub mod text;
+
+pub use async_trait::async_trait;
+pub use failure::Failure;
+pub use host::{Core, Host};
+pub use manifest::{Manifest, Port};
+pub use registry::Registry;
+
+/// A capability that a node can run.
+#[async_trait]
+pub trait Module: Send + Sync + 'static {
+    /// The module's declarations. Called once, before the data directory is opened.
+    fn manifest(&self) -> Manifest;
+
+    /// Starts the module, and returns when it is ready. Called again each time the module is enabled.
+    ///
+    /// Modules start in registration order. The cluster may have no quorum yet, so do not wait for the log here.
+    async fn start(&self, _host: &Host) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// Flushes buffered work. Called after the module's connections have drained, while the log still accepts writes.
+    async fn stop(&self, _host: &Host) {}
+}

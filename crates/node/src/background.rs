@@ -1,0 +1,100 @@
+//! The core's workers: sealing, health, scrub, GC and erasure coding.
+//!
+//! Never: stops the node; what fails is logged and tried again at its next time.
+
+use super::operations::NodeOperations;
+use super::{Ambient, ballast, collect, scrub, seal};
+use crate::config::{Live, follow};
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_cluster::{Facts, RaftLog};
+use stead_gateway::WriteContext;
+use stead_gateway::objects::{Objects, Restriping};
+use stead_runtime::{Adjustable, TaskKind};
+
+/// How often it is looked whether a segment can be sealed.
+const SEAL_EVERY: Duration = Duration::from_secs(20);
+/// The first look after a start, when those who wait for the node have been served.
+const SEAL_FIRST: Duration = Duration::from_secs(2);
+
+/// How often it is looked whether ballast can be set aside.
+const BALLAST_EVERY: Duration = Duration::from_secs(60);
+
+/// Starts it all.
+pub(super) fn spawn(ambient: &Ambient, operations: Arc<NodeOperations>) {
+    let sealing = operations.clone();
+    every(ambient, "seal", (SEAL_FIRST, SEAL_EVERY), move || {
+        let operations = sealing.clone();
+        async move {
+            let Some(running) = &operations.running else {
+                return;
+            };
+            if let Err(error) = seal::seal_all(&operations.data, &running.write, &running.key).await {
+                tracing::warn!(%error, "a segment of the log stays unsealed for now");
+            }
+        }
+    });
+    let setting_aside = operations.clone();
+    every(ambient, "ballast", (BALLAST_EVERY, BALLAST_EVERY), move || {
+        let operations = setting_aside.clone();
+        async move {
+            ballast::look_after(&operations.data, &operations.read.space).await;
+        }
+    });
+    let follow = follow(Arc::downgrade(&operations.live), operations.read.views.clone());
+    ambient.tasks.spawn(TaskKind::Background, "settings", follow);
+    super::health::spawn(ambient, &operations);
+    scrub::spawn(ambient, operations.clone());
+    ambient.until_stopped("gc", async move { collect::by_itself(&operations).await });
+}
+
+/// Puts objects into stripes, and out of them, as their buckets want it.
+pub(super) fn restriping(ambient: &Ambient, live: &Live, write: &WriteContext) {
+    let level = live.level();
+    let restriping = Restriping::new(Objects::new(write.clone()), move || level.get().bytes_per_second);
+    ambient.until_stopped("stripes", restriping.run());
+}
+
+/// Has this node say where it is, as its own settings and the shared ones have it from now on.
+pub(super) fn places(
+    ambient: &Ambient,
+    (live, raft): (Arc<Live>, Arc<RaftLog>),
+    (name, facts): (String, Adjustable<Facts>),
+) {
+    ambient.until_stopped("places", async move {
+        say_places(&live, &raft, &name, &facts).await;
+    });
+}
+
+async fn say_places(live: &Live, raft: &RaftLog, name: &str, facts: &Adjustable<Facts>) {
+    let mut changes = live.changes();
+    loop {
+        let domains = live.now().domains(name);
+        facts.set(Facts {
+            domains,
+            ..facts.get()
+        });
+        // Where others are, they are told again until they know.
+        if let Err(error) = raft.describe().await {
+            tracing::debug!(%error, "the others do not know yet where this node is");
+        }
+        changes.next().await;
+    }
+}
+
+/// Runs `work` again and again until shutdown: after the first pause, then with the second one between the
+/// end of a run and the next.
+fn every<W, F>(ambient: &Ambient, name: &'static str, (first, then): (Duration, Duration), work: W)
+where
+    W: Fn() -> F + Send + Sync + 'static,
+    F: Future<Output = ()> + Send + 'static,
+{
+    ambient.until_stopped(name, async move {
+        tokio::time::sleep(first).await;
+        loop {
+            work().await;
+            tokio::time::sleep(then).await;
+        }
+    });
+}

@@ -1,0 +1,134 @@
+//! Options for starting a node.
+
+use crate::listen::{Addresses, MESH};
+use crate::members::Joining;
+use crate::{CORE, JoinTarget, Node};
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use stead_cluster::Relay;
+use stead_module::{Failure, Module, Registry};
+
+/// Configures and starts a [`Node`]. Without modules, the node opens no port or socket.
+#[must_use]
+#[derive(Clone)]
+pub struct Builder {
+    pub(crate) data: PathBuf,
+    pub(crate) modules: Vec<Arc<dyn Module>>,
+    pub(crate) enabled: BTreeSet<String>,
+    pub(crate) addresses: Addresses,
+    pub(crate) relay: Option<Relay>,
+    pub(crate) name: Option<String>,
+    pub(crate) joining: Option<Joining>,
+    pub(crate) witness: bool,
+}
+
+impl Builder {
+    pub(crate) fn new(data: PathBuf) -> Self {
+        Self {
+            data,
+            modules: Vec::new(),
+            enabled: BTreeSet::new(),
+            addresses: Addresses::default(),
+            relay: None,
+            name: None,
+            joining: None,
+            witness: false,
+        }
+    }
+
+    /// Registers a module. The node maintains its state whether or not it is enabled.
+    pub fn module(mut self, module: impl Module) -> Self {
+        self.modules.push(Arc::new(module));
+        self
+    }
+
+    /// Runs an optional module, in addition to those in the `modules.enable` setting.
+    pub fn enable(mut self, name: impl Into<String>) -> Self {
+        self.enabled.insert(name.into());
+        self
+    }
+
+    /// Sets the base address of all listeners. With port 0, each picks a free port.
+    ///
+    /// Otherwise default ports from 7300 to 7399 are shifted so that 7300 becomes this port.
+    pub fn listen(mut self, base: SocketAddr) -> Self {
+        self.addresses.base = Some(base);
+        self
+    }
+
+    /// Sets the address of one module's listener, or of `mesh`, where other members connect.
+    pub fn listen_on(mut self, name: impl Into<String>, address: SocketAddr) -> Self {
+        self.addresses.by_name.insert(name.into(), address);
+        self
+    }
+
+    /// Sets the node's display name. The default is the previous name, or the host name.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Sets the relay server for members that cannot connect directly.
+    pub fn relay(mut self, relay: Relay) -> Self {
+        self.relay = Some(relay);
+        self
+    }
+
+    /// Joins a cluster, unless the node is already a member. `on_code` receives the code that a member must approve.
+    pub fn join(mut self, target: JoinTarget, on_code: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        self.joining = Some(Joining {
+            target,
+            on_code: Arc::new(on_code),
+        });
+        self
+    }
+
+    /// Joins as a witness, which votes but stores no replicas.
+    pub fn witness(mut self, witness: bool) -> Self {
+        self.witness = witness;
+        self
+    }
+
+    /// Opens or creates the data directory, and returns when the node serves requests.
+    ///
+    /// Requires a multi-threaded Tokio runtime.
+    pub async fn start(self) -> Result<Node, Failure> {
+        crate::startup::start(self).await
+    }
+
+    /// Collects the manifests and validates all module names.
+    pub fn registry(&self) -> Result<Registry, Failure> {
+        let manifests: Vec<_> = self.modules.iter().map(|module| module.manifest()).collect();
+        let mut names = BTreeSet::new();
+        for name in manifests.iter().map(|manifest| manifest.name) {
+            let valid = name
+                .bytes()
+                .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+            if !valid || !(1..=32).contains(&name.len()) {
+                let rule = "use 1 to 32 lowercase letters, digits or hyphens";
+                return Err(Failure::usage(format!("invalid module name {name:?}")).next(rule));
+            }
+            if [CORE, MESH].contains(&name) || !names.insert(name) {
+                return Err(
+                    Failure::usage(format!("the module name {name} is already in use"))
+                        .next("rename the module"),
+                );
+            }
+        }
+        let listeners = self.addresses.by_name.keys().filter(|name| *name != MESH);
+        if let Some(unknown) = self
+            .enabled
+            .iter()
+            .chain(listeners)
+            .find(|name| !names.contains(name.as_str()))
+        {
+            let known = Vec::from_iter(names).join(", ");
+            return Err(
+                Failure::usage(format!("unknown module {unknown:?}")).next(format!("choose from: {known}"))
+            );
+        }
+        Ok(Registry::new(manifests))
+    }
+}

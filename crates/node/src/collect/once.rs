@@ -1,0 +1,148 @@
+//! One collection: what nothing reaches any more is forgotten, and its blocks are freed.
+
+use crate::due::until;
+use crate::operations::NodeOperations;
+use crate::{overview, reclaim, root};
+use std::time::Duration;
+use stead_block::{BlockError, CollectOptions};
+use stead_client::wire;
+use stead_event::{Tenant, Timestamp};
+use stead_gateway::WriteContext;
+use stead_gateway_api::ApiError;
+use stead_runtime::blocking;
+use stead_view::published::Index;
+
+/// Collects on a node that runs.
+pub(crate) async fn run(node: &NodeOperations, options: wire::Collect) -> Result<wire::Collected, ApiError> {
+    let running = node.running()?;
+    let settings = node.live.now();
+    let retention = options
+        .retention_secs
+        .map_or(settings.gc.retention(), Duration::from_secs);
+    let grace = options
+        .grace_secs
+        .map_or(settings.gc.grace(), Duration::from_secs);
+    let before = node.clock.cutoff(retention);
+    let new_writes = reclaim::prepare(node);
+    // First of all: a node that is cut off is to change nothing.
+    let uploading = running.raft.uploading().await.map_err(|error| {
+        ApiError::from(stead_gateway::ObjectError::from(error))
+            .next("nothing was deleted: try again when `stead node list` shows most nodes as up")
+    })?;
+    if uploading > grace {
+        tracing::info!(
+            ?uploading,
+            "younger blocks are kept, whatever the grace: uploads through other nodes may be about to name them"
+        );
+    }
+    let pruned = !options.dry_run && prune(node, &running.write, before).await?;
+    let (views, store) = (node.read.views.clone(), node.read.store.clone());
+    let (index, now) = (node.read.published().cloned(), node.read.clock.now_micros());
+    let partial = node.read.views.published()?.pins()?.into_iter();
+    let partial: Vec<_> = partial.filter(|pin| pin.partial).map(|pin| pin.cid).collect();
+    let of = store.clone();
+    let absent = blocking(move || stead_gateway::ipfs::absent(&of, &partial)).await;
+    let (grace, verify_clock) = block_grace(node, grace.max(uploading));
+    let how = CollectOptions {
+        grace,
+        absent,
+        dry_run: options.dry_run,
+        compact_percent: reclaim::compact_percent(&options),
+    };
+    let keep = move || {
+        let jumped = verify_clock().err().map(Err);
+        jumped
+            .into_iter()
+            .chain(old_roots(index, now))
+            .chain(roots(&views, before))
+    };
+    let report = blocking(move || {
+        let _held = new_writes;
+        store.collect(keep, how)
+    })
+    .await
+    .map_err(stead_gateway::ObjectError::from)?;
+    let result = wire::Collected {
+        dry_run: options.dry_run,
+        pruned,
+        reachable: report.reachable,
+        protected: report.protected,
+        deleted: report.deleted,
+        deleted_bytes: report.deleted_bytes,
+        packs_removed: report.packs_removed,
+        freed_bytes: report.freed_bytes,
+        unreadable: report.unreadable,
+    };
+    overview::collected(node, &result);
+    Ok(result)
+}
+
+/// Converts a grace period in retention time to cluster time, which block timestamps use. The returned check
+/// fails if cluster time has since jumped forward, which would shorten the grace period.
+fn block_grace(
+    node: &NodeOperations,
+    grace: Duration,
+) -> (Duration, impl Fn() -> Result<(), BlockError> + use<>) {
+    let read = node.read.clone();
+    let (started, cutoff, now) = (read.clock.instant(), node.clock.cutoff(grace), read.now());
+    let verify = move || {
+        if until(read.now(), now) <= started.elapsed() + Duration::from_secs(5) {
+            return Ok(());
+        }
+        let cause = std::io::Error::other("the clock jumped; run GC again");
+        Err(BlockError::io("determine block ages", cause))
+    };
+    let extended = if grace.is_zero() {
+        grace
+    } else {
+        until(now, cutoff).max(grace)
+    };
+    (extended, verify)
+}
+
+/// Appends the event that forgets states superseded before `before`, if it could forget any. Answers
+/// whether it did.
+async fn prune(node: &NodeOperations, write: &WriteContext, before: Timestamp) -> Result<bool, ApiError> {
+    let names = node.read.views.names()?;
+    let done = names.pruned_before()?.is_some_and(|done| before <= done);
+    if done || names.position_at(before)? == 0 {
+        return Ok(false);
+    }
+    drop(names);
+    let body = stead_view::names::prune_body(before);
+    root::append(write, Tenant::main(), Vec::new(), body)
+        .await
+        .map_err(|e| ApiError::from(stead_gateway::ObjectError::from(e)))?;
+    Ok(true)
+}
+
+/// What must be kept, for the collector.
+fn roots(
+    views: &stead_view::Views,
+    since: Timestamp,
+) -> Box<dyn Iterator<Item = Result<stead_event::Cid, BlockError>>> {
+    let unreadable = |error: stead_view::ViewError| {
+        BlockError::io(
+            "read what must be kept from the views",
+            std::io::Error::other(error.to_string()),
+        )
+    };
+    match views.names().and_then(|names| names.reachable(Some(since))) {
+        Ok(reachable) => Box::new(reachable.map(move |cid| cid.map_err(unreadable))),
+        // The collector deletes nothing where a root cannot be read.
+        Err(error) => Box::new(std::iter::once(Err(unreadable(error)))),
+    }
+}
+
+/// Public directories that are still answered, though there are newer ones.
+fn old_roots(index: Option<Index>, now: i64) -> impl Iterator<Item = Result<stead_event::Cid, BlockError>> {
+    let unreadable = |error: stead_view::ViewError| {
+        BlockError::io("read old public roots", std::io::Error::other(error.to_string()))
+    };
+    let (roots, error) = match index.map(|index| index.old_roots(now)) {
+        Some(Ok(roots)) => (roots, None),
+        Some(Err(error)) => (Vec::new(), Some(Err(unreadable(error)))),
+        None => (Vec::new(), None),
+    };
+    roots.into_iter().map(Ok).chain(error)
+}

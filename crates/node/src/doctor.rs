@@ -1,0 +1,265 @@
+//! `doctor`: runs the expensive checks, then reports every check of [`super::health`] with its next step.
+
+use super::health;
+use super::key_files;
+use super::members::voting;
+use super::operations::NodeOperations;
+use crate::settings::Settings;
+use rustix::process::{Resource, getrlimit};
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_client::wire::{Check, Doctor, Health, ReferenceReport};
+use stead_plan::votes::quorum;
+use stead_runtime::free_bytes;
+
+/// How long doctor waits for the other voters.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(30);
+/// Files that only their owner may read.
+const PRIVATE: [&str; 3] = ["node.key", "secret.key", "root.json"];
+/// Open files below which a busy node runs out.
+const FILES: u64 = 4096;
+
+pub(super) use stead_module::health::{fail, ok, warn};
+
+/// The health checks with fresh findings, plus advisory checks that do not affect health.
+pub(super) async fn examine(node: &NodeOperations) -> Doctor {
+    let mut checks = vec![directory(node), files()];
+    checks.extend(logs(node).await);
+    // The `blocks` check reports a failure of the reference check.
+    if let Ok(references) = health::check_references(node).await {
+        checks.push(sealed(node, &references));
+    }
+    let report = health::evaluate_within(node, QUORUM_TIMEOUT).await;
+    let health = Some(Health::of(&report.warnings()));
+    checks.extend(report.into_checks());
+    Doctor { health, checks }
+}
+
+fn directory(node: &NodeOperations) -> Check {
+    let path = node.data.display();
+    match std::fs::metadata(&node.data) {
+        Ok(meta) if meta.mode() & 0o077 != 0 => warn(
+            "directory",
+            format!("{path} is open to other users (mode {:o})", meta.mode() & 0o777),
+            format!("run `chmod 700 {path}`"),
+        ),
+        Ok(_) if rustix::fs::access(&node.data, rustix::fs::Access::WRITE_OK).is_err() => warn(
+            "directory",
+            format!("{path} is read-only: it can be read, and no node can start on it"),
+            "make it writable before `stead up`",
+        ),
+        Ok(_) => ok("directory", format!("{path} is there and private")),
+        Err(e) => fail(
+            "directory",
+            format!("{path} cannot be looked at: {e}"),
+            "check that the disk is mounted",
+        ),
+    }
+}
+
+pub(super) fn private_files(node: &NodeOperations) -> Check {
+    if let Err(failure) = key_files::check_shared(node).and_then(|()| key_files::check_identity(node)) {
+        return fail("keys", failure.message, failure.next);
+    }
+    for name in PRIVATE {
+        let path = node.data.join(name);
+        match std::fs::metadata(&path) {
+            Ok(meta) if meta.mode() & 0o077 != 0 => {
+                let message = format!(
+                    "{} is readable by other users (mode {:o})",
+                    path.display(),
+                    meta.mode() & 0o777
+                );
+                return fail(
+                    "keys",
+                    message,
+                    format!(
+                        "run `chmod 600 {}`, and replace what they may have seen",
+                        path.display()
+                    ),
+                );
+            }
+            Ok(_) => {}
+            Err(e) => {
+                let message = format!("{} cannot be looked at: {e}", path.display());
+                return fail(
+                    "keys",
+                    message,
+                    "copy it from another member or from a restored backup",
+                );
+            }
+        }
+    }
+    ok(
+        "keys",
+        "node.key, secret.key and root.json are there, readable by their owner alone",
+    )
+}
+
+pub(super) fn settings(node: &NodeOperations) -> Check {
+    match Settings::own(&node.data) {
+        Ok(_) => ok("settings", "stead.toml is valid or not there"),
+        Err(failure) => fail("settings", failure.message, failure.next),
+    }
+}
+
+pub(super) fn space(node: &NodeOperations) -> Check {
+    let reserve = super::opening::reserve(&node.data, node.live.begun());
+    let next = "free space on the disk; `stead gc --free-now` permanently drops deleted and overwritten data";
+    match free_bytes(&node.data) {
+        Ok(free) => {
+            let message = format!("{} free", stead_module::text::size(free));
+            if free < reserve {
+                fail(
+                    "disk",
+                    format!(
+                        "{message}: writes are refused below {}",
+                        stead_module::text::size(reserve)
+                    ),
+                    next,
+                )
+            } else if free < reserve.saturating_mul(8) {
+                warn("disk", message, next)
+            } else {
+                ok("disk", message)
+            }
+        }
+        Err(e) => warn(
+            "disk",
+            format!("the free space cannot be asked for: {e}"),
+            "check that the disk is mounted",
+        ),
+    }
+}
+
+pub(super) use super::clock::check as clock;
+
+pub(super) fn files() -> Check {
+    match getrlimit(Resource::Nofile).maximum {
+        Some(limit) if limit < FILES => warn(
+            "open files",
+            format!("this user may have {limit} files open, and each connection is one"),
+            "raise the limit: `ulimit -n`, or LimitNOFILE= in a systemd unit",
+        ),
+        _ => ok("open files", "the limit is high enough"),
+    }
+}
+
+async fn logs(node: &NodeOperations) -> Vec<Check> {
+    let mut checks = Vec::new();
+    for tenant in node.read.views.tenants() {
+        let name = format!("log of {tenant}");
+        checks.push(match node.verify_log(tenant, Arc::new(|_| {})).await {
+            Ok(log) => match log.damage {
+                None => ok(&name, format!("the chain holds up to position {}", log.position)),
+                // Recorded as a finding, which the health checks report.
+                Some(_) => continue,
+            },
+            Err(error) => fail(&name, error.body.detail, error.body.next),
+        });
+    }
+    checks
+}
+
+pub(super) fn views(node: &NodeOperations) -> Check {
+    let folded = node.read.views.position(&node.read.tenant);
+    let head = node.read.tail.head(&node.read.tenant).seq;
+    let next = "run `stead view rebuild`";
+    match node.read.views.names().and_then(|names| names.buckets()) {
+        Err(e) => fail("views", e.to_string(), next),
+        Ok(_) if folded < head && node.running.is_none() => warn(
+            "views",
+            format!("the views are at {folded}, the log at {head}"),
+            next,
+        ),
+        Ok(_) => ok("views", format!("the views answer, at position {folded}")),
+    }
+}
+
+fn sealed(node: &NodeOperations, references: &ReferenceReport) -> Check {
+    let count = super::overview::upkeep(node).sealed_segments;
+    if count == 0 || references.is_ok() && references.skipped == 0 {
+        return ok(
+            "sealed segments",
+            format!("{count} sealed, each kept as blocks too"),
+        );
+    }
+    match references.affected.iter().find(|object| object.kind == "segment") {
+        Some(segment) => warn(
+            "sealed segments",
+            format!("blocks of {segment} are missing"),
+            "run `stead scrub` on the running node",
+        ),
+        None => ok(
+            "sealed segments",
+            format!("{count} sealed; the blocks check covers their copies"),
+        ),
+    }
+}
+
+/// Whether enough voters answer, which is asked for: who led last, and who followed, go on saying so without the others.
+async fn consensus(node: &NodeOperations) -> Check {
+    let Some(running) = &node.running else {
+        return raft(node);
+    };
+    let votes = running.raft.votes().await;
+    if running.raft.is_removed() || votes.iter().all(|(up, all)| *up >= quorum(*all)) {
+        return raft(node);
+    }
+    fail(
+        "consensus",
+        format!("{}: nothing can be written", voting(&votes, "have to")),
+        "`stead node list` says which nodes are away: bring one of them back",
+    )
+}
+
+/// The consensus check with a timeout.
+pub(super) async fn consensus_within(node: &NodeOperations, timeout: Duration) -> Check {
+    let found = tokio::time::timeout(timeout, consensus(node)).await;
+    found.unwrap_or_else(|_| {
+        let message = format!("no quorum confirmed within {timeout:?}");
+        fail(
+            "consensus",
+            message,
+            "run `stead node list` to see which nodes are offline",
+        )
+    })
+}
+
+/// What this node knows of consensus without asking anybody.
+fn raft(node: &NodeOperations) -> Check {
+    let Some(running) = &node.running else {
+        return ok("consensus", "no node runs; the directory was looked at by itself");
+    };
+    if running.raft.is_removed() {
+        return fail(
+            "consensus",
+            "the others say that this node was removed",
+            "start it with an empty directory to let it join again",
+        );
+    }
+    if let Some(error) = running.raft.failed() {
+        return fail(
+            "consensus",
+            format!("consensus stopped: {error}"),
+            "check the node's log, then restart it",
+        );
+    }
+    let status = running.raft.status();
+    match status.leader {
+        Some(leader) => ok(
+            "consensus",
+            format!(
+                "term {}, leader {leader}, {} voters",
+                status.term,
+                status.voters.len()
+            ),
+        ),
+        None => fail(
+            "consensus",
+            "there is no leader: nothing can be written",
+            "look at the node's log",
+        ),
+    }
+}

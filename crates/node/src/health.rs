@@ -1,0 +1,125 @@
+//! The health model behind `status`, `doctor`, the metrics and the console.
+//!
+//! Health is the worst verdict among the checks: `warn` is degraded and `fail` is critical. A check that could not
+//! look warns. Expensive work runs in [`monitor`], in scrub or in doctor, and leaves its result in [`Findings`].
+
+mod cluster;
+mod findings;
+mod locate;
+mod monitor;
+mod references;
+mod storage;
+mod walk;
+
+pub(super) use cluster::serve_peers;
+pub(super) use findings::Findings;
+pub(super) use monitor::spawn;
+pub(super) use references::check as check_references;
+
+use super::operations::NodeOperations;
+use super::{doctor, last_backup, overview, power, quarantine, wal};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use stead_client::wire::{Check, Verdict, Warning};
+use stead_module::codes::{self, Code};
+
+/// A local check. It runs every few seconds and on stopped directories, so it must be cheap and must not use the network.
+type CheckFn = fn(&NodeOperations) -> Check;
+
+/// The local checks, each with the error code of its warning. To add a check, add a line.
+const CHECKS: &[(Code, CheckFn)] = &[
+    (codes::KEY_FILE, doctor::private_files),
+    (codes::SETTINGS, doctor::settings),
+    (codes::DISK_FULL, doctor::space),
+    (codes::CLOCK_SKEW, doctor::clock),
+    (codes::STATE_DAMAGED, doctor::views),
+    (codes::BLOCK_DAMAGED, storage::disks),
+    (codes::BLOCK_DAMAGED, storage::blocks),
+    (codes::RAFT_DAMAGED, wal::check),
+    (codes::QUARANTINED, quarantine::check),
+    (codes::BACKUP_DAMAGED, last_backup::check),
+];
+
+/// How long a request waits for the first reference check of this process.
+const FIRST_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a request waits for the other voters.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The results of all checks.
+pub(super) struct Report(Vec<(Code, Check)>);
+
+impl Report {
+    /// The checks that did not pass, critical ones first.
+    pub fn warnings(&self) -> Vec<Warning> {
+        let failed = self.0.iter().filter(|(_, check)| check.verdict != Verdict::Ok);
+        let mut warnings: Vec<_> = failed
+            .map(|(code, check)| Warning {
+                critical: check.verdict == Verdict::Fail,
+                ..overview::warning(*code, check.message.clone(), check.next.clone())
+            })
+            .collect();
+        warnings.sort_by_key(|warning| !warning.critical);
+        warnings
+    }
+
+    pub fn into_checks(self) -> impl Iterator<Item = Check> {
+        self.0.into_iter().map(|(_, check)| check)
+    }
+
+    fn update_metrics(&self, node: &NodeOperations) {
+        let mut levels = BTreeMap::<String, u64>::new();
+        for (_, check) in &self.0 {
+            let level = levels.entry(check.name.clone()).or_default();
+            *level = (*level).max(check.verdict as u64);
+        }
+        let objects = node.findings.references().into_iter().flat_map(|report| {
+            [
+                ("degraded", report.degraded),
+                ("unverified", report.unverified),
+                ("lost", report.lost),
+            ]
+        });
+        let objects = objects.map(|(state, count)| (state.to_owned(), count));
+        node.read.metrics.set_health(levels, objects.collect());
+    }
+}
+
+/// Runs all checks and updates the metrics.
+pub(super) async fn evaluate(node: &NodeOperations) -> Report {
+    evaluate_within(node, QUORUM_TIMEOUT).await
+}
+
+/// [`evaluate`] with another timeout for the quorum check.
+pub(super) async fn evaluate_within(node: &NodeOperations, quorum_timeout: Duration) -> Report {
+    let first_check = tokio::time::timeout(FIRST_CHECK_TIMEOUT, references::first_check(node));
+    // After a timeout, the `blocks` check reports that the references are unverified.
+    let (_, consensus, cluster) = tokio::join!(
+        first_check,
+        doctor::consensus_within(node, quorum_timeout),
+        cluster::checks(node)
+    );
+    let mut report = Report(local_checks(node));
+    report.0.push((codes::UNAVAILABLE, consensus));
+    report.0.extend(cluster);
+    report.update_metrics(node);
+    report
+}
+
+fn local_checks(node: &NodeOperations) -> Vec<(Code, Check)> {
+    let mut checks: Vec<_> = CHECKS.iter().map(|(code, check)| (*code, check(node))).collect();
+    checks.extend(storage::packs(node).map(|check| (codes::BLOCK_DAMAGED, check)));
+    checks.extend(storage::redundancy(node).map(|check| (codes::REDUCED_REDUNDANCY, check)));
+    for (tenant, damage) in node.findings.damaged_logs() {
+        let next = codes::next_step(codes::LOG_DAMAGED);
+        checks.push((
+            codes::LOG_DAMAGED,
+            doctor::fail(&format!("log of {tenant}"), damage, next),
+        ));
+    }
+    checks.extend(node.registry.checks());
+    for warning in power::warnings(node) {
+        let code = codes::find(&warning.code).map_or(codes::POWER, |page| page.code);
+        checks.push((code, doctor::warn("power", warning.what, warning.next)));
+    }
+    checks
+}

@@ -1,0 +1,143 @@
+//! Health checks of the other members: reachability, replica sync, and the problems that they report themselves.
+
+use super::storage::{BLOCKS, REDUNDANCY};
+use crate::doctor::{fail, ok, warn};
+use crate::members;
+use crate::operations::NodeOperations;
+use bytes::Bytes;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_client::wire::{Check, Verdict};
+use stead_cluster::{NodeStatus, RaftLog};
+use stead_event::NodeId;
+use stead_module::codes::{self, Code};
+
+/// The peer request for failed checks. Older releases reject it.
+const HEALTH_REQUEST: &[u8] = br#""Health""#;
+/// Timeout for getting the member list from the leader.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The decoded form of [`HEALTH_REQUEST`].
+#[derive(serde::Deserialize)]
+enum Request {
+    Health,
+}
+
+/// Reports this node's failed checks to its peers.
+pub(crate) fn serve_peers(node: &Arc<NodeOperations>) {
+    let (registry, node) = (&node.registry, node.clone());
+    registry.add_rpc(crate::CORE, move |Request::Health| {
+        // Every node runs the cluster-wide reference check itself, so only a loss is worth forwarding.
+        let is_forwarded = |check: &Check| match check.verdict {
+            Verdict::Ok => false,
+            Verdict::Warn => ![BLOCKS, REDUNDANCY].contains(&check.name.as_str()),
+            Verdict::Fail => true,
+        };
+        let checks = super::local_checks(&node).into_iter().map(|(_, check)| check);
+        std::future::ready(Ok(checks.filter(is_forwarded).collect::<Vec<_>>()))
+    });
+}
+
+/// Returns no checks for a single node.
+pub(super) async fn checks(node: &NodeOperations) -> Vec<(Code, Check)> {
+    let unknown = |reason: &str, next: &str| {
+        let message = format!("the state of the other nodes is unknown: {reason}");
+        vec![(codes::NODE_OFFLINE, warn("nodes", message, next))]
+    };
+    let raft = match &node.running {
+        Some(running) if running.raft.block_placement().is_some() => &running.raft,
+        None if !matches!(members::read(&node.data), Ok(None)) => {
+            return unknown(
+                "this member is stopped",
+                "start it, or run this command on another member",
+            );
+        }
+        _ => return Vec::new(),
+    };
+    let members = tokio::time::timeout(LEADER_TIMEOUT, raft.nodes())
+        .await
+        .unwrap_or_default();
+    if members.iter().all(|member| member.up.is_none()) {
+        return unknown("no leader is reachable", "check the network and the other nodes");
+    }
+    let online: Vec<_> = members.iter().filter(|member| member.up == Some(true)).collect();
+    let peers = online.iter().filter(|member| member.node != node.read.node);
+    let peers: Vec<_> = peers.map(|member| member.node.clone()).collect();
+    let (sync, reported) = tokio::join!(
+        replication(raft, &online, &peers),
+        peer_problems(raft, &online, &peers)
+    );
+    let mut checks = vec![
+        (codes::NODE_OFFLINE, reachability(node, &members)),
+        (codes::REDUCED_REDUNDANCY, sync),
+    ];
+    checks.extend(reported.into_iter().map(|check| (codes::PEER_UNHEALTHY, check)));
+    checks
+}
+
+fn reachability(node: &NodeOperations, members: &[NodeStatus]) -> Check {
+    let absent = members.iter().filter(|member| member.up != Some(true));
+    let (asleep, offline): (Vec<_>, Vec<_>) = absent.partition(|member| member.asleep);
+    let online = members.len() - asleep.len() - offline.len();
+    let mut message = format!("{online}/{} nodes online", members.len());
+    for (state, members) in [("asleep", &asleep), ("offline", &offline)] {
+        if !members.is_empty() {
+            message += &format!("; {state}: {}", names(members));
+        }
+    }
+    let next = "start the offline nodes, or replace them: see `stead guide replacing-a-node`";
+    if offline.is_empty() {
+        ok("nodes", message)
+    } else if node
+        .findings
+        .references()
+        .is_some_and(|report| report.unverified > 0)
+    {
+        fail(
+            "nodes",
+            format!("{message}; some data is unreadable without them"),
+            next,
+        )
+    } else {
+        warn("nodes", message, next)
+    }
+}
+
+async fn replication(raft: &RaftLog, online: &[&NodeStatus], peers: &[NodeId]) -> Check {
+    let in_sync = raft.in_sync(peers).await;
+    let is_syncing =
+        |member: &&NodeStatus| !member.witness && !member.asleep && !in_sync.contains(&member.node);
+    let syncing: Vec<_> = online.iter().copied().filter(is_syncing).collect();
+    if syncing.is_empty() {
+        return ok("replication", "all online nodes are in sync");
+    }
+    let message = format!("replicas are not verified yet on {}", names(&syncing));
+    warn(
+        "replication",
+        message,
+        "wait for the sync to finish; `stead node list` shows its progress",
+    )
+}
+
+/// A peer's problem degrades this node's health. Lost data is critical on every node.
+async fn peer_problems(raft: &RaftLog, online: &[&NodeStatus], peers: &[NodeId]) -> Vec<Check> {
+    let mut problems = Vec::new();
+    for (peer, reply) in raft.query_peers(peers, Bytes::from_static(HEALTH_REQUEST)).await {
+        let member = online.iter().copied().find(|member| member.node == peer);
+        let name = names(member.as_slice());
+        for check in serde_json::from_slice::<Vec<Check>>(&reply).unwrap_or_default() {
+            let verdict = if check.name == BLOCKS { fail } else { warn };
+            let message = format!("node {name}, {}: {}", check.name, check.message);
+            problems.push(verdict("peers", message, format!("on {name}: {}", check.next)));
+        }
+    }
+    problems
+}
+
+fn names(members: &[&NodeStatus]) -> String {
+    let names = members.iter().map(|member| match member.label.as_str() {
+        "" => member.node.short().to_string(),
+        label => label.to_owned(),
+    });
+    names.collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,164 @@
+//! Looks blocks up in the local index and on peers, and classifies the result.
+
+use crate::operations::{NodeOperations, Running};
+use crate::wants::BucketWants;
+use futures::future::join_all;
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_block::{BlockError, LocalStore};
+use stead_client::wire::Availability;
+use stead_cluster::{BlockPlacement, RaftLog, StoppedNode, Wants};
+use stead_event::{Cid, NodeId, cids};
+use stead_gateway::ObjectError;
+use stead_runtime::blocking;
+
+/// How long to wait for the views to reach the leader's position.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The places that one reference check can query.
+pub(super) struct Locator {
+    pub store: LocalStore,
+    own: NodeId,
+    /// `None` on a stopped directory.
+    raft: Option<Arc<RaftLog>>,
+    /// `None` on a single node.
+    placement: Option<BlockPlacement>,
+    /// Data nodes to query. A peer is dropped after its first failure.
+    peers: Vec<NodeId>,
+    asleep: Vec<NodeId>,
+    wal_blocks: HashSet<Cid>,
+    /// Whether a block that is not found is lost: every data node replied, and the views are current.
+    conclusive: bool,
+    /// Whether the placement of data blocks is known. It depends on tree blocks, which a stopped member may lack.
+    leaves_placed: bool,
+}
+
+impl Locator {
+    pub async fn new(node: &NodeOperations) -> Result<Self, ObjectError> {
+        let mut locator = Self {
+            store: node.read.store.clone(),
+            own: node.read.node.clone(),
+            raft: None,
+            placement: None,
+            peers: Vec::new(),
+            asleep: Vec::new(),
+            wal_blocks: HashSet::new(),
+            conclusive: true,
+            leaves_placed: true,
+        };
+        match &node.running {
+            Some(running) => locator.find_peers(running).await,
+            None => locator.read_raft_directory(node).await?,
+        }
+        Ok(locator)
+    }
+
+    async fn find_peers(&mut self, running: &Running) {
+        self.raft = Some(running.raft.clone());
+        self.placement = running.raft.block_placement();
+        if self.placement.is_none() {
+            return;
+        }
+        // Stale views may still list objects whose blocks the peers have collected.
+        let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, running.write.caught_up()).await;
+        self.conclusive = matches!(caught_up, Ok(Ok(())));
+        for member in running.raft.nodes().await {
+            if member.witness || member.node == self.own {
+                continue;
+            }
+            if member.up.unwrap_or(!member.asleep) {
+                self.peers.push(member.node);
+            } else {
+                self.conclusive = false;
+                self.asleep.extend(member.asleep.then_some(member.node));
+            }
+        }
+    }
+
+    async fn read_raft_directory(&mut self, node: &NodeOperations) -> Result<(), ObjectError> {
+        let (dir, read) = (node.data.join("raft"), node.read.clone());
+        let (stopped, leaves_placed) = blocking(move || {
+            let mut placed = true;
+            let policy = BucketWants::new(read.views.clone(), read.store.clone());
+            let classes = || {
+                Wants::classes(&policy)
+                    .inspect_err(|_| placed = false)
+                    .unwrap_or_default()
+            };
+            (
+                StoppedNode::read(&dir, &read.node, read.views.applied(), classes),
+                placed,
+            )
+        })
+        .await;
+        let is_single = matches!(crate::members::read(&node.data), Ok(None));
+        match stopped {
+            Ok(stopped) => (self.placement, self.wal_blocks) = (stopped.placement, stopped.wal_blocks),
+            // A single node needs no placement, so its packs can still be checked.
+            Err(error) if is_single => tracing::warn!(%error, "cannot read the write-ahead log"),
+            Err(error) => {
+                return Err(ObjectError::Internal(format!(
+                    "cannot read the membership: {error}"
+                )));
+            }
+        }
+        self.leaves_placed = leaves_placed;
+        self.conclusive = self.placement.is_none();
+        Ok(())
+    }
+
+    pub fn has_peers(&self) -> bool {
+        !self.peers.is_empty()
+    }
+
+    pub fn is_running_alone(&self) -> bool {
+        self.raft.is_some() && self.placement.is_none()
+    }
+
+    /// Counts the nodes that store each block.
+    pub async fn count(&mut self, cids: &[Cid]) -> Result<Vec<usize>, BlockError> {
+        let (store, batch) = (self.store.clone(), cids.to_vec());
+        let local = blocking(move || store.has_each(&batch)).await?;
+        let local = local.into_iter().zip(cids);
+        let mut counts: Vec<usize> = local
+            .map(|(found, cid)| usize::from(found || self.wal_blocks.contains(cid)))
+            .collect();
+        let Some(raft) = self.raft.as_ref().filter(|_| !cids.is_empty()) else {
+            return Ok(counts);
+        };
+        let replies = join_all(self.peers.iter().map(|peer| raft.peer_has(peer, cids))).await;
+        for (peer, reply) in std::mem::take(&mut self.peers).into_iter().zip(replies) {
+            let Some(found) = reply else {
+                self.conclusive = false;
+                continue;
+            };
+            self.peers.push(peer);
+            for (count, found) in counts.iter_mut().zip(found) {
+                *count += usize::from(found);
+            }
+        }
+        Ok(counts)
+    }
+
+    /// Classifies a block that is on `found` nodes and whose policy requires `replicas`.
+    pub fn classify(&self, cid: &Cid, found: usize, replicas: usize) -> Availability {
+        if found >= replicas {
+            return Availability::Intact;
+        }
+        if found == 0 && self.conclusive {
+            return Availability::Lost;
+        }
+        let owners = self.placement.iter().flat_map(|placement| placement.owners(cid));
+        let is_expected = |owner: &NodeId| match self.raft {
+            Some(_) => !self.asleep.contains(owner),
+            None => *owner == self.own && (self.leaves_placed || cid.codec() != cids::RAW),
+        };
+        match (found, owners.filter(is_expected).count()) {
+            (0, 0) => Availability::Skipped,
+            (0, _) => Availability::Unverified,
+            (found, expected) if found < expected => Availability::Degraded,
+            _ => Availability::Intact,
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Health checks of disks, packs and referenced blocks.
+
+use crate::doctor::{fail, ok, warn};
+use crate::operations::NodeOperations;
+use stead_block::DirectoryState;
+use stead_client::wire::{Availability, Check, DamagedBlock, ReferenceReport};
+use stead_module::text::{count, size};
+
+/// Names of the checks that report the cluster-wide reference check.
+pub(super) const BLOCKS: &str = "blocks";
+pub(super) const REDUNDANCY: &str = "redundancy";
+/// Objects that a message names.
+const EXAMPLES: usize = 3;
+const REPAIR_PACKS: &str = "check the disk and upload any lost objects again; then run `stead scrub`, which rewrites \
+                            damaged packs if there is free space. `stead gc` removes unreferenced damaged blocks";
+
+/// Whether every configured block directory is usable. The `blocks` check reports the effect on data.
+pub(super) fn disks(node: &NodeOperations) -> Check {
+    if let Err(error) = node.read.store.check_writable() {
+        return fail(
+            "disks",
+            error.to_string(),
+            "check the kernel log for disk errors, then restart the node",
+        );
+    }
+    let open = node.read.store.directories();
+    let configured = &node.live.begun().storage.blocks;
+    let problems: Vec<String> = configured
+        .iter()
+        .filter_map(|path| {
+            let problem = match open.iter().find(|dir| dir.path == *path).map(|dir| dir.state) {
+                Some(DirectoryState::Failed) => "has failed",
+                Some(DirectoryState::Away) => "is offline",
+                Some(_) if !path.is_dir() => "no longer exists",
+                Some(_) => return None,
+                None => "is not in use",
+            };
+            Some(format!("{} {problem}", path.display()))
+        })
+        .collect();
+    if problems.is_empty() {
+        let total = configured.len() + 1;
+        return ok("disks", format!("{total}/{total} block directories online"));
+    }
+    let next = "mount the disk and restart the node; if the disk is permanently lost, remove it from storage.blocks first";
+    warn("disks", problems.join(", "), next)
+}
+
+/// Reports open packs that were deleted or truncated, and unrepaired damage from the last scrub.
+pub(super) fn packs(node: &NodeOperations) -> Option<Check> {
+    let store = &node.read.store;
+    let unlinked = store.unlinked_packs();
+    if let Some(first) = unlinked.first() {
+        let files = count(unlinked.len() as u64, "pack file");
+        let message = format!(
+            "{files} deleted or moved while in use, including {}",
+            first.display()
+        );
+        return Some(fail(
+            "packs",
+            message,
+            "do not stop the node: run `stead scrub` to copy the blocks out of the open files",
+        ));
+    }
+    let corrupt = store.check_packs();
+    if let Some(first) = corrupt.first() {
+        let files = count(corrupt.len() as u64, "pack file");
+        let message = format!(
+            "{files} truncated or overwritten while in use, including {}",
+            first.display()
+        );
+        return Some(warn("packs", message, REPAIR_PACKS));
+    }
+    let is_unrepaired = |block: &&DamagedBlock| match block.cid.as_ref().and_then(|cid| cid.parse().ok()) {
+        Some(cid) => store.is_damaged(&cid).unwrap_or(true),
+        None => store.has_pack(block.pack),
+    };
+    let scrub = node.scrubs.last().map(|last| last.result).unwrap_or_default();
+    let damaged = scrub.damaged.iter().filter(is_unrepaired).count() as u64;
+    if damaged > 0 {
+        let message = format!(
+            "{} from the last scrub not repaired",
+            count(damaged, "damaged block")
+        );
+        return Some(warn("packs", message, REPAIR_PACKS));
+    }
+    None
+}
+
+/// Whether every referenced block exists.
+pub(super) fn blocks(node: &NodeOperations) -> Check {
+    let Some(report) = node.findings.references() else {
+        return match &*node.findings.latest.borrow() {
+            Some(Err(error)) => {
+                let verdict = if node.running.is_some() { warn } else { fail };
+                verdict(
+                    BLOCKS,
+                    format!("the reference check failed: {error}"),
+                    "fix the cause and run `stead doctor`",
+                )
+            }
+            _ => warn(
+                BLOCKS,
+                "the reference check has not finished",
+                "run `stead doctor` to wait for its result",
+            ),
+        };
+    };
+    if report.lost > 0 {
+        let message = format!(
+            "blocks are lost: {}",
+            examples(&report, Availability::Lost, report.lost)
+        );
+        return match report.lost_live {
+            0 => warn(
+                BLOCKS,
+                message,
+                "no current object is lost; run `stead scrub` for the list. Lost history expires with gc.retention_days",
+            ),
+            _ => fail(
+                BLOCKS,
+                message,
+                "run `stead scrub` for the list; reattach the missing packs or disk, or upload the objects again",
+            ),
+        };
+    }
+    if report.unverified > 0 {
+        let names = examples(&report, Availability::Unverified, report.unverified);
+        return match node.running {
+            Some(_) => warn(
+                BLOCKS,
+                format!("blocks were not found on the reachable nodes: {names}"),
+                "bring the offline nodes back; they may store these blocks",
+            ),
+            None => fail(
+                BLOCKS,
+                format!("blocks that belong on this node are missing: {names}"),
+                "start the node so that it can fetch them from its peers, then run `stead scrub`",
+            ),
+        };
+    }
+    let stat = node.read.store.stat();
+    let skipped = match report.skipped {
+        0 => String::new(),
+        skipped => format!(", {skipped} not fully checked"),
+    };
+    let scrub = node.scrubs.last().map_or("no scrub recorded".to_owned(), |last| {
+        format!("last scrub {}", last.at.to_datetime().date())
+    });
+    let (blocks, checked) = (
+        count(stat.blocks, "block"),
+        count(report.total - report.skipped, "reference"),
+    );
+    ok(
+        BLOCKS,
+        format!(
+            "{blocks}, {}; {checked} found at the last check{skipped}; {scrub}",
+            size(stat.bytes)
+        ),
+    )
+}
+
+/// Whether all data has the replicas and shards that its policy requires, as far as the cluster's size allows.
+pub(super) fn redundancy(node: &NodeOperations) -> Option<Check> {
+    // Without a report, or with missing data, `blocks` describes the problem.
+    let report = node.findings.references()?;
+    if report.degraded == 0 {
+        return report
+            .is_ok()
+            .then(|| ok(REDUNDANCY, "the last check found no missing replica or shard"));
+    }
+    let names = examples(&report, Availability::Degraded, report.degraded);
+    let next = "bring offline nodes and disks back; running nodes repair replicas automatically";
+    Some(warn(REDUNDANCY, format!("redundancy is reduced: {names}"), next))
+}
+
+fn examples(report: &ReferenceReport, state: Availability, total: u64) -> String {
+    let affected = report.affected.iter().filter(|object| object.state == state);
+    let names: Vec<_> = affected.take(EXAMPLES).map(ToString::to_string).collect();
+    match total.saturating_sub(names.len() as u64) {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
+    }
+}

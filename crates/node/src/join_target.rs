@@ -1,0 +1,273 @@
+//! Whom a node asks to be let in: what is typed behind `--join`.
+//!
+//! Owns: how that is read, and how a member is found by it. Promises: it is found within a bound, or the reader is told what
+//! to do. Never: believes who answers; the code that a person compares is for that.
+
+use super::members::failure;
+use crate::settings;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::str::FromStr;
+use std::time::Duration;
+use stead_cluster::{NotFound, Ticket};
+use stead_module::Failure;
+use stead_module::codes;
+
+/// How long a cluster is looked for nearby.
+const NEARBY: Duration = Duration::from_secs(20);
+/// How long the system may take to look a host's name up.
+const LOOK_UP: Duration = Duration::from_secs(10);
+/// Addresses of one host that are tried.
+const ADDRESSES: usize = 4;
+/// The longest name that a host can have.
+const HOST: usize = 253;
+
+/// The member through which a node joins a cluster. Parses from a ticket or an address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum JoinTarget {
+    /// One of whichever cluster is found nearby.
+    Nearby,
+    /// That of a ticket.
+    Ticket(Ticket),
+    /// Who answers at a host, by name or by address, and at the port of its mesh.
+    At(String, u16),
+}
+
+impl FromStr for JoinTarget {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        if Ticket::is_meant(text) {
+            return text
+                .parse::<Ticket>()
+                .map(Self::Ticket)
+                .map_err(|error| error.to_string());
+        }
+        let wrong = || format!("{text:?} is neither an address (HOST or HOST:PORT) nor a ticket (stead1-…)");
+        let usual = settings::Mesh::default().listen.port();
+        let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']'));
+        let (host, port) = if let Ok(address) = text.parse::<SocketAddr>() {
+            (address.ip().to_string(), address.port())
+        } else if let Ok(ip) = bare.unwrap_or(text).parse::<IpAddr>() {
+            (ip.to_string(), usual)
+        } else if let Some((host, port)) = text.split_once(':') {
+            (host.to_owned(), port.parse::<u16>().map_err(|_| wrong())?)
+        } else {
+            (text.to_owned(), usual)
+        };
+        let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte);
+        if port == 0 || !(1..=HOST).contains(&host.len()) || !host.bytes().all(is_letter) {
+            return Err(wrong());
+        }
+        Ok(Self::At(host, port))
+    }
+}
+
+impl JoinTarget {
+    /// Where the member may be; nothing where that is not known before it is found.
+    pub(super) async fn addresses(&self) -> Vec<SocketAddr> {
+        match self {
+            Self::Nearby => Vec::new(),
+            Self::Ticket(ticket) => ticket.addresses.clone(),
+            Self::At(host, port) => look_up(host, *port).await.unwrap_or_default(),
+        }
+    }
+
+    /// Finds the member, from where this node is to listen for others.
+    pub(super) async fn find(&self, from: IpAddr) -> Result<Ticket, Failure> {
+        let ticket = match self {
+            Self::Nearby => nearby().await?,
+            Self::Ticket(ticket) => ticket.clone(),
+            Self::At(host, port) => at(host, *port, from).await?,
+        };
+        // It would be tried for ever: whoever listens on loopback alone speaks with this machine alone.
+        if from.is_loopback()
+            && let Some(at) = ticket.addresses.first()
+            && !ticket.addresses.iter().any(|at| has_way(from, *at))
+        {
+            return Err(refused(&NotFound::Apart { at: *at, from }));
+        }
+        Ok(ticket)
+    }
+
+    /// The same for a node that is a member already: it may look for the others there, too, and needs nobody to be there.
+    pub(super) async fn hint(&self, from: IpAddr) -> Option<Ticket> {
+        let found = match self {
+            Self::Nearby => return None,
+            Self::Ticket(ticket) => return Some(ticket.clone()),
+            Self::At(host, port) => at(host, *port, from).await,
+        };
+        match found {
+            Ok(ticket) => Some(ticket),
+            Err(failure) => {
+                tracing::warn!(
+                    why = failure.message,
+                    "this member looks for the others where they were"
+                );
+                None
+            }
+        }
+    }
+}
+
+/// A member that is found nearby.
+async fn nearby() -> Result<Ticket, Failure> {
+    let found = stead_cluster::find_nearby(NEARBY).await.map_err(failure)?;
+    let at: Vec<String> = found.ticket.addresses.iter().map(ToString::to_string).collect();
+    tracing::info!(member = %found.ticket.node, name = found.label, at = at.join(" "), "a cluster was found nearby");
+    Ok(found.ticket)
+}
+
+/// The addresses of a host.
+async fn look_up(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
+    let looked_up = tokio::time::timeout(LOOK_UP, tokio::net::lookup_host((host, port))).await;
+    let looked_up = looked_up.map_err(|_| format!("nobody said one within {LOOK_UP:?}"))?;
+    Ok(looked_up.map_err(|error| error.to_string())?.collect())
+}
+
+/// The member that answers at a host.
+async fn at(host: &str, port: u16, from: IpAddr) -> Result<Ticket, Failure> {
+    let unknown = |why: String| {
+        Failure::new(codes::CLUSTER, format!("no address of {host:?} is known: {why}"))
+            .next("say its IP address, or take a ticket: `stead ticket` on the member prints one (stead1-…)")
+    };
+    let mut addresses = look_up(host, port).await.map_err(unknown)?;
+    // The mesh speaks one of the two protocols; an address of the other says only that it is of the other.
+    addresses.sort_by_key(|address| address.is_ipv4() != from.is_ipv4());
+    let mut first = None;
+    for address in addresses.into_iter().take(ADDRESSES) {
+        match stead_cluster::find_at(address, from).await {
+            Ok(found) => {
+                tracing::info!(member = %found.ticket.node, name = found.label, at = %address, "a member answers there");
+                return Ok(found.ticket);
+            }
+            Err(error) => first = first.or(Some(error)),
+        }
+    }
+    Err(match first {
+        Some(error) => refused(&error),
+        None => unknown("it has none".into()),
+    })
+}
+
+/// Why nobody was found, and what to do.
+fn refused(error: &NotFound) -> Failure {
+    let next = match error {
+        NotFound::Silent { .. } => "run `stead ticket` on the member: it opens that port, and the ticket joins as well (the \
+             only way where `mesh.announce` is off). A member that listens on 127.0.0.1 is reached by no other machine: start \
+             it with `--listen ADDRESS:7300`"
+            .to_owned(),
+        NotFound::Stranger { .. } => "say the port of the member's `mesh.listen`, which is five after S3's, or take a ticket: \
+             `stead ticket` there"
+            .to_owned(),
+        NotFound::Apart { at, .. } => {
+            let own = towards(*at).map(|own| SocketAddr::new(own, 7300).to_string());
+            let own = own.unwrap_or_else(|| "ADDRESS:7300".to_owned());
+            format!("say where others reach this machine: --listen {own}")
+        }
+    };
+    Failure::new(codes::CLUSTER, error.to_string()).next(next)
+}
+
+/// Whether anything leads from an address of this machine to another one. Nothing is sent.
+pub(super) fn has_way(from: IpAddr, at: SocketAddr) -> bool {
+    if from == Ipv6Addr::LOCALHOST {
+        // Linux connects from there to any address, and what is sent to another machine is lost.
+        return at.is_ipv6() && (at.ip().is_loopback() || towards(at) == Some(at.ip()));
+    }
+    let socket = UdpSocket::bind((from, 0));
+    socket.and_then(|socket| socket.connect(at)).is_ok()
+}
+
+/// What stands for all addresses of this machine, in the protocol of that one.
+pub(super) fn all_like(address: IpAddr) -> IpAddr {
+    match address {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    }
+}
+
+/// The address of this machine from which an address is reached. Nothing is sent.
+fn towards(at: SocketAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind((all_like(at.ip()), 0)).ok()?;
+    socket.connect(at).ok()?;
+    socket.local_addr().ok().map(|own| own.ip())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_are_read_with_the_usual_port_where_none_is_said() {
+        let read = |text: &str| match text.parse::<JoinTarget>() {
+            Ok(JoinTarget::At(host, port)) => format!("{host} {port}"),
+            other => panic!("{text}: {other:?}"),
+        };
+        assert_eq!(read("192.168.1.10"), "192.168.1.10 7305");
+        assert_eq!(read(" 192.168.1.10:9\n"), "192.168.1.10 9");
+        assert_eq!(read("fd00::2"), "fd00::2 7305");
+        assert_eq!(read("[fd00::2]"), "fd00::2 7305");
+        assert_eq!(read("[fd00::2]:9"), "fd00::2 9");
+        assert_eq!(read("attic"), "attic 7305");
+        assert_eq!(read("attic.home.arpa:7405"), "attic.home.arpa 7405");
+    }
+
+    #[test]
+    fn a_ticket_is_one_and_what_is_neither_is_refused() {
+        let ticket = Ticket {
+            node: stead_event::NodeId("ab".repeat(32)),
+            addresses: vec![SocketAddr::from(([10, 0, 0, 1], 7305))],
+        };
+        let word = ticket.to_string();
+        assert_eq!(word.parse::<JoinTarget>(), Ok(JoinTarget::Ticket(ticket)));
+        let long = "a".repeat(HOST + 1);
+        for wrong in [
+            "",
+            "stead1-",
+            &word[..20],
+            "http://10.0.0.1:7300",
+            "10.0.0.1:",
+            "10.0.0.1:0",
+            "10.0.0.1:77777",
+            ":7305",
+            "my server",
+            "[fd00::2",
+            "fd00::2::3",
+            "-- -",
+            long.as_str(),
+        ] {
+            let refused = wrong.parse::<JoinTarget>();
+            assert!(
+                refused.as_ref().is_err_and(|why| why.contains("ticket")),
+                "{wrong:?}: {refused:?}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn who_asks_from_loopback_is_told_to_listen_where_others_are() {
+        let here: IpAddr = Ipv4Addr::LOCALHOST.into();
+        let ticket = |at: &str| Ticket {
+            node: stead_event::NodeId("ab".repeat(32)),
+            addresses: vec![at.parse().unwrap()],
+        };
+        let beyond = ticket("192.0.2.77:7305");
+        for whom in ["192.0.2.77", beyond.to_string().as_str()] {
+            let whom: JoinTarget = whom.parse().unwrap();
+            let failure = whom.find(here).await.unwrap_err();
+            assert!(failure.message.contains("192.0.2.77:7305"), "{failure}");
+            assert!(failure.next.contains("--listen"), "{failure}");
+        }
+        let whom = JoinTarget::Ticket(ticket("[2001:db8::7]:7305"));
+        assert!(whom.find(Ipv6Addr::LOCALHOST.into()).await.is_err());
+        let beside = ticket("127.0.0.2:7305");
+        assert_eq!(
+            JoinTarget::Ticket(beside.clone()).find(here).await.unwrap(),
+            beside
+        );
+        // A member goes on without anybody there.
+        assert_eq!(JoinTarget::Ticket(beyond.clone()).hint(here).await, Some(beyond));
+        assert_eq!(JoinTarget::At("127.0.0.1".into(), 1).hint(here).await, None);
+    }
+}

@@ -1,0 +1,53 @@
+//! Remembers the outcome of backups made through this node, for the health check and the metrics.
+
+use super::doctor;
+use super::operations::NodeOperations;
+use crate::directory::write_private;
+use serde::{Deserialize, Serialize};
+use std::io;
+use stead_client::wire::{Check, LastBackup};
+use stead_event::Timestamp;
+use stead_module::text::moment;
+
+const FILE: &str = "backup.json";
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    last: LastBackup,
+    last_success: Option<Timestamp>,
+}
+
+fn load(node: &NodeOperations) -> Option<Record> {
+    serde_json::from_slice(&std::fs::read(node.data.join(FILE)).ok()?).ok()
+}
+
+pub(super) fn record(node: &NodeOperations, last: LastBackup) -> io::Result<()> {
+    let last_success = last
+        .complete
+        .then_some(last.at)
+        .or_else(|| load(node)?.last_success);
+    write_private(
+        &node.data.join(FILE),
+        &serde_json::to_vec(&Record { last, last_success })?,
+    )
+}
+
+/// Also updates the metric.
+pub(super) fn check(node: &NodeOperations) -> Check {
+    let Some(Record { last, last_success }) = load(node) else {
+        return doctor::ok("backup", "none recorded on this node; see `stead backup --help`");
+    };
+    node.read
+        .metrics
+        .set_last_backup(last_success.unwrap_or_default());
+    let when = format!("{} UTC", moment(last.at));
+    if last.complete {
+        return doctor::ok("backup", format!("last created {when}"));
+    }
+    let next = "repeat `stead backup create` on this node, and follow the next step that it prints";
+    doctor::warn(
+        "backup",
+        format!("the last backup ({when}) failed or is incomplete"),
+        next,
+    )
+}

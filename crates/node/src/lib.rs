@@ -1,0 +1,66 @@
+//! An embeddable Stead node: the log, the block store, consensus and maintenance, extended by modules.
+//!
+//! Start with [`Node::builder`]. The library never exits the process, handles signals or prints.
+
+mod address;
+mod ambient;
+mod background;
+mod ballast;
+mod builder;
+mod clock;
+mod collect;
+pub mod config;
+pub mod directory;
+pub mod disks;
+mod doctor;
+mod drill;
+mod due;
+mod heal;
+mod health;
+mod history_size;
+pub mod inventory;
+mod join_target;
+mod key_files;
+mod last_backup;
+mod listen;
+pub mod machine;
+pub mod members;
+mod modules;
+mod name;
+mod node;
+pub mod offline;
+mod opening;
+pub mod operations;
+mod overview;
+pub mod planner;
+mod power;
+mod probe;
+mod quarantine;
+mod reach;
+mod reclaim;
+pub mod recovery;
+mod removal;
+pub mod restore;
+mod root;
+mod scrub;
+mod seal;
+pub mod selector;
+pub mod settings;
+mod shutdown;
+mod startup;
+mod wal;
+mod wants;
+
+pub use builder::Builder;
+pub use join_target::JoinTarget;
+pub use node::Node;
+pub use root::Root;
+pub use stead_module as module;
+pub use stead_module::Failure;
+
+use ambient::Ambient;
+
+/// The owner of the node's own entries in the module registry.
+const CORE: &str = "core";
+/// How long a task other than a request may take to end.
+const CORE_DRAIN: std::time::Duration = std::time::Duration::from_secs(5);

@@ -1,0 +1,129 @@
+//! Opening what a node stands on, each part over the one before: the directory, blocks, the log and its views, consensus.
+//!
+//! Promises: what does not open says why, and what to do.
+
+use super::Ambient;
+use crate::settings::Settings;
+use std::path::Path;
+use std::sync::Arc;
+use stead_block::{BlockError, LocalOptions, LocalStore};
+use stead_cluster::{ClusterError, ClusterOptions, RaftLog, Together};
+use stead_log::SegmentError;
+use stead_module::codes;
+use stead_module::failure::{self, Failure};
+use stead_runtime::{blocking, free_bytes};
+use stead_view::{Engine, EngineOptions, ViewError};
+
+/// Free space that client writes may not use, in bytes. On a small file system a tenth of it will do.
+pub(super) fn reserve(data: &Path, settings: &Settings) -> u64 {
+    let wanted = settings.storage.reserve_mib << 20;
+    let whole = rustix::fs::statvfs(data).map(|stat| stat.f_blocks.saturating_mul(stat.f_frsize));
+    whole.map_or(wanted, |whole| wanted.min(whole / 10))
+}
+
+pub(super) async fn open_store(
+    data: &Path,
+    settings: &Settings,
+    ambient: &Ambient,
+    read_only: bool,
+) -> Result<LocalStore, Failure> {
+    let (packs, state, space) = (data.join("blocks"), data.join("state"), ambient.space.clone());
+    let options = LocalOptions {
+        more: settings.storage.blocks.clone(),
+        clock: ambient.clock.clone(),
+        tasks: ambient.tasks.clone(),
+        read_only,
+        ..LocalOptions::default()
+    };
+    blocking(move || LocalStore::open(&packs, &state, options, space))
+        .await
+        .map_err(|e| match e {
+            BlockError::Full => full(data),
+            e @ BlockError::Directory { .. } => Failure::new(codes::SETTINGS, format!("storage.blocks: {e}"))
+                .next("name directories that are this node's, or new ones, each once"),
+            e => Failure::new(codes::START, format!("the block store does not open: {e}")),
+        })
+}
+
+type Opened = (Engine, stead_view::Views, stead_log::Tail);
+
+pub(super) async fn open_engine(
+    data: &Path,
+    settings: &Settings,
+    ambient: &Ambient,
+    node: &stead_event::NodeId,
+    store: LocalStore,
+) -> Result<Opened, Failure> {
+    let options = EngineOptions {
+        data: data.to_owned(),
+        node: node.clone(),
+        cache_bytes: settings.storage.cache_mib << 20,
+        rotate_bytes: settings.storage.segment_mib << 20,
+        space: ambient.space.clone(),
+        tasks: ambient.tasks.clone(),
+    };
+    blocking(move || Engine::open(options, store))
+        .await
+        .map_err(|error| engine_failure(data, &error))
+}
+
+/// The error for a log or views that cannot be opened.
+pub(super) fn engine_failure(data: &Path, error: &ViewError) -> Failure {
+    let failure = Failure::new(
+        codes::START,
+        format!("the log and its views do not open: {error}"),
+    );
+    match error {
+        _ if error.is_full() => full(data),
+        ViewError::Log { source, .. } if !matches!(**source, SegmentError::Io { .. }) => {
+            failure.next(codes::next_step(codes::LOG_DAMAGED))
+        }
+        _ => failure,
+    }
+}
+
+pub(super) async fn start_raft(
+    data: &Path,
+    ambient: &Ambient,
+    node: &stead_event::NodeId,
+    engine: Engine,
+    (number, together): (u64, Together),
+) -> Result<Arc<RaftLog>, Failure> {
+    let options = ClusterOptions {
+        number,
+        together: Some(together),
+        ..ClusterOptions::new(
+            data.join("raft"),
+            node.clone(),
+            ambient.clock.clone(),
+            ambient.rng.clone(),
+            ambient.tasks.clone(),
+            ambient.space.clone(),
+        )
+    };
+    stead_cluster::start(options, Box::new(engine))
+        .await
+        .map_err(|e| match e {
+            ClusterError::Full => full(data),
+            ClusterError::Refused(reason) => super::quarantine::failure(data, reason),
+            // As it is asked for: nobody is to start it again.
+            e @ ClusterError::Stopped => Failure {
+                exit: failure::OK,
+                ..Failure::new(codes::START, e.to_string())
+            },
+            e => super::wal::start_failure(&e),
+        })
+}
+
+/// The disk has no room even for a start, which would have to put in place what was acknowledged last.
+fn full(data: &Path) -> Failure {
+    let free = free_bytes(data).map_or_else(|_| "little".to_owned(), stead_module::text::size);
+    let message = format!(
+        "the disk of {} is full ({free} free): what was acknowledged last cannot be put in place",
+        data.display()
+    );
+    Failure::new(codes::DISK_FULL, message).next(
+        "free 16 MiB on that disk and start again; until then commands that read (`stead ls`, `cat`, `cp`) work on \
+         the directory itself",
+    )
+}

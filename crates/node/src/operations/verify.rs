@@ -1,0 +1,111 @@
+//! Whether the log is what it was: its chain, and what a checkpoint signed.
+
+use super::NodeOperations;
+use stead_client::wire;
+use stead_event::{ChainHead, Position, Tenant};
+use stead_gateway_api::{ApiError, Progress};
+use stead_log::{Checkpoint, CheckpointError};
+use stead_runtime::blocking;
+
+impl NodeOperations {
+    /// Checks one tenant's chain; damage is part of the answer, not an error.
+    pub(crate) async fn verify_log(
+        &self,
+        tenant: Tenant,
+        progress: Progress,
+    ) -> Result<wire::VerifiedLog, ApiError> {
+        let (dir, whose) = (self.log_dir(), tenant.clone());
+        // Not the end of the files themselves: a log that was cut off would be compared with what is left.
+        let expected = self.read.views.expected(&tenant);
+        let total = expected.seq;
+        let verified = blocking(move || {
+            let mut told = 0;
+            stead_log::verify_with(&dir, &whose, Some(expected), &mut |at| {
+                if at >= told + 4096 {
+                    told = at;
+                    progress(wire::Progress { done: at, total });
+                }
+            })
+        })
+        .await;
+        let mut log = wire::VerifiedLog {
+            tenant: tenant.to_string(),
+            position: expected.seq,
+            head: expected.cid.map(|cid| cid.to_string()),
+            segments: 0,
+            damage: None,
+        };
+        match verified {
+            Ok(verified) => log.segments = verified.segments,
+            Err(error) => log.damage = Some(error.to_string()),
+        }
+        self.findings.record_log(&log.tenant, log.damage.clone()).await;
+        Ok(log)
+    }
+
+    /// Verifies the logs with recorded damage again, or `all` logs, and updates the findings.
+    pub(crate) async fn reverify_logs(&self, all: bool) {
+        let damaged = self.findings.damaged_logs();
+        for tenant in self.read.views.tenants() {
+            if (all || damaged.contains_key(tenant.as_str()))
+                && let Err(error) = self.verify_log(tenant, std::sync::Arc::new(|_| {})).await
+            {
+                tracing::warn!(%error, "cannot verify the log");
+            }
+        }
+    }
+
+    /// Whether the log still has the line that a checkpoint signed, and a whole chain below it: that the
+    /// line is there says nothing of those before it unless each names the next.
+    pub(super) async fn check(
+        &self,
+        text: String,
+        progress: Progress,
+    ) -> Result<wire::CheckpointVerdict, ApiError> {
+        let checkpoint = Checkpoint::from_line(&text).map_err(|e| {
+            ApiError::invalid(format!("the file does not hold a checkpoint: {e}"))
+                .next("give a file that `stead log checkpoint` wrote, unchanged")
+        })?;
+        let (tail, of) = (self.read.tail.clone(), checkpoint.clone());
+        let held = blocking(move || of.against(&tail)).await;
+        let why = match held {
+            Ok(()) => None,
+            Err(CheckpointError::Log(error)) => Some(format!("the log cannot be read there: {error}")),
+            Err(error) => Some(error.to_string()),
+        };
+        let why = match why {
+            Some(why) => Some(why),
+            None => self.below(&checkpoint, progress).await,
+        };
+        Ok(wire::CheckpointVerdict {
+            ok: why.is_none(),
+            position: checkpoint.position,
+            own: checkpoint.node == self.read.node,
+            node: checkpoint.node.to_string(),
+            why,
+        })
+    }
+
+    /// What is wrong with the chain up to a checkpoint whose own line is there; `None` where nothing is.
+    async fn below(&self, checkpoint: &Checkpoint, progress: Progress) -> Option<String> {
+        let (dir, of) = (self.log_dir(), checkpoint.clone());
+        let total = of.position;
+        let verified = blocking(move || {
+            let expected = ChainHead {
+                seq: of.position,
+                cid: Some(of.head),
+            };
+            let mut tell = |done: Position| {
+                if done.is_multiple_of(4096) {
+                    progress(wire::Progress { done, total });
+                }
+            };
+            stead_log::verify_with(&dir, &of.tenant, Some(expected), &mut tell)
+        })
+        .await;
+        let broken = verified.err()?;
+        Some(format!(
+            "its own line is as it was signed, but the chain below it is broken: {broken}"
+        ))
+    }
+}

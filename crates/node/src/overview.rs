@@ -1,0 +1,74 @@
+//! What the overview and the health page tell: facts, warnings, and what upkeep found last.
+//!
+//! Never: reads anything back; that is `doctor`'s and the scrub's.
+
+use super::operations::NodeOperations;
+use std::sync::{MutexGuard, PoisonError};
+use stead_client::wire;
+use stead_module::codes::Code;
+
+/// Who the node is.
+pub(super) fn facts(node: &NodeOperations) -> wire::NodeFacts {
+    wire::NodeFacts {
+        id: node.read.node.to_string(),
+        release: env!("CARGO_PKG_VERSION").to_owned(),
+        uptime_s: node.uptime().as_secs(),
+        started: node.started,
+        endpoints: node.public_endpoints(),
+    }
+}
+
+fn found(node: &NodeOperations) -> MutexGuard<'_, wire::Upkeep> {
+    node.found.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Remembers a scrub.
+pub(super) fn scrubbed(node: &NodeOperations, result: &wire::Scrubbed) {
+    found(node).scrub = Some(wire::LastScrub {
+        at: node.read.now(),
+        result: result.clone(),
+    });
+}
+
+/// Remembers a collection.
+pub(super) fn collected(node: &NodeOperations, result: &wire::Collected) {
+    if !result.dry_run {
+        found(node).gc = Some(wire::LastCollect {
+            at: node.read.now(),
+            result: result.clone(),
+        });
+    }
+}
+
+/// What upkeep found last.
+pub(super) fn upkeep(node: &NodeOperations) -> wire::Upkeep {
+    let segments = node.read.views.segments();
+    let sealed = |tenant: &_| segments.as_ref().ok()?.sealed(tenant).ok();
+    let tenants = node.read.views.tenants();
+    wire::Upkeep {
+        checkpoint: node.raft_status().map(|raft| wire::LastCheckpoint {
+            applied: raft.applied.unwrap_or_default(),
+            durable: raft.durable.unwrap_or_default(),
+            wal_bytes: raft.wal_bytes,
+            position: node.read.views.position(&node.read.tenant),
+        }),
+        sealed_segments: tenants
+            .iter()
+            .filter_map(sealed)
+            .map(|segments| segments.len() as u64)
+            .sum(),
+        ..found(node).clone()
+    }
+}
+
+pub(super) fn warning(code: Code, what: String, next: String) -> wire::Warning {
+    let code = code.to_string();
+    let explain = format!("/api/v1/explain/{code}");
+    wire::Warning {
+        code,
+        what,
+        next,
+        explain,
+        critical: false,
+    }
+}

@@ -1,0 +1,123 @@
+//! Puts this machine to sleep when nobody uses it.
+//!
+//! Promises: it sleeps only after whoever leads has let it, which is when nothing that is promised needs it, and not while
+//! its blocks are read back or are due to be. Never: wakes it; a magic packet does.
+
+use crate::Ambient;
+use crate::operations::NodeOperations;
+use crate::settings::{Settings, Sleep};
+use std::sync::Arc;
+use std::time::Duration;
+use stead_cluster::RaftLog;
+use stead_gateway::ReadContext;
+use stead_runtime::TaskKind;
+use tokio::process::Command;
+
+/// How often it is looked whether the node is used.
+const LOOK: Duration = Duration::from_secs(5);
+/// How long after a no it is asked again.
+const AGAIN: Duration = Duration::from_secs(20);
+/// Bytes between two looks that are a transfer, and not somebody who reads the metrics.
+const TRANSFER: u64 = 1 << 20;
+/// How long the machine has to fall asleep.
+const FALLS: Duration = Duration::from_secs(60);
+/// A second that took so long was slept through, in microseconds.
+const SLEPT_MICROS: i64 = 6_000_000;
+
+/// Begins to look, where the settings want it.
+pub(super) fn spawn(ambient: &Ambient, settings: &Settings, operations: &Arc<NodeOperations>) {
+    let power = &settings.power;
+    let (Sleep::Idle, Some(running)) = (power.sleep, &operations.running) else {
+        return;
+    };
+    let after = Duration::from_secs(power.sleep_after_minutes * 60);
+    let (raft, read, command) = (
+        running.raft.clone(),
+        operations.read.clone(),
+        power.sleep_command.clone(),
+    );
+    let scrubs = operations.scrubs.clone();
+    let mut stop = ambient.tasks.shutdown_signal();
+    ambient.tasks.spawn(TaskKind::Background, "sleep", async move {
+        let mut since = read.clock.instant();
+        let mut before = Use::of(&raft, &read);
+        let mut refused = None;
+        loop {
+            tokio::select! {
+                () = tokio::time::sleep(LOOK) => {}
+                () = stop.wait() => return,
+            }
+            let now = Use::of(&raft, &read);
+            // The blocks have to be read back at some time, and only a machine that is awake can do it.
+            if now.is_more_than(&before) || scrubs.are_on_or_due(read.now()) {
+                since = read.clock.instant();
+            }
+            before = now;
+            let now = read.clock.instant();
+            let was_refused = refused.is_some_and(|at| now.duration_since(at) < AGAIN);
+            if now.duration_since(since) < after || was_refused {
+                continue;
+            }
+            match raft.lie_down().await {
+                Ok(()) => {
+                    fall_asleep(&read, &command).await;
+                    raft.is_awake();
+                    since = read.clock.instant();
+                }
+                Err(why) => {
+                    refused = Some(now);
+                    tracing::debug!(%why, "nobody uses this node, and it is to stay awake");
+                }
+            }
+        }
+    });
+}
+
+/// How much a node was used since its start.
+struct Use {
+    /// Requests, and what other nodes wanted.
+    count: u64,
+    bytes: u64,
+}
+
+impl Use {
+    fn of(raft: &RaftLog, read: &ReadContext) -> Self {
+        let totals = read.metrics.totals();
+        Self {
+            count: totals.used + raft.served(),
+            bytes: totals.sent + totals.received,
+        }
+    }
+
+    fn is_more_than(&self, before: &Self) -> bool {
+        self.count > before.count || self.bytes - before.bytes > TRANSFER
+    }
+}
+
+/// Runs the command and returns when the machine is awake again, or did not fall asleep. While it sleeps nothing runs
+/// here, so it is seen by the clock on the wall.
+async fn fall_asleep(read: &ReadContext, command: &str) {
+    tracing::info!(command, "nobody uses this node: it goes to sleep");
+    let begun = read.clock.instant();
+    let mut last = read.clock.system_micros();
+    let mut child = match Command::new("sh").arg("-c").arg(command).spawn() {
+        Ok(child) => child,
+        Err(error) => {
+            return tracing::warn!(%error, "the command that puts this machine to sleep does not run");
+        }
+    };
+    while read.clock.instant().duration_since(begun) < FALLS {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let now = read.clock.system_micros();
+        if now - last > SLEPT_MICROS {
+            return tracing::info!(seconds = (now - last) / 1_000_000, "this node is awake again");
+        }
+        last = now;
+        if let Ok(Some(status)) = child.try_wait()
+            && !status.success()
+        {
+            return tracing::warn!(%status, "the command that puts this machine to sleep failed");
+        }
+    }
+    tracing::warn!("this machine did not fall asleep");
+}

@@ -1,0 +1,79 @@
+//! Reclaiming disk space on demand: garbage collection on a full disk, and on all members at once.
+
+use super::operations::NodeOperations;
+use super::{ballast, collect};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_block::CollectOptions;
+use stead_block::local::WriteGuard;
+use stead_client::wire;
+use stead_cluster::NodeStatus;
+use stead_gateway_api::ApiError;
+
+/// Compacting large disks takes hours. An offline member fails much sooner, with its connection.
+const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// Garbage threshold for packs when the operator asks for all space back.
+const THOROUGH_PERCENT: u8 = 1;
+
+/// Peer request, as JSON. Older releases reject it as an unknown variant.
+#[derive(Serialize, Deserialize)]
+enum Request {
+    Collect(wire::Collect),
+}
+
+/// Makes working space for a collection, and protects uploads that start from now on.
+pub(super) fn prepare(node: &NodeOperations) -> WriteGuard {
+    ballast::give_up(&node.data, &node.read.space);
+    node.read.store.protect_writes()
+}
+
+/// The share of garbage above which a pack is compacted.
+pub(super) fn compact_percent(options: &wire::Collect) -> u8 {
+    match (options.retention_secs, options.grace_secs) {
+        (Some(0), Some(0)) => THOROUGH_PERCENT,
+        _ => CollectOptions::default().compact_percent,
+    }
+}
+
+/// Handles collection requests from peers.
+pub(super) fn serve_peers(node: &Arc<NodeOperations>) {
+    let shared = node.clone();
+    node.registry
+        .add_rpc(crate::CORE, move |Request::Collect(options)| {
+            let node = shared.clone();
+            async move {
+                let outcome = collect::run(&node, options).await;
+                Ok(outcome.map_err(|error| format!("{error}. Next step: {}", error.body.next)))
+            }
+        });
+}
+
+/// Collects on every member concurrently, and reports each member's outcome.
+pub(super) async fn on_all_nodes(
+    node: &NodeOperations,
+    options: wire::Collect,
+) -> Result<wire::ClusterCollected, ApiError> {
+    let raft = &node.running()?.raft;
+    let request = serde_json::to_vec(&Request::Collect(options))
+        .map_err(|error| ApiError::internal(error.to_string()))?;
+    let mut replies: BTreeMap<_, _> = raft.errand(request.into(), TIMEOUT).await.into_iter().collect();
+    let report = |member: NodeStatus| {
+        let outcome: Result<wire::Collected, String> = match replies.remove(&member.node) {
+            Some(Ok(reply)) => serde_json::from_slice(&reply).unwrap_or_else(|error| Err(error.to_string())),
+            Some(Err(why)) => Err(format!(
+                "request rejected ({why}). If the node runs an older release, run `stead gc --retention 0s --grace 0s` there"
+            )),
+            None => Err("the node is offline".to_owned()),
+        };
+        wire::NodeCollected {
+            id: member.node.to_string(),
+            name: member.label,
+            error: outcome.as_ref().err().cloned(),
+            result: outcome.ok(),
+        }
+    };
+    let nodes = raft.nodes().await.into_iter().map(report).collect();
+    Ok(wire::ClusterCollected { nodes })
+}

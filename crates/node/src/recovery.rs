@@ -1,0 +1,137 @@
+//! A member that goes on alone, after the others are lost for good: what would be lost with them, and the decision.
+//!
+//! Promises: what is told comes from this node's own directory, which only [`decide`] changes; what only the others could
+//! know is not guessed. Memory does not grow with the number of objects.
+//! Not looked through: uploads that are not complete, and states that are no version any more.
+
+pub mod report;
+
+pub use report::{Losses, LostName, NAMES, Other};
+
+use super::{Ambient, members, offline};
+use crate::config::Live;
+use crate::directory::{Directory, node_id};
+use report::Tally;
+use std::collections::{BTreeMap, HashSet};
+use std::path::Path;
+use stead_block::{DirectoryState, LocalStore};
+use stead_cluster::last_known;
+use stead_event::{Cid, Event, NodeId, Tenant};
+use stead_log::Tail;
+use stead_module::Failure;
+use stead_module::codes;
+use stead_runtime::blocking;
+use stead_view::{Names, VersionEntry, VersionQuery, Views};
+
+/// Versions that are looked at in one go.
+const PAGE: usize = 1000;
+
+type Why = Box<dyn std::error::Error + Send + Sync>;
+
+/// Holds the directory of a member that does not run, so that no node is started on it meanwhile.
+pub fn hold(data: &Path) -> Result<Directory, Failure> {
+    let held = Directory::open(data)?;
+    if members::read(held.path())?.is_some() {
+        return Ok(held);
+    }
+    Err(Failure::new(
+        codes::CLUSTER,
+        format!(
+            "{} was never one of several: it needs nobody to go on",
+            data.display()
+        ),
+    ))
+}
+
+/// Decides that the node goes on alone when it is started.
+pub fn decide(held: &Directory) -> Result<(), Failure> {
+    stead_cluster::decide_to_recover(&held.path().join("raft")).map_err(members::failure)
+}
+
+/// Looks for what would be lost. `progress` is told (versions looked at, versions in all).
+pub async fn losses(
+    held: &Directory,
+    progress: impl FnMut(u64, u64) + Send + 'static,
+) -> Result<Losses, Failure> {
+    let data = held.path().to_owned();
+    let live = Live::load(&data)?;
+    let settings = live.begun();
+    let ambient = Ambient::new(&data, settings);
+    let own = node_id(&held.node_key(&ambient.rng)?);
+    let (store, views, tail) = offline::parts(&data, settings, &ambient).await?;
+    let looked = blocking(move || look(&data, &own, (&store, &views, &tail), progress)).await;
+    looked.map_err(|why| {
+        Failure::new(
+            codes::START,
+            format!("what is here cannot be looked through: {why}"),
+        )
+    })
+}
+
+fn look(
+    data: &Path,
+    own: &NodeId,
+    (store, views, tail): (&LocalStore, &Views, &Tail),
+    progress: impl FnMut(u64, u64),
+) -> Result<Losses, Why> {
+    let mut ends: BTreeMap<Tenant, Event> = BTreeMap::new();
+    for tenant in tail.tenants() {
+        let last = tail.read(&tenant, tail.head(&tenant).seq, 1)?;
+        if let Some(line) = last.last() {
+            ends.insert(tenant, line.event()?);
+        }
+    }
+    let ids = ends.iter().map(|(tenant, event)| (tenant.clone(), event.id));
+    let known = last_known(&data.join("raft"), own, views.applied(), &ids.collect())?;
+    let mut losses = Losses::of(&known, own, &ends);
+    let away = store.directories().into_iter();
+    let away = away.filter(|dir| matches!(dir.state, DirectoryState::Away | DirectoryState::Failed));
+    losses.disks_away = away.map(|dir| dir.path.display().to_string()).collect();
+    let tally = missing(&views.names()?, store, &known.ahead.blocks, progress)?;
+    tally.tell(&mut losses);
+    Ok(losses)
+}
+
+/// Looks for versions that cannot be read from what is here. `beside` are blocks that the next start puts in place.
+fn missing(
+    names: &Names,
+    store: &LocalStore,
+    beside: &HashSet<Cid>,
+    mut progress: impl FnMut(u64, u64),
+) -> Result<Tally, Why> {
+    let buckets = names.buckets()?;
+    let (mut done, mut total) = (0_u64, 0_u64);
+    for (bucket, _) in &buckets {
+        let counts = names.counts(bucket)?;
+        total += counts.objects + counts.versions;
+    }
+    let mut tally = Tally::default();
+    for (bucket, _) in buckets {
+        let mut query = VersionQuery {
+            max: PAGE,
+            ..VersionQuery::default()
+        };
+        loop {
+            let page = names.list_versions(&bucket, &query)?;
+            for VersionEntry { key, latest, record } in page.versions {
+                done += 1;
+                if done.is_multiple_of(64) {
+                    progress(done, total);
+                }
+                let Some(cid) = record.cid else { continue };
+                if beside.contains(&cid) || store.has_file(cid, record.size, record.stripes)? {
+                    continue;
+                }
+                tally.add(LostName {
+                    bucket: bucket.clone(),
+                    version: (!latest).then(|| record.version_id().to_owned()),
+                    bytes: record.size,
+                    key,
+                });
+            }
+            let Some((key, version)) = page.next else { break };
+            (query.key_marker, query.version_marker) = (Some(key), version);
+        }
+    }
+    Ok(tally)
+}

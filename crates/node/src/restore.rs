@@ -1,0 +1,139 @@
+//! Builds the data directory of a new single-node cluster from a backup.
+//!
+//! A backup has no node key, membership or consensus state, and the original's disks, addresses and webhooks are not
+//! applied. The new node therefore cannot reach the original cluster or be mistaken for one of its members.
+
+use super::Ambient;
+use super::opening::{open_engine, open_store};
+use crate::config::{self, Live};
+use crate::directory::binding::{self, Binding};
+use crate::directory::{self, Directory, ROOT_FILE, SECRET_KEY, node_id};
+use crate::settings::{self, Settings};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::{fs, io};
+use stead_backup::{Missing, Progress, Repository, Snapshot, Totals};
+use stead_log::SegmentOptions;
+use stead_module::Failure;
+use stead_module::codes;
+use stead_module::text::count;
+use tokio::task::block_in_place;
+use toml_edit::{DocumentMut, Item};
+
+/// Files that a backup includes, and their names after a restore.
+const FILES: [(&str, &str); 4] = [
+    (SECRET_KEY, SECRET_KEY),
+    (ROOT_FILE, ROOT_FILE),
+    (config::COPY, config::COPY),
+    (settings::FILE, "stead.toml.original"),
+];
+
+/// Reads the key and settings files for a backup.
+pub fn node_files(data: &Path) -> Result<BTreeMap<String, String>, Failure> {
+    let mut files = BTreeMap::new();
+    for (name, _) in FILES {
+        let path = data.join(name);
+        match fs::read_to_string(&path) {
+            Ok(text) => drop(files.insert(name.to_owned(), text)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => {
+                return Err(Failure::io(
+                    format_args!("cannot read {}", path.display()),
+                    &error,
+                ));
+            }
+        }
+    }
+    // A snapshot with invalid settings would verify, but not restore. The node checks the keys.
+    Settings::own(data)?;
+    Ok(files)
+}
+
+/// Restores `snapshot` into `data`. No node starts on the directory until this has succeeded.
+pub async fn run(
+    repository: &Repository,
+    snapshot: &Snapshot,
+    data: &Path,
+    allow_incomplete: bool,
+    progress: Progress<'_>,
+) -> Result<(Totals, Missing), Failure> {
+    if !allow_incomplete {
+        require_complete(&repository.find_missing(snapshot)?)?;
+    }
+    let (prepared, prepared_text) = Settings::own(data)?;
+    let original = snapshot.files.get(settings::FILE).map_or("", String::as_str);
+    let settings = merge_settings(&prepared_text, original).map_err(|error| {
+        Failure::new(
+            codes::SETTINGS,
+            format!("cannot merge the settings: {}", error.message()),
+        )
+    })?;
+    binding::check(data, &prepared.storage.blocks).map_err(|failure| {
+        failure.next("list only new, empty directories in storage.blocks; they may be on the same disks")
+    })?;
+    let directory = Directory::begin_restore(data)?;
+    let mut binding = Binding::acquire(data, &prepared.storage.blocks)?;
+    let saved = FILES
+        .iter()
+        .filter_map(|(name, restored)| Some((*restored, snapshot.files.get(*name)?)));
+    for (name, text) in saved.chain([(settings::FILE, &settings)]) {
+        let path = data.join(name);
+        directory::write_private(&path, text.as_bytes())
+            .map_err(|error| Failure::io(format_args!("cannot write {}", path.display()), &error))?;
+    }
+
+    let live = Live::load(data)?;
+    let settings = live.begun();
+    let ambient = Ambient::new(data, settings);
+    let store = open_store(data, settings, &ambient, false).await?;
+    binding.advance(false)?;
+    let rotate_bytes = settings.storage.segment_mib << 20;
+    let (copied, missing) = block_in_place(|| {
+        repository.restore_log(snapshot, &data.join("log"), SegmentOptions { rotate_bytes })?;
+        repository.restore_blocks(snapshot, &store, progress)
+    })?;
+    if !allow_incomplete {
+        require_complete(&missing)?;
+    }
+    // Building the views proves that this release understands the log.
+    let node = node_id(&directory.node_key(&ambient.rng)?);
+    open_engine(data, settings, &ambient, &node, store).await?;
+    directory.finish_restore()?;
+    Ok((copied, missing))
+}
+
+fn require_complete(missing: &Missing) -> Result<(), Failure> {
+    let Some(first) = missing.names.first() else {
+        return Ok(());
+    };
+    let objects = count(missing.names.len() as u64, "object");
+    let message = format!("the snapshot lacks data of {objects}, including {first:?}");
+    Err(Failure::new(codes::BACKUP_DAMAGED, message).next(
+        "`stead backup verify` lists them; choose an intact snapshot with --snapshot, or restore the rest \
+         with --allow-incomplete",
+    ))
+}
+
+/// Adds the original's machine-independent settings, such as history retention, to those that the operator prepared.
+fn merge_settings(prepared: &str, original: &str) -> Result<String, toml_edit::TomlError> {
+    let (mut merged, original): (DocumentMut, DocumentMut) = (prepared.parse()?, original.parse()?);
+    let mut add = |table: &str, key: &str, value: Item| {
+        if let Some(table) = merged
+            .entry(table)
+            .or_insert_with(toml_edit::table)
+            .as_table_like_mut()
+        {
+            table.entry(key).or_insert(value);
+        }
+    };
+    // The original's Bitswap peers may be its own nodes.
+    add("ipfs", "bitswap", toml_edit::value(false));
+    for (table, item) in original.iter() {
+        for (key, value) in item.as_table_like().iter().flat_map(|table| table.iter()) {
+            if table != "mesh" && config::is_shared(&format!("{table}.{key}")) {
+                add(table, key, value.clone());
+            }
+        }
+    }
+    Ok(merged.to_string())
+}

@@ -1,0 +1,150 @@
+//! What outlasts a stop: when blocks were last read back, what was found, and how far a run is; and when the next is due.
+//!
+//! Never: keeps a node from starting. A file that is not understood says nothing, and the time counts anew.
+
+use crate::directory::write_private;
+use crate::due::{SETTLE, after, is_ahead};
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+use stead_client::wire;
+use stead_event::Timestamp;
+
+/// The file's name in the data directory.
+const FILE: &str = "scrub.json";
+/// Damaged blocks that are named at most; the log names all.
+pub(super) const NAMED: usize = 1000;
+
+/// The file.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Kept {
+    /// When the last complete run ended; before the first, when the node was started first.
+    pub since: Timestamp,
+    /// What that run found.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub found: Option<wire::Scrubbed>,
+    /// A run that has not read everything yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub part: Option<Part>,
+}
+
+/// How far a run is.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Part {
+    /// The pack to go on with.
+    pub next: u32,
+    /// What was found in those before.
+    pub found: wire::Scrubbed,
+}
+
+impl Kept {
+    /// Reads the file.
+    pub fn load(data: &Path, now: Timestamp) -> Self {
+        let read = std::fs::read(data.join(FILE)).ok();
+        let kept: Option<Self> = read.and_then(|text| serde_json::from_slice(&text).ok());
+        kept.unwrap_or(Self {
+            since: now,
+            found: None,
+            part: None,
+        })
+    }
+
+    /// Begins the time anew where it was written down by a clock that was ahead. Answers whether it is corrected.
+    pub fn correct(&mut self, now: Timestamp, uptime: Duration) -> bool {
+        let is_ahead = is_ahead(self.since, now, uptime);
+        if is_ahead {
+            self.since = now;
+        }
+        is_ahead
+    }
+
+    /// Writes the file.
+    pub fn write(&self, data: &Path) -> io::Result<()> {
+        write_private(&data.join(FILE), &serde_json::to_vec(self)?)
+    }
+
+    /// A complete run ended now.
+    pub fn end(&mut self, now: Timestamp, mut found: wire::Scrubbed) {
+        found.damaged.truncate(NAMED);
+        *self = Self {
+            since: now,
+            found: Some(found),
+            part: None,
+        };
+    }
+
+    /// When the next run begins by itself, with a period between two, on a node that is up since then. By its
+    /// share a node begins later than others, so that not all read at once.
+    pub fn due(&self, period: Duration, share: f64, up: Timestamp) -> Timestamp {
+        let settled = after(up, (period / 1000).min(SETTLE).mul_f64(1.0 + share));
+        match self.part {
+            Some(_) => settled,
+            None => settled.max(after(self.since, period.mul_f64(1.0 + share / 100.0))),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+    const MONTH: Duration = Duration::from_secs(720 * 3600);
+    const NOW: Timestamp = Timestamp::from_micros(1_795_132_800_000_000);
+
+    fn at(hours: u32) -> Timestamp {
+        after(NOW, HOUR * hours)
+    }
+
+    fn new() -> Kept {
+        Kept::load(Path::new("/nowhere"), NOW)
+    }
+
+    #[test]
+    fn the_first_run_is_a_whole_period_after_the_first_start_however_often_the_node_is_restarted() {
+        let kept = new();
+        for up in [0, 168, 336, 504, 719] {
+            assert_eq!(kept.due(MONTH, 0.0, at(up)), at(720), "{up}");
+        }
+        let last = kept.due(MONTH, 1.0, NOW);
+        assert!(last > at(727) && last < at(728), "{last}");
+    }
+
+    #[test]
+    fn what_is_due_or_was_interrupted_begins_soon_after_a_start_and_not_at_it() {
+        let mut kept = new();
+        let soon = |due: Timestamp, up| due > at(up) && due < at(up + 1);
+        assert!(soon(kept.due(MONTH, 0.5, at(2000)), 2000));
+        kept.part = Some(Part::default());
+        assert!(soon(kept.due(MONTH, 0.5, at(3)), 3));
+        kept.end(at(4), wire::Scrubbed::default());
+        assert_eq!(kept.due(MONTH, 0.0, at(3)), at(724));
+    }
+
+    #[test]
+    fn what_is_written_down_is_read_back_and_neither_rubbish_nor_the_future_counts() {
+        let data = tempfile::tempdir().unwrap();
+        let mut kept = new();
+        kept.end(at(1), wire::Scrubbed::default());
+        kept.part = Some(Part {
+            next: 7,
+            ..Part::default()
+        });
+        kept.write(data.path()).unwrap();
+        let again = Kept::load(data.path(), at(2));
+        assert_eq!((again.since, again.part.unwrap().next), (at(1), 7));
+        assert!(again.found.is_some());
+        let mut early = Kept::load(data.path(), NOW);
+        assert!(
+            !early.correct(NOW, HOUR / 2) && early.since == at(1),
+            "the clock of now may be behind"
+        );
+        assert!(
+            early.correct(NOW, HOUR) && early.since == NOW,
+            "the clock was ahead"
+        );
+        std::fs::write(data.path().join(FILE), "rubbish").unwrap();
+        assert_eq!(Kept::load(data.path(), at(9)).since, at(9));
+    }
+}

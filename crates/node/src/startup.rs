@@ -1,0 +1,343 @@
+//! The composition root. Starts the directory, membership, storage, consensus, core services and modules, in order.
+
+use crate::config::{Listening, Live};
+use crate::directory::binding::Binding;
+use crate::directory::{self, Directory, node_id};
+use crate::members::{self, Membership};
+use crate::modules::Supervisor;
+use crate::opening::{open_engine, open_store, start_raft};
+use crate::operations::{NodeOperations, Running};
+use crate::shutdown::{Guard, Resources};
+use crate::{Ambient, Builder, CORE, Node, Root};
+use crate::{
+    background, ballast, clock, health, name, power, probe, quarantine, reach, reclaim, root, wal, wants,
+};
+use ed25519_dalek::SigningKey;
+use futures::future::BoxFuture;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_cluster::{Door, FOUNDER, Facts, RaftLog, Relay, Ticket, Together};
+use stead_event::Tenant;
+use stead_gateway::context::{Limits, Parts};
+use stead_gateway::transfer::Budget;
+use stead_gateway::{Listener, Metrics, ReadContext, SecretBox, WriteContext};
+use stead_module::{Core, Failure, Registry, codes};
+use stead_runtime::Adjustable;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::watch;
+
+/// The inputs of all startup phases.
+struct Startup {
+    builder: Builder,
+    registry: Registry,
+    live: Arc<Live>,
+    modules: Arc<Supervisor>,
+    ambient: Ambient,
+    key: SigningKey,
+    name: String,
+    facts: Adjustable<Facts>,
+    directory: Arc<Directory>,
+}
+
+/// How this node connects to the other members.
+struct Mesh {
+    listen: SocketAddr,
+    relay: Option<Relay>,
+    membership: Option<Membership>,
+    /// The endpoint that was opened to join.
+    endpoint: Option<Door>,
+    hint: Option<Ticket>,
+}
+
+/// Boxed, so that programs that embed a node do not compile this future again.
+pub(crate) fn start(builder: Builder) -> BoxFuture<'static, Result<Node, Failure>> {
+    Box::pin(async move {
+        if !Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
+        {
+            return Err(
+                Failure::usage("a node requires a multi-threaded Tokio runtime").next("use #[tokio::main]")
+            );
+        }
+        let (startup, binding) = Startup::open(builder).await?;
+        let socket = startup.bind_socket().await?;
+        let mut mesh = startup.join().await?;
+        let (guard, raft, context) = startup.start_log(binding, &mut mesh).await?;
+        match startup.start_services(raft, context, &mesh, socket).await {
+            Ok((core, state, root)) => Ok(Node {
+                core,
+                state,
+                root,
+                guard,
+            }),
+            Err(failure) => {
+                if let Err(error) = guard.stop().await {
+                    tracing::warn!(%error, "cleanup after the failed start also failed");
+                }
+                Err(failure)
+            }
+        }
+    })
+}
+
+impl Startup {
+    /// An existing directory is locked before ports are bound, because "in use" is the more helpful error.
+    /// A new one is created afterwards, so that a port conflict leaves nothing behind.
+    async fn open(builder: Builder) -> Result<(Self, Binding), Failure> {
+        let data = &builder.data;
+        let registry = builder.registry()?;
+        let existing = directory::is_stead(data)?
+            .then(|| Directory::create_or_open(data))
+            .transpose()?;
+        let live = Live::load(data)?;
+        let modules = Supervisor::bind(&builder, &registry, live.clone()).await?;
+        let directory = existing.map_or_else(|| Directory::create_or_open(data), Ok)?;
+        quarantine::ensure_absent(data)?;
+        let binding = Binding::acquire(data, &live.begun().storage.blocks)?;
+        wal::ensure_replayable(data)?;
+        let ambient = Ambient::new(data, live.begun());
+        let name = name::resolve(data, builder.name.clone());
+        ballast::give_up(data, &ambient.space);
+        let startup = Self {
+            facts: Adjustable::new(members::facts(data, live.begun(), &name)),
+            key: directory.node_key(&ambient.rng)?,
+            modules: Arc::new(modules),
+            directory: Arc::new(directory),
+            builder,
+            registry,
+            live,
+            ambient,
+            name,
+        };
+        Ok((startup, binding))
+    }
+
+    fn data(&self) -> &Path {
+        &self.builder.data
+    }
+
+    /// Binds the control socket early, so that commands wait for the node instead of failing.
+    async fn bind_socket(&self) -> Result<Option<Listener>, Failure> {
+        if !self
+            .registry
+            .manifests()
+            .iter()
+            .any(|module| module.control_socket)
+        {
+            return Ok(None);
+        }
+        let path = directory::socket(self.data());
+        let failed = |error| {
+            Failure::new(
+                codes::SOCKET,
+                format!("cannot listen on {}: {error}", path.display()),
+            )
+        };
+        Listener::unix(&path).await.map(Some).map_err(failed)
+    }
+
+    /// Chooses the mesh address, and joins a cluster if that was requested.
+    async fn join(&self) -> Result<Mesh, Failure> {
+        let (settings, joining) = (&self.live.begun().mesh, &self.builder.joining);
+        let membership = members::read(self.data())?;
+        let overridden = self.builder.addresses.mesh();
+        let listen = match (overridden, &membership, joining) {
+            (Some(address), ..) => address,
+            _ if self.live.is_set("mesh.listen") => settings.listen,
+            (_, Some(membership), _) => membership.listen(settings.listen),
+            (_, None, Some(joining)) => reach::listen(settings.listen, &joining.target).await,
+            (_, None, None) => settings.listen,
+        };
+        let relay = self.builder.relay.clone().or_else(|| settings.relay.clone());
+        let mut mesh = Mesh {
+            listen,
+            relay,
+            membership,
+            endpoint: None,
+            hint: None,
+        };
+        match (&mesh.membership, joining) {
+            (None, Some(joining)) => {
+                let own = (listen, mesh.relay.clone(), &*self.name, &self.facts.get());
+                let with = (&self.ambient.rng, &self.ambient.tasks);
+                let joined = members::join(
+                    &self.directory,
+                    &self.key,
+                    own,
+                    joining,
+                    self.builder.witness,
+                    with,
+                )
+                .await?;
+                (mesh.membership, mesh.endpoint, mesh.hint) =
+                    (Some(joined.0), Some(joined.1), Some(joined.2));
+            }
+            (Some(_), Some(joining)) => mesh.hint = joining.target.hint(listen.ip()).await,
+            (_, None) => {}
+        }
+        // The other members know the port that was picked before.
+        if let (Some(membership), 0) = (&mesh.membership, listen.port()) {
+            mesh.listen.set_port(membership.port);
+        }
+        self.live.listens(Listening {
+            setting: "mesh.listen".into(),
+            at: mesh.listen,
+            said: overridden.is_some(),
+        });
+        Ok(mesh)
+    }
+
+    /// Opens the blocks and views, and starts consensus.
+    async fn start_log(
+        &self,
+        mut binding: Binding,
+        mesh: &mut Mesh,
+    ) -> Result<(Guard, Arc<RaftLog>, WriteContext), Failure> {
+        let (data, settings, ambient) = (self.data(), self.live.begun(), &self.ambient);
+        let secrets = SecretBox::new(self.directory.storage_key(&ambient.rng)?);
+        let node = node_id(&self.key);
+        let store = open_store(data, settings, ambient, false).await?;
+        binding.advance(true)?;
+        let (engine, views, tail) = open_engine(data, settings, ambient, &node, store.clone()).await?;
+        let membership = mesh.membership.as_ref();
+        let together = Together {
+            secret: self.key.to_bytes(),
+            listen: mesh.listen,
+            relay: mesh.relay.clone(),
+            member: membership.is_some(),
+            tail: tail.clone(),
+            store: store.clone(),
+            label: self.name.clone(),
+            facts: self.facts.clone(),
+            level: self.live.level(),
+            wants: Some(Arc::new(wants::BucketWants::new(views.clone(), store.clone()))),
+            door: mesh.endpoint.take(),
+            known: membership.map(|own| own.known.clone()).unwrap_or_default(),
+            announce: settings.mesh.announce,
+            told: mesh.hint.take(),
+        };
+        let number = membership.map_or(FOUNDER, |own| own.number);
+        let raft = start_raft(data, ambient, &node, engine, (number, together)).await?;
+        let guard = Guard::new(Resources {
+            ambient: ambient.clone(),
+            modules: self.modules.clone(),
+            registry: self.registry.clone(),
+            raft: raft.clone(),
+            store: store.clone(),
+            drain: Duration::from_secs(settings.drain.seconds),
+            binding,
+            directory: self.directory.clone(),
+        });
+        ambient.cluster_clock.recover(&tail).await;
+        let read = ReadContext::new(Parts {
+            tenant: Tenant::main(),
+            node,
+            views,
+            tail,
+            store,
+            clock: ambient.clock.clone(),
+            rng: ambient.rng.clone(),
+            tasks: ambient.tasks.clone(),
+            space: ambient.space.clone(),
+            metrics: Metrics::new(),
+            secrets,
+            limits: Limits::default(),
+        });
+        let buffers = settings.storage.buffer_mib.saturating_mul(1 << 20);
+        read.set_transfers(Budget::new(buffers, data, read.space.clone(), &read.metrics));
+        Ok((guard, raft.clone(), WriteContext::new(read, raft)))
+    }
+
+    /// Creates the root key on the first start, and makes the node ready to admit members.
+    async fn bootstrap(
+        &self,
+        raft: &Arc<RaftLog>,
+        context: &WriteContext,
+        mesh: &Mesh,
+    ) -> Result<Root, Failure> {
+        match (&mesh.membership, raft.mesh_port()) {
+            (Some(membership), Some(port)) => members::listens_at(self.data(), membership, port)?,
+            (Some(_), None) => {}
+            (None, _) => root::first_event(context).await?,
+        }
+        let root = root::credential(&self.directory, context).await?;
+        // A mesh on loopback is opened only when a ticket is requested.
+        let announce = self.live.begun().mesh.announce && !mesh.listen.ip().is_loopback();
+        if announce && let Err(error) = raft.announce().await {
+            tracing::warn!(%error, "cannot announce this node on the local network");
+        }
+        let storage_key = self.directory.storage_key(&self.ambient.rng)?;
+        raft.share(members::shared(&storage_key, &root.credential).into());
+        Ok(root)
+    }
+
+    async fn start_services(
+        &self,
+        raft: Arc<RaftLog>,
+        context: WriteContext,
+        mesh: &Mesh,
+        socket: Option<Listener>,
+    ) -> Result<(Arc<Core>, Arc<NodeOperations>, Root), Failure> {
+        let (data, live, ambient) = (self.data(), &self.live, &self.ambient);
+        let root = self.bootstrap(&raft, &context, mesh).await?;
+        let core = Arc::new(Core {
+            data: data.to_owned(),
+            context: context.clone(),
+            cluster: raft.clone(),
+            registry: self.registry.clone(),
+            node_key: self.key.to_bytes(),
+            root_access_key: root.credential.access_key.clone(),
+            drain: Duration::from_secs(live.begun().drain.seconds),
+            ready: watch::Sender::new(false),
+            socket: socket.into(),
+            stop_requested: watch::Sender::new(false),
+        });
+        let running = Running {
+            raft: raft.clone(),
+            write: context.clone(),
+            key: self.key.clone(),
+            host: stead_module::Host::new(CORE, core.clone(), None),
+        };
+        let read = context.read_only().clone();
+        let state = NodeOperations::new(
+            data,
+            ambient,
+            read,
+            live.clone(),
+            self.registry.clone(),
+            Some(running),
+        );
+        let state = Arc::new(state.rooted(&root.credential.access_key));
+        let registry = self.registry.clone();
+        registry.provide(CORE, state.clone());
+        registry.provide(CORE, live.clone());
+
+        health::serve_peers(&state);
+        reclaim::serve_peers(&state);
+        clock::serve_peers(&state);
+        raft.on_errand(Box::new(move |request| registry.dispatch(&request)));
+        clock::start(ambient, &raft, &context).await;
+        probe::set_probe(&context, &raft);
+
+        raft.on_call(power::call(&raft));
+        power::serve_peers(&state);
+        power::spawn(ambient, live.begun(), state.clone());
+
+        // Reserve the ballast before the first write can fill the disk.
+        ballast::look_after(data, &ambient.space).await;
+        self.modules.start(&core).await?;
+        background::spawn(ambient, state.clone());
+        background::restriping(ambient, live, &context);
+        background::places(
+            ambient,
+            (live.clone(), raft.clone()),
+            (self.name.clone(), self.facts.clone()),
+        );
+        let (endpoints, position) = (core.registry.endpoints(), context.views.position(&context.tenant));
+        tracing::info!(data = %data.display(), ?endpoints, position, "ready");
+        let stop_requested = core.stop_requested.clone();
+        raft.on_cluster_stop(Box::new(move || _ = stop_requested.send_replace(true)));
+        Ok((core, state, root))
+    }
+}

@@ -1,0 +1,22 @@
+//! The modules of the `stead` program.
+
+mod api;
+mod bitswap;
+mod ipfs;
+mod locks;
+mod s3;
+mod web;
+
+use std::path::Path;
+use stead_node::{Builder, Node};
+
+/// A node with all modules. A module is listed after those whose services it requires.
+pub fn node(data: &Path) -> Builder {
+    Node::builder(data)
+        .module(locks::LocksModule)
+        .module(ipfs::IpfsModule)
+        .module(bitswap::BitswapModule)
+        .module(s3::S3Module)
+        .module(api::ApiModule)
+        .module(web::WebModule)
+}

@@ -1,0 +1,69 @@
+//! The S3 gateway, with lifecycle rules, notifications and access logs.
+
+use std::sync::Arc;
+use std::time::Duration;
+use stead_gateway::{Gateway, Objects};
+use stead_gateway_s3::lifecycle::{Day, Lifecycle};
+use stead_gateway_s3::logging::AccessLogs;
+use stead_gateway_s3::notify::{State, Webhooks};
+use stead_gateway_s3::{S3, S3Options};
+use stead_module::codes::{self, Code};
+use stead_module::health::{self, Check};
+use stead_module::{Failure, Host, Manifest, Module, async_trait};
+use stead_node::config::Live;
+use stead_node::settings::Webhook;
+
+/// The S3 gateway, with lifecycle rules, notifications and access logs.
+pub struct S3Module;
+
+#[async_trait]
+impl Module for S3Module {
+    fn manifest(&self) -> Manifest {
+        Manifest::new("s3", "S3 object storage")
+            .always_on()
+            .listen("http", 7300)
+    }
+
+    async fn start(&self, host: &Host) -> Result<(), Failure> {
+        let (context, settings) = (host.context(), host.require::<Live>()?.begun().clone());
+        let webhooks = Webhooks::new(settings.webhook.iter().map(Webhook::declared).collect());
+        let options = S3Options {
+            webhooks: webhooks.clone(),
+            domains: settings.s3.domains,
+            lifecycle_day: Day::of_seconds(settings.s3.lifecycle_day_seconds),
+            ..S3Options::default()
+        };
+        host.spawn(
+            "lifecycle",
+            Lifecycle::new(context.clone(), options.lifecycle_day).run(),
+        );
+        webhooks.spawn(context, &options.region);
+        host.health_check(move || webhooks.states().into_iter().map(check_webhook).collect());
+        options
+            .access_logs
+            .spawn(context, Duration::from_secs(settings.s3.access_log_seconds));
+        host.provide(Arc::new(options.access_logs.clone()));
+        let gateway = S3::new(context.clone(), options, host.listen_options());
+        host.serve("s3", Arc::new(gateway).serve(host.listener()?));
+        Ok(())
+    }
+
+    async fn stop(&self, host: &Host) {
+        if let Some(logs) = host.registry().service::<AccessLogs>() {
+            logs.deliver(&Objects::new(host.context().clone())).await;
+        }
+    }
+}
+
+fn check_webhook((name, state): (String, State)) -> (Code, Check) {
+    let name = format!("webhook {name}");
+    let check = match state.failing {
+        None => health::ok(&name, format!("took {} records since the start", state.delivered)),
+        Some((times, why)) => health::warn(
+            &name,
+            format!("did not take its messages {times} times in a row: {why}"),
+            "check the receiver and its URL in stead.toml; no message is lost meanwhile",
+        ),
+    };
+    (codes::WEBHOOK_FAILING, check)
+}
