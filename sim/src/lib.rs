@@ -6,7 +6,7 @@
 //! the simulation calls [`stead_plan::rules`], [`stead_plan::votes`] and [`stead_plan::Placer`], as the cluster does;
 //! around them are time, messages, disks and faults, which are simulated.
 //! Not simulated: Raft. Who leads, and that an entry which most voters have is not lost, is taken for granted here;
-//! `sim/tests/raft.rs` simulates that, with openraft itself. Bytes are not simulated either: a block is whole, damaged,
+//! `sim/tests/integration/raft.rs` simulates that, with openraft itself. Bytes are not simulated either: a block is whole, damaged,
 //! or not there.
 //! Never: reads a clock, draws a number that does not come from the seed, starts a thread.
 

@@ -8,7 +8,6 @@ mod find;
 pub use find::{Needs, find, local_directory};
 pub use stead_client::{Answer, Body, Url, body_of, empty, streamed};
 
-use crate::codes;
 use crate::failure::Failure;
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;

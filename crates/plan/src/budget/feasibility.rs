@@ -9,7 +9,7 @@ use crate::lab::{Resolved, ThingKind};
 use crate::policy::{Policy, Redundancy, Writes};
 use std::ops::RangeInclusive;
 
-/// Shard counts that the block store accepts. A test in `stead/tests/plan.rs` keeps the two in step.
+/// Shard counts that the block store accepts. A test in `stead/tests/integration/plan.rs` keeps the two in step.
 const DATA_SHARDS: RangeInclusive<u8> = 2..=12;
 const MAX_PARITY_SHARDS: u8 = 4;
 /// Output of the strongest standard PoE port (IEEE 802.3bt, type 4).

@@ -1,0 +1,12 @@
+//! The crate's integration tests, in one executable so that they are linked once.
+
+mod collect;
+mod common;
+mod damage;
+mod directories;
+mod elsewhere;
+mod local;
+mod pack_faults;
+mod power_cut;
+mod unixfs;
+mod whole;

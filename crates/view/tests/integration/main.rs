@@ -1,0 +1,7 @@
+//! The crate's integration tests, in one executable so that they are linked once.
+
+mod engine;
+mod locks;
+mod model;
+mod support;
+mod times;

@@ -1,0 +1,11 @@
+//! The crate's integration tests, in one executable so that they are linked once.
+
+mod common;
+mod console;
+mod data;
+mod ipfs;
+mod node;
+mod offline;
+mod plan;
+mod provenance;
+mod versions;
