@@ -38,8 +38,11 @@ pub use upkeep::{
     ViewCommand,
 };
 
-use clap::{Args, Parser, Subcommand};
-use std::path::PathBuf;
+pub use stead_cli::Global;
+
+use clap::{Args, Subcommand};
+use stead_cli::Commands;
+use stead_module::Registry;
 
 const AFTER: &str = "\
 Examples:
@@ -56,80 +59,22 @@ runs, commands that only read work on the directory.
 
 Exit codes: 0 done, 1 failed, 2 not understood.";
 
-/// A datacenter of your own in one binary: S3 storage that remembers how everything got there.
-#[derive(Debug, Parser)]
-#[command(name = "stead", version, after_help = AFTER, max_term_width = 110, arg_required_else_help = true)]
-pub struct Cli {
-    #[command(flatten)]
-    pub global: Global,
-    #[command(subcommand)]
-    pub command: Command,
-}
+const ABOUT: &str =
+    "A datacenter of your own in one binary: S3 storage that remembers how everything got there";
 
-/// Options that every command takes.
-#[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Common options")]
-pub struct Global {
-    /// The data directory [default: $XDG_DATA_HOME/stead, or /var/lib/stead for root]
-    #[arg(
-        long,
-        global = true,
-        value_name = "DIR",
-        env = "STEAD_DATA",
-        hide_env_values = true
-    )]
-    pub data: Option<PathBuf>,
-    /// A node's API, instead of a data directory: http://HOST:PORT
-    #[arg(
-        long,
-        global = true,
-        value_name = "URL",
-        env = "STEAD_SERVER",
-        hide_env_values = true
-    )]
-    pub server: Option<String>,
-    /// Access key for --server
-    #[arg(
-        long,
-        global = true,
-        value_name = "KEY",
-        env = "STEAD_ACCESS_KEY",
-        hide_env_values = true
-    )]
-    pub access_key: Option<String>,
-    /// Its secret; better given in the environment, where other users do not see it
-    #[arg(
-        long,
-        global = true,
-        value_name = "SECRET",
-        env = "STEAD_SECRET_KEY",
-        hide_env_values = true
-    )]
-    pub secret_key: Option<Secret>,
-    /// Print JSON for programs
-    #[arg(long, global = true)]
-    pub json: bool,
-    /// What to log on standard error, as in RUST_LOG: info, debug, stead_cluster=trace, …
-    #[arg(long = "log", global = true, value_name = "FILTER", id = "log_filter")]
-    pub log: Option<String>,
-}
-
-/// A text that is never shown.
-#[derive(Clone)]
-pub struct Secret(pub String);
-
-impl std::fmt::Debug for Secret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("(secret)")
-    }
-}
-
-impl std::str::FromStr for Secret {
-    type Err = std::convert::Infallible;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Ok(Self(text.to_owned()))
-    }
+/// The parser of the core's commands and those of all modules.
+pub fn parser(modules: &Registry) -> clap::Command {
+    let core = Command::augment_subcommands(Global::augment_args(clap::Command::new("stead")));
+    modules
+        .declared::<Commands>()
+        .fold(core, |program, (_, commands)| commands.add_to(program))
+        .about(ABOUT)
+        .long_about(None)
+        .version(env!("CARGO_PKG_VERSION"))
+        .after_help(AFTER)
+        .max_term_width(110)
+        .subcommand_required(true)
+        .arg_required_else_help(true)
 }
 
 /// What to do.
@@ -273,7 +218,6 @@ pub enum Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     /// Every command with a text of its own below its options.
     fn walk(command: &clap::Command, check: &mut dyn FnMut(&clap::Command)) {
@@ -285,7 +229,7 @@ mod tests {
 
     #[test]
     fn every_command_has_an_example_that_fits_a_terminal() {
-        walk(&Cli::command(), &mut |command| {
+        walk(&parser(&crate::modules::registry().unwrap()), &mut |command| {
             let name = command.get_name();
             let text = command
                 .get_after_help()
@@ -300,7 +244,7 @@ mod tests {
 
     #[test]
     fn codes_in_examples_exist() {
-        walk(&Cli::command(), &mut |command| {
+        walk(&parser(&crate::modules::registry().unwrap()), &mut |command| {
             let text = command
                 .get_after_help()
                 .map(ToString::to_string)

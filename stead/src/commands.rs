@@ -25,10 +25,8 @@ mod key;
 mod lock;
 mod log;
 mod ls;
-mod path;
 mod plan;
 mod power;
-mod progress;
 mod reclaim;
 mod recover;
 mod rm;
@@ -40,13 +38,20 @@ mod upkeep;
 mod versions;
 mod wake;
 
-use crate::args::{BenchCommand, Cli, Command, LogSubcommand, Up};
+use crate::args::{BenchCommand, Command, Global, LogSubcommand, Up, parser};
 use crate::failure::Failure;
+use clap::{ArgMatches, FromArgMatches};
+use stead_cli::{Commands, path, progress};
+use stead_module::Registry;
 
-/// Runs a command; answers the exit code.
-pub async fn run(cli: Cli) -> Result<u8, Failure> {
-    let global = &cli.global;
-    match cli.command {
+/// Runs a command and returns its exit code.
+pub async fn run(modules: &Registry, global: &Global, matches: &ArgMatches) -> Result<u8, Failure> {
+    for (_, commands) in modules.declared::<Commands>() {
+        if let Some(command) = commands.run(global, matches) {
+            return command.await;
+        }
+    }
+    match Command::from_arg_matches(matches).map_err(|error| Failure::usage(error.to_string()))? {
         Command::Up(args) => up::run(global, &args).await,
         Command::Join(args) => up::run(global, &Up::from(args)).await,
         Command::Status => status::run(global).await,
@@ -85,7 +90,7 @@ pub async fn run(cli: Cli) -> Result<u8, Failure> {
         Command::Bench(BenchCommand::Host(args)) => bench::host(global, &args).await,
         Command::Guide(args) => guide::run(global, &args).await,
         Command::Explain(args) => explain::run(global, &args),
-        Command::Completions(args) => shell::completions(&args),
-        Command::Man(args) => shell::man(&args),
+        Command::Completions(args) => shell::completions(parser(modules), &args),
+        Command::Man(args) => shell::man(parser(modules), &args),
     }
 }

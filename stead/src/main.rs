@@ -1,6 +1,6 @@
 //! `stead`: a datacenter of your own in one binary.
 //!
-//! Owns: settings, composition and the command line. Everything else is in the rooms that it puts together.
+//! This crate holds the core's commands and the list of modules. The node itself is `stead-node`.
 
 // All text goes through `output`, which escapes it.
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
@@ -10,26 +10,29 @@ mod client;
 mod commands;
 mod logging;
 mod modules;
-mod output;
 mod process;
 mod when;
 
-use args::{Cli, Command};
-use clap::Parser;
+use clap::{ArgMatches, FromArgMatches};
 use failure::Failure;
 use std::process::ExitCode;
-use stead_module::{codes, encoding, failure};
+use stead_cli::{Global, output};
+use stead_module::{Registry, codes, encoding, failure};
 use stead_node::{directory, inventory, machine};
 
 fn main() -> ExitCode {
     process::tune_memory();
+    let modules = modules::registry().expect("the built-in modules have valid manifests");
     // A usage error ends here, with exit code 2.
-    let cli = Cli::try_parse().unwrap_or_else(|error| exit_with(&error));
-    let json = cli.global.json;
-    match start(cli) {
+    let matches = args::parser(&modules)
+        .try_get_matches()
+        .unwrap_or_else(|error| exit_with(&error));
+    let mut global = Global::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
+    global.connect_local = Some(client::connect_local);
+    match start(&modules, &global, &matches) {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
-            match json {
+            match global.json {
                 true => output::aside(serde_json::json!({ "error": failure })),
                 false => output::aside(&failure),
             }
@@ -47,15 +50,15 @@ fn exit_with(error: &clap::Error) -> ! {
     std::process::exit(error.exit_code())
 }
 
-fn start(cli: Cli) -> Result<u8, Failure> {
-    let default = if matches!(cli.command, Command::Up(_) | Command::Join(_)) {
+fn start(modules: &Registry, global: &Global, matches: &ArgMatches) -> Result<u8, Failure> {
+    let default = if matches!(matches.subcommand_name(), Some("up" | "join")) {
         logging::node()
     } else {
         logging::COMMAND.to_owned()
     };
-    logging::start(cli.global.log.as_deref(), &default)?;
+    logging::start(global.log.as_deref(), &default)?;
     let runtime = process::runtime().map_err(|e| Failure::io("cannot start the runtime", &e))?;
-    let code = runtime.block_on(commands::run(cli));
+    let code = runtime.block_on(commands::run(modules, global, matches));
     // What still blocks (a read of standard input) must not hold up the end.
     runtime.shutdown_background();
     code

@@ -8,7 +8,13 @@ mod s3;
 mod web;
 
 use std::path::Path;
+use stead_module::{Failure, Registry};
 use stead_node::{Builder, Node};
+
+/// The manifests of all modules.
+pub fn registry() -> Result<Registry, Failure> {
+    node(Path::new("")).registry()
+}
 
 /// A node with all modules. A module is listed after those whose services it requires.
 pub fn node(data: &Path) -> Builder {

@@ -5,6 +5,7 @@
 //! all of them when the module is disabled.
 
 pub mod codes;
+mod console;
 pub mod encoding;
 pub mod failure;
 pub mod health;
@@ -14,6 +15,7 @@ mod registry;
 pub mod text;
 
 pub use async_trait::async_trait;
+pub use console::ConsolePage;
 pub use failure::Failure;
 pub use host::{Core, Host};
 pub use manifest::{Manifest, Port};

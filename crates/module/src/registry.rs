@@ -22,6 +22,8 @@ struct RpcHandler(Box<HandlerFn>);
 struct HealthCheck(Box<CheckFn>);
 struct Endpoint(&'static str, String);
 
+struct Started;
+
 struct Entry {
     owner: &'static str,
     value: Arc<dyn Any + Send + Sync>,
@@ -83,6 +85,19 @@ impl Registry {
             .collect();
         // Destructors may use the registry, so they run after the lock is released.
         drop(removed);
+    }
+
+    /// Records that a module has started.
+    pub fn set_running(&self, owner: &'static str) {
+        self.provide(owner, Arc::new(Started));
+    }
+
+    /// Whether a module runs on this node.
+    pub fn is_running(&self, name: &str) -> bool {
+        self.entries
+            .read()
+            .iter()
+            .any(|entry| entry.owner == name && entry.value.is::<Started>())
     }
 
     /// Publishes the address of a module.

@@ -143,6 +143,7 @@ impl Supervisor {
         if let Some((port, address)) = manifest.port.zip(address) {
             host.add_endpoint(listen::url(port.scheme, address));
         }
+        core.registry.set_running(manifest.name);
         if !manifest.always_on {
             tracing::info!(module = manifest.name, "module started");
         }

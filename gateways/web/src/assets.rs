@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
+use stead_module::{ConsolePage, Registry};
 
 struct File {
     name: &'static str,
@@ -29,6 +30,7 @@ const FILES: &[File] = files![
     SCRIPT "js/format.js",
     SCRIPT "js/api.js",
     SCRIPT "js/ui.js",
+    SCRIPT "js/kit.js",
     SCRIPT "js/chart.js",
     SCRIPT "js/facts.js",
     SCRIPT "js/health.js",
@@ -58,28 +60,55 @@ const PLACE: &str = "{{assets}}";
 /// The files, ready to be served.
 pub(crate) struct Assets {
     directory: String,
-    index: Bytes,
+    modules: Registry,
+    index: String,
     sign_in: Bytes,
 }
 
 impl Assets {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(modules: Registry) -> Self {
         let mut hash = Sha256::new();
         for file in FILES {
             hash.update(file.name);
             hash.update(file.text);
         }
+        for (_, page) in modules.declared::<ConsolePage>() {
+            hash.update(page.script);
+        }
         let directory = format!("/assets/{}", &hex::encode(hash.finalize())[..16]);
-        let page = |text: &str| Bytes::from(text.replace(PLACE, &directory));
+        let page = |text: &str| text.replace(PLACE, &directory);
         Self {
             index: page(INDEX),
-            sign_in: page(SIGN_IN),
+            sign_in: page(SIGN_IN).into(),
+            modules,
             directory,
         }
     }
 
     pub(crate) fn index(&self) -> Bytes {
-        self.index.clone()
+        let escape = |text: &str| {
+            text.replace('&', "&amp;")
+                .replace('<', "&lt;")
+                .replace('"', "&quot;")
+        };
+        let mut links = String::new();
+        for (name, page) in self.module_pages() {
+            let (icon, title) = (escape(page.icon), escape(page.title));
+            links += &format!(r#"<a href="/{name}" data-page="{name}" data-icon="{icon}">{title}</a>"#);
+        }
+        self.index.replace("{{modules}}", &links).into()
+    }
+
+    /// The pages of the running modules.
+    fn module_pages(&self) -> impl Iterator<Item = (&'static str, &ConsolePage)> {
+        self.modules
+            .declared()
+            .filter(|(name, _)| self.modules.is_running(name))
+    }
+
+    pub(crate) fn is_module_page(&self, path: &str) -> bool {
+        self.module_pages()
+            .any(|(name, _)| path.strip_prefix('/') == Some(name))
     }
 
     pub(crate) fn sign_in(&self) -> Bytes {
@@ -93,6 +122,12 @@ impl Assets {
     /// The file at a path, and its type.
     pub(crate) fn find(&self, path: &str) -> Option<(&'static str, Bytes)> {
         let name = path.strip_prefix(&self.directory)?.strip_prefix('/')?;
+        if let Some((_, page)) = self
+            .module_pages()
+            .find(|(module, _)| name == format!("js/pages/{module}.js"))
+        {
+            return Some((SCRIPT, page.script.into()));
+        }
         let file = FILES.iter().find(|file| file.name == name)?;
         Some((file.kind, Bytes::from_static(file.text.as_bytes())))
     }
@@ -104,7 +139,7 @@ mod tests {
 
     #[test]
     fn the_pages_name_files_that_are_there() {
-        let assets = Assets::new();
+        let assets = Assets::new(Registry::default());
         for page in [assets.index(), assets.sign_in()] {
             let page = String::from_utf8(page.to_vec()).unwrap();
             assert!(!page.contains(PLACE));

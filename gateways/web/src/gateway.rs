@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_gateway::listen::{self, Body, ListenOptions, Peer, Runtime, Service};
 use stead_gateway::{Gateway, Identity, Listener, ReadContext};
+use stead_module::Registry;
 
 /// Settings of the console.
 #[derive(Clone, Debug, Default)]
@@ -35,13 +36,24 @@ pub(crate) struct Inner {
 impl Web {
     /// Over the API.
     pub fn new(context: ReadContext, backend: Arc<dyn Backend>, doors: SignIn, options: WebOptions) -> Self {
+        Self::with_modules(context, backend, doors, options, Registry::default())
+    }
+
+    /// A console that also shows the pages of these modules.
+    pub fn with_modules(
+        context: ReadContext,
+        backend: Arc<dyn Backend>,
+        doors: SignIn,
+        options: WebOptions,
+        modules: Registry,
+    ) -> Self {
         let cookie = format!("stead-{}", context.node.short());
         Self(Arc::new(Inner {
             context,
             backend,
             doors,
             options,
-            assets: Assets::new(),
+            assets: Assets::new(modules),
             cookie,
         }))
     }

@@ -147,7 +147,7 @@ impl Web {
     /// Pages and files. All but the pages themselves is the same for everybody, and in the source.
     fn page(&self, parts: &Parts) -> Response<Answer> {
         let (path, assets) = (parts.uri.path(), &self.0.assets);
-        if PAGES.contains(&path) {
+        if PAGES.contains(&path) || assets.is_module_page(path) {
             return match self.session_of(parts) {
                 Some(_) => answer(StatusCode::OK, HTML, assets.index()),
                 None => redirect("/signin"),

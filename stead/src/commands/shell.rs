@@ -1,28 +1,27 @@
 //! `completions` and `man`: made from the same definition as the command line itself.
 
-use crate::args::{Cli, Completions, Man};
+use crate::args::{Completions, Man};
 use crate::failure::{self, Failure};
 use crate::output;
-use clap::CommandFactory;
 use clap_mangen::Man as Page;
 use std::path::Path;
 
-pub(super) fn completions(args: &Completions) -> Result<u8, Failure> {
+pub(super) fn completions(mut parser: clap::Command, args: &Completions) -> Result<u8, Failure> {
     let mut text = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "stead", &mut text);
+    clap_complete::generate(args.shell, &mut parser, "stead", &mut text);
     output::print(&String::from_utf8_lossy(&text));
     Ok(failure::OK)
 }
 
-pub(super) fn man(args: &Man) -> Result<u8, Failure> {
+pub(super) fn man(parser: clap::Command, args: &Man) -> Result<u8, Failure> {
     match &args.dir {
         Some(dir) => {
             std::fs::create_dir_all(dir)
-                .and_then(|()| pages(dir, Cli::command().flatten_help(false), "stead"))
+                .and_then(|()| pages(dir, parser.flatten_help(false), "stead"))
                 .map_err(|e| Failure::io(format_args!("cannot write to {}", dir.display()), &e))?;
         }
         None => {
-            let text = render(Cli::command()).map_err(|e| Failure::io("cannot write the page", &e))?;
+            let text = render(parser).map_err(|e| Failure::io("cannot write the page", &e))?;
             output::print(&String::from_utf8_lossy(&text));
         }
     }

@@ -3,6 +3,7 @@
 import { session, signOut } from './api.js';
 import { h, icon, put } from './dom.js';
 import { short } from './format.js';
+import { kit } from './kit.js';
 import { attempt, failed, say, tooltips } from './ui.js';
 
 const PAGES = {
@@ -17,6 +18,8 @@ const PAGES = {
   '/health': ['health', 'Health'],
   '/guides': ['guides', 'Guides'],
 };
+// The server adds a link for each running module that has a page.
+for (const link of document.querySelectorAll('#nav a')) PAGES[link.pathname] ??= [link.dataset.page, link.textContent];
 
 const main = document.getElementById('main');
 let leave = new AbortController();
@@ -50,7 +53,7 @@ async function show(moved) {
       return;
     }
     const root = h('div', { class: 'stack' });
-    const context = { root, signal, params: new URLSearchParams(location.search), go, me, title: (text) => { document.title = `${text} · Stead`; } };
+    const context = { root, signal, params: new URLSearchParams(location.search), go, me, kit, title: (text) => { document.title = `${text} · Stead`; } };
     put(main, root);
     await page.default(context);
     if (moved && !signal.aborted) {
@@ -102,7 +105,7 @@ function controls(me, labelled) {
 }
 
 async function frame() {
-  for (const link of document.querySelectorAll('#nav a')) link.prepend(icon(link.dataset.page));
+  for (const link of document.querySelectorAll('#nav a')) link.prepend(icon(link.dataset.icon ?? link.dataset.page));
   tooltips();
   const me = await who;
   if (!me.user) return;

@@ -5,21 +5,17 @@
 
 mod find;
 
-pub use find::{Needs, find, local_directory};
+pub use find::{ConnectLocal, Needs, find, given_directory, unreachable};
 pub use stead_client::{Answer, Body, Url, body_of, empty, streamed};
 
-use crate::failure::Failure;
 use bytes::{Bytes, BytesMut};
-use futures::future::BoxFuture;
 use http::header::USER_AGENT;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response};
-use http_body_util::BodyExt;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use stead_client::{ACTOR_HEADER, BodyError, Error, Transport, wire};
-use stead_gateway::listen::Peer;
-use stead_gateway_api::Api;
+use stead_client::{ACTOR_HEADER, BodyError, Error, wire};
+use stead_module::Failure;
 
 /// The program's name to the other side.
 const AGENT: &str = concat!("stead/", env!("CARGO_PKG_VERSION"));
@@ -31,25 +27,14 @@ pub struct Client {
     pub identity: String,
 }
 
-/// The API in this very process.
-struct Local(Box<Api>);
-
-impl Transport for Local {
-    fn send(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<Answer>, Error>> {
-        Box::pin(async move {
-            let response = self.0.answer(Peer { remote: None }, request).await;
-            Ok(response.map(|body| body.map_err(BodyError::from).boxed_unsync()))
-        })
-    }
-}
-
 /// An answer that broke off.
 pub fn broken(error: &BodyError) -> Failure {
     Error::Broken(error.to_string()).into()
 }
 
 impl Client {
-    fn new(client: stead_client::Client, identity: String) -> Self {
+    /// Adds the user agent and the local user name to every request.
+    pub fn new(client: stead_client::Client, identity: String) -> Self {
         let mut headers = HeaderMap::new();
         headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
         let actor = utf8_percent_encode(&user_name(), NON_ALPHANUMERIC).to_string();

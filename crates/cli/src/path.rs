@@ -1,6 +1,6 @@
 //! `BUCKET/KEY` as people type it.
 
-use crate::failure::Failure;
+use stead_module::Failure;
 
 /// A place in Stead.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,0 +1,74 @@
+//! The options that all commands share.
+
+use crate::client::ConnectLocal;
+use clap::Args;
+use std::path::PathBuf;
+
+/// Options that every command takes.
+#[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Common options")]
+pub struct Global {
+    /// The data directory [default: $XDG_DATA_HOME/stead, or /var/lib/stead for root]
+    #[arg(
+        long,
+        global = true,
+        value_name = "DIR",
+        env = "STEAD_DATA",
+        hide_env_values = true
+    )]
+    pub data: Option<PathBuf>,
+    /// A node's API, instead of a data directory: http://HOST:PORT
+    #[arg(
+        long,
+        global = true,
+        value_name = "URL",
+        env = "STEAD_SERVER",
+        hide_env_values = true
+    )]
+    pub server: Option<String>,
+    /// Access key for --server
+    #[arg(
+        long,
+        global = true,
+        value_name = "KEY",
+        env = "STEAD_ACCESS_KEY",
+        hide_env_values = true
+    )]
+    pub access_key: Option<String>,
+    /// Its secret; better given in the environment, where other users do not see it
+    #[arg(
+        long,
+        global = true,
+        value_name = "SECRET",
+        env = "STEAD_SECRET_KEY",
+        hide_env_values = true
+    )]
+    pub secret_key: Option<Secret>,
+    /// Print JSON for programs
+    #[arg(long, global = true)]
+    pub json: bool,
+    /// What to log on standard error, as in RUST_LOG: info, debug, stead_cluster=trace, …
+    #[arg(long = "log", global = true, value_name = "FILTER", id = "log_filter")]
+    pub log: Option<String>,
+    /// Set by the program, because opening a data directory requires its module list.
+    #[arg(skip)]
+    pub connect_local: Option<ConnectLocal>,
+}
+
+/// A text that is never shown.
+#[derive(Clone)]
+pub struct Secret(pub String);
+
+impl std::fmt::Debug for Secret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("(secret)")
+    }
+}
+
+impl std::str::FromStr for Secret {
+    type Err = std::convert::Infallible;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Ok(Self(text.to_owned()))
+    }
+}

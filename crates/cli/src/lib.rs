@@ -1,0 +1,13 @@
+//! Support for commands: common options, the connection to a node, and escaped output.
+//!
+//! A module adds commands by declaring [`Commands`] in its manifest.
+
+pub mod client;
+mod commands;
+mod global;
+pub mod output;
+pub mod path;
+pub mod progress;
+
+pub use commands::Commands;
+pub use global::{Global, Secret};

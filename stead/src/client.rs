@@ -1,0 +1,125 @@
+//! Connects commands to a data directory: through the node's socket, or in this process if no node runs.
+
+pub use stead_cli::client::*;
+
+use futures::future::BoxFuture;
+use http::{Method, Request, Response};
+use http_body_util::BodyExt;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_cli::{Global, output};
+use stead_client::{BodyError, Error, Transport};
+use stead_gateway::listen::Peer;
+use stead_gateway_api::Api;
+use stead_module::{Failure, codes};
+use stead_node::directory::{self, Directory};
+use stead_node::offline;
+
+/// How long to wait before telling the user that the node is not responding yet.
+const NOTICE_DELAY: Duration = Duration::from_secs(2);
+/// How long to wait after that.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The API in this very process.
+struct Local(Box<Api>);
+
+impl Transport for Local {
+    fn send(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<Answer>, Error>> {
+        Box::pin(async move {
+            let response = self.0.answer(Peer { remote: None }, request).await;
+            Ok(response.map(|body| body.map_err(BodyError::from).boxed_unsync()))
+        })
+    }
+}
+
+/// The data directory, for commands that cannot work through `--server`.
+pub fn local_directory(global: &Global) -> Result<PathBuf, Failure> {
+    Ok(given_directory(global)?.unwrap_or_else(directory::default_path))
+}
+
+/// The program's [`ConnectLocal`].
+pub fn connect_local(global: &Global, needs: Needs) -> BoxFuture<'_, Result<Client, Failure>> {
+    Box::pin(async move { in_directory(global, &local_directory(global)?, needs).await })
+}
+
+async fn in_directory(global: &Global, path: &Path, needs: Needs) -> Result<Client, Failure> {
+    if !directory::is_stead(path)? {
+        return Err(Failure::new(
+            codes::NO_DIRECTORY,
+            format!("no Stead data in {}", path.display()),
+        ));
+    }
+    let identity = path
+        .canonicalize()
+        .unwrap_or_else(|_| path.to_owned())
+        .display()
+        .to_string();
+    let socket = directory::socket(path);
+    match stead_client::Client::at_socket(&socket).await {
+        Ok(client) => {
+            answers(global, &client, path).await?;
+            return Ok(Client::new(client, identity));
+        }
+        // A socket that was left in a directory which is not writable any more refuses its owner, too; the lock
+        // says whether anybody is behind it.
+        Err(error)
+            if error.kind() == std::io::ErrorKind::PermissionDenied
+                && (needs == Needs::Node || !directory::is_own(path)) =>
+        {
+            return Err(unreachable(&socket.display().to_string(), &error)
+                .next("run the command as the user who runs the node"));
+        }
+        Err(_) if needs == Needs::Node => {
+            return Err(
+                Failure::new(codes::NOT_RUNNING, format!("no node runs on {}", path.display()))
+                    .next(format!("start it with `stead up --data {}`", path.display())),
+            );
+        }
+        Err(_) => {}
+    }
+    let held = Directory::open(path).map_err(|failure| {
+        if failure.is(codes::LOCKED) {
+            Failure {
+                message: format!("{}, which does not answer on its socket", failure.message),
+                ..failure
+            }
+            .next("if it is starting, wait a moment; if it hangs, stop it, then repeat the command")
+        } else {
+            failure
+        }
+    })?;
+    let registry = crate::modules::registry()?;
+    let api = offline::open(held, registry).await?;
+    let local = stead_client::Client::new(Arc::new(Local(Box::new(api))));
+    Ok(Client::new(local, identity))
+}
+
+/// Waits until somebody answers at a node's socket, which is there before: while the node starts, and while it waits to
+/// be let in.
+async fn answers(global: &Global, client: &stead_client::Client, path: &Path) -> Result<(), Failure> {
+    let health = Url::new("/healthz");
+    let mut asked = pin!(client.call(Method::GET, &health));
+    // Whatever it says, somebody is there; what is wrong, the command itself will hear.
+    if tokio::time::timeout(NOTICE_DELAY, asked.as_mut()).await.is_ok() {
+        return Ok(());
+    }
+    // Who asks for JSON reads JSON on standard error, too.
+    if !global.json {
+        output::aside("the node does not answer yet: it is starting, or waits to be let in");
+    }
+    if tokio::time::timeout(START_TIMEOUT, asked).await.is_ok() {
+        return Ok(());
+    }
+    Err(Failure::new(
+        codes::NOT_RUNNING,
+        format!(
+            "the node on {} does not answer: it is starting, or waits to be let in",
+            path.display()
+        ),
+    )
+    .next(
+        "where it waits, `stead approve CODE` on a machine of the cluster lets it in; else look at its log",
+    ))
+}
