@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_log::{Appended, LogError, Renewal};
-use stead_plan::votes::quorum;
+use stead_placement::votes::quorum;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{Cid, NodeId};
 use stead_log::Marker;
-use stead_plan::rules;
+use stead_placement::rules;
 
 /// Timeout of a batch of index lookups on a peer.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);

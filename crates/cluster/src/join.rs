@@ -10,6 +10,7 @@ use crate::types::Facts;
 use crate::{ClusterError, RaftLog};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,6 +135,20 @@ pub async fn join(
     waiting: &(dyn Fn(&str) + Send + Sync),
     (rng, tasks): (&Rng, &Tasks),
 ) -> Result<Joined, ClusterError> {
+    join_with_features(ticket, options, BTreeSet::new(), waiting, (rng, tasks)).await
+}
+
+/// [`join`] for a node that supports `features`.
+///
+/// # Errors
+/// As [`join`]. [`ClusterError::Refused`] if the cluster uses a feature that is not in `features`.
+pub async fn join_with_features(
+    ticket: &Ticket,
+    options: JoinOptions,
+    features: BTreeSet<String>,
+    waiting: &(dyn Fn(&str) + Send + Sync),
+    (rng, tasks): (&Rng, &Tasks),
+) -> Result<Joined, ClusterError> {
     let mesh = Mesh::start(MeshOptions {
         secret: options.secret,
         listen: options.listen,
@@ -156,6 +171,7 @@ pub async fn join(
         release: options.release,
         witness: options.witness,
         facts: options.facts,
+        features,
     };
     let granted = wait_for_grant(&mesh, &ticket.node, ask, waiting).await;
     let grant = match granted {

@@ -16,13 +16,13 @@ use std::sync::Arc;
 use stead_block::Keep;
 use stead_block::stripe::{Scheme, Stripe};
 use stead_event::{Cid, NodeId, cids};
-use stead_plan::rules::{self, Standing};
-use stead_plan::{ClusterMap, Placer, Policy};
+use stead_placement::rules::{self, Standing};
+use stead_placement::{ClusterMap, Placer, Policy};
 
 /// Copies of a block where nothing else is said.
 pub const USUAL_COPIES: u8 = 3;
 /// Copies at most.
-pub const MAX_COPIES: u8 = stead_plan::policy::MAX_REPLICAS;
+pub const MAX_COPIES: u8 = stead_placement::policy::MAX_REPLICAS;
 
 /// How blocks are kept, where that is not the usual number of copies. 64 bits of a digest stand for a block: of two
 /// that share them, both are kept as either.
@@ -249,7 +249,7 @@ impl Belief {
 
 /// The current belief, and the lock under which copies are promised and given up.
 ///
-/// [`stead_plan::rules`] says why two nodes never rely on each other: a node promises a copy only while it believes
+/// [`stead_placement::rules`] says why two nodes never rely on each other: a node promises a copy only while it believes
 /// itself to be an owner, and gives one up only while it has believed since before it asked that it is none; both
 /// under this lock.
 #[derive(Default)]

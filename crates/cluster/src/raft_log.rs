@@ -8,7 +8,7 @@ use crate::copies::{Lanes, Owed, Progress, StripeIndex};
 use crate::discovery::Announced;
 use crate::join::Joins;
 use crate::machine::{MachineThread, read_marker};
-use crate::membership::{Errands, Heard, Rest, Sets};
+use crate::membership::{Errands, Features, Heard, Rest, Sets};
 use crate::network::Link;
 use crate::options::Together;
 use crate::placement::Beliefs;
@@ -31,7 +31,7 @@ use std::time::Duration;
 use stead_event::NodeId;
 use stead_log::command::INLINE_MAX;
 use stead_log::{Append, Appended, Leases, Log, LogError, Machine, MachineError, Renewal};
-use stead_plan::votes::ELECTION_MS;
+use stead_placement::votes::ELECTION_MS;
 use stead_runtime::{Rng, Space, TaskKind, Tasks, blocking, free_bytes};
 use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 use tokio::time::Instant;
@@ -94,6 +94,7 @@ pub struct RaftLog {
     pub(crate) link: Link,
     pub(crate) together: Option<Together>,
     pub(crate) joins: Joins,
+    pub(crate) features: Features,
     /// Members that the log does not name here yet.
     pub(crate) heard: Heard,
     /// Copies that other nodes are to be sent.

@@ -21,7 +21,7 @@ use std::time::Duration;
 use stead_block::Store;
 use stead_event::{NodeId, Position, Tenant};
 use stead_log::Log;
-use stead_plan::rules;
+use stead_placement::rules;
 use stead_runtime::{TaskKind, blocking};
 use tokio::time::Instant;
 
@@ -184,10 +184,13 @@ impl Answers {
                 Reply::Done
             }
             Ask::Meet(commitment) => log.joins.meet(&from, &commitment, &log.rng),
-            Ask::Knock(request) => match log.joins.note(&from, &log.node, request) {
-                Ok(_) => Reply::Done,
-                Err(reply) => reply,
-            },
+            Ask::Knock(request) => {
+                log.features.check(&request)?;
+                log.joins
+                    .note(&from, &log.node, request)
+                    .err()
+                    .unwrap_or(Reply::Done)
+            }
             Ask::Join(request) => {
                 log.mesh()?.relearn(&from, request.addresses.iter().copied());
                 log.joins.wait(from, &log.node, request).await
@@ -204,6 +207,10 @@ impl Answers {
             }
             Ask::Describe(about) if log.leads() => {
                 log.describe_here(&from, &about).await?;
+                Reply::Done
+            }
+            Ask::Features(features, seen) if log.leads() => {
+                log.record_features(&from, features, seen).await?;
                 Reply::Done
             }
             Ask::Drain(node, drain) if log.leads() => {

@@ -4,10 +4,11 @@ use crate::batch::Batch;
 use openraft::RaftTypeConfig;
 use openraft::raft::responder::Responder;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 use stead_log::Outcome;
-use stead_plan::Domains;
+use stead_placement::Domains;
 
 /// Standard Raft (one leader a term) over [`Batch`]es.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +40,9 @@ pub struct Member {
     /// It sleeps, and is woken when it is needed.
     #[serde(default)]
     pub asleep: bool,
+    /// The features that it last reported. Releases without feature reports drop this field.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub features: BTreeSet<String>,
 }
 
 /// What a node says of itself.

@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stead_block::LocalStore;
 use stead_event::NodeId;
-use stead_plan::rules;
+use stead_placement::rules;
 use stead_runtime::{Adjustable, blocking};
 use tokio::time::Instant;
 

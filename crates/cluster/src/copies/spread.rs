@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use stead_block::{BlockError, LocalStore, Lot, Quorum};
 use stead_event::{Cid, NodeId};
-use stead_plan::rules::{Need, When};
+use stead_placement::rules::{Need, When};
 use stead_runtime::TaskKind;
 use tokio::sync::{Semaphore, mpsc};
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 use stead_block::stripe::Stripe;
 use stead_block::{BlockError, LocalStore};
 use stead_event::{Cid, NodeId, cids};
-use stead_plan::rules;
+use stead_placement::rules;
 use stead_runtime::blocking;
 use tokio::time::Instant;
 

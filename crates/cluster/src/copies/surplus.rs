@@ -1,4 +1,4 @@
-//! Giving up copies that belong to others now. [`stead_plan::rules`] says why two nodes never rely on
+//! Giving up copies that belong to others now. [`stead_placement::rules`] says why two nodes never rely on
 //! each other.
 
 use super::PATIENCE;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_block::{BlockError, GivenUp, LocalStore, Store};
 use stead_event::{Cid, NodeId, cids};
-use stead_plan::rules;
+use stead_placement::rules;
 use stead_runtime::blocking;
 
 /// Names looked at in one go.

@@ -6,7 +6,7 @@ use crate::mesh::Session;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use stead_event::NodeId;
-use stead_plan::votes::quorum;
+use stead_placement::votes::quorum;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Peer {

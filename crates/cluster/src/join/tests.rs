@@ -13,6 +13,7 @@ fn ask(drawn: &Nonce) -> JoinAsk {
         addresses: Vec::new(),
         release: "0.1.0".into(),
         witness: false,
+        features: Default::default(),
         facts: Facts::default(),
     }
 }

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_log::Log;
-use stead_plan::votes;
+use stead_placement::votes;
 
 /// How long a change of the membership may take.
 const CHANGE: Duration = Duration::from_secs(20);
@@ -40,7 +40,9 @@ impl RaftLog {
         let shared = self.shared.get().cloned();
         let shared =
             shared.ok_or_else(|| ClusterError::Refused("this node has only begun: try again".into()))?;
+        self.features.check(ask)?;
         self.describe_self().await?;
+        self.record_own_features().await?;
         let known = self
             .members()
             .into_iter()
@@ -72,6 +74,7 @@ impl RaftLog {
             addresses: ask.addresses.clone(),
             witness: ask.witness,
             facts: ask.facts.clone(),
+            features: ask.features.clone(),
             ..Member::default()
         };
         self.mesh()?.relearn(node, ask.addresses.iter().copied());

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_log::Log;
-use stead_plan::rules;
+use stead_placement::rules;
 
 /// How long whoever leads may take over it.
 const CHANGE: Duration = Duration::from_secs(30);

@@ -8,6 +8,7 @@ mod describe;
 mod drain;
 mod drill;
 mod errands;
+mod features;
 mod health;
 mod heard;
 mod nearby;
@@ -17,6 +18,8 @@ mod survive;
 mod voters;
 
 pub use errands::Errands;
+pub(crate) use features::Features;
+pub use features::RequiredFeatures;
 pub use health::NodeStatus;
 pub(crate) use heard::Heard;
 pub use rest::Call;
@@ -209,6 +212,9 @@ async fn hello(log: Weak<RaftLog>) {
                 }
             }
             strong.hear_of_members().await;
+            if let Err(error) = strong.publish_features().await {
+                tracing::debug!(%error, "cannot report features to the leader");
+            }
             if let Err(error) = strong.describe().await {
                 tracing::debug!(%error, "the others do not know yet what this node is");
             }

@@ -20,8 +20,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_log::Log;
-use stead_plan::survive::Now;
-use stead_plan::{rules, votes};
+use stead_placement::survive::Now;
+use stead_placement::{rules, votes};
 use tokio::time::Instant;
 
 /// How long whoever leads may take to decide.
@@ -221,7 +221,7 @@ impl RaftLog {
     ) -> bool {
         let sets = self.copy_sets().await;
         let belief = self.belief();
-        let named = |keep: &dyn Fn(&(u64, Member)) -> bool| -> BTreeSet<stead_plan::NodeId> {
+        let named = |keep: &dyn Fn(&(u64, Member)) -> bool| -> BTreeSet<stead_placement::NodeId> {
             let kept = members.iter().filter(|member| keep(member));
             kept.map(|(_, member)| member.name.as_str().into()).collect()
         };

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use stead_block::Keep;
 use stead_event::NodeId;
-use stead_plan::Policy;
-use stead_plan::survive::{CopySets, Loss, Now};
+use stead_placement::Policy;
+use stead_placement::survive::{CopySets, Loss, Now};
 use stead_runtime::blocking;
 
 /// The answer.
@@ -36,7 +36,7 @@ impl RaftLog {
     pub async fn survival(&self, nodes: &[NodeStatus], copies: &BTreeMap<NodeId, CopyProgress>) -> Survival {
         let belief = self.belief();
         let sets = self.copy_sets().await;
-        let named = |keep: &dyn Fn(&NodeStatus) -> bool| -> BTreeSet<stead_plan::NodeId> {
+        let named = |keep: &dyn Fn(&NodeStatus) -> bool| -> BTreeSet<stead_placement::NodeId> {
             let kept = nodes.iter().filter(|node| keep(node));
             kept.map(|node| node.node.0.as_str().into()).collect()
         };
@@ -59,7 +59,8 @@ impl RaftLog {
         };
         let (spare_votes, spare_copies) = now.spare();
         let behind = |node: &&NodeStatus| up(node) && !node.witness && !has_all(node);
-        let votes = |set: &BTreeSet<stead_plan::NodeId>| (set.intersection(&answering).count(), set.len());
+        let votes =
+            |set: &BTreeSet<stead_placement::NodeId>| (set.intersection(&answering).count(), set.len());
         Survival {
             losses: now.losses(),
             votes: voters.iter().map(votes).collect(),

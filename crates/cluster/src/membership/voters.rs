@@ -12,7 +12,7 @@ use std::sync::Weak;
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_log::Log;
-use stead_plan::votes;
+use stead_placement::votes;
 use stead_runtime::Adjustable;
 use tokio::time::Instant;
 

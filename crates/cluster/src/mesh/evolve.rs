@@ -14,7 +14,8 @@ use std::borrow::Cow;
 /// The form of questions that this release speaks; said in every greeting. Who says none speaks 0.
 ///
 /// 1: `ListAt`. 2: `ProposeAll`, in whose place an older node is asked `Propose` for each. 3: `RemoveAt`. 4: `Verify`.
-pub(super) const SPEAKS: u16 = 4;
+/// 5: `Features`.
+pub(super) const SPEAKS: u16 = 5;
 
 /// A question as a node understands it that speaks this form.
 pub(super) fn spoken(ask: &Ask, speaks: u16) -> Cow<'_, Ask> {

@@ -48,6 +48,11 @@ impl Incarnation {
         self.speaks >= 4
     }
 
+    /// Whether the process reports and stores features.
+    pub fn supports_features(self) -> bool {
+        self.speaks >= 5
+    }
+
     /// Of this start of a directory, which is counted.
     ///
     /// # Errors

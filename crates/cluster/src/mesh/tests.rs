@@ -59,6 +59,7 @@ fn knock(drawn: &str) -> Ask {
         release: "0.1.0".into(),
         witness: false,
         facts: crate::types::Facts::default(),
+        features: Default::default(),
     })
 }
 

@@ -7,6 +7,7 @@ use crate::integrity::{VerifyReply, VerifyRequest};
 use crate::types::Facts;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -111,6 +112,8 @@ pub(crate) struct JoinAsk {
     pub witness: bool,
     #[serde(default)]
     pub facts: Facts,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub features: BTreeSet<String>,
 }
 
 /// What a node is given when it is let in.
@@ -191,6 +194,8 @@ pub(crate) enum Ask {
     Uploading,
     /// To the leader: this is what I am now.
     Describe(About),
+    /// To the leader: the sender's features, and the membership entry in which it found different ones.
+    Features(BTreeSet<String>, WireId),
     /// To the leader: a member is to give up its copies and its vote, or is not any more.
     Drain(NodeId, bool),
     /// To the leader: may I sleep? Or: I am awake.

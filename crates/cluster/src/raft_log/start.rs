@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Quarantine;
-use stead_plan::votes;
+use stead_placement::votes;
 
 fn config() -> Result<Arc<Config>, ClusterError> {
     let config = Config {
@@ -140,6 +140,7 @@ pub(super) async fn begin(
         link,
         together: options.together.clone(),
         joins: Joins::default(),
+        features: Features::default(),
         heard: Heard::default(),
         owed: Owed::default(),
         progress: Progress::default(),

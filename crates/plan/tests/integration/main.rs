@@ -14,5 +14,4 @@ mod lab_read;
 mod lab_resolve;
 mod netbox;
 mod pages;
-mod placement;
 mod words;

@@ -3,7 +3,7 @@
 
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
-use stead_plan::{ClusterMap, DomainKind, Node, NodeState, Placer, Policy};
+use stead_placement::{ClusterMap, DomainKind, Node, NodeState, Placer, Policy};
 
 const KEYS: u32 = 20_000;
 

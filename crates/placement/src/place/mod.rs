@@ -14,7 +14,7 @@
 
 mod cross;
 mod draw;
-pub(crate) mod hash;
+pub mod hash;
 mod leaves;
 mod tree;
 

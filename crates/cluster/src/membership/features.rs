@@ -1,0 +1,145 @@
+//! Feature reports: each member's capabilities, stored in its membership record.
+//!
+//! Raft replicates and persists the records, so an offline member's report stays valid. A release without feature
+//! reports drops them whenever it stores a membership. Members report again once the leader supports reports.
+
+use crate::convert::made_by;
+use crate::mesh::{Ask, JoinAsk, WireId};
+use crate::types::Member;
+use crate::{ClusterError, RaftLog};
+use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
+use std::time::Duration;
+use stead_event::NodeId;
+use stead_log::Log;
+
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns the features that the cluster already uses.
+pub type RequiredFeatures = Box<dyn Fn() -> BTreeSet<String> + Send + Sync>;
+
+#[derive(Default)]
+pub(crate) struct Features {
+    /// `None` until the node reports. The stored report applies until then.
+    own: Mutex<Option<BTreeSet<String>>>,
+    required: OnceLock<RequiredFeatures>,
+}
+
+impl Features {
+    /// Refuses a joining node that lacks a feature in use.
+    pub fn check(&self, request: &JoinAsk) -> Result<(), ClusterError> {
+        let required = self.required.get().map(|required| required()).unwrap_or_default();
+        let missing: Vec<_> = required
+            .difference(&request.features)
+            .map(String::as_str)
+            .collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(ClusterError::Refused(format!(
+            "the joining node lacks features that this cluster uses: {}. Run the same release and modules as the \
+             members, then join again",
+            missing.join(", ")
+        )))
+    }
+}
+
+impl RaftLog {
+    /// Sets this node's features. The other members learn them within seconds if there is a leader.
+    pub fn report_features(&self, features: BTreeSet<String>) {
+        *self.features.own.lock() = Some(features);
+    }
+
+    /// Sets the source of the features that a joining node must support. Call it once, before the node admits members.
+    pub fn require_features(&self, required: RequiredFeatures) {
+        let _ = self.features.required.set(required);
+    }
+
+    /// The id and label of every member that has not reported `feature`. Performs no I/O.
+    pub fn members_lacking(&self, feature: &str) -> Vec<(NodeId, String)> {
+        let own = self.features.own.lock().as_ref().map(|own| own.contains(feature));
+        let config = self.raft.metrics().borrow_watched().membership_config.clone();
+        if config.membership().nodes().next().is_none() {
+            // A new member knows no reports until it receives the log.
+            return self
+                .others()
+                .into_iter()
+                .map(|node| (node.clone(), node.short().to_string()))
+                .collect();
+        }
+        let lacking = config.membership().nodes().filter_map(|(number, member)| {
+            let node = NodeId(member.name.clone());
+            let stored = || member.features.contains(feature) && !self.predates_features(&node);
+            let supported = own.filter(|_| *number == self.number).unwrap_or_else(stored);
+            (!supported).then(|| (node, member.label.clone()))
+        });
+        lacking.collect()
+    }
+
+    /// Whether the last handshake with a node showed a release without feature reports.
+    fn predates_features(&self, node: &NodeId) -> bool {
+        let session = self.link.get().and_then(|mesh| mesh.session(node));
+        session.is_some_and(|session| !session.process.supports_features())
+    }
+
+    /// Updates this node's stored report. The leader also clears the reports of downgraded members.
+    pub(super) async fn publish_features(&self) -> Result<(), ClusterError> {
+        if self.leads() {
+            // The next round retries if a membership change is in progress.
+            let Ok(_guard) = self.admitting.try_lock() else {
+                return Ok(());
+            };
+            for node in self.others().iter().filter(|node| self.predates_features(node)) {
+                self.set_member(
+                    node,
+                    |member| !member.features.is_empty(),
+                    |member| member.features.clear(),
+                )
+                .await?;
+            }
+            return self.record_own_features().await;
+        }
+        let own = self.features.own.lock().clone();
+        let config = self.raft.metrics().borrow_watched().membership_config.clone();
+        if let (Some(own), Some(stored)) = (own, config.membership().get_node(&self.number))
+            && own != stored.features
+            && self
+                .leader_name()
+                .is_some_and(|leader| !self.predates_features(&leader))
+        {
+            let request = Ask::Features(own, made_by(config.log_id().as_ref()));
+            self.ask_leader(&request, "record features", REPORT_TIMEOUT)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Stores the leader's report. The caller holds the membership change lock.
+    pub(super) async fn record_own_features(&self) -> Result<(), ClusterError> {
+        let Some(own) = self.features.own.lock().clone() else {
+            return Ok(());
+        };
+        self.set_member(
+            &self.node,
+            |member| member.features != own,
+            |member| member.features.clone_from(&own),
+        )
+        .await
+    }
+
+    /// Stores a follower's report, which differs from its copy of the membership entry `seen`.
+    pub(crate) async fn record_features(
+        &self,
+        node: &NodeId,
+        features: BTreeSet<String>,
+        seen: WireId,
+    ) -> Result<(), ClusterError> {
+        let _guard = self.admitting.lock().await;
+        // If `seen` is current, an older release stripped the follower's copy. A new entry restores it.
+        let stale = |member: &Member| member.features != features || seen == self.belief().membership;
+        self.set_member(node, stale, |member| member.features.clone_from(&features))
+            .await
+    }
+}
