@@ -12,6 +12,7 @@ mod clock;
 mod rng;
 mod space;
 mod tasks;
+mod timers;
 
 pub use adjustable::{Adjustable, Changes};
 pub use buffers::{Buffer, Buffers};
@@ -19,3 +20,4 @@ pub use clock::{Clock, ManualTime, TimeSource};
 pub use rng::Rng;
 pub use space::{Space, free_bytes, total_bytes};
 pub use tasks::{Shutdown, TaskInfo, TaskKind, Tasks, Threads, blocking, blocking_behind};
+pub use timers::scaled;
