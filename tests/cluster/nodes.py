@@ -155,8 +155,11 @@ class Node:
 
     def head(self):
         """Where every log ends here: tenant, position and CID."""
-        logs = self.status()["logs"]
-        return tuple(sorted((log["tenant"], log["position"], log.get("head")) for log in logs))
+        return log_heads(self.status())
+
+
+def log_heads(status):
+    return tuple(sorted((log["tenant"], log["position"], log.get("head")) for log in status["logs"]))
 
 
 class Cluster:
@@ -211,12 +214,14 @@ class Cluster:
             voters = most if most % 2 else most - 1
 
         def settled():
+            heads = set()
             for node in running:
                 status = node.status()
+                heads.add(log_heads(status))
                 up = [one for one in status["nodes"] if one["state"] == "up"]
                 if len(up) < len(running) or len(status["voters"]) != voters or not status.get("leader"):
                     return False
-            return len({node.head() for node in running}) == 1
+            return len(heads) == 1
 
         wait_for(settled, limit, "the cluster has not settled")
 
@@ -246,12 +251,20 @@ def start_all(nodes, limit=PATIENCE):
         node.wait_ready(limit)
 
 
+def backoff():
+    """Yields growing poll intervals. A poll usually starts a process per node, so fast polling wastes CPU."""
+    delay = 0.1
+    while True:
+        yield delay
+        delay = min(delay * 1.3, 1)
+
+
 def wait_for(what, limit=PATIENCE, otherwise="it did not come"):
     """Waits until `what()` is true; answers it."""
     until = time.monotonic() + limit
-    while True:
+    for delay in backoff():
         found = what()
         if found:
             return found
         assert time.monotonic() < until, otherwise
-        time.sleep(0.1)
+        time.sleep(delay)

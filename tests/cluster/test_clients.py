@@ -53,7 +53,10 @@ class Deaths:
         self.cluster.settle()
 
 
-@pytest.mark.parametrize("client, at", [("rclone", 0), ("restic", 1), ("s3cmd", 2)])
+@pytest.mark.parametrize(
+    "client, at",
+    [("rclone", 0), pytest.param("restic", 1, marks=pytest.mark.full), pytest.param("s3cmd", 2, marks=pytest.mark.full)],
+)
 def test_clients_go_on_while_nodes_die(three, tmp_path, client, at):
     node = three.nodes[at]
     endpoint = node.ready["endpoints"]["s3"]

@@ -88,7 +88,9 @@ def test_what_was_acknowledged_while_a_node_was_away_survives_the_writer(cluster
         check_all(node, objects)
 
 
-def test_lost_pieces_are_made_again_from_the_others(cluster):
+def test_lost_pieces_are_made_again_from_the_others(cluster, monkeypatch):
+    # Replace the offline voter after 15 seconds instead of 60.
+    monkeypatch.setenv("STEAD_TEST_TIMER_DIVISOR", "4")
     cluster.settings = QUICK
     cluster.of(4)
     striped(cluster.nodes[0], "2+1")
@@ -116,6 +118,7 @@ def reads(node, objects):
         return False
 
 
+@pytest.mark.full
 def test_any_two_of_five_may_be_lost_with_three_and_two(cluster):
     cluster.settings = QUICK
     cluster.of(5)

@@ -42,6 +42,7 @@ def test_three_commands_and_two_approvals_make_a_cluster_that_has_the_first_node
     print(f"three nodes in {took:.1f} s")
 
 
+@pytest.mark.full
 def test_a_node_that_takes_long_over_what_there_is(cluster):
     # A MiB a second: longer than checkpoints are apart, behind which the leader's write-ahead log is purged.
     cluster.settings = "[copies]\nmib_per_second = 1\n"
@@ -222,6 +223,7 @@ def test_a_plain_address_is_enough_to_join(cluster):
     cluster.settle()
 
 
+@pytest.mark.full
 def test_a_node_behind_a_slow_line_joins(hosts):
     first = hosts.found()
     s3 = first.s3()

@@ -52,7 +52,7 @@ def begin(stack, url, method="GET", length=0):
     return client
 
 
-@pytest.mark.parametrize("erasure", [False, True])
+@pytest.mark.parametrize("erasure", [False, pytest.param(True, marks=pytest.mark.full)])
 def test_400_clients_fit_in_256_mib(cluster, stalled, erasure):
     node = cluster.of(3 if erasure else 1).nodes[0]
     s3, body = node.s3(), os.urandom(4 * MIB)

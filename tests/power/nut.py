@@ -9,6 +9,8 @@ import subprocess
 import tempfile
 import time
 
+from nodes import wait_for
+
 # Debian's /sbin/upsd is a script that first wants /etc/nut/nut.conf to say so.
 LIB = pathlib.Path("/lib/nut")
 
@@ -24,13 +26,7 @@ def free_port():
 
 def wait(until, what, seconds=20):
     """Waits until something holds, and gives what it gave."""
-    end = time.monotonic() + seconds
-    while True:
-        got = until()
-        if got:
-            return got
-        assert time.monotonic() < end, f"not within {seconds} s: {what}"
-        time.sleep(0.1)
+    return wait_for(until, seconds, f"not within {seconds} s: {what}")
 
 
 class Nut:

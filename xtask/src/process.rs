@@ -1,7 +1,7 @@
 //! Running programs: into a log, to an end, and what the system says about them.
 
 use crate::Outcome;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
@@ -35,10 +35,26 @@ pub fn cargo() -> Command {
 
 /// Runs to the end with all output in `log` (appended), no input.
 pub fn run_logged(command: &mut Command, log: &Path) -> Outcome<ExitStatus> {
+    Ok(spawn_logged(command, log)?.wait()?)
+}
+
+/// Like [`run_logged`]; also returns the CPU time of the process and of the descendants that were waited for.
+pub fn run_timed(command: &mut Command, log: &Path) -> Outcome<(ExitStatus, Duration)> {
+    let mut child = spawn_logged(command, log)?;
+    // The counters stay readable until the process is reaped.
+    waitid(
+        WaitId::Pid(Pid::from_child(&child)),
+        WaitIdOptions::EXITED | WaitIdOptions::NOWAIT,
+    )?;
+    let cpu = sum_cpu_us(child.id(), 4);
+    Ok((child.wait()?, Duration::from_micros(cpu?)))
+}
+
+fn spawn_logged(command: &mut Command, log: &Path) -> Outcome<Child> {
     let out = File::options().create(true).append(true).open(log)?;
     let err = out.try_clone()?;
-    let status = command.stdin(Stdio::null()).stdout(out).stderr(err).status();
-    status.map_err(|why| format!("{}: {why}", command.get_program().to_string_lossy()).into())
+    let child = command.stdin(Stdio::null()).stdout(out).stderr(err).spawn();
+    child.map_err(|why| format!("{}: {why}", command.get_program().to_string_lossy()).into())
 }
 
 /// Runs to the end and answers what it printed; an error with its last words where it failed.
@@ -105,7 +121,7 @@ pub fn terminate(child: &Child) {
 
 /// Sends a signal to a child.
 pub fn signal(child: &Child, signal: Signal) {
-    if let Some(pid) = rustix::process::Pid::from_raw(child.id() as i32) {
+    if let Some(pid) = Pid::from_raw(child.id() as i32) {
         // A child that is gone already is what was wanted, or found out elsewhere.
         let _ = rustix::process::kill_process(pid, signal);
     }
@@ -133,12 +149,20 @@ fn kib_in(file: &str, name: &str) -> Outcome<u64> {
 
 /// Processor time used so far, user and system, in microseconds (at the kernel's 10 ms ticks).
 pub fn cpu_us(pid: u32) -> Outcome<u64> {
+    sum_cpu_us(pid, 2)
+}
+
+/// Sums the first `count` of the counters `utime`, `stime`, `cutime` and `cstime`.
+fn sum_cpu_us(pid: u32, count: usize) -> Outcome<u64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
     // The second field, the name, may hold spaces; it ends at the last parenthesis.
     let rest = stat.rsplit_once(')').ok_or("no name in stat")?.1;
     let fields: Vec<&str> = rest.split_whitespace().collect();
-    let ticks: u64 = fields.get(11).ok_or("short stat")?.parse::<u64>()?
-        + fields.get(12).ok_or("short stat")?.parse::<u64>()?;
+    let counters = fields.get(11..11 + count).ok_or("short stat")?;
+    let ticks = counters
+        .iter()
+        .map(|field| field.parse::<u64>())
+        .sum::<Result<u64, _>>()?;
     Ok(ticks * 10_000)
 }
 

@@ -19,7 +19,7 @@ const STOP: Duration = Duration::from_secs(30);
 const DAY_SECONDS: &str = "2";
 
 /// What pytest is run with, before the place of its tests.
-const PYTEST: [&str; 4] = ["-m", "pytest", "-p", "no:cacheprovider"];
+const PYTEST: [&str; 5] = ["-m", "pytest", "-p", "no:cacheprovider", "--durations=10"];
 
 /// A test's program, which finds the binary and nothing that whoever runs it has set for AWS. `files` is its directory.
 fn command(program: &Path, binary: &Path, files: &Path) -> Command {
@@ -179,13 +179,16 @@ pub fn ipfs(session: &Session) -> Outcome {
     pytest(session, "ipfs", &python)
 }
 
-/// Several nodes as processes of their own, which the tests start and kill themselves: one file of them.
-pub fn cluster(session: &Session, file: &str) -> Outcome {
+/// Runs a pytest file or directory whose tests start their own nodes.
+pub fn standalone(session: &Session, file: &str) -> Outcome {
     let python = python()?;
-    steps::need(&["ip", "faketime", "nginx", "openssl", "rclone", "restic", "s3cmd"])?;
     let work = paths::scratch(&format!("client-{}", session.name))?;
     let mut command = command(&python, &binary(Build::Test)?, &work);
     command.args(PYTEST).arg(format!("tests/{file}"));
+    if session.full {
+        // Overrides the marker filter in pytest.ini.
+        command.args(["-m", ""]);
+    }
     let status = process::run_logged(&mut command, &session.log)?;
     if !status.success() {
         return Err(format!("ended with {status}").into());
@@ -194,18 +197,10 @@ pub fn cluster(session: &Session, file: &str) -> Outcome {
     Ok(())
 }
 
-/// A real NUT server with UPSes that play what a house goes through, and nodes behind them.
-pub fn power(session: &Session) -> Outcome {
-    let python = python()?;
-    steps::need(&["/lib/nut/upsd", "/lib/nut/dummy-ups"])?;
-    pytest(session, "power", &python)
-}
-
 /// The guides, followed by a person who types what is shown and compares what is printed.
 pub fn guides(session: &Session) -> Outcome {
-    let python = python()?;
     steps::need(&["ip", "aws", "rclone", "/lib/nut/upsd", "/lib/nut/dummy-ups"])?;
-    pytest(session, "guides", &python)
+    standalone(session, "guides")
 }
 
 /// Object CIDs, compared with another implementation's.

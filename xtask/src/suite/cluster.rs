@@ -1,19 +1,15 @@
-//! The suite `tests/cluster`: each of its files is a step of its own, so that they go side by side.
+//! Makes each test file in `tests/cluster` and `tests/power` a step, so that the files run concurrently.
 //!
-//! Promises: a file that is new has its step by being there. Nothing of two files collides: each has a pytest of its own,
-//! which is in a network of its own (`tests/cluster/lab.py`) and makes directories of its own.
+//! Each has its own pytest process and directories. Cluster tests also have their own network namespace.
 
-use super::steps::{Step, client};
+use super::steps::{Step, client, need};
 use super::{Session, clients};
 use crate::{Outcome, paths};
 
-/// Begins the steps' names; `--only cluster` is all of them.
-const PREFIX: &str = "cluster-";
-
-/// A step for each file, of which the last takes longest: a file's length says that well enough.
-pub fn files() -> Outcome<Vec<Step>> {
+/// Returns a step named `SUITE-SUBJECT` for each file `tests/SUITE/test_SUBJECT.py`.
+pub fn files(suite: &str) -> Outcome<Vec<Step>> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(paths::root().join("tests/cluster"))? {
+    for entry in std::fs::read_dir(paths::root().join("tests").join(suite))? {
         let file = entry?.path();
         let name = file
             .file_name()
@@ -29,20 +25,20 @@ pub fn files() -> Outcome<Vec<Step>> {
         let text = std::fs::read_to_string(&file)?;
         let about = text.lines().next().unwrap_or_default().trim_matches(['"', '.']);
         // Like those of all other steps, these words are there until the program ends.
-        let step = client(
-            format!("{PREFIX}{subject}").leak(),
-            format!("several nodes: {about}").leak(),
-            run,
-        );
-        found.push((text.len(), step));
+        let step = client(format!("{suite}-{subject}").leak(), about.to_owned().leak(), run);
+        found.push(step);
     }
-    found.sort_by_key(|(length, step)| (*length, step.name));
-    Ok(found.into_iter().map(|(_, step)| step).collect())
+    found.sort_by_key(|step| step.name);
+    Ok(found)
 }
 
 fn run(session: &Session) -> Outcome {
-    let subject = session.name.strip_prefix(PREFIX).unwrap_or(session.name);
-    clients::cluster(session, &format!("cluster/test_{subject}.py"))
+    let (suite, subject) = session.name.split_once('-').ok_or("invalid step name")?;
+    match suite {
+        "power" => need(&["/lib/nut/upsd", "/lib/nut/dummy-ups"])?,
+        _ => need(&["ip", "faketime", "nginx", "openssl", "rclone", "restic", "s3cmd"])?,
+    }
+    clients::standalone(session, &format!("{suite}/test_{subject}.py"))
 }
 
 #[cfg(test)]
@@ -53,10 +49,10 @@ mod tests {
     #[test]
     fn every_file_with_tests_is_in_one_step() {
         let all = steps::all().expect("the suite is there");
-        let chosen = chosen(&all, &["cluster".to_owned()], false).expect("there are such steps");
+        let chosen = chosen(&all, &["cluster".to_owned()]).expect("there are such steps");
         let mut run: Vec<String> = chosen
             .iter()
-            .map(|step| format!("test_{}.py", step.name.trim_start_matches(PREFIX)))
+            .map(|step| format!("test_{}.py", step.name.trim_start_matches("cluster-")))
             .collect();
         let mut there: Vec<String> = std::fs::read_dir(paths::root().join("tests/cluster"))
             .expect("the suite is there")

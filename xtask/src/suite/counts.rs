@@ -9,6 +9,8 @@ pub struct Counts {
     pub passed: u64,
     /// Not well.
     pub failed: u64,
+    /// Skipped, ignored or left to `--full`.
+    pub not_run: u64,
 }
 
 /// The number that stands before `word`.
@@ -27,7 +29,7 @@ fn sums_up(line: &str) -> bool {
     let line = line.trim_start();
     line.starts_with("Summary [")
         || line.starts_with("test result:")
-        || (line.contains(" passed") || line.contains(" failed"))
+        || [" passed", " failed", " skipped", " deselected"].iter().any(|word| line.contains(word))
             && line.contains(" in ")
             // Behind a minute pytest says the time in a second way as well, in parentheses.
             && line.ends_with(['=', 's', ')'])
@@ -38,6 +40,7 @@ fn from_text(text: &str) -> Counts {
     let mut counts = Counts::default();
     for line in text.lines().filter(|line| sums_up(line)) {
         counts.passed += before(line, "passed");
+        counts.not_run += before(line, "skipped") + before(line, "ignored") + before(line, "deselected");
         counts.failed += before(line, "failed") + before(line, "errors") + before(line, "error");
     }
     counts
@@ -59,26 +62,36 @@ mod tests {
             from_text(nextest),
             Counts {
                 passed: 11,
-                failed: 1
+                failed: 1,
+                not_run: 2
             }
         );
         let cargo =
             "test result: ok. 3 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.00s\n";
-        assert_eq!(from_text(&cargo.repeat(2)), Counts { passed: 6, failed: 0 });
+        assert_eq!(
+            from_text(&cargo.repeat(2)),
+            Counts {
+                passed: 6,
+                failed: 0,
+                not_run: 2
+            }
+        );
         let pytest = "==== 2 failed, 40 passed, 1 error in 3.21s ====\n";
         assert_eq!(
             from_text(pytest),
             Counts {
                 passed: 40,
-                failed: 3
+                failed: 3,
+                not_run: 0
             }
         );
-        let long = "863 passed, 1 warning in 96.95s (0:01:36)\n";
+        let long = "863 passed, 4 deselected, 1 warning in 96.95s (0:01:36)\n";
         assert_eq!(
             from_text(long),
             Counts {
                 passed: 863,
-                failed: 0
+                failed: 0,
+                not_run: 4
             }
         );
         assert_eq!(from_text("12 files passed the border\n"), Counts::default());

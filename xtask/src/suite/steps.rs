@@ -1,7 +1,6 @@
-//! The steps of the whole test. What fails quickly comes first, and what mostly waits last: where several go side by
-//! side, one is taken from the beginning and the others from the end.
+//! The steps of the test suite, in the order of the summary. `schedule` decides when each one runs.
 
-use super::{NAMES, Session, clients, cluster, console, helia, scripts, tools};
+use super::{Session, clients, cluster, console, helia, licences, scripts, tools};
 use crate::server::{self, Build};
 use crate::{Outcome, paths, process};
 use std::process::Command;
@@ -15,8 +14,12 @@ pub struct Step {
     pub what: &'static str,
     /// Whether it needs programs that do not come with Rust.
     pub client: bool,
-    /// Whether it takes all processors by itself, or needs them quiet: nothing else is done meanwhile.
-    pub alone: bool,
+    /// Whether it needs the `stead` binary.
+    pub needs_binary: bool,
+    /// Whether it runs only with `--full` or when selected by its exact name.
+    pub full_only: bool,
+    /// Steps that must finish first, if they are selected.
+    pub after: &'static [&'static str],
     /// Does it; an error is a failure, and so is a failed test in the log.
     pub run: fn(&Session) -> Outcome,
 }
@@ -26,14 +29,18 @@ const fn step(name: &'static str, what: &'static str, run: fn(&Session) -> Outco
         name,
         what,
         client: false,
-        alone: false,
+        needs_binary: true,
+        full_only: false,
+        after: &["build"],
         run,
     }
 }
 
-const fn alone(name: &'static str, what: &'static str, run: fn(&Session) -> Outcome) -> Step {
+/// A step that needs only the source tree, so it can run during the build.
+const fn source(name: &'static str, what: &'static str, run: fn(&Session) -> Outcome) -> Step {
     Step {
-        alone: true,
+        needs_binary: false,
+        after: &[],
         ..step(name, what, run)
     }
 }
@@ -47,61 +54,69 @@ pub(super) const fn client(name: &'static str, what: &'static str, run: fn(&Sess
     }
 }
 
-/// All of them.
-pub fn all() -> Outcome<Vec<Step>> {
-    let mut all = FIRST.to_vec();
-    all.extend(cluster::files()?);
-    all.push(POWER);
-    Ok(all)
+impl Step {
+    const fn after(self, after: &'static [&'static str]) -> Self {
+        Self { after, ..self }
+    }
+
+    const fn full_only(self) -> Self {
+        Self {
+            full_only: true,
+            ..self
+        }
+    }
+
+    const fn needs_tools(self) -> Self {
+        Self { client: true, ..self }
+    }
 }
 
-/// The longest, and the one that waits most.
-const POWER: Step = client(
-    "power",
-    "NUT's server with UPSes on mains, on battery, low, stale, lying; nodes that stop in order",
-    clients::power,
-);
+/// Returns every step.
+pub fn all() -> Outcome<Vec<Step>> {
+    Ok([FIXED, &cluster::files("cluster")?, &cluster::files("power")?].concat())
+}
 
-/// All but those that mostly wait.
-const FIRST: &[Step] = &[
-    alone("format", "rustfmt", |session| {
+/// The released commit from which a rolling upgrade must work.
+const RELEASE: &str = "3c48d1b";
+
+const FIXED: &[Step] = &[
+    source("format", "rustfmt", |session| {
         cargo(session, &["fmt", "--all", "--check"])
     }),
-    alone("tidy", "layers, fences, sizes, docs", |session| {
+    source("tidy", "layers, fences, sizes, docs", |session| {
         logged(session, &mut own(&["tidy"])?)
     }),
-    alone("lints", "clippy, warnings are errors", |session| {
-        cargo(
-            session,
-            &[
-                "clippy",
-                "--quiet",
-                "--workspace",
-                "--all-targets",
-                "--locked",
-                "--",
-                "-D",
-                "warnings",
-            ],
-        )
-    }),
-    alone(
-        LICENCES,
-        "licences, bans and sources of dependencies, where cargo-deny is installed",
-        licences,
-    ),
-    alone("build", "everything, as the tests need it", |session| {
-        cargo(session, &["build", "--workspace", "--all-targets", "--locked"])
-    }),
-    alone("tests", "unit, property and integration tests in Rust", tests),
-    alone("doc-tests", "examples in documentation", |session| {
-        cargo(session, &["test", "--quiet", "--workspace", "--doc", "--locked"])
-    }),
-    client(
+    source("tools", "install the programs that later steps need", |_| {
+        tools::install_all()
+    })
+    .needs_tools(),
+    source(
+        "licences",
+        "cargo-deny: licences, bans and sources",
+        licences::check,
+    )
+    .needs_tools(),
+    source(
         "scripts",
         "ruff, oxlint and tsc on Python and JavaScript",
         scripts::check,
-    ),
+    )
+    .needs_tools(),
+    source("build", "binaries and test executables", |session| {
+        logged(
+            session,
+            process::cargo()
+                .args(["build", "--locked"])
+                .args(server::TEST_TARGETS),
+        )
+    }),
+    step("tests", "unit, property and integration tests in Rust", tests),
+    // Selecting fewer packages would change the features of dependencies and rebuild them.
+    step("doc-tests", "examples in documentation", |session| {
+        cargo(session, &["test", "--quiet", "--workspace", "--doc", "--locked"])
+    }),
+    // Clippy holds Cargo's build lock, so it follows the other steps that need the lock.
+    source("lints", "clippy, warnings are errors", lints).after(&["build", "tests", "doc-tests"]),
     client("s3", "the S3 behaviour suite (boto3, raw sockets)", clients::s3),
     client(
         "api",
@@ -151,10 +166,34 @@ const FIRST: &[Step] = &[
         },
     ),
     step(
-        "chaos",
-        "clusters under faults and load: what clients saw has an order",
-        chaos,
+        "chaos-power-cut",
+        "linearizability under process, network and disk faults",
+        |session| chaos(session, "--minutes=1 --power-cut"),
     ),
+    step(
+        "chaos-startup",
+        "a rollback and wrong clocks at startup, under load",
+        |session| {
+            chaos(
+                session,
+                "--minutes=0 --fault=rollback --fault=boot-1970 --fault=boot-future",
+            )
+        },
+    ),
+    step("chaos-real-disks", "linearizability on real disks", |session| {
+        chaos(session, "--minutes=1")
+    })
+    .full_only(),
+    step("chaos-witness", "linearizability with a witness", |session| {
+        chaos(session, "--minutes=1 --witness")
+    })
+    .full_only(),
+    step(
+        "upgrade",
+        "a rolling upgrade from the last release, under load",
+        |session| tried(session, &["upgrade", "--from", RELEASE]),
+    )
+    .full_only(),
     step("bit-rot", "a flipped bit in each kind of file", |session| {
         tried(session, &["torture", "bit-rot"])
     }),
@@ -229,68 +268,35 @@ fn own(arguments: &[&str]) -> Outcome<Command> {
     Ok(command)
 }
 
-/// Three clusters, a minute each, and each startup fault once. More, and longer: `cargo xtask chaos --minutes 30`.
-fn chaos(session: &Session) -> Outcome {
-    // Without these there are fewer faults, and the run says which.
-    if let Err(why) = need(&["ip", "unshare", "faketime"]) {
-        println!("{:<NAMES$} {why}", "");
+fn chaos(session: &Session, options: &str) -> Outcome {
+    // Without these programs the run leaves out some faults and lists them.
+    if let Err(error) = need(&["ip", "unshare", "faketime"]) {
+        println!("{error}");
     }
-    tried(session, &["chaos", "--minutes", "1"])?;
-    tried(
-        session,
-        &[
-            "chaos",
-            "--minutes=0",
-            "--fault=rollback",
-            "--fault=boot-1970",
-            "--fault=boot-future",
-        ],
-    )?;
-    tried(session, &["chaos", "--minutes", "1", "--witness"])?;
-    tried(session, &["chaos", "--minutes", "1", "--power-cut"])
+    let arguments: Vec<_> = ["chaos"].into_iter().chain(options.split(' ')).collect();
+    tried(session, &arguments)
 }
 
 fn tests(session: &Session) -> Outcome {
+    let mut command = process::cargo();
     if process::installed("cargo-nextest") {
-        let arguments = [
-            "nextest",
-            "run",
-            "--workspace",
-            "--all-targets",
-            "--locked",
-            "--no-fail-fast",
-        ];
-        return cargo(session, &arguments);
+        command.args(["nextest", "run"]);
+    } else {
+        command.arg("test");
     }
-    cargo(
+    logged(
         session,
-        &[
-            "test",
-            "--workspace",
-            "--all-targets",
-            "--locked",
-            "--no-fail-fast",
-        ],
+        command
+            .args(["--locked", "--no-fail-fast"])
+            .args(server::TEST_TARGETS),
     )
 }
 
-/// The name of the step that only runs where its tool is.
-pub const LICENCES: &str = "licences";
-
-/// Whether cargo-deny is there. It takes too long to build to be installed for every run.
-pub fn can_check_licences() -> bool {
-    process::installed("cargo-deny")
-}
-
-/// Advisories need a database from elsewhere, so they are not asked for here.
-fn licences(session: &Session) -> Outcome {
-    if !can_check_licences() {
-        return Err("cargo-deny is not installed: cargo install cargo-deny --locked".into());
-    }
-    cargo(
-        session,
-        &["deny", "--offline", "check", "licenses", "bans", "sources"],
-    )
+/// Runs at the lowest priority, on the CPU time that the tests leave unused.
+fn lints(session: &Session) -> Outcome {
+    rustix::process::nice(19)?;
+    let arguments = "clippy --quiet --workspace --all-targets --locked --keep-going -- -D warnings";
+    logged(session, process::cargo().args(arguments.split(' ')))
 }
 
 /// Programs that a step needs, installed or named.

@@ -1,21 +1,34 @@
 //! Other people's programs that tests need: installed where that is ours to do, else named with the command.
 
-use super::NAMES;
+use super::{NAMES, clients, console, helia};
 use crate::{Outcome, paths, process};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Held by who installs: steps go side by side, and installers refuse company.
-static INSTALLING: Mutex<()> = Mutex::new(());
+/// Serializes one installation across the processes of concurrent steps.
+pub fn lock(name: &str) -> Outcome<File> {
+    std::fs::create_dir_all(paths::target())?;
+    let file = File::create(paths::target().join(format!("install-{name}.lock")))?;
+    file.lock()?;
+    Ok(file)
+}
 
-fn installing() -> MutexGuard<'static, ()> {
-    INSTALLING.lock().unwrap_or_else(PoisonError::into_inner)
+/// Installs the tools ahead of time, during the build. Each step still checks for the ones it needs.
+pub fn install_all() -> Outcome {
+    programs(&PACKAGES.iter().map(|(program, _)| *program).collect::<Vec<_>>())?;
+    clients::python()?;
+    console::scripts()?;
+    helia::scripts()?;
+    npm(&paths::root().join("xtask/js")).map(drop)
 }
 
 /// Programs, and Debian's packages that bring them.
 const PACKAGES: &[(&str, &str)] = &[
     ("aws", "awscli"),
+    ("faketime", "faketime"),
+    ("openssl", "openssl"),
+    ("unzip", "unzip"),
     ("rclone", "rclone"),
     ("restic", "restic"),
     ("s3cmd", "s3cmd"),
@@ -48,7 +61,7 @@ fn present(program: &str) -> bool {
 
 /// Makes sure that the programs are there.
 pub fn programs(wanted: &[&str]) -> Outcome {
-    let _held = installing();
+    let _held = lock("apt")?;
     let missing: Vec<&str> = wanted
         .iter()
         .copied()
@@ -88,7 +101,7 @@ pub fn programs(wanted: &[&str]) -> Outcome {
 
 /// The Python of a virtual environment that has what `requirements` pins.
 pub fn python(requirements: &Path) -> Outcome<PathBuf> {
-    let _held = installing();
+    let _held = lock("venv")?;
     let venv = paths::target().join("venv");
     let (python, stamp) = (venv.join("bin/python"), venv.join("installed.txt"));
     let pinned =
@@ -122,15 +135,17 @@ pub fn npm(sources: &Path) -> Outcome<PathBuf> {
 /// another's.
 pub fn npm_below(name: &str, sources: &Path) -> Outcome<PathBuf> {
     programs(&["node", "npm"])?;
-    let _held = installing();
+    let _held = lock(name)?;
     let dir = paths::target().join(name);
     std::fs::create_dir_all(&dir)?;
     let stamp = dir.join("installed.json");
     let wanted = std::fs::read(sources.join("package.json"))?;
     for entry in std::fs::read_dir(sources)? {
         let file = entry?.path();
-        if file.is_file() {
-            std::fs::copy(&file, dir.join(file.file_name().unwrap_or_default()))?;
+        let copy = dir.join(file.file_name().unwrap_or_default());
+        // Another step may be reading an up-to-date copy.
+        if file.is_file() && std::fs::read(&copy).ok() != Some(std::fs::read(&file)?) {
+            std::fs::copy(&file, copy)?;
         }
     }
     if std::fs::read(&stamp).is_ok_and(|have| have == wanted) {

@@ -1,0 +1,149 @@
+//! Runs steps concurrently, longest first, while their expected CPU use fits the machine.
+//!
+//! Most steps mainly wait. The CPU budget lets many of those overlap without starving the nodes under test,
+//! which would cause elections and timeouts. The estimates are in `costs.txt`.
+
+use super::steps::Step;
+use crate::Outcome;
+use std::cmp::Reverse;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::mpsc;
+
+const COSTS: &str = include_str!("costs.txt");
+/// CPU budget per core, in percent. It exceeds 100 because steps rarely peak together.
+const BUDGET_PER_CORE: usize = 115;
+
+/// The expected cost of a step.
+struct Cost {
+    seconds: usize,
+    /// Average CPU use, in percent of one core.
+    load: usize,
+}
+
+fn parse(line: &str) -> Option<(&str, Cost)> {
+    let mut fields = line.split_whitespace();
+    let name = fields.next()?;
+    let seconds = fields.next()?.parse().ok()?;
+    let cpu: usize = fields.next()?.parse().ok()?;
+    let load = (100 * cpu).checked_div(seconds)?;
+    Some((name, Cost { seconds, load }))
+}
+
+fn cost(step: &Step) -> Cost {
+    let listed = COSTS
+        .lines()
+        .filter_map(parse)
+        .find(|(name, _)| *name == step.name);
+    listed.map_or(
+        Cost {
+            seconds: 30,
+            load: 35,
+        },
+        |(_, cost)| cost,
+    )
+}
+
+struct Queue<'a> {
+    pending: Vec<&'a Step>,
+    running: Vec<&'a Step>,
+    jobs: usize,
+    budget: usize,
+}
+
+impl<'a> Queue<'a> {
+    fn new(steps: &[&'a Step], jobs: usize, cores: usize) -> Self {
+        let mut pending = steps.to_vec();
+        let blocks_others = |step: &Step| steps.iter().any(|other| other.after.contains(&step.name));
+        pending.sort_by_key(|step| Reverse((blocks_others(step), cost(step).seconds)));
+        Self {
+            pending,
+            running: Vec::new(),
+            jobs,
+            budget: cores * BUDGET_PER_CORE,
+        }
+    }
+
+    /// Marks the first step that can start now as running.
+    fn start(&mut self) -> Option<&'a Step> {
+        let load: usize = self.running.iter().map(|step| cost(step).load).sum();
+        let index = self.pending.iter().position(|step| {
+            let mut unfinished = self.pending.iter().chain(&self.running);
+            let blocked = unfinished.any(|other| step.after.contains(&other.name));
+            let fits = load == 0 || load + cost(step).load <= self.budget;
+            !blocked && fits && self.running.len() < self.jobs
+        })?;
+        let step = self.pending.remove(index);
+        self.running.push(step);
+        Some(step)
+    }
+
+    fn finish(&mut self, name: &str) {
+        self.running.retain(|step| step.name != name);
+    }
+}
+
+/// Calls `perform` for each step, at most `jobs` at once. Returns the results in the order of `steps`.
+pub fn run<T: Send>(steps: &[&Step], jobs: usize, perform: impl Fn(&Step) -> T + Sync) -> Outcome<Vec<T>> {
+    let mut queue = Queue::new(steps, jobs, std::thread::available_parallelism()?.get());
+    let (sender, finished) = mpsc::channel();
+    let mut results = Vec::new();
+    std::thread::scope(|scope| -> Outcome {
+        while results.len() < steps.len() {
+            while let Some(step) = queue.start() {
+                let (sender, perform) = (&sender, &perform);
+                scope.spawn(move || {
+                    sender.send((step.name, catch_unwind(AssertUnwindSafe(|| perform(step)))))
+                });
+            }
+            if queue.running.is_empty() {
+                return Err("the steps have a dependency cycle".into());
+            }
+            let (name, result) = finished.recv()?;
+            queue.finish(name);
+            results.push((name, result.map_err(|_| format!("step {name} panicked"))?));
+        }
+        Ok(())
+    })?;
+    results.sort_by_key(|(name, _)| steps.iter().position(|step| step.name == *name));
+    Ok(results.into_iter().map(|(_, result)| result).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::suite::steps;
+
+    #[test]
+    fn every_cost_names_a_step() {
+        let all = steps::all().unwrap();
+        for line in COSTS.lines().filter(|line| !line.starts_with('#')) {
+            let (name, _) = parse(line).expect(line);
+            assert!(all.iter().any(|step| step.name == name), "{name}");
+        }
+    }
+
+    #[test]
+    fn every_step_runs_after_its_prerequisites_and_within_the_limits() {
+        let all = steps::all().unwrap();
+        for (jobs, cores) in [(1, 8), (12, 1), (12, 2), (12, 64)] {
+            let mut queue = Queue::new(&all.iter().collect::<Vec<_>>(), jobs, cores);
+            let mut finished = Vec::new();
+            for _ in &all {
+                while let Some(step) = queue.start() {
+                    assert!(
+                        step.after.iter().all(|name| finished.contains(name)),
+                        "{}",
+                        step.name
+                    );
+                    let load: usize = queue.running.iter().map(|step| cost(step).load).sum();
+                    assert!(load <= queue.budget.max(cost(step).load));
+                    assert!(queue.running.len() <= jobs);
+                }
+                let name = queue.running[0].name;
+                queue.finish(name);
+                finished.push(name);
+            }
+            assert!(queue.pending.is_empty() && queue.running.is_empty());
+        }
+    }
+}
