@@ -1,8 +1,9 @@
 //! The database file: opening it, what it says of how far it was folded, folding more of the log into it.
 
 use crate::error::ViewError;
+use crate::modules::Modules;
 use crate::projection::Projections;
-use crate::tables::{Read, Snapshot, TableId, Tables};
+use crate::tables::{AnyTable, Read, Snapshot, TableId, Tables};
 use bytes::Bytes;
 use redb::{Database, Durability, StorageBackend};
 use sha2::{Digest, Sha256};
@@ -137,12 +138,17 @@ pub(crate) fn commit_durably(database: &Database, progress: &Progress) -> Result
     Ok(transaction.commit()?)
 }
 
-fn fold_batch(database: &Database, tenant: &Tenant, events: &[Event]) -> Result<(), ViewError> {
+fn fold_batch(
+    database: &Database,
+    modules: &Modules,
+    tenant: &Tenant,
+    events: &[Event],
+) -> Result<(), ViewError> {
     let mut transaction = database.begin_write()?;
     transaction.set_durability(Durability::None)?;
     {
         let mut tables = Tables::open(&transaction)?;
-        let mut projections = Projections::default();
+        let mut projections = Projections::new(modules);
         for event in events {
             projections.fold(&mut tables, tenant, event)?;
         }
@@ -158,6 +164,7 @@ fn fold_batch(database: &Database, tenant: &Tenant, events: &[Event]) -> Result<
 /// Also where the chain does not hold, or does not lead to `to`.
 pub(crate) fn fold_log(
     database: &Database,
+    modules: &Modules,
     log: &Path,
     tenant: &Tenant,
     after: Position,
@@ -178,7 +185,7 @@ pub(crate) fn fold_log(
         if reached.is_none() && batch.len() < BATCH {
             return ControlFlow::Continue(());
         }
-        if let Err(error) = fold_batch(database, tenant, &batch) {
+        if let Err(error) = fold_batch(database, modules, tenant, &batch) {
             failed = Some(error);
             return ControlFlow::Break(());
         }
@@ -207,9 +214,14 @@ pub(crate) fn fold_log(
 /// SHA-256 of each projected table's rows: of each row the lengths of key and value, then both.
 pub(crate) fn hash_tables(snapshot: &Snapshot) -> Result<BTreeMap<String, String>, ViewError> {
     let mut hashes = BTreeMap::new();
-    for table in TableId::ALL.iter().filter(|table| table.is_projected()) {
+    let built_in = TableId::ALL.iter().filter(|table| table.is_projected());
+    let modules = snapshot
+        .rows(AnyTable::Modules, &[], None)?
+        .next()
+        .map(|_| AnyTable::Modules);
+    for table in built_in.map(|table| AnyTable::from(*table)).chain(modules) {
         let mut hash = Sha256::new();
-        for row in snapshot.rows(*table, &[], None)? {
+        for row in snapshot.rows(table, &[], None)? {
             let row = row?;
             for part in [row.key(), row.bytes()] {
                 hash.update((part.len() as u64).to_be_bytes());

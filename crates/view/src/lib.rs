@@ -29,6 +29,7 @@ pub mod engine;
 pub mod error;
 pub mod keys;
 pub mod locks;
+pub mod modules;
 pub mod names;
 pub mod projection;
 pub mod published;
@@ -50,4 +51,9 @@ pub use names::{
 pub use projection::Projection;
 pub use published::{Pinned, Publication, Published};
 pub use segments::Segments;
-pub use views::{RebuildReport, Views, rebuild_offline};
+pub use views::{RebuildReport, Views, rebuild_offline, rebuild_offline_with};
+
+/// The tenant whose log holds buckets, locks and IPFS publications. Unlike module tables, the built-in tables have no
+/// tenant in their keys, so they fold only this log.
+pub static DATA_TENANT: std::sync::LazyLock<stead_event::Tenant> =
+    std::sync::LazyLock::new(stead_event::Tenant::main);

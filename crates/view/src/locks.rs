@@ -2,6 +2,7 @@
 //!
 //! Locks are the main tenant's.
 
+use crate::DATA_TENANT;
 use crate::error::ViewError;
 use crate::projection::Projection;
 use crate::tables::{Read, Snapshot, TableId, Tables};
@@ -104,8 +105,8 @@ impl Projection for LocksFold {
 
     fn fold(&mut self, tables: &mut Tables<'_>, tenant: &Tenant, event: &Event) -> Result<(), ViewError> {
         match &event.body {
-            Body::LockAcquired(body) if *tenant == Tenant::main() => Self::acquired(tables, event, body),
-            Body::LockReleased(body) if *tenant == Tenant::main() => Self::released(tables, body),
+            Body::LockAcquired(body) if *tenant == *DATA_TENANT => Self::acquired(tables, event, body),
+            Body::LockReleased(body) if *tenant == *DATA_TENANT => Self::released(tables, body),
             _ => Ok(()),
         }
     }

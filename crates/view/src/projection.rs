@@ -1,6 +1,7 @@
 //! What a projection is, and the list of those that there are.
 
 use crate::error::ViewError;
+use crate::modules::Modules;
 use crate::tables::{TableId, Tables};
 use crate::{config, keys, locks, names, published, segments, times};
 use stead_event::{Event, Tenant};
@@ -26,42 +27,54 @@ pub trait Projection {
     }
 }
 
-/// All projections, for the length of one write transaction.
-#[derive(Default)]
-pub(crate) struct Projections {
-    names: names::NamesFold,
-    keys: keys::KeysFold,
-    locks: locks::LocksFold,
-    config: config::ConfigFold,
-    segments: segments::SegmentsFold,
-    times: times::TimesFold,
-    published: published::PublishedFold,
+/// The object-safe part of [`Projection`].
+trait DynProjection {
+    fn apply(&mut self, tables: &mut Tables<'_>, tenant: &Tenant, event: &Event) -> Result<(), ViewError>;
+    fn flush(&mut self, tables: &mut Tables<'_>) -> Result<(), ViewError>;
 }
 
+impl<P: Projection> DynProjection for P {
+    fn apply(&mut self, tables: &mut Tables<'_>, tenant: &Tenant, event: &Event) -> Result<(), ViewError> {
+        self.fold(tables, tenant, event)
+    }
+
+    fn flush(&mut self, tables: &mut Tables<'_>) -> Result<(), ViewError> {
+        self.finish(tables)
+    }
+}
+
+/// The built-in projections and those of the modules, for one write transaction.
+pub(crate) struct Projections(Vec<Box<dyn DynProjection>>);
+
 impl Projections {
+    pub(crate) fn new(modules: &Modules) -> Self {
+        Self(vec![
+            Box::<names::NamesFold>::default(),
+            Box::<keys::KeysFold>::default(),
+            Box::<locks::LocksFold>::default(),
+            Box::<config::ConfigFold>::default(),
+            Box::<segments::SegmentsFold>::default(),
+            Box::<times::TimesFold>::default(),
+            Box::<published::PublishedFold>::default(),
+            Box::new(modules.clone()),
+        ])
+    }
+
     pub(crate) fn fold(
         &mut self,
         tables: &mut Tables<'_>,
         tenant: &Tenant,
         event: &Event,
     ) -> Result<(), ViewError> {
-        self.names.fold(tables, tenant, event)?;
-        self.keys.fold(tables, tenant, event)?;
-        self.locks.fold(tables, tenant, event)?;
-        self.config.fold(tables, tenant, event)?;
-        self.segments.fold(tables, tenant, event)?;
-        self.times.fold(tables, tenant, event)?;
-        self.published.fold(tables, tenant, event)
+        self.0
+            .iter_mut()
+            .try_for_each(|projection| projection.apply(tables, tenant, event))
     }
 
     pub(crate) fn finish(&mut self, tables: &mut Tables<'_>) -> Result<(), ViewError> {
-        self.names.finish(tables)?;
-        self.keys.finish(tables)?;
-        self.locks.finish(tables)?;
-        self.config.finish(tables)?;
-        self.segments.finish(tables)?;
-        self.times.finish(tables)?;
-        self.published.finish(tables)
+        self.0
+            .iter_mut()
+            .try_for_each(|projection| projection.flush(tables))
     }
 }
 

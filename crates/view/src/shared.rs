@@ -3,6 +3,7 @@
 
 use crate::engine::Core;
 use crate::error::ViewError;
+use crate::modules::Modules;
 use parking_lot::{Mutex, RwLock};
 use redb::Database;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -26,6 +27,7 @@ pub(crate) struct Shared {
     /// `None` while it is folded anew.
     database: RwLock<Option<Arc<Database>>>,
     pub(crate) tail: Tail,
+    pub(crate) modules: Modules,
     trouble: AtomicU8,
     /// How often a batch that made, removed or configured a bucket became visible, or all was folded anew.
     configured: AtomicU64,
@@ -36,10 +38,11 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(tail: Tail, database: Database, tasks: Option<Tasks>) -> Arc<Self> {
+    pub(crate) fn new(tail: Tail, database: Database, modules: Modules, tasks: Option<Tasks>) -> Arc<Self> {
         Arc::new(Self {
             database: RwLock::new(Some(Arc::new(database))),
             tail,
+            modules,
             trouble: AtomicU8::new(0),
             configured: AtomicU64::new(0),
             core: OnceLock::new(),

@@ -60,13 +60,43 @@ tables! {
     Pins = "published.pins",
 }
 
-const COUNT: usize = TableId::ALL.len();
+const COUNT: usize = TableId::ALL.len() + 1;
 
-impl TableId {
+/// A built-in table, or the table that all modules share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AnyTable {
+    BuiltIn(TableId),
+    /// Databases of older releases lack it; it then reads as empty.
+    Modules,
+}
+
+impl From<TableId> for AnyTable {
+    fn from(table: TableId) -> Self {
+        Self::BuiltIn(table)
+    }
+}
+
+impl AnyTable {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::BuiltIn(table) => table.name(),
+            Self::Modules => "modules.state",
+        }
+    }
+
+    fn index(self) -> usize {
+        match self {
+            Self::BuiltIn(table) => table as usize,
+            Self::Modules => COUNT - 1,
+        }
+    }
+
     fn definition(self) -> TableDefinition<'static, Bytes, Bytes> {
         TableDefinition::new(self.name())
     }
+}
 
+impl TableId {
     /// Whether its rows follow from the log alone. The others say how far the log was folded.
     pub(crate) fn is_projected(self) -> bool {
         !matches!(self, Self::Meta | Self::Points)
@@ -78,21 +108,22 @@ pub(crate) trait Read {
     /// Looks a row up and decodes its value.
     fn get<V>(
         &self,
-        table: TableId,
+        table: impl Into<AnyTable>,
         key: &[u8],
         decode: impl FnOnce(&[u8]) -> Result<V, ViewError>,
     ) -> Result<Option<V>, ViewError>;
 
     /// Rows from `from` (included) to `to` (excluded; to the end where `None`).
-    fn rows(&self, table: TableId, from: &[u8], to: Option<&[u8]>) -> Result<Rows<'_>, ViewError>;
+    fn rows(&self, table: impl Into<AnyTable>, from: &[u8], to: Option<&[u8]>)
+    -> Result<Rows<'_>, ViewError>;
 
     /// A stored value.
-    fn value<V: Migrate>(&self, table: TableId, key: &[u8]) -> Result<Option<V>, ViewError> {
+    fn value<V: Migrate>(&self, table: impl Into<AnyTable>, key: &[u8]) -> Result<Option<V>, ViewError> {
         self.get(table, key, |bytes| Ok(V::from_stored(bytes)?))
     }
 
     /// Rows whose key begins with `prefix`.
-    fn prefixed(&self, table: TableId, prefix: &[u8]) -> Result<Rows<'_>, ViewError> {
+    fn prefixed(&self, table: impl Into<AnyTable>, prefix: &[u8]) -> Result<Rows<'_>, ViewError> {
         self.rows(table, prefix, successor(prefix).as_deref())
     }
 }
@@ -127,7 +158,7 @@ impl Row<'_> {
 
 /// Rows in order of their keys.
 pub(crate) struct Rows<'a> {
-    range: redb::Range<'a, Bytes, Bytes>,
+    range: Option<redb::Range<'a, Bytes, Bytes>>,
     shared: Option<Arc<Shared>>,
 }
 
@@ -135,7 +166,7 @@ impl<'a> Iterator for Rows<'a> {
     type Item = Result<Row<'a>, ViewError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        Some(match self.range.next()? {
+        Some(match self.range.as_mut()?.next()? {
             Ok((key, value)) => Ok(Row { key, value }),
             Err(error) => Err(note(self.shared.as_ref(), error)),
         })
@@ -169,6 +200,8 @@ impl<'t> Tables<'t> {
     pub(crate) fn open(transaction: &'t WriteTransaction) -> Result<Self, ViewError> {
         let open = TableId::ALL
             .iter()
+            .map(|id| AnyTable::from(*id))
+            .chain([AnyTable::Modules])
             .map(|id| transaction.open_table(id.definition()));
         Ok(Self {
             open: open.collect::<Result<_, _>>()?,
@@ -176,23 +209,38 @@ impl<'t> Tables<'t> {
     }
 
     /// Writes a row.
-    pub(crate) fn put(&mut self, table: TableId, key: &[u8], value: &[u8]) -> Result<(), ViewError> {
-        self.open[table as usize].insert(key, value)?;
+    pub(crate) fn put(
+        &mut self,
+        table: impl Into<AnyTable>,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), ViewError> {
+        self.open[table.into().index()].insert(key, value)?;
         Ok(())
     }
 
     /// Writes a value.
-    pub(crate) fn set<V: Migrate>(&mut self, table: TableId, key: &[u8], value: &V) -> Result<(), ViewError> {
+    pub(crate) fn set<V: Migrate>(
+        &mut self,
+        table: impl Into<AnyTable>,
+        key: &[u8],
+        value: &V,
+    ) -> Result<(), ViewError> {
         self.put(table, key, &value.to_stored()?)
     }
 
     /// Removes a row; answers whether it was there.
-    pub(crate) fn remove(&mut self, table: TableId, key: &[u8]) -> Result<bool, ViewError> {
-        Ok(self.open[table as usize].remove(key)?.is_some())
+    pub(crate) fn remove(&mut self, table: impl Into<AnyTable>, key: &[u8]) -> Result<bool, ViewError> {
+        Ok(self.open[table.into().index()].remove(key)?.is_some())
     }
 
     /// Keys that begin with `prefix`, at most `max`.
-    pub(crate) fn keys(&self, table: TableId, prefix: &[u8], max: usize) -> Result<Vec<Vec<u8>>, ViewError> {
+    pub(crate) fn keys(
+        &self,
+        table: impl Into<AnyTable>,
+        prefix: &[u8],
+        max: usize,
+    ) -> Result<Vec<Vec<u8>>, ViewError> {
         self.prefixed(table, prefix)?
             .take(max)
             .map(|row| Ok(row?.key().to_vec()))
@@ -203,19 +251,27 @@ impl<'t> Tables<'t> {
 impl Read for Tables<'_> {
     fn get<V>(
         &self,
-        table: TableId,
+        table: impl Into<AnyTable>,
         key: &[u8],
         decode: impl FnOnce(&[u8]) -> Result<V, ViewError>,
     ) -> Result<Option<V>, ViewError> {
-        match self.open[table as usize].get(key)? {
+        match self.open[table.into().index()].get(key)? {
             Some(value) => decode(value.value()).map(Some),
             None => Ok(None),
         }
     }
 
-    fn rows(&self, table: TableId, from: &[u8], to: Option<&[u8]>) -> Result<Rows<'_>, ViewError> {
-        let range = self.open[table as usize].range::<&[u8]>(bounds(from, to))?;
-        Ok(Rows { range, shared: None })
+    fn rows(
+        &self,
+        table: impl Into<AnyTable>,
+        from: &[u8],
+        to: Option<&[u8]>,
+    ) -> Result<Rows<'_>, ViewError> {
+        let range = self.open[table.into().index()].range::<&[u8]>(bounds(from, to))?;
+        Ok(Rows {
+            range: Some(range),
+            shared: None,
+        })
     }
 }
 
@@ -242,19 +298,25 @@ impl Snapshot {
         })
     }
 
-    fn table(&self, table: TableId) -> Result<&ReadOnlyTable<Bytes, Bytes>, ViewError> {
-        let slot = &self.open[table as usize];
+    fn table(&self, table: AnyTable) -> Result<Option<&ReadOnlyTable<Bytes, Bytes>>, ViewError> {
+        let slot = &self.open[table.index()];
         if let Some(open) = slot.get() {
-            return Ok(open);
+            return Ok(Some(open));
         }
         let open = self.transaction.open_table(table.definition());
+        if table == AnyTable::Modules && matches!(open, Err(redb::TableError::TableDoesNotExist(_))) {
+            return Ok(None);
+        }
         let open = open.map_err(|error| note(self.shared.as_ref(), error))?;
-        Ok(slot.get_or_init(|| open))
+        Ok(Some(slot.get_or_init(|| open)))
     }
 
     /// As [`Read::rows`], not bound to a borrow of the snapshot. The caller keeps the snapshot.
-    pub(crate) fn owned_rows(&self, table: TableId) -> Result<Rows<'static>, ViewError> {
-        let range = self.table(table)?.range::<&[u8]>(..);
+    pub(crate) fn owned_rows(&self, table: impl Into<AnyTable>) -> Result<Rows<'static>, ViewError> {
+        let range = self
+            .table(table.into())?
+            .map(|table| table.range::<&[u8]>(..))
+            .transpose();
         let range = range.map_err(|error| note(self.shared.as_ref(), error))?;
         Ok(Rows {
             range,
@@ -266,12 +328,14 @@ impl Snapshot {
 impl Read for Snapshot {
     fn get<V>(
         &self,
-        table: TableId,
+        table: impl Into<AnyTable>,
         key: &[u8],
         decode: impl FnOnce(&[u8]) -> Result<V, ViewError>,
     ) -> Result<Option<V>, ViewError> {
-        match self
-            .table(table)?
+        let Some(table) = self.table(table.into())? else {
+            return Ok(None);
+        };
+        match table
             .get(key)
             .map_err(|error| note(self.shared.as_ref(), error))?
         {
@@ -280,8 +344,16 @@ impl Read for Snapshot {
         }
     }
 
-    fn rows(&self, table: TableId, from: &[u8], to: Option<&[u8]>) -> Result<Rows<'_>, ViewError> {
-        let range = self.table(table)?.range::<&[u8]>(bounds(from, to));
+    fn rows(
+        &self,
+        table: impl Into<AnyTable>,
+        from: &[u8],
+        to: Option<&[u8]>,
+    ) -> Result<Rows<'_>, ViewError> {
+        let range = self
+            .table(table.into())?
+            .map(|table| table.range::<&[u8]>(bounds(from, to)))
+            .transpose();
         let range = range.map_err(|error| note(self.shared.as_ref(), error))?;
         Ok(Rows {
             range,

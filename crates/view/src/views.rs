@@ -1,8 +1,10 @@
 //! The read side of all views.
 
+use crate::DATA_TENANT;
 use crate::database::{self, Points, Progress};
 use crate::engine::Paths;
 use crate::error::ViewError;
+use crate::modules::{ModuleStatus, Modules, Reader, StateError};
 use crate::shared::Shared;
 use crate::tables::Snapshot;
 use crate::{Config, Keys, Locks, Names, Published, Segments, applied, engine};
@@ -53,8 +55,17 @@ impl Views {
     /// # Errors
     /// Where the log cannot be read, or is damaged behind what the views hold.
     pub fn offline(data: &Path, cache_bytes: usize) -> Result<(Self, Tail), ViewError> {
+        Self::offline_with(data, cache_bytes, Modules::default())
+    }
+
+    /// Like [`Self::offline`], and also folds the state of `modules`.
+    pub fn offline_with(
+        data: &Path,
+        cache_bytes: usize,
+        modules: Modules,
+    ) -> Result<(Self, Tail), ViewError> {
         let paths = Paths::of(data);
-        let tail = Tail::open(&paths.log).map_err(ViewError::log(&Tenant::main()))?;
+        let tail = Tail::open(&paths.log).map_err(ViewError::log(&DATA_TENANT))?;
         let to: Points = tail
             .tenants()
             .into_iter()
@@ -67,27 +78,37 @@ impl Views {
             })
             .collect();
         let mut remembered = applied::read(&paths.applied)?.unwrap_or_default();
-        let (database, from) = match offline_database(&paths, cache_bytes) {
+        let stored = match offline_database(&paths, cache_bytes) {
             Ok(Some((database, folded))) => {
                 later(&mut remembered.points, &folded.points);
                 if folded.marker.index > remembered.marker.index {
                     remembered.marker = folded.marker;
                 }
-                (database, folded.points)
+                let database = Arc::new(database);
+                let current = matches!(modules.need_rebuild(database.clone()), Ok(false));
+                Arc::into_inner(database)
+                    .filter(|_| current)
+                    .zip(Some(folded.points))
             }
             other => {
                 if let Err(error) = other {
                     tracing::warn!(%error, "the view database is passed over; views are folded from the log");
                 }
+                None
+            }
+        };
+        let (database, from) = match stored {
+            Some(stored) => stored,
+            None => {
                 let database = database::open_on(Overlay::empty(), cache_bytes)?;
                 database::prepare(&database)?;
                 (database, Points::new())
             }
         };
-        engine::fold(&database, &paths.log, &from, &to, &mut |_, _| {})?;
+        engine::fold(&database, &modules, &paths.log, &from, &to, &mut |_, _| {})?;
         let views = Self {
             remembered: Arc::new(remembered),
-            ..Self::new(Shared::new(tail.clone(), database, None))
+            ..Self::new(Shared::new(tail.clone(), database, modules, None))
         };
         Ok((views, tail))
     }
@@ -150,7 +171,21 @@ impl Views {
 
     /// Buckets and objects, as of now, unchanging while the answer is held.
     pub fn names(&self) -> Result<Names, ViewError> {
-        Ok(Names::new(self.snapshot()?, self.shared.tail.clone()))
+        Ok(Names::new(
+            self.snapshot()?,
+            self.shared.tail.clone(),
+            self.shared.modules.clone(),
+        ))
+    }
+
+    /// A snapshot of one tenant's tables of a module. Fails unless this node has folded all their events.
+    pub fn module(&self, module: &str, tenant: &Tenant) -> Result<Reader, StateError> {
+        Reader::new(self.snapshot()?, &self.shared.modules, module, tenant)
+    }
+
+    /// Every module that has events in a log, once per tenant.
+    pub fn module_status(&self) -> Result<Vec<ModuleStatus>, ViewError> {
+        self.shared.modules.status(&self.snapshot()?)
     }
 
     /// Access keys, as of now.
@@ -238,6 +273,15 @@ pub(crate) fn offline_database(
 /// # Errors
 /// Where the log does not verify up to there, or files cannot be read or written.
 pub fn rebuild_offline(data: &Path, progress: &mut dyn FnMut(u64, u64)) -> Result<RebuildReport, ViewError> {
+    rebuild_offline_with(data, &Modules::default(), progress)
+}
+
+/// Like [`rebuild_offline`], and also folds the state of `modules`.
+pub fn rebuild_offline_with(
+    data: &Path,
+    modules: &Modules,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<RebuildReport, ViewError> {
     let paths = Paths::of(data);
     let missing = || {
         let what = format!(
@@ -268,7 +312,14 @@ pub fn rebuild_offline(data: &Path, progress: &mut dyn FnMut(u64, u64)) -> Resul
         None => applied::read(&paths.applied)?.ok_or_else(missing)?,
     };
     let database = Arc::new(engine::begin(&paths, OFFLINE_CACHE)?);
-    let events = engine::fold(&database, &paths.log, &Points::new(), &to.points, progress)?;
+    let events = engine::fold(
+        &database,
+        modules,
+        &paths.log,
+        &Points::new(),
+        &to.points,
+        progress,
+    )?;
     let fresh = Snapshot::begin(database.clone(), None)?;
     let report = match old {
         Some((old, _)) => engine::compare(&Snapshot::begin(old, None)?, &fresh, events)?,

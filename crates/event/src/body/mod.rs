@@ -10,6 +10,7 @@ mod grants;
 mod keys;
 mod leases;
 mod locks;
+mod module;
 mod node;
 mod objects;
 mod published;
@@ -21,6 +22,7 @@ pub use grants::{Grant, Grantee, Permission};
 pub use keys::{KeyCreated, KeyRevoked, Scope};
 pub use leases::{LockAcquired, LockEnd, LockReleased};
 pub use locks::{LockMode, Retention};
+pub use module::Envelope;
 pub use node::{LogSealed, NodeStarted};
 pub use objects::{
     Checksum, Encryption, KeyHolder, ObjectDeleted, ObjectGranted, ObjectHeld, ObjectPut, ObjectRetained,

@@ -64,7 +64,7 @@ impl Core {
         transaction.set_durability(Durability::None)?;
         {
             let mut tables = Tables::open(&transaction)?;
-            let mut projections = Projections::default();
+            let mut projections = Projections::new(&self.shared.modules);
             for event in &events {
                 projections.fold(&mut tables, tenant, event)?;
             }

@@ -168,7 +168,7 @@ impl Core {
     fn write(&mut self, transaction: &WriteTransaction, entries: &[Committed]) -> Result<Written, ViewError> {
         let mut batch = Batch {
             tables: Tables::open(transaction)?,
-            projections: Projections::default(),
+            projections: Projections::new(&self.shared.modules),
             blocks: Vec::new(),
             touched: BTreeSet::new(),
             configured: false,

@@ -17,6 +17,7 @@ pub(crate) use self::open::Paths;
 pub(crate) use self::refold::{begin, compare, fold, put_in_place, rebuild};
 pub use self::replay::PendingReplay;
 
+use crate::modules::Modules;
 use crate::{ViewError, Views};
 use parking_lot::Mutex;
 use std::path::PathBuf;
@@ -55,7 +56,16 @@ impl Engine {
     /// Where files cannot be read or written, or where views are missing and the log that they would be
     /// folded from is damaged.
     pub fn open(options: EngineOptions, store: LocalStore) -> Result<(Self, Views, Tail), ViewError> {
-        let core = open::open(options, store)?;
+        Self::open_with(options, store, Modules::default())
+    }
+
+    /// Like [`Self::open`], and also folds the state of `modules`. Rebuilds the views if that state is out of date.
+    pub fn open_with(
+        options: EngineOptions,
+        store: LocalStore,
+        modules: Modules,
+    ) -> Result<(Self, Views, Tail), ViewError> {
+        let core = open::open(options, store, modules)?;
         let shared = core.shared.clone();
         let core = Arc::new(Mutex::new(core));
         shared.attach(Arc::downgrade(&core));

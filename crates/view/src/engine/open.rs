@@ -1,9 +1,11 @@
 //! Opening: from the views where they are good, else from the log and the file beside it.
 
 use super::{Core, EngineOptions, refold};
+use crate::DATA_TENANT;
 use crate::applied;
 use crate::database::{self, Points, Progress};
 use crate::error::ViewError;
+use crate::modules::Modules;
 use crate::shared::Shared;
 use redb::Database;
 use std::collections::BTreeMap;
@@ -43,12 +45,12 @@ impl Paths {
 }
 
 /// Opens whatever of the two is good, and cuts the log to where it says.
-pub(super) fn open(options: EngineOptions, store: LocalStore) -> Result<Core, ViewError> {
+pub(super) fn open(options: EngineOptions, store: LocalStore, modules: Modules) -> Result<Core, ViewError> {
     let paths = Paths::of(&options.data);
     for directory in [&paths.log, &paths.state] {
         fs::create_dir_all(directory).map_err(ViewError::io("create", directory))?;
     }
-    let tail = Tail::open(&paths.log).map_err(ViewError::log(&Tenant::main()))?;
+    let tail = Tail::open(&paths.log).map_err(ViewError::log(&DATA_TENANT))?;
     CheckedFile::remove(&paths.fresh).map_err(ViewError::io("remove", &paths.fresh))?;
     let applied = applied::read(&paths.applied)?;
     let behind = |progress: &Progress| {
@@ -57,12 +59,29 @@ pub(super) fn open(options: EngineOptions, store: LocalStore) -> Result<Core, Vi
             .is_some_and(|a| a.marker.index > progress.marker.index)
     };
 
-    if let Some((database, progress)) = open_views(&paths, options.cache_bytes)? {
+    let share = |database| {
+        Shared::new(
+            tail.clone(),
+            database,
+            modules.clone(),
+            Some(options.tasks.clone()),
+        )
+    };
+    if let Some((database, progress, outdated)) = open_views(&paths, &modules, options.cache_bytes)? {
         if behind(&progress) {
             tracing::warn!("the views are older than the log's last checkpoint; they are folded anew");
         } else {
             match open_writers(&paths, &tail, &progress.points, &options) {
-                Ok(writers) => return Ok(core(options, paths, store, tail, database, progress, writers)),
+                Ok(writers) => {
+                    let shared = share(if outdated {
+                        tracing::info!("module state is out of date; rebuilding the views from the log");
+                        drop(database);
+                        refold::refold(&paths, &modules, &progress, options.cache_bytes, &mut |_, _| {})?
+                    } else {
+                        database
+                    });
+                    return Ok(core(options, paths, store, shared, progress, writers));
+                }
                 Err(ViewError::Log { tenant, source }) if is_short(&source) => {
                     tracing::warn!(%tenant, error = %source, "the log ends before the views do");
                 }
@@ -75,9 +94,10 @@ pub(super) fn open(options: EngineOptions, store: LocalStore) -> Result<Core, Vi
         None => progress_of_log(&paths, &tail)?,
     };
     let writers = open_writers(&paths, &tail, &progress.points, &options)?;
-    let database = refold::refold(&paths, &progress, options.cache_bytes, &mut |_, _| {})?;
+    let database = refold::refold(&paths, &modules, &progress, options.cache_bytes, &mut |_, _| {})?;
     applied::write(&paths.applied, &progress)?;
-    Ok(core(options, paths, store, tail, database, progress, writers))
+    let shared = share(database);
+    Ok(core(options, paths, store, shared, progress, writers))
 }
 
 fn is_short(error: &SegmentError) -> bool {
@@ -88,12 +108,10 @@ fn core(
     options: EngineOptions,
     paths: Paths,
     store: LocalStore,
-    tail: Tail,
-    database: Database,
+    shared: Arc<Shared>,
     progress: Progress,
     writers: BTreeMap<Tenant, SegmentWriter>,
 ) -> Core {
-    let shared = Shared::new(tail, database, Some(options.tasks.clone()));
     let (marker, durable) = (progress.marker.clone(), progress);
     Core {
         options,
@@ -107,8 +125,12 @@ fn core(
     }
 }
 
-/// The database as it stands, where it is there, whole, and of this format.
-fn open_views(paths: &Paths, cache_bytes: usize) -> Result<Option<(Database, Progress)>, ViewError> {
+/// Opens the database if it is intact and has this format. The flag says whether module state needs a rebuild.
+fn open_views(
+    paths: &Paths,
+    modules: &Modules,
+    cache_bytes: usize,
+) -> Result<Option<(Database, Progress, bool)>, ViewError> {
     if !paths.database.exists() {
         return Ok(None);
     }
@@ -116,8 +138,9 @@ fn open_views(paths: &Paths, cache_bytes: usize) -> Result<Option<(Database, Pro
         .map(Arc::new)
         .and_then(|database| {
             let progress = database::progress(database.clone())?;
+            let outdated = progress.is_some() && modules.need_rebuild(database.clone())?;
             let database = Arc::into_inner(database).expect("the snapshot that shared it is gone");
-            Ok(progress.map(|progress| (database, progress)))
+            Ok(progress.map(|progress| (database, progress, outdated)))
         });
     match opened {
         Ok(Some(found)) => Ok(Some(found)),

@@ -1,13 +1,14 @@
 //! Whether what an append requires holds, in the very transaction that it would be folded in.
 
+use crate::DATA_TENANT;
 use crate::error::ViewError;
 use crate::tables::Read;
-use crate::{config, keys, locks, names, segments};
-use stead_event::{Position, Tenant};
+use crate::{config, keys, locks, modules, names, segments};
+use stead_event::Position;
 use stead_log::{Append, Precondition};
 
 /// The first precondition that does not hold: of those that the append lists, and of those that every
-/// append is held to.
+/// append is held to. A module's revision conflict is reported as [`Precondition::LogAt`].
 pub(super) fn first_failing(
     read: &impl Read,
     (head, term): (Position, u64),
@@ -18,7 +19,10 @@ pub(super) fn first_failing(
             return Ok(Some(precondition.clone()));
         }
     }
-    if append.tenant == Tenant::main() {
+    if !modules::revisions_match(read, append)? {
+        return Ok(Some(Precondition::LogAt(head)));
+    }
+    if append.tenant == *DATA_TENANT {
         for draft in &append.events {
             if let Some(locked) = names::lock_against(read, draft)? {
                 return Ok(Some(locked));

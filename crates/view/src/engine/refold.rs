@@ -3,6 +3,7 @@
 use super::{Core, Paths};
 use crate::database::{self, Points, Progress};
 use crate::error::ViewError;
+use crate::modules::Modules;
 use crate::shared::{Shared, Trouble};
 use crate::tables::Snapshot;
 use crate::views::RebuildReport;
@@ -26,6 +27,7 @@ pub(crate) fn begin(paths: &Paths, cache_bytes: usize) -> Result<Database, ViewE
 /// Folds every tenant's log behind `from` up to `to`.
 pub(crate) fn fold(
     database: &Database,
+    modules: &Modules,
     log: &Path,
     from: &Points,
     to: &Points,
@@ -38,10 +40,18 @@ pub(crate) fn fold(
         .sum();
     let mut done = 0;
     for (tenant, point) in to {
-        database::fold_log(database, log, tenant, after(tenant), point.head, &mut |folded| {
-            done += folded;
-            progress(done, total);
-        })?;
+        database::fold_log(
+            database,
+            modules,
+            log,
+            tenant,
+            after(tenant),
+            point.head,
+            &mut |folded| {
+                done += folded;
+                progress(done, total);
+            },
+        )?;
     }
     Ok(done)
 }
@@ -67,6 +77,7 @@ pub(crate) fn put_in_place(paths: &Paths) -> Result<(), ViewError> {
 /// A durable database in the old one's place, folded from the whole log. Lines and blocks must be durable.
 pub(crate) fn refold(
     paths: &Paths,
+    modules: &Modules,
     progress: &Progress,
     cache_bytes: usize,
     on_progress: OnProgress<'_>,
@@ -74,6 +85,7 @@ pub(crate) fn refold(
     let database = begin(paths, cache_bytes)?;
     fold(
         &database,
+        modules,
         &paths.log,
         &Points::new(),
         &progress.points,
@@ -110,7 +122,13 @@ impl Core {
         }
         let progress = self.progress();
         let cache_bytes = self.options.cache_bytes;
-        let database = refold(&self.paths, &progress, cache_bytes, &mut |_, _| {})?;
+        let database = refold(
+            &self.paths,
+            &self.shared.modules,
+            &progress,
+            cache_bytes,
+            &mut |_, _| {},
+        )?;
         self.record_durable(progress)?;
         self.shared.replace(database);
         tracing::info!("the views were folded anew from the log");
@@ -138,6 +156,7 @@ impl Core {
         let then = database::progress(database.clone())?.ok_or_else(damaged)?;
         fold(
             database,
+            &self.shared.modules,
             &self.paths.log,
             &then.points,
             &self.points(),
@@ -168,13 +187,27 @@ pub(crate) fn rebuild(shared: &Arc<Shared>, on_progress: OnProgress<'_>) -> Resu
         )
     };
     let database = Arc::new(begin(&paths, cache_bytes)?);
-    let events = fold(&database, &paths.log, &Points::new(), &then, on_progress)?;
+    let events = fold(
+        &database,
+        &shared.modules,
+        &paths.log,
+        &Points::new(),
+        &then,
+        on_progress,
+    )?;
     let report = compare(&snapshot, &Snapshot::begin(database.clone(), None)?, events)?;
     drop(snapshot);
 
     let mut core = core.lock();
     let progress = core.progress();
-    fold(&database, &paths.log, &then, &progress.points, &mut |_, _| {})?;
+    fold(
+        &database,
+        &shared.modules,
+        &paths.log,
+        &then,
+        &progress.points,
+        &mut |_, _| {},
+    )?;
     core.sync_log_and_blocks()?;
     database::commit_durably(&database, &progress)?;
     put_in_place(&paths)?;

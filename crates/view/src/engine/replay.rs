@@ -1,6 +1,7 @@
 //! Finds the log lines after the last checkpoint, which opening the engine truncates and the driver must replay.
 
 use super::Paths;
+use crate::DATA_TENANT;
 use crate::{ViewError, applied, views};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -30,7 +31,7 @@ impl PendingReplay {
     /// If the log is unreadable.
     pub fn read(data: &Path) -> Result<Option<Self>, ViewError> {
         let paths = Paths::of(data);
-        let tail = Tail::open(&paths.log).map_err(ViewError::log(&Tenant::main()))?;
+        let tail = Tail::open(&paths.log).map_err(ViewError::log(&DATA_TENANT))?;
         // The views may be one checkpoint ahead of `log/applied`. Like the engine, ignore them if they are damaged.
         let in_views = views::offline_database(&paths, CACHE_BYTES).ok().flatten();
         let in_views = in_views.map(|(_, progress)| progress);

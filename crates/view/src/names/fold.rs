@@ -3,6 +3,7 @@
 use super::states::to_history;
 use super::stored::{StoredBucket, StoredCounts, StoredObject, StoredPart, StoredUpload};
 use super::{prune_moment, rows};
+use crate::DATA_TENANT;
 use crate::error::ViewError;
 use crate::projection::Projection;
 use crate::tables::{Read, TableId, Tables};
@@ -43,7 +44,7 @@ impl Projection for NamesFold {
     ];
 
     fn fold(&mut self, tables: &mut Tables<'_>, tenant: &Tenant, event: &Event) -> Result<(), ViewError> {
-        if *tenant != Tenant::main() {
+        if *tenant != *DATA_TENANT {
             return Ok(());
         }
         match &event.body {

@@ -9,6 +9,7 @@ mod preconditions;
 mod read;
 mod records;
 mod references;
+mod roots;
 mod rows;
 mod states;
 mod stored;

@@ -3,20 +3,23 @@
 use super::states::{find_version, newest_version};
 use super::stored::{StoredBucket, StoredCounts, StoredObject};
 use super::{BucketRecord, Counts, ObjectRecord, rows};
+use crate::DATA_TENANT;
 use crate::database;
 use crate::error::ViewError;
-use crate::segments::StoredSegment;
-use crate::tables::{Read, Rows, Snapshot, TableId};
+use crate::modules::Modules;
+use crate::tables::{Read, Snapshot, TableId};
 use crate::times;
 use std::sync::Arc;
 use stead_event::body::Versioning;
-use stead_event::{ChainHead, Cid, Position, Tenant, Timestamp};
+use stead_event::{ChainHead, Position, Tenant, Timestamp};
 use stead_log::Tail;
 
 /// Buckets and objects at one moment: a read transaction. Every method blocks, but not for long.
+#[derive(Clone)]
 pub struct Names {
     pub(super) snapshot: Arc<Snapshot>,
     tail: Tail,
+    pub(super) modules: Modules,
 }
 
 /// The bucket of that name.
@@ -52,10 +55,11 @@ pub(super) fn version(
 }
 
 impl Names {
-    pub(crate) fn new(snapshot: Snapshot, tail: Tail) -> Self {
+    pub(crate) fn new(snapshot: Snapshot, tail: Tail, modules: Modules) -> Self {
         Self {
             snapshot: Arc::new(snapshot),
             tail,
+            modules,
         }
     }
 
@@ -65,7 +69,7 @@ impl Names {
 
     /// The position of the main tenant's log that this is the state at.
     pub fn position(&self) -> Result<Position, ViewError> {
-        Ok(database::point(&*self.snapshot, &Tenant::main())?.head.seq)
+        Ok(database::point(&*self.snapshot, &DATA_TENANT)?.head.seq)
     }
 
     /// The head of every tenant's log in this state.
@@ -131,96 +135,11 @@ impl Names {
 
     /// The last position whose event is not younger than `time`; zero where all are.
     pub fn position_at(&self, time: Timestamp) -> Result<Position, ViewError> {
-        times::position_at(
-            &*self.snapshot,
-            &self.tail,
-            &Tenant::main(),
-            self.position()?,
-            time,
-        )
+        times::position_at(&*self.snapshot, &self.tail, &DATA_TENANT, self.position()?, time)
     }
 
     /// The moment that history has been pruned up to: what was superseded before it is gone.
     pub fn pruned_before(&self) -> Result<Option<Timestamp>, ViewError> {
         super::pruned_before(&*self.snapshot)
     }
-
-    /// Root CIDs of everything that must be kept: current objects, listed versions, history that was
-    /// superseded at `since` or later (all of it for `None`), parts of open uploads, the stripes of these, sealed segments,
-    /// directories that are public to IPFS and what is pinned from there. A
-    /// CID may come more than once.
-    pub fn reachable(
-        &self,
-        since: Option<Timestamp>,
-    ) -> Result<impl Iterator<Item = Result<Cid, ViewError>> + Send + use<>, ViewError> {
-        let roots = self.reachable_by_bucket(since)?;
-        Ok(roots.map(|root| root.map(|(_, cid)| cid)))
-    }
-
-    /// As [`Self::reachable`], each with the number of the bucket that an object of that root is in; with none
-    /// where it is no object's.
-    pub fn reachable_by_bucket(
-        &self,
-        since: Option<Timestamp>,
-    ) -> Result<impl Iterator<Item = Result<(Option<u64>, Cid), ViewError>> + Send + use<>, ViewError> {
-        let kept = move |state: &StoredObject| match (state.superseded, since) {
-            (Some((_, micros)), Some(since)) => micros >= since.as_micros(),
-            _ => true,
-        };
-        let states = |table| {
-            self.roots(table, move |row| {
-                let state: StoredObject = row.value()?;
-                let roots = if kept(&state) {
-                    [state.cid, state.stripes]
-                } else {
-                    [None, None]
-                };
-                Ok((rows::bucket_of(row.key()), roots))
-            })
-        };
-        let [current, versions, history] = [
-            states(TableId::Current)?,
-            states(TableId::Versions)?,
-            states(TableId::History)?,
-        ];
-        let nobodys = |cid: Option<Cid>| (None, [cid, None]);
-        let parts = self.roots(TableId::Parts, move |row| {
-            let part: super::stored::StoredPart = row.value()?;
-            Ok((None, [Some(part.cid), part.stripes]))
-        })?;
-        let sealed = self.roots(TableId::Sealed, move |row| {
-            Ok(nobodys(Some(row.value::<StoredSegment>()?.0.cid)))
-        })?;
-        let published = self.roots(TableId::Published, move |row| {
-            Ok(nobodys(crate::published::root_of(row)?))
-        })?;
-        let pinned = self.roots(TableId::Pins, move |row| {
-            Ok(nobodys(crate::published::pin_of(row)?))
-        })?;
-        let stored = current.chain(versions).chain(history).chain(parts).chain(sealed);
-        Ok(stored.chain(published).chain(pinned))
-    }
-
-    fn roots(
-        &self,
-        table: TableId,
-        roots: impl Fn(&crate::tables::Row<'_>) -> Result<(Option<u64>, [Option<Cid>; 2]), ViewError>
-        + Send
-        + 'static,
-    ) -> Result<Roots, ViewError> {
-        let rows: Rows<'static> = self.snapshot.owned_rows(table)?;
-        let snapshot = self.snapshot.clone();
-        Ok(Box::new(rows.flat_map(move |row| {
-            let _keep = &snapshot;
-            let (found, error) = match row.and_then(|row| roots(&row)) {
-                Ok((bucket, roots)) => (roots.map(|root| root.map(|cid| (bucket, cid))), None),
-                Err(error) => ([None, None], Some(Err(error))),
-            };
-            found.into_iter().flatten().map(Ok).chain(error)
-        })))
-    }
 }
-
-/// The bucket that a root is in, and the root.
-type Root = (Option<u64>, Cid);
-type Roots = Box<dyn Iterator<Item = Result<Root, ViewError>> + Send>;

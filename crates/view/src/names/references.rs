@@ -1,14 +1,15 @@
-//! Lists every reference to stored blocks together with its name. Covers the same tables as [`Names::reachable`].
+//! The list of all references to stored blocks. Garbage collection, replication, health checks, recovery reports and
+//! backups all read it.
 
 use super::stored::{StoredBucket, StoredObject, StoredPart, StoredUpload};
 use super::{Names, rows};
 use crate::error::ViewError;
-use crate::published;
 use crate::segments::StoredSegment;
-use crate::tables::{Read, Row, TableId};
+use crate::tables::{AnyTable, Read, Row, TableId};
+use crate::{modules, published};
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};
-use stead_event::{Cid, Position};
+use stead_event::{Cid, Position, Timestamp};
 
 /// In the order in which an object's state moves between tables, so that a paged listing meets a state that moves.
 const TABLES: [(TableId, ReferenceKind); 7] = [
@@ -39,6 +40,8 @@ pub enum ReferenceKind {
     Publication,
     /// The block copy of a sealed log segment.
     Segment,
+    /// A row in a module's table.
+    Module,
 }
 
 impl ReferenceKind {
@@ -52,6 +55,7 @@ impl ReferenceKind {
             Self::Pin => "pin",
             Self::Publication => "publication",
             Self::Segment => "segment",
+            Self::Module => "module",
         }
     }
 }
@@ -61,9 +65,9 @@ impl ReferenceKind {
 pub struct Reference {
     /// The kind of record.
     pub kind: ReferenceKind,
-    /// The bucket; empty for a segment.
+    /// The bucket; empty for a segment, `module:NAME` for a module.
     pub bucket: String,
-    /// The key or prefix; `TENANT/FIRST-LAST` for a segment.
+    /// The key or prefix; `TENANT/FIRST-LAST` for a segment, `TENANT/TABLE/KEY` for a module.
     pub key: String,
     /// The version id, or the upload id of a part.
     pub id: Option<String>,
@@ -75,8 +79,22 @@ pub struct Reference {
     pub stripes: Option<Cid>,
     /// Whether the tree was imported incomplete on purpose.
     pub partial: bool,
+    /// The id of an object's bucket.
+    pub(super) bucket_id: Option<u64>,
+    /// When an object was overwritten or deleted.
+    pub(super) superseded: Option<Timestamp>,
     /// Table, key and value hash of the source row.
-    source: (TableId, Vec<u8>, u64),
+    source: (AnyTable, Vec<u8>, u64),
+}
+
+impl Reference {
+    /// The name in backups and their damage reports.
+    pub fn label(&self) -> String {
+        match self.kind {
+            ReferenceKind::Object | ReferenceKind::Module => format!("{}/{}", self.bucket, self.key),
+            kind => format!("{}/{} ({})", self.bucket, self.key, kind.name()),
+        }
+    }
 }
 
 /// The position of a listing. The default is the start.
@@ -88,7 +106,7 @@ pub struct ReferenceCursor {
 
 impl Names {
     /// Lists about `max` references, and returns the cursor of the next page if there is one. Each page may use a new
-    /// snapshot, so a long listing need not hold a transaction open.
+    /// snapshot, so a long listing need not hold a transaction open. See also [`Self::unknown_roots`].
     pub fn references(
         &self,
         cursor: &ReferenceCursor,
@@ -112,7 +130,46 @@ impl Names {
                 }
             }
         }
-        Ok((page, None))
+        let from = (cursor.table == TABLES.len()).then_some(&cursor.from[..]);
+        let next = self.module_references(from, max, &mut page)?;
+        Ok((
+            page,
+            next.map(|from| ReferenceCursor {
+                table: TABLES.len(),
+                from,
+            }),
+        ))
+    }
+
+    /// Fills the page with references of modules, and returns the key to continue from.
+    fn module_references(
+        &self,
+        from: Option<&[u8]>,
+        max: usize,
+        page: &mut Vec<Reference>,
+    ) -> Result<Option<Vec<u8>>, ViewError> {
+        for status in self.modules.status(&*self.snapshot)? {
+            // Outdated rows may refer to blocks that other nodes have collected.
+            if status.problem.is_some() {
+                continue;
+            }
+            for row in modules::root_rows(&*self.snapshot, &status, from)? {
+                let row = row?;
+                if page.len() >= max.max(1) {
+                    return Ok(Some(row.key().to_vec()));
+                }
+                let (key, roots) = modules::decode_roots(&row)?;
+                let origin = (AnyTable::Modules, ReferenceKind::Module);
+                let name = (format!("module:{}", status.module), key);
+                let Some(first) = roots.first() else { continue };
+                let template = reference(origin, &row, name, *first);
+                page.extend(roots.into_iter().map(|root| Reference {
+                    root,
+                    ..template.clone()
+                }));
+            }
+        }
+        Ok(None)
     }
 
     /// Whether the record behind a reference from an earlier snapshot still exists unchanged.
@@ -180,11 +237,15 @@ fn decode(
                 ReferenceKind::Object => rows::key_of_current(row.key())?.to_owned(),
                 _ => rows::key_of_escaped(row.key(), 8)?,
             };
-            let object = row
-                .value::<StoredObject>()?
-                .record(kind != ReferenceKind::History);
+            let stored = row.value::<StoredObject>()?;
+            let superseded = stored
+                .superseded
+                .map(|(_, micros)| Timestamp::from_micros(micros));
+            let object = stored.record(kind != ReferenceKind::History);
             object.cid.map(|root| Reference {
                 id: object.version,
+                bucket_id: rows::bucket_of(row.key()),
+                superseded,
                 position: Some(object.seq),
                 stripes: object.stripes,
                 ..new((bucket.to_owned(), key), root)
@@ -194,12 +255,12 @@ fn decode(
 }
 
 fn reference(
-    (table, kind): (TableId, ReferenceKind),
+    (table, kind): (impl Into<AnyTable>, ReferenceKind),
     row: &Row<'_>,
     (bucket, key): (String, String),
     root: Cid,
 ) -> Reference {
-    let source = (table, row.key().to_vec(), hash(row.bytes()));
+    let source = (table.into(), row.key().to_vec(), hash(row.bytes()));
     Reference {
         kind,
         bucket,
@@ -209,6 +270,8 @@ fn reference(
         root,
         stripes: None,
         partial: false,
+        bucket_id: None,
+        superseded: None,
         source,
     }
 }

@@ -15,6 +15,7 @@ pub mod tree;
 
 pub use index::{Applied, Index, Update};
 
+use crate::DATA_TENANT;
 use crate::error::ViewError;
 use crate::projection::Projection;
 use crate::tables::{Read, Row, Snapshot, TableId, Tables};
@@ -95,7 +96,7 @@ impl Projection for PublishedFold {
     const TABLES: &'static [TableId] = &[TableId::Published, TableId::IpnsNames, TableId::Pins];
 
     fn fold(&mut self, tables: &mut Tables<'_>, tenant: &Tenant, event: &Event) -> Result<(), ViewError> {
-        if *tenant != Tenant::main() {
+        if *tenant != *DATA_TENANT {
             return Ok(());
         }
         match &event.body {
@@ -200,11 +201,6 @@ pub(crate) fn root_of(row: &Row<'_>) -> Result<Option<Cid>, ViewError> {
     Ok(stored.root.filter(|_| stored.active).map(|(cid, ..)| cid))
 }
 
-/// The DAG that a pin's row keeps, for the collector.
-pub(crate) fn pin_of(row: &Row<'_>) -> Result<Option<Cid>, ViewError> {
-    Ok(Some(row.value::<StoredPin>()?.cid))
-}
-
 /// Decodes a pin's row.
 pub(crate) fn pin_record(row: &Row<'_>) -> Result<Pinned, ViewError> {
     Ok(row.value::<StoredPin>()?.record())
@@ -218,7 +214,7 @@ pub struct Published {
 impl Published {
     /// The position of the main tenant's log that this is the state at.
     pub fn position(&self) -> Result<Position, ViewError> {
-        Ok(crate::database::point(&self.snapshot, &Tenant::main())?.head.seq)
+        Ok(crate::database::point(&self.snapshot, &DATA_TENANT)?.head.seq)
     }
 
     /// What is public now, by bucket and prefix.

@@ -3,5 +3,6 @@
 mod engine;
 mod locks;
 mod model;
+mod modules;
 mod support;
 mod times;

@@ -11,6 +11,7 @@ use stead_event::body::{
 use stead_event::{Body, EventId, NodeId, Position, Principal, Tenant, TextMap, Timestamp, Via, cids};
 use stead_log::{Append, Appended, Committed, Draft, Machine, Marker, Outcome, Precondition};
 use stead_runtime::{Space, Tasks};
+use stead_view::modules::Modules;
 use stead_view::{Engine, EngineOptions, Views};
 
 pub const EPOCH: i64 = 1_800_000_000_000_000;
@@ -210,9 +211,13 @@ impl Node {
     }
 
     pub fn open_with(options: EngineOptions) -> Self {
+        Self::with_modules(options, Modules::default())
+    }
+
+    pub fn with_modules(options: EngineOptions, modules: Modules) -> Self {
         std::fs::create_dir_all(&options.data).unwrap();
         let data = options.data.clone();
-        let (engine, views, _) = Engine::open(options, store(&data)).unwrap();
+        let (engine, views, _) = Engine::open_with(options, store(&data), modules).unwrap();
         Self {
             engine,
             views,
