@@ -42,7 +42,11 @@ pub(super) fn spawn(ambient: &Ambient, operations: Arc<NodeOperations>) {
             ballast::look_after(&operations.data, &operations.read.space).await;
         }
     });
-    let follow = follow(Arc::downgrade(&operations.live), operations.read.views.clone());
+    let follow = follow(
+        Arc::downgrade(&operations.live),
+        operations.read.views.clone(),
+        ambient.tasks.shutdown_signal(),
+    );
     ambient.tasks.spawn(TaskKind::Background, "settings", follow);
     super::health::spawn(ambient, &operations);
     scrub::spawn(ambient, operations.clone());

@@ -188,12 +188,13 @@ pub(crate) fn changes(from: &Settings, to: &Settings) -> Vec<SettingChange> {
 }
 
 /// Takes documents over as they are set, until nobody needs the settings any more.
-pub async fn follow(live: Weak<Live>, views: Views) {
+pub async fn follow(live: Weak<Live>, views: Views, mut stop: stead_runtime::Shutdown) {
     let Some(mut kept) = live.upgrade().map(|live| live.document.clone()) else {
         return;
     };
     // Where the log was when the view was asked last: as long as it is there, nothing is new.
     let mut asked = None;
+    let mut stopping = false;
     loop {
         let position = Some(views.position(&Tenant::system()));
         match live.upgrade() {
@@ -205,7 +206,11 @@ pub async fn follow(live: Weak<Live>, views: Views) {
             }
             Some(_) => {}
         }
-        tokio::time::sleep(TICK).await;
+        if stopping {
+            return;
+        }
+        // One more pass follows the shutdown signal, so that the next start sees the latest settings.
+        stopping = tokio::time::timeout(TICK, stop.wait()).await.is_ok();
     }
 }
 
