@@ -23,6 +23,12 @@ def night(tmp_path):
 
 
 @pytest.fixture
+def short_timers(monkeypatch):
+    """Makes idle nodes request sleep sooner. Not for tests that need a woken node to stay awake."""
+    monkeypatch.setenv("STEAD_TEST_TIMER_DIVISOR", "4")
+
+
+@pytest.fixture
 def four(cluster, cards, night):
     """Nodes a to d, of which c and d sleep when nobody uses them."""
     stops = f"while ! test -e {night}; do sleep 0.2; done; kill -STOP $PPID"
@@ -78,7 +84,7 @@ def test_one_of_two_idle_nodes_sleeps_and_comes_when_it_is_called(four, cards, n
     wait(lambda: "written-meanwhile" in sleeper.run("ls").stdout, "it has caught up")
 
 
-def test_the_cluster_is_stopped_while_a_node_sleeps(four, night):
+def test_the_cluster_is_stopped_while_a_node_sleeps(short_timers, four, night):
     a = four[0]
     night.touch()
     name, sleeper, _ = asleep(four)
@@ -113,7 +119,7 @@ def test_a_sleeping_node_that_is_to_go_is_woken_and_compared_with(four, cards, n
     assert not stopped(sleeper)
 
 
-def test_a_block_that_only_a_sleeping_node_has_wakes_it(four, cards, night, tmp_path):
+def test_a_block_that_only_a_sleeping_node_has_wakes_it(short_timers, four, cards, night, tmp_path):
     a = four[0]
     a.run("bucket", "create", "films")
     a.run("bucket", "set", "films", "--copies", "4")

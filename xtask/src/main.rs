@@ -38,6 +38,7 @@ cargo xtask <chore>
 
   test [--full] [--skip-clients] [--only NAME]... [--jobs N]
                                            everything: format, lints, tidy, tests, clients, crash, torture
+                                           --full adds long variants and the rolling upgrade
        [--list]                            the names that --only takes
   tidy                                     the rules of the tree: layers, fences, sizes, docs
   crash [--rounds N] [--seed N] [--power-cut]

@@ -9,7 +9,9 @@ const WARN_LINES: usize = 600;
 const FAIL_LINES: usize = 1_000;
 
 /// Where our own code is.
-const ROOMS: &[&str] = &["crates", "gateways", "sim", "stead", "xtask", "fuzz", "tests"];
+const ROOMS: &[&str] = &[
+    "crates", "modules", "gateways", "examples", "sim", "stead", "xtask", "fuzz", "tests",
+];
 
 /// What only these directories may write: words of a library that more than one room links.
 const WORDS: &[(&str, &[&str])] = &[
