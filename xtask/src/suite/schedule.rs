@@ -37,7 +37,7 @@ fn cost(step: &Step) -> Cost {
     listed.map_or(
         Cost {
             seconds: 30,
-            load: 35,
+            load: 25,
         },
         |(_, cost)| cost,
     )
