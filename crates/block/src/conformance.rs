@@ -1,4 +1,8 @@
-//! What every [`Store`] must do, as one function that each implementation's tests call.
+//! Conformance tests for implementations of [`Store`] and [`crate::Backend`].
+
+mod backend;
+
+pub use backend::backend_conformance;
 
 use crate::{Block, BlockError, MAX_BLOCK_BYTES, Store};
 use bytes::Bytes;

@@ -3,6 +3,10 @@
 use std::io;
 use stead_event::Cid;
 
+/// Pack numbers start at 1.
+pub(crate) const NO_PACK: u32 = 0;
+pub(crate) const HASH_MISMATCH: &str = "the data does not match its CID";
+
 /// Why a block could not be stored or read.
 #[derive(Debug, thiserror::Error)]
 pub enum BlockError {
@@ -10,11 +14,11 @@ pub enum BlockError {
     #[error("block {0} is not stored here")]
     NotFound(Cid),
     /// The stored bytes are not the ones that were written. Other blocks are not affected.
-    #[error("block {cid} is damaged in pack {pack:06} at byte {offset}: {why}")]
+    #[error("block {cid} is damaged{}: {why}", location(*pack, *offset))]
     Damaged {
         /// The block; boxed, for a CID is large and errors travel in every result.
         cid: Box<Cid>,
-        /// The pack's number.
+        /// The pack's number, or 0 on a backend without packs.
         pack: u32,
         /// Where its record begins.
         offset: u64,
@@ -80,7 +84,24 @@ pub enum BlockError {
     },
 }
 
+fn location(pack: u32, offset: u64) -> String {
+    match pack {
+        NO_PACK => String::new(),
+        _ => format!(" in pack {pack:06} at byte {offset}"),
+    }
+}
+
 impl BlockError {
+    /// A damaged block on a backend without packs.
+    pub fn damaged(cid: Cid, why: &'static str) -> Self {
+        Self::Damaged {
+            cid: Box::new(cid),
+            pack: NO_PACK,
+            offset: 0,
+            why,
+        }
+    }
+
     /// Wraps a system error; a full disk or quota becomes [`BlockError::Full`].
     pub fn io(what: impl Into<String>, source: io::Error) -> Self {
         match source.kind() {

@@ -6,9 +6,9 @@ use stead_event::{Cid, cids};
 /// Bytes of a [`Key`].
 pub(crate) const KEY_BYTES: usize = 34;
 
-/// Codec (big-endian) and digest. Sorts as its CID's text does not, but the same on every machine.
+/// A CID in canonical form: its codec (big-endian) and SHA-256 digest. Keys sort bytewise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Key(pub [u8; KEY_BYTES]);
+pub struct Key(pub [u8; KEY_BYTES]);
 
 impl Key {
     /// The key of a CID, where it is one that can be stored. CIDv0 is its CIDv1.
@@ -31,14 +31,14 @@ impl Key {
     }
 
     /// The first eight bytes of the digest.
-    pub fn prefix(&self) -> u64 {
+    pub(crate) fn prefix(&self) -> u64 {
         let mut prefix = [0; 8];
         prefix.copy_from_slice(&self.0[2..10]);
         u64::from_be_bytes(prefix)
     }
 
     /// One of `count` (at most 65,536) buckets, evenly filled.
-    pub fn bucket(&self, count: usize) -> usize {
+    pub(crate) fn bucket(&self, count: usize) -> usize {
         usize::from(u16::from_be_bytes([self.0[32], self.0[33]])) % count
     }
 }

@@ -1,17 +1,15 @@
-//! Blocks: immutable bytes under the name of their hash, and the files that are built of them.
+//! Content-addressed blocks, and the UnixFS files built from them.
 //!
-//! Owns: the [`Store`] trait and its conformance test, packs and their index ([`LocalStore`]), streaming
-//! writes ([`BlockWriter`]), pins, scrub, the collector, UnixFS trees ([`unixfs`]) and the checksummed
-//! file under every state database ([`checked_file`]).
-//! Promises: what was answered as durable survives a crash; what is read was checked against its CRC;
-//! damage is named, never served, and stays where it is. The index is derived: it can be deleted and is
-//! rebuilt from the packs.
-//! Never: decides what is to be kept (the caller names the roots), talks to other nodes, or knows what a
-//! bucket is.
+//! Services hold a [`BlockStore`]. It implements streaming writes, erasure coding, replication, read repair, pins and
+//! GC marking on top of a [`Backend`], which only stores bytes. [`PackStore`] is the default backend.
+//!
+//! Every read is verified, and damaged data is never served. The caller supplies the GC roots and a [`Replicator`]:
+//! this crate knows nothing of buckets or the network.
 
+pub mod backend;
+mod block_store;
 pub mod checked_file;
 pub mod conformance;
-mod elsewhere;
 pub mod error;
 mod index;
 pub mod ipld;
@@ -19,18 +17,26 @@ mod key;
 pub mod local;
 mod overlay;
 pub mod pack;
+mod replicator;
+mod scrub;
 pub mod store;
 pub mod stripe;
 pub mod unixfs;
 
-pub use checked_file::CheckedFile;
-pub use conformance::store_conformance;
-pub use elsewhere::{Copying, Elsewhere, Fetched, Lot};
-pub use error::BlockError;
-pub use local::{
-    BlockWriter, CollectOptions, CollectReport, Damage, Directory, DirectoryState, Emptied, GivenUp,
-    LocalOptions, LocalStore, Pin, ScrubOptions, ScrubProgress, ScrubReport, Written,
+pub use backend::{Backend, MemoryBackend};
+pub use block_store::{
+    BlockStore, BlockWriter, CollectOptions, CollectReport, Evicted, Pin, WriteGuard, Written,
 };
+pub use checked_file::CheckedFile;
+pub use conformance::{backend_conformance, store_conformance};
+pub use error::BlockError;
+pub use local::{Directory, DirectoryState, Emptied, LocalOptions, PackStore};
 pub use overlay::Overlay;
+pub use replicator::{Batch, Fetched, Replication, Replicator};
+pub use scrub::{Damage, ScrubOptions, ScrubProgress, ScrubReport};
 pub use store::{Block, MAX_BLOCK_BYTES, Stat, Store};
 pub use stripe::{Durability, Keep, Quorum};
+
+// Released names.
+pub use block_store::{BlockStore as LocalStore, Evicted as GivenUp};
+pub use replicator::{Batch as Lot, Replication as Copying, Replicator as Elsewhere};

@@ -1,4 +1,4 @@
-//! The seam to where blocks live.
+//! Blocks, and a minimal async interface for using them.
 
 use crate::BlockError;
 use async_trait::async_trait;
@@ -51,7 +51,7 @@ pub struct Stat {
     pub packs: u64,
 }
 
-/// Where blocks live. Every implementation passes [`crate::store_conformance`].
+/// Async access to blocks, as tested by [`crate::store_conformance`]. To add storage, implement [`crate::Backend`].
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
     /// Stores blocks; durable when it returns. A block that is there already is not stored again.

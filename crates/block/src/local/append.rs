@@ -1,16 +1,15 @@
 //! Appending blocks to packs, and taking them out again.
 
 use super::{DirectoryState, Inner};
+use crate::BlockError;
 use crate::index::Loc;
 use crate::key::Key;
 use crate::pack::Pack;
 use crate::pack::record::{RECORD_HEADER_BYTES, Record};
-use crate::{BlockError, MAX_BLOCK_BYTES};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 use stead_event::Cid;
 
 /// How blocks come, and so where they go.
@@ -28,7 +27,7 @@ pub(crate) enum Size {
 const SMALL: usize = 0;
 const FIRST_LARGE: usize = 1;
 
-const STRIPES: usize = 64;
+const KEY_LOCKS: usize = 64;
 /// Blocks and bytes that one write call takes at most.
 const WRITE_BLOCKS: usize = 256;
 const WRITE_BYTES: usize = 1024 * 1024;
@@ -41,35 +40,34 @@ pub(crate) struct Lane {
     begun: u64,
 }
 
-/// Locks over keys: who changes where a key is holds its stripe.
-pub(crate) struct Stripes([Mutex<()>; STRIPES]);
+/// Sharded locks that serialize changes to a key's location.
+pub(crate) struct KeyLocks([Mutex<()>; KEY_LOCKS]);
 
-impl Default for Stripes {
+impl Default for KeyLocks {
     fn default() -> Self {
-        Self([const { Mutex::new(()) }; STRIPES])
+        Self([const { Mutex::new(()) }; KEY_LOCKS])
     }
 }
 
-impl Stripes {
+impl KeyLocks {
     pub fn lock(&self, key: &Key) -> MutexGuard<'_, ()> {
-        self.0[key.bucket(STRIPES)].lock()
+        self.0[key.bucket(KEY_LOCKS)].lock()
     }
 
     /// The same, where nobody holds it.
     pub fn try_lock(&self, key: &Key) -> Option<MutexGuard<'_, ()>> {
-        self.0[key.bucket(STRIPES)].try_lock()
+        self.0[key.bucket(KEY_LOCKS)].try_lock()
     }
 
-    /// All stripes of `keys`, each once and always in the same order, so that two callers never wait for
-    /// each other.
+    /// Locks all `keys` in a fixed order, to avoid deadlocks.
     fn lock_all<'a>(&self, keys: impl Iterator<Item = &'a Key>) -> Vec<MutexGuard<'_, ()>> {
-        let mut wanted = [false; STRIPES];
-        keys.for_each(|key| wanted[key.bucket(STRIPES)] = true);
+        let mut wanted = [false; KEY_LOCKS];
+        keys.for_each(|key| wanted[key.bucket(KEY_LOCKS)] = true);
         wanted
             .iter()
             .zip(&self.0)
             .filter(|(wanted, _)| **wanted)
-            .map(|(_, stripe)| stripe.lock())
+            .map(|(_, shard)| shard.lock())
             .collect()
     }
 }
@@ -85,25 +83,12 @@ pub(super) struct Incoming<'a> {
 }
 
 impl Inner {
-    pub(super) fn now_seconds(&self) -> u32 {
-        (self.options.clock.now_micros() / 1_000_000).clamp(0, u32::MAX.into()) as u32
-    }
-
-    /// Appends blocks that are not there yet.
-    pub(super) fn append<'a>(
+    /// Appends the blocks that are not stored yet, and renews the timestamps of the others.
+    pub(super) fn append(
         &self,
         size: Size,
-        blocks: impl Iterator<Item = (&'a Cid, &'a [u8])>,
-    ) -> Result<(), BlockError> {
-        self.append_aged(size, blocks, Duration::ZERO)
-    }
-
-    /// The same, of blocks that count as stored so long ago.
-    pub(super) fn append_aged<'a>(
-        &self,
-        size: Size,
-        blocks: impl Iterator<Item = (&'a Cid, &'a [u8])>,
-        age: Duration,
+        blocks: &[(Key, impl AsRef<[u8]>)],
+        stored_at: u64,
     ) -> Result<(), BlockError> {
         if self.options.read_only {
             let why = std::io::ErrorKind::ReadOnlyFilesystem.into();
@@ -113,15 +98,11 @@ impl Inner {
             ));
         }
         self.syncer.check()?;
-        let age = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
-        let seconds = self.now_seconds().saturating_sub(age);
+        let seconds = u32::try_from(stored_at).unwrap_or(u32::MAX);
         let mut seen = HashSet::new();
         let mut incoming = Vec::new();
-        for (cid, bytes) in blocks {
-            if bytes.len() > MAX_BLOCK_BYTES {
-                return Err(BlockError::TooLarge(bytes.len() as u64));
-            }
-            let key = Key::of(cid)?;
+        for (key, bytes) in blocks {
+            let (key, bytes) = (*key, bytes.as_ref());
             if seen.insert(key) {
                 let data_crc = crc32c::crc32c(bytes);
                 incoming.push(Incoming {
@@ -136,11 +117,12 @@ impl Inner {
         // A copy that has rotted unseen is to take no write's place: what is here is read, and is known to be lost after that.
         // Not so small blocks: the log's thread would wait for the disk.
         if size == Size::Large {
-            seen.iter().for_each(|key| drop(self.read(&key.cid())));
+            seen.iter().for_each(|key| drop(self.read(key)));
         }
-        let _claims = self.stripes.lock_all(seen.iter());
+        let _claims = self.key_locks.lock_all(seen.iter());
+        let mut inspected = Vec::new();
         incoming.retain_mut(|block| match self.index.lookup(&block.key) {
-            Ok(Some(loc)) if self.is_there(&loc) && !self.is_lost_at_restart(&loc) => {
+            Ok(Some(loc)) if self.is_there(&loc) && !self.is_lost_at_restart(&loc, &mut inspected) => {
                 // As young as if it had not been here: something is to name it.
                 if loc.seconds < seconds {
                     let renewed = Loc { seconds, ..loc };
@@ -158,7 +140,7 @@ impl Inner {
         self.append_claimed(size, &incoming)
     }
 
-    /// Appends blocks whose stripes the caller holds.
+    /// Appends blocks whose key locks the caller holds.
     pub(super) fn append_claimed(&self, size: Size, blocks: &[Incoming<'_>]) -> Result<(), BlockError> {
         let mut rest = blocks;
         while !rest.is_empty() {
@@ -274,7 +256,7 @@ impl Inner {
 
     /// Forgets a block, durably; answers whether it was there.
     pub(super) fn delete(&self, key: &Key) -> Result<bool, BlockError> {
-        let _claim = self.stripes.lock(key);
+        let _claim = self.key_locks.lock(key);
         let Some(loc) = self.index.lookup(key)? else {
             return Ok(false);
         };
@@ -305,7 +287,7 @@ impl Inner {
 
     /// Notes that a block's record cannot be read, so that the next put stores it anew.
     pub(super) fn mark_bad(&self, key: &Key, seen: Loc) {
-        let _claim = self.stripes.lock(key);
+        let _claim = self.key_locks.lock(key);
         if let Ok(Some(loc)) = self.index.lookup(key)
             && loc == seen
         {

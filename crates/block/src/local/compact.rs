@@ -2,11 +2,11 @@
 //!
 //! With enough free space, a pack is copied whole and then removed. Otherwise [`super::shrink`] empties it in steps.
 
-use super::{CollectOptions, CollectReport, Inner};
-use crate::BlockError;
+use super::Inner;
 use crate::pack::Pack;
 use crate::pack::file::remove_retired;
 use crate::pack::record::PACK_HEADER_BYTES;
+use crate::{BlockError, CollectOptions, CollectReport};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;

@@ -2,7 +2,7 @@
 
 use super::dirs::{self, Dir, Directory, DirectoryState};
 use super::register::{MARKER, REGISTER, Register};
-use super::{Inner, LocalStore};
+use super::{Inner, PackStore};
 use crate::BlockError;
 use crate::pack::Pack;
 use crate::pack::file::{remove_retired, sync_dir};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stead_runtime::{free_bytes, total_bytes};
 
-impl LocalStore {
+impl PackStore {
     /// All directories of packs, the store's own first; at the end those that are away.
     pub fn directories(&self) -> Vec<Directory> {
         let inner = &self.0;
@@ -52,7 +52,7 @@ impl LocalStore {
     }
 
     /// Whether an upload of this size fits on all disks together, outside their reserves.
-    pub fn has_space_for(&self, bytes: u64) -> bool {
+    pub(super) fn fits_on_disks(&self, bytes: u64) -> bool {
         let (dirs, space) = (&self.0.dirs.all, &self.0.space);
         let usable = dirs.iter().filter(|dir| dir.state() == DirectoryState::InUse);
         let disks = dirs::once_each(usable.map(|dir| (dir.device, &dir.path)));
@@ -64,7 +64,7 @@ impl LocalStore {
     }
 
     /// Free and total bytes of the file systems that packs are in, each counted once.
-    pub fn room(&self) -> (u64, u64) {
+    pub(super) fn disk_space(&self) -> (u64, u64) {
         let usable = |dir: &&Dir| dir.state() == DirectoryState::InUse;
         let dirs = self.0.dirs.all.iter().filter(usable);
         let once = dirs::once_each(dirs.map(|dir| (dir.device, &dir.path)));
@@ -84,7 +84,7 @@ pub struct Emptied {
     pub stuck: u64,
 }
 
-impl LocalStore {
+impl PackStore {
     /// Moves all blocks out of one of the further directories, so that its disk can be taken away. Nothing more is
     /// written to it meanwhile or afterwards. `progress` hears of packs done and of all. Where the others have no room
     /// it ends early, with what was moved moved. Blocks for as long as it takes; not beside a collection.
@@ -94,7 +94,7 @@ impl LocalStore {
         mut progress: impl FnMut(u64, u64),
     ) -> Result<Emptied, BlockError> {
         let inner = &self.0;
-        let _one = inner.collecting.lock();
+        let _one = inner.maintenance.lock();
         let refused = |why: &str| BlockError::Directory {
             path: path.to_owned(),
             why: why.to_owned(),
@@ -205,7 +205,7 @@ impl Inner {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Block, LocalOptions};
+    use crate::{Block, BlockStore, LocalOptions};
     use bytes::Bytes;
     use stead_runtime::{Rng, Space};
 
@@ -215,7 +215,7 @@ mod tests {
         Block::raw(Bytes::from(bytes))
     }
 
-    fn readable(store: &LocalStore, blocks: &[Block]) -> usize {
+    fn readable(store: &BlockStore, blocks: &[Block]) -> usize {
         let whole = |block: &&Block| store.read(&block.cid).is_ok_and(|bytes| bytes == block.bytes);
         blocks.iter().filter(whole).count()
     }
@@ -228,11 +228,11 @@ mod tests {
             ..LocalOptions::default()
         };
         let (packs, state) = (root.path().join("blocks"), root.path().join("state"));
-        let open = || LocalStore::open(&packs, &state, options.clone(), Space::new(root.path(), 0)).unwrap();
+        let open = || BlockStore::open(&packs, &state, options.clone(), Space::new(root.path(), 0)).unwrap();
         let store = open();
         let (first, second): (Vec<_>, Vec<_>) =
             ((0..100).map(block).collect(), (100..200).map(block).collect());
-        let put = |store: &LocalStore, blocks: &[Block]| {
+        let put = |store: &BlockStore, blocks: &[Block]| {
             let mut writer = store.writer();
             blocks
                 .iter()
@@ -242,7 +242,7 @@ mod tests {
         drop(put(&store, &first).finish_blocking().unwrap());
         let unfinished = put(&store, &second);
         let broken = BlockError::io("writing", io::ErrorKind::Other.into());
-        store.0.lose_directory(1, &broken);
+        store.packs().unwrap().0.lose_directory(1, &broken);
         assert!(unfinished.finish_blocking().is_err());
         assert_eq!(store.directories()[1].state, DirectoryState::Failed);
         let left = readable(&store, &first);

@@ -2,7 +2,7 @@
 //!
 //! A deleted pack stays readable through its file descriptor, so no read fails until the next start.
 
-use super::{Inner, LocalStore};
+use super::{Inner, PackStore};
 use crate::BlockError;
 use crate::index::Loc;
 use crate::key::Key;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stead_event::Cid;
 
-impl LocalStore {
+impl PackStore {
     /// Increases whenever a block or pack is found damaged or a directory fails. Starts at zero when the store opens.
     pub fn fault_count(&self) -> u64 {
         self.0.index.damage_count()
@@ -39,11 +39,6 @@ impl LocalStore {
         Ok(self.0.index.lookup(&Key::of(cid)?)?.is_some_and(|loc| loc.bad))
     }
 
-    /// Returns an error if a sync has failed. The store then refuses writes until it is reopened.
-    pub fn check_writable(&self) -> Result<(), BlockError> {
-        self.0.syncer.check()
-    }
-
     /// Paths of open packs whose files were deleted, moved or replaced.
     pub fn unlinked_packs(&self) -> Vec<PathBuf> {
         self.unlinked()
@@ -60,7 +55,7 @@ impl LocalStore {
         if packs.is_empty() {
             return Ok(Vec::new());
         }
-        let _exclusive = inner.collecting.lock();
+        let _exclusive = inner.maintenance.lock();
         packs.iter().for_each(|pack| inner.inspect(pack, false));
         let mut recovered = Vec::new();
         for pack in packs {
@@ -105,11 +100,15 @@ impl Inner {
     }
 
     /// Whether an external change to its pack means that a restart would not find the record.
-    pub(super) fn is_lost_at_restart(&self, loc: &Loc) -> bool {
+    /// `inspected` holds the packs that this batch has already checked, so each costs one `stat`.
+    pub(super) fn is_lost_at_restart(&self, loc: &Loc, inspected: &mut Vec<u32>) -> bool {
         let Some(pack) = self.pack(loc.pack) else {
             return false;
         };
-        self.inspect(&pack, false);
+        if !inspected.contains(&loc.pack) {
+            inspected.push(loc.pack);
+            self.inspect(&pack, false);
+        }
         let is_lost = pack.condition().unlinked || pack.is_corrupt() && !self.is_there(loc);
         // If GC removed the pack meanwhile, it copied the record first.
         is_lost && self.pack(loc.pack).is_some()
@@ -119,7 +118,8 @@ impl Inner {
     pub(super) fn verify_stored(&self, keys: &[Key]) -> Result<(), BlockError> {
         // Writes continue while the index is being rebuilt.
         let mut locations = keys.iter().filter_map(|key| self.index.lookup(key).ok()?);
-        if locations.any(|loc| self.is_lost_at_restart(&loc)) {
+        let mut inspected = Vec::new();
+        if locations.any(|loc| self.is_lost_at_restart(&loc, &mut inspected)) {
             let error =
                 std::io::Error::other("a pack file was changed or deleted during the write; try again");
             return Err(BlockError::io("storing blocks", error));

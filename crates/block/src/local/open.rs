@@ -1,10 +1,8 @@
 //! Opening: the packs, the index, and what the index does not have yet.
 
-use super::append::{Lane, Stripes};
-use super::collected::Collected;
+use super::append::{KeyLocks, Lane};
 use super::dirs::Dirs;
 use super::files::Supply;
-use super::pin::Pins;
 use super::rebuild::rebuild;
 use super::torn::Doubtful;
 use super::{Inner, LocalOptions};
@@ -18,7 +16,7 @@ use crate::{BlockError, CheckedFile, Overlay};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use stead_runtime::{Buffers, Space};
 
 /// The name of the index in the state directory.
@@ -74,9 +72,8 @@ pub(super) fn open(
                 .collect(),
         ),
         supply: Mutex::new(supplies),
-        stripes: Stripes::default(),
+        key_locks: KeyLocks::default(),
         index,
-        pins: Arc::new(Pins::default()),
         syncer: Default::default(),
         losses: Default::default(),
         pack_faults: Default::default(),
@@ -86,9 +83,7 @@ pub(super) fn open(
         unindexed: Default::default(),
         buffers: Buffers::new(BUFFERS),
         torn: Mutex::default(),
-        collecting: Mutex::new(()),
-        collected: Collected::default(),
-        elsewhere: OnceLock::new(),
+        maintenance: Mutex::new(()),
     };
     inner.catch_up(&packs, &covered)?;
     Ok(inner)

@@ -2,14 +2,12 @@
 
 use super::Inner;
 use crate::BlockError;
+use crate::backend::BlockInfo;
 use crate::index::Loc;
 use crate::key::Key;
-use crate::pack::Pack;
 use crate::pack::file::data_of;
 use crate::pack::record::{RECORD_HEADER_BYTES, RecordError};
 use bytes::Bytes;
-use std::sync::Arc;
-use stead_event::Cid;
 
 /// Data from this size on is read into buffers that are used again.
 const POOLED_FROM: u32 = 64 * 1024;
@@ -18,37 +16,41 @@ impl Inner {
     /// Whether a block can be expected to be readable: not known to be damaged, its pack open and long enough.
     /// The data itself is not looked at.
     pub(super) fn is_there(&self, loc: &Loc) -> bool {
-        let reaches = |pack: Arc<Pack>| {
-            let condition = pack.condition();
-            // An unlinked pack is still readable, but a cluster must not count it as a replica.
-            let is_gone = condition.overwritten || condition.unlinked && self.elsewhere.get().is_some();
-            !is_gone && pack.len().is_ok_and(|len| loc.end() <= len)
-        };
-        !loc.bad && self.pack(loc.pack).is_some_and(reaches)
+        self.info(loc).is_some()
     }
 
-    pub(super) fn read(&self, cid: &Cid) -> Result<Bytes, BlockError> {
-        let key = Key::of(cid)?;
-        let loc = self.index.locate(&key)?.ok_or(BlockError::NotFound(*cid))?;
-        match self.read_at(cid, &key, loc) {
+    pub(super) fn info(&self, loc: &Loc) -> Option<BlockInfo> {
+        let pack = self.pack(loc.pack).filter(|_| !loc.bad)?;
+        let condition = pack.condition();
+        let readable = !condition.overwritten && pack.len().is_ok_and(|len| loc.end() <= len);
+        readable.then_some(BlockInfo {
+            size: loc.len.into(),
+            at_risk: condition.unlinked,
+        })
+    }
+
+    pub(super) fn read(&self, key: &Key) -> Result<Bytes, BlockError> {
+        let not_found = || BlockError::NotFound(key.cid());
+        let loc = self.index.locate(key)?.ok_or_else(not_found)?;
+        match self.read_at(key, loc) {
             Err(BlockError::Damaged { .. } | BlockError::Io { .. }) => {}
             done => return done,
         }
         // The place may have been out of date: the block moved, or was stored anew, meanwhile.
-        let now = self.index.lookup(&key)?.ok_or(BlockError::NotFound(*cid))?;
-        let again = self.read_at(cid, &key, now);
+        let now = self.index.lookup(key)?.ok_or_else(not_found)?;
+        let again = self.read_at(key, now);
         // A sector that cannot be read is as good as damaged: the next put, or a copy from elsewhere, takes its place.
         let lost = matches!(again, Err(BlockError::Damaged { .. } | BlockError::Io { .. }));
         if lost && !now.bad && self.pack(now.pack).is_some() {
-            tracing::error!(%cid, pack = now.pack, offset = now.offset, "a stored block is damaged or cannot be read");
-            self.mark_bad(&key, now);
+            tracing::error!(cid = %key.cid(), pack = now.pack, offset = now.offset, "a stored block is damaged or cannot be read");
+            self.mark_bad(key, now);
         }
         again
     }
 
-    pub(super) fn read_at(&self, cid: &Cid, key: &Key, loc: Loc) -> Result<Bytes, BlockError> {
+    pub(super) fn read_at(&self, key: &Key, loc: Loc) -> Result<Bytes, BlockError> {
         let damaged = |why| BlockError::Damaged {
-            cid: Box::new(*cid),
+            cid: Box::new(key.cid()),
             pack: loc.pack,
             offset: loc.offset.into(),
             why,

@@ -59,7 +59,8 @@ impl Inner {
             if let Ok(Ok(_)) = retired.read_record(&mut buffer, offset, record.len) {
                 tracing::warn!(cid = %record.cid, "a block's newer copy was lost; it is stored anew from the older one");
                 let bytes = &buffer[RECORD_HEADER_BYTES..];
-                self.append(Size::Large, std::iter::once((&record.cid, bytes)))?;
+                let now = self.options.clock.now_micros().max(0) as u64 / 1_000_000;
+                self.append(Size::Large, &[(key, bytes)], now)?;
             }
         }
         Ok(())
@@ -77,7 +78,7 @@ impl Inner {
                 continue;
             };
             let Ok(key) = Key::of(&record.cid) else { continue };
-            let _claim = self.stripes.lock(&key);
+            let _claim = self.key_locks.lock(&key);
             let lives = |loc: &Loc| (loc.pack, u64::from(loc.offset)) == (pack.number(), offset);
             let Some(loc) = self.index.lookup(&key)?.filter(lives) else {
                 continue;

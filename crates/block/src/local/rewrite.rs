@@ -1,12 +1,12 @@
 //! Replaces packs whose damage no upload or replica repair can clear.
 
-use super::{Inner, LocalStore};
+use super::{Inner, PackStore};
 use crate::BlockError;
 use crate::pack::Pack;
 use crate::pack::file::remove_retired;
 use std::path::PathBuf;
 
-impl LocalStore {
+impl PackStore {
     /// Copies the blocks of damaged packs to other packs and removes the old files, whose paths it returns. Call it
     /// after a scrub. It covers the packs in `numbers` and all truncated or overwritten packs. Blocking.
     ///
@@ -22,7 +22,7 @@ impl LocalStore {
         if packs.is_empty() || inner.options.read_only {
             return Vec::new();
         }
-        let _exclusive = inner.collecting.lock();
+        let _exclusive = inner.maintenance.lock();
         packs.iter().for_each(|pack| inner.close_pack(pack.number()));
         packs.retain(|pack| {
             inner.rewrite(pack, nothing_lost).unwrap_or_else(|error| {
@@ -67,7 +67,7 @@ impl Inner {
             true
         })?;
         for (key, loc) in destroyed {
-            let _claim = self.stripes.lock(&key);
+            let _claim = self.key_locks.lock(&key);
             if self.index.lookup(&key)? == Some(loc) {
                 self.index.set(key, Some(loc), None);
             }

@@ -1,84 +1,22 @@
 //! Scrub: every block read, its sha2-256 compared with its name.
 
-use super::{Inner, LocalStore};
-use crate::BlockError;
+use super::{Inner, PackStore};
 use crate::index::Loc;
 use crate::key::Key;
 use crate::pack::Pack;
 use crate::pack::record::{PACK_HEADER_BYTES, PackHeader};
 use crate::pack::scan::{Found, Scan};
+use crate::{BlockError, Damage, ScrubOptions, ScrubProgress, ScrubReport};
 use std::sync::Arc;
-use std::time::Duration;
 use stead_event::{Cid, cids};
-use stead_runtime::{Shutdown, blocking};
+use stead_runtime::Shutdown;
 
 /// The end of the gap that stands for the part of a pack lost by truncation.
 const MISSING_TAIL: u64 = u64::MAX;
 
-/// How fast to scrub, and when to stop.
-#[derive(Clone, Debug, Default)]
-pub struct ScrubOptions {
-    /// At most so many bytes a second; no limit where `None`.
-    pub bytes_per_second: Option<u64>,
-    /// Ends the scrub early, between blocks.
-    pub shutdown: Option<Shutdown>,
-    /// Reads one pack alone, the first from this number on; all of them where `None`.
-    pub one_from: Option<u32>,
-}
-
-/// How far a scrub is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ScrubProgress {
-    /// Blocks read.
-    pub blocks: u64,
-    /// Bytes read.
-    pub bytes: u64,
-    /// Bytes in all, as far as known.
-    pub total_bytes: u64,
-}
-
-/// Something that is not what was written.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Damage {
-    /// The block, where its name is known.
-    pub cid: Option<Cid>,
-    /// The pack's number.
-    pub pack: u32,
-    /// Where the damage begins.
-    pub offset: u64,
-    /// What does not hold.
-    pub why: &'static str,
-}
-
-/// What a scrub found.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ScrubReport {
-    /// Blocks read.
-    pub blocks: u64,
-    /// Bytes read.
-    pub bytes: u64,
-    /// What is damaged.
-    pub damaged: Vec<Damage>,
-    /// Whether nothing is left to read: it was not stopped early, and no pack is behind the one that was to be read.
-    pub complete: bool,
-    /// The pack to go on with, where something is left.
-    pub next: Option<u32>,
-}
-
-impl LocalStore {
-    /// Reads every block and compares its sha2-256 with its name. Damage does not end it; a damaged block is
-    /// not served any more, and stored anew by the next put of it.
-    pub async fn scrub(
-        &self,
-        options: ScrubOptions,
-        progress: impl FnMut(ScrubProgress) + Send + 'static,
-    ) -> Result<ScrubReport, BlockError> {
-        let store = self.clone();
-        blocking(move || store.scrub_blocking(options, progress)).await
-    }
-
-    /// As [`Self::scrub`], on the calling thread.
-    pub fn scrub_blocking(
+impl PackStore {
+    /// Scrubs in file order. Damaged blocks are marked in the index, so the next write replaces them.
+    pub(super) fn scrub_packs(
         &self,
         options: ScrubOptions,
         progress: impl FnMut(ScrubProgress),
@@ -177,7 +115,7 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
     fn block(&mut self, pack: &Pack, key: &Key, loc: Loc) -> Result<(), BlockError> {
         let cid = key.cid();
         // A block that is known to be bad is read all the same: it may have been the cable.
-        let why = match self.inner.read_at(&cid, key, Loc { bad: false, ..loc }) {
+        let why = match self.inner.read_at(key, Loc { bad: false, ..loc }) {
             Ok(bytes) if cids::verify(&cid, &bytes) => None,
             Ok(_) => Some("the bytes do not hash to the block's name"),
             // Moved or removed meanwhile; where it is now, it is or was read.
@@ -191,7 +129,7 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
             self.damage(Some(cid), pack, loc.offset.into(), why);
         } else if loc.bad {
             // The fault was transient, or the pack was restored: serve the block again.
-            let _claim = self.inner.stripes.lock(key);
+            let _claim = self.inner.key_locks.lock(key);
             if self.inner.index.lookup(key)? == Some(loc) {
                 self.inner
                     .index
@@ -206,17 +144,9 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
             bytes,
             total_bytes: self.total_bytes,
         });
-        self.hold_back();
+        let elapsed = self.inner.options.clock.instant().duration_since(self.began);
+        self.options.throttle(bytes, elapsed);
         Ok(())
-    }
-
-    /// Sleeps where more was read than the limit allows by now.
-    fn hold_back(&self) {
-        if let Some(rate) = self.options.bytes_per_second {
-            let due = Duration::from_secs_f64(self.report.bytes as f64 / rate.max(1) as f64);
-            let taken = self.inner.options.clock.instant().duration_since(self.began);
-            std::thread::sleep(due.saturating_sub(taken).min(Duration::from_secs(1)));
-        }
     }
 
     /// Names the blocks whose records are so damaged that only the index knows of them.

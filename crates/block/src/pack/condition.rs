@@ -62,17 +62,20 @@ impl Pack {
         condition.truncated || condition.overwritten
     }
 
-    /// Updates the condition and returns whether it changed. Without `read_header`, an intact pack costs no read.
+    /// Updates the condition and returns whether it changed. Without `read_header`, an intact pack costs one `stat`.
     pub fn inspect(&self, read_header: bool) -> bool {
         let before = self.expected_len();
+        let linked_len = self.linked_len();
         // Reads and writes report I/O errors themselves.
-        let Ok(len) = self.len() else { return false };
+        let Some(len) = linked_len.or_else(|| self.len().ok()) else {
+            return false;
+        };
         // An append or a compaction may run concurrently.
         let expected = before.min(self.expected_len());
         let found = Condition {
             truncated: len < expected,
             overwritten: (read_header || len != expected || self.had_fault()) && self.has_wrong_header(),
-            unlinked: !self.is_linked(),
+            unlinked: linked_len.is_none() && !self.is_linked(),
         };
         let mut condition = self.tracking.condition.lock();
         let changed = std::mem::replace(&mut *condition, found) != found;

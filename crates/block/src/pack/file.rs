@@ -18,6 +18,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 pub(crate) struct Pack {
     pub header: PackHeader,
     file: File,
+    /// Device and inode numbers of `file`.
+    inode: (u64, u64),
     path: PathBuf,
     /// Whether bytes were written since the last flush began.
     dirty: AtomicBool,
@@ -88,10 +90,12 @@ impl Pack {
             return Err(failed(e));
         }
         sync_dir(dir)?;
+        let metadata = file.metadata().map_err(failed)?;
         Ok(Self {
             header,
             file,
             path,
+            inode: (metadata.dev(), metadata.ino()),
             dirty: AtomicBool::new(false),
             synced: AtomicU64::new(0),
             shrunk_to: AtomicU64::new(u64::MAX),
@@ -119,7 +123,8 @@ impl Pack {
             .write(!read_only)
             .open(&path)
             .map_err(failed)?;
-        let len = file.metadata().map_err(failed)?.len();
+        let metadata = file.metadata().map_err(failed)?;
+        let len = metadata.len();
         let mut head = vec![0; len.min(PACK_HEADER_BYTES) as usize];
         file.read_exact_at(&mut head, 0).map_err(failed)?;
         match PackHeader::parse(&head) {
@@ -128,6 +133,7 @@ impl Pack {
                     header,
                     file,
                     path,
+                    inode: (metadata.dev(), metadata.ino()),
                     dirty: AtomicBool::new(false),
                     synced: AtomicU64::new(0),
                     shrunk_to: AtomicU64::new(u64::MAX),
@@ -406,11 +412,18 @@ impl Pack {
 
     /// Whether the open file still has its name, or its retired name, on disk.
     pub fn is_linked(&self) -> bool {
+        // Not `self.inode`: some file systems renumber an open file.
         let inode =
             |metadata: io::Result<std::fs::Metadata>| metadata.ok().map(|file| (file.dev(), file.ino()));
         let open = inode(self.file.metadata());
         let is_at = |path: &Path| open.is_some() && inode(path.metadata()) == open;
         is_at(&self.path) || is_at(&self.path.with_extension("gone"))
+    }
+
+    /// The file's length, if its path still refers to it. Costs one `stat`.
+    pub(super) fn linked_len(&self) -> Option<u64> {
+        let found = self.path.metadata().ok()?;
+        ((found.dev(), found.ino()) == self.inode).then_some(found.len())
     }
 
     pub fn path(&self) -> &Path {

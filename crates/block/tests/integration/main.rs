@@ -1,5 +1,6 @@
 //! The crate's integration tests, in one executable so that they are linked once.
 
+mod backends;
 mod collect;
 mod common;
 mod damage;

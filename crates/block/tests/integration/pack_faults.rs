@@ -65,7 +65,7 @@ fn new_and_repeated_writes_after_a_fault_survive_a_restart() {
         let new = [block(9, 1000)];
         put(&store, &new);
         put(&store, &blocks);
-        assert_eq!(store.fault_count(), 1);
+        assert_eq!(store.packs().unwrap().fault_count(), 1);
         let store = restart(&dirs, store);
         assert_readable(&store, &new);
         assert_readable(&store, &blocks);
@@ -87,7 +87,7 @@ fn an_upload_that_lost_blocks_is_not_acknowledged() {
 fn truncated_blocks_stay_missing_across_appends_and_restarts() {
     let (dirs, mut store, blocks) = filled();
     truncate(&dirs.pack_files()[0], BOUNDARY);
-    assert_eq!(store.check_packs(), dirs.pack_files());
+    assert_eq!(store.packs().unwrap().check_packs(), dirs.pack_files());
     for seed in 10..13 {
         put(&store, &[block(seed, 9000)]);
         store.writer().write_blocking(&block(seed, 8000)).unwrap();
@@ -105,8 +105,14 @@ fn a_truncated_pack_is_rewritten_only_when_nothing_is_lost() {
         truncate(&packs[0], len);
         put(&store, &[block(9, 1000)]);
         assert_eq!(damage(&store), 2);
-        assert!(store.rewrite_damaged_packs(&[1], false).is_empty());
-        assert_eq!(store.rewrite_damaged_packs(&[], true), packs);
+        assert!(
+            store
+                .packs()
+                .unwrap()
+                .rewrite_damaged_packs(&[1], false)
+                .is_empty()
+        );
+        assert_eq!(store.packs().unwrap().rewrite_damaged_packs(&[], true), packs);
         let store = restart(&dirs, store);
         assert_eq!(damage(&store), 0);
         assert_readable(&store, &blocks[..2]);
@@ -119,9 +125,9 @@ fn a_pack_restored_in_place_counts_again() {
     let pack = &dirs.pack_files()[0];
     let saved = fs::read(pack).unwrap();
     fs::write(pack, [7; 50_000]).unwrap();
-    assert!(store.check_packs().len() == 1 && !store.contains(&blocks[3].cid));
+    assert!(store.packs().unwrap().check_packs().len() == 1 && !store.contains(&blocks[3].cid));
     fs::write(pack, saved).unwrap();
-    assert!(store.check_packs().is_empty() && store.contains(&blocks[3].cid));
+    assert!(store.packs().unwrap().check_packs().is_empty() && store.contains(&blocks[3].cid));
 }
 
 #[test]
@@ -141,7 +147,7 @@ fn writes_avoid_the_mount_point_of_a_detached_disk() {
     fs::remove_dir_all(&disks[0]).unwrap();
     fs::create_dir(&disks[0]).unwrap();
     upload(&blocks[20..]);
-    assert_eq!(store.recover_unlinked_packs().unwrap().len(), 1);
+    assert_eq!(store.packs().unwrap().recover_unlinked_packs().unwrap().len(), 1);
     assert_eq!(fs::read_dir(&disks[0]).unwrap().count(), 0);
     assert_readable(&restart(&dirs, store), &blocks);
 }

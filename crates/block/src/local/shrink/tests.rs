@@ -1,7 +1,7 @@
 //! Incremental compaction, forced by a reserve larger than the disk. Real full disks are in `tests/cluster`.
 
 use super::*;
-use crate::{Block, CollectOptions, CollectReport, LocalOptions, LocalStore, ScrubOptions};
+use crate::{Block, BlockStore, CollectOptions, CollectReport, LocalOptions, ScrubOptions};
 use std::path::Path;
 use std::time::Duration;
 use stead_runtime::{Rng, Space};
@@ -10,21 +10,21 @@ use tempfile::TempDir;
 const BLOCK_BYTES: usize = 20_000;
 const RECORD: u64 = (BLOCK_BYTES + RECORD_HEADER_BYTES) as u64;
 
-fn open(root: &Path) -> LocalStore {
+fn open(root: &Path) -> BlockStore {
     let options = LocalOptions {
         pack_bytes: 1 << 20,
         ..LocalOptions::default()
     };
     let space = Space::new(root, u64::MAX);
-    LocalStore::open(&root.join("blocks"), &root.join("state"), options, space).unwrap()
+    BlockStore::open(&root.join("blocks"), &root.join("state"), options, space).unwrap()
 }
 
-fn rebuild(root: &Path) -> LocalStore {
+fn rebuild(root: &Path) -> BlockStore {
     std::fs::remove_dir_all(root.join("state")).unwrap();
     open(root)
 }
 
-fn put(store: &LocalStore, blocks: &[Block]) {
+fn put(store: &BlockStore, blocks: &[Block]) {
     for block in blocks {
         drop(
             store
@@ -36,7 +36,7 @@ fn put(store: &LocalStore, blocks: &[Block]) {
 }
 
 /// A store with 40 blocks in pack 1.
-fn filled() -> (TempDir, LocalStore, Vec<Block>) {
+fn filled() -> (TempDir, BlockStore, Vec<Block>) {
     let root = tempfile::tempdir().unwrap();
     let store = open(root.path());
     let block = |seed| Block::raw(Rng::seeded(seed).bytes::<BLOCK_BYTES>().to_vec().into());
@@ -49,7 +49,7 @@ fn even(blocks: &[Block]) -> Vec<Block> {
     blocks.iter().step_by(2).cloned().collect()
 }
 
-fn collect(store: &LocalStore, keep: &[Block]) -> CollectReport {
+fn collect(store: &BlockStore, keep: &[Block]) -> CollectReport {
     let options = CollectOptions {
         grace: Duration::ZERO,
         ..CollectOptions::default()
@@ -59,7 +59,7 @@ fn collect(store: &LocalStore, keep: &[Block]) -> CollectReport {
         .unwrap()
 }
 
-fn assert_intact(store: &LocalStore, blocks: &[Block]) {
+fn assert_intact(store: &BlockStore, blocks: &[Block]) {
     for block in blocks {
         assert_eq!(store.read(&block.cid).unwrap(), block.bytes);
     }
@@ -89,7 +89,7 @@ fn a_little_garbage_is_reclaimed_and_counted_exactly() {
 fn a_crash_after_any_phase_loses_nothing_and_compaction_resumes() {
     for (completed, reopen) in (1..=5).flat_map(|phases| [open, rebuild].map(|reopen| (phases, reopen))) {
         let (root, store, blocks) = filled();
-        let (inner, kept) = (&store.0, even(&blocks));
+        let (inner, kept) = (&store.packs().unwrap().0, even(&blocks));
         for block in even(&blocks[1..]) {
             inner.delete(&Key::of(&block.cid).unwrap()).unwrap();
         }
@@ -133,7 +133,10 @@ fn a_block_stored_again_at_its_old_offset_survives_an_index_rebuild() {
 fn a_damaged_live_record_is_never_truncated() {
     for byte in [8, 1000] {
         let (_root, store, blocks) = filled();
-        let (pack, offset) = (store.0.pack(1).unwrap(), PACK_HEADER_BYTES + 4 * RECORD);
+        let (pack, offset) = (
+            store.packs().unwrap().0.pack(1).unwrap(),
+            PACK_HEADER_BYTES + 4 * RECORD,
+        );
         pack.overwrite(offset + byte, b"damage").unwrap();
         assert!(collect(&store, &even(&blocks)).freed_bytes > 0);
         let damaged = store

@@ -1,14 +1,18 @@
 //! Pins: blocks that the collector must leave alone although no root names them yet.
 
 use crate::key::Key;
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// The pins of one block store.
 #[derive(Default)]
-pub(crate) struct Pins(Mutex<Table>);
+pub struct Pins {
+    table: Mutex<Table>,
+    deleted: Condvar,
+}
 
 #[derive(Default)]
 struct Table {
@@ -16,6 +20,8 @@ struct Table {
     /// While a collection runs: what was unpinned meanwhile. Its root may be younger than the roots that the
     /// collection goes by.
     released: Option<HashSet<Key>>,
+    /// Blocks being deleted, at most one per thread.
+    deleting: Vec<Key>,
     /// Number of live [`WriteGuard`]s.
     guards: usize,
     /// When uploads began whose blocks other nodes are sent, by number.
@@ -39,7 +45,7 @@ pub struct WriteGuard(Arc<Pins>);
 
 impl Drop for WriteGuard {
     fn drop(&mut self) {
-        let mut table = self.0.0.lock();
+        let mut table = self.0.table.lock();
         table.guards -= 1;
         if table.guards == 0 {
             table.released = None;
@@ -54,7 +60,7 @@ impl std::fmt::Debug for WriteGuard {
 }
 
 impl Pins {
-    pub fn pin(self: &Arc<Self>, keys: impl Iterator<Item = Key>) -> Pin {
+    pub(super) fn pin(self: &Arc<Self>, keys: impl Iterator<Item = Key>) -> Pin {
         let mut pin = Pin {
             keys: Vec::new(),
             pins: self.clone(),
@@ -65,54 +71,70 @@ impl Pins {
     }
 
     /// Records released pins until the last guard is dropped.
-    pub fn watch(self: &Arc<Self>) -> WriteGuard {
-        let mut table = self.0.lock();
+    pub(super) fn watch(self: &Arc<Self>) -> WriteGuard {
+        let mut table = self.table.lock();
         table.guards += 1;
         table.released.get_or_insert_default();
         WriteGuard(self.clone())
     }
 
     /// For how long the oldest upload has been going on whose blocks other nodes are sent.
-    pub fn uploading(&self) -> Option<Duration> {
-        let table = self.0.lock();
+    pub(super) fn uploading(&self) -> Option<Duration> {
+        let table = self.table.lock();
         table.uploads.first_key_value().map(|(_, began)| began.elapsed())
     }
 
     /// Everything that the collection under way must leave alone.
-    pub fn protected(&self) -> Vec<Key> {
-        let table = self.0.lock();
+    pub(super) fn protected(&self) -> Vec<Key> {
+        let table = self.table.lock();
         let released = table.released.iter().flatten();
         table.counts.keys().chain(released).copied().collect()
     }
 
-    /// Runs `change` if the block is not protected. Whoever pins it later sees what `change` did.
-    pub fn unless_pinned<T>(&self, key: &Key, change: impl FnOnce() -> T) -> Option<T> {
-        let table = self.0.lock();
+    /// Runs `delete` unless the block is protected or already being deleted. A new pin on this block waits for it
+    /// to return. Other pins do not wait, so `delete` may perform I/O.
+    pub fn unless_pinned<T>(&self, key: &Key, delete: impl FnOnce() -> T) -> Option<T> {
+        let mut table = self.table.lock();
         let released = table
             .released
             .as_ref()
             .is_some_and(|released| released.contains(key));
-        (!released && !table.counts.contains_key(key)).then(change)
+        if released || table.counts.contains_key(key) || table.deleting.contains(key) {
+            return None;
+        }
+        table.deleting.push(*key);
+        drop(table);
+        let _deletion = Deletion(self, key);
+        Some(delete())
+    }
+}
+
+/// Wakes the waiting pins when a deletion returns or panics.
+struct Deletion<'a>(&'a Pins, &'a Key);
+
+impl Drop for Deletion<'_> {
+    fn drop(&mut self) {
+        self.0.table.lock().deleting.retain(|key| key != self.1);
+        self.0.deleted.notify_all();
     }
 }
 
 impl Pin {
-    pub(super) fn keys(&self) -> &[Key] {
-        &self.keys
-    }
-
     /// Adds blocks.
     pub(crate) fn extend(&mut self, keys: impl Iterator<Item = Key>) {
-        let mut table = self.pins.0.lock();
+        let mut table = self.pins.table.lock();
         for key in keys {
             *table.counts.entry(key).or_insert(0) += 1;
             self.keys.push(key);
+            while table.deleting.contains(&key) {
+                self.pins.deleted.wait(&mut table);
+            }
         }
     }
 
     /// An upload begins whose blocks other nodes are sent before anything names them; it lasts as long as the pin.
     pub(crate) fn begin_upload(&mut self) {
-        let mut table = self.pins.0.lock();
+        let mut table = self.pins.table.lock();
         table.last += 1;
         let number = table.last;
         table.uploads.insert(number, Instant::now());
@@ -132,7 +154,7 @@ impl Pin {
 
 impl Drop for Pin {
     fn drop(&mut self) {
-        let mut table = self.pins.0.lock();
+        let mut table = self.pins.table.lock();
         if let Some(number) = self.upload {
             table.uploads.remove(&number);
         }

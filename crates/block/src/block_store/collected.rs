@@ -4,8 +4,7 @@
 //! Owns: that memory, which is bounded and does not outlast a stop. What is forgotten comes back once and is collected anew.
 //! Promises: a block that something names again, though nobody stored it again, is missed until the next collection at most.
 
-use super::LocalStore;
-use crate::BlockError;
+use super::BlockStore;
 use crate::key::Key;
 use parking_lot::Mutex;
 use std::collections::{HashSet, VecDeque};
@@ -62,7 +61,7 @@ impl Collected {
     }
 }
 
-impl LocalStore {
+impl BlockStore {
     /// Whether a collection deleted the block here, and another node, where it is so old, has not had it used since either:
     /// that one only has not collected yet.
     pub fn has_collected(&self, cid: &Cid, age: Duration) -> bool {
@@ -70,20 +69,7 @@ impl LocalStore {
         let runs = self.0.collected.0.lock();
         // The last that deleted it: it may have been used in between.
         let run = runs.iter().rev().find(|run| run.blocks.contains(&key.prefix()));
-        let unused = |run: &Run| u64::from(self.0.now_seconds()).saturating_sub(run.unused_since);
+        let unused = |run: &Run| self.now_seconds().saturating_sub(run.unused_since);
         run.is_some_and(|run| age.as_secs() > unused(run) + ROUNDED)
-    }
-
-    /// Of these, the blocks that are stored here, with the time since somebody last stored or used them, in whole seconds.
-    pub fn ages(&self, names: &[Cid]) -> Result<Vec<(Cid, Duration)>, BlockError> {
-        let now = self.0.now_seconds();
-        let mut ages = Vec::new();
-        for cid in names {
-            if let Some(loc) = self.0.index.lookup(&Key::of(cid)?)? {
-                let age = Duration::from_secs(now.saturating_sub(loc.seconds).into());
-                ages.push((*cid, age));
-            }
-        }
-        Ok(ages)
     }
 }

@@ -1,6 +1,6 @@
 //! What can be read from the blocks of this node alone. Other nodes are not asked, and leaves are looked up, not read.
 
-use super::LocalStore;
+use super::BlockStore;
 use crate::key::Key;
 use crate::unixfs::Leaves;
 use crate::{BlockError, stripe};
@@ -16,21 +16,7 @@ fn found<T>(answer: Result<T, BlockError>) -> Result<Option<T>, BlockError> {
     }
 }
 
-impl LocalStore {
-    /// As [`crate::Store::has`], on the calling thread.
-    pub fn has_here(&self, cid: &Cid) -> Result<bool, BlockError> {
-        let stored = self.0.index.lookup(&Key::of(cid)?)?;
-        Ok(stored.is_some_and(|loc| self.0.is_there(&loc)))
-    }
-
-    /// [`Self::has_here`] for a batch of blocks, in order.
-    pub fn has_each(&self, cids: &[Cid]) -> Result<Vec<bool>, BlockError> {
-        // Compaction can remove a pack right after the index named it; the second lookup finds the new location.
-        cids.iter()
-            .map(|cid| Ok(self.has_here(cid)? || self.has_here(cid)?))
-            .collect()
-    }
-
+impl BlockStore {
     /// Whether a file can be read whole: each leaf is here, or enough other pieces of its stripe are. `stripes` is the
     /// list of those that it is in. Blocks the thread for a read of each inner node.
     ///
@@ -39,11 +25,11 @@ impl LocalStore {
     pub fn has_file(&self, root: Cid, size: u64, stripes: Option<Cid>) -> Result<bool, BlockError> {
         // Beginnings of digests: a file may have millions of leaves.
         let mut missing = HashSet::new();
-        for leaf in Leaves::new(|cid: &Cid| self.read_here(cid), root, size, None) {
+        for leaf in Leaves::new(|cid: &Cid| self.read_local(cid), root, size, None) {
             let Some(leaf) = found(leaf)? else {
                 return Ok(false);
             };
-            if found(self.has_here(&leaf.cid))? == Some(true) {
+            if found(self.has_local(&leaf.cid))? == Some(true) {
                 continue;
             }
             match Key::of(&leaf.cid) {
@@ -60,10 +46,10 @@ impl LocalStore {
     /// Whether the stripes of a list give back all blocks whose digests begin so.
     fn can_restore(&self, list: Cid, mut missing: HashSet<u64>) -> Result<bool, BlockError> {
         let mut unknown = None;
-        let listed = stripe::each(list, &mut |cid| self.read_here(cid), &mut |_, stripe| {
+        let listed = stripe::each(list, &mut |cid| self.read_local(cid), &mut |_, stripe| {
             let here = stripe
                 .pieces()
-                .filter(|(_, piece)| match found(self.has_here(piece)) {
+                .filter(|(_, piece)| match found(self.has_local(piece)) {
                     Ok(has) => has == Some(true),
                     Err(error) => {
                         unknown = Some(error);
