@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use stead_block::Backend;
 use stead_cluster::Relay;
 use stead_module::{Failure, Module, Registry};
 
@@ -22,6 +23,7 @@ pub struct Builder {
     pub(crate) name: Option<String>,
     pub(crate) joining: Option<Joining>,
     pub(crate) witness: bool,
+    pub(crate) backend: Option<Arc<dyn Backend>>,
 }
 
 impl Builder {
@@ -35,6 +37,7 @@ impl Builder {
             name: None,
             joining: None,
             witness: false,
+            backend: None,
         }
     }
 
@@ -88,6 +91,17 @@ impl Builder {
     /// Joins as a witness, which votes but stores no replicas.
     pub fn witness(mut self, witness: bool) -> Self {
         self.witness = witness;
+        self
+    }
+
+    /// Stores blocks in `backend` instead of pack files. The log and the views stay in the data directory.
+    ///
+    /// The first start requires a new directory and an empty backend, and binds them to each other. Later starts
+    /// refuse any other pairing. Never start a copy of the directory on the same backend: its GC would delete newer
+    /// blocks. Offline commands cannot open the directory, and a node whose backend provides its own redundancy
+    /// cannot join a cluster.
+    pub fn backend(mut self, backend: Arc<dyn Backend>) -> Self {
+        self.backend = Some(backend);
         self
     }
 

@@ -7,7 +7,7 @@ use crate::directory::Directory;
 use crate::directory::binding::{self, Binding};
 use http::StatusCode;
 use std::path::{Path, PathBuf};
-use stead_block::{BlockError, DirectoryState, LocalStore};
+use stead_block::{BlockError, BlockStore, DirectoryState};
 use stead_client::wire::{self, DiskState};
 use stead_gateway_api::{ApiError, Progress};
 use stead_module::Failure;
@@ -15,7 +15,7 @@ use stead_module::codes;
 use stead_runtime::blocking;
 
 /// All of them, the data directory's own first.
-pub(super) fn list(store: &LocalStore) -> Vec<wire::Disk> {
+pub(super) fn list(store: &BlockStore) -> Vec<wire::Disk> {
     let disk = |dir: stead_block::Directory| wire::Disk {
         path: dir.path.display().to_string(),
         state: match dir.state {
@@ -47,7 +47,7 @@ pub async fn claim(data: &Path) -> Result<Vec<PathBuf>, Failure> {
 
 /// Moves all blocks out of one.
 pub(super) async fn empty(
-    store: &LocalStore,
+    store: &BlockStore,
     path: &str,
     progress: Progress,
 ) -> Result<wire::EmptiedDisk, ApiError> {

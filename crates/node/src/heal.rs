@@ -8,7 +8,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use stead_block::unixfs::{DagBuilder, LEAF_BYTES, Leaves};
-use stead_block::{Block, LocalStore};
+use stead_block::{Block, BlockStore};
 use stead_event::Cid;
 use stead_event::body::LogSealed;
 use stead_gateway::ReadContext;
@@ -86,7 +86,7 @@ fn is_whole(path: &Path, cid: &Cid) -> io::Result<bool> {
     }
 }
 
-fn restore(store: &LocalStore, sealed: &LogSealed, path: &Path) -> Result<(), Why> {
+fn restore(store: &BlockStore, sealed: &LogSealed, path: &Path) -> Result<(), Why> {
     let part = path.with_extension("zst.tmp");
     let written = write_blocks(store, sealed, &part).and_then(|()| {
         // The blocks' own checks are of their storing; this one is that they are what was sealed.
@@ -106,7 +106,7 @@ fn restore(store: &LocalStore, sealed: &LogSealed, path: &Path) -> Result<(), Wh
     written
 }
 
-fn write_blocks(store: &LocalStore, sealed: &LogSealed, part: &Path) -> Result<(), Why> {
+fn write_blocks(store: &BlockStore, sealed: &LogSealed, part: &Path) -> Result<(), Why> {
     let mut file = File::create(part)?;
     for leaf in Leaves::new(|cid: &Cid| store.read(cid), sealed.cid, sealed.size, None) {
         file.write_all(&store.read(&leaf?.cid)?)?;

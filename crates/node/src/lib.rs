@@ -4,6 +4,7 @@
 
 mod address;
 mod ambient;
+mod backend;
 mod background;
 mod ballast;
 mod builder;

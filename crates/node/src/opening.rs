@@ -27,6 +27,7 @@ pub(super) async fn open_store(
     ambient: &Ambient,
     read_only: bool,
 ) -> Result<LocalStore, Failure> {
+    crate::backend::require_packs(data)?;
     let (packs, state, space) = (data.join("blocks"), data.join("state"), ambient.space.clone());
     let options = LocalOptions {
         more: settings.storage.blocks.clone(),

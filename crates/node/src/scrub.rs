@@ -206,9 +206,11 @@ pub(super) async fn by_hand(
 
 /// Saves the blocks of packs that were deleted while open. Runs first, because a restart would lose them.
 async fn recover_packs(node: &NodeOperations, found: &mut wire::Scrubbed) {
-    let store = node.read.store.clone();
+    let Some(packs) = node.read.store.packs().cloned() else {
+        return;
+    };
     let (unlinked, recovered) =
-        blocking(move || (store.unlinked_packs(), store.recover_unlinked_packs())).await;
+        blocking(move || (packs.unlinked_packs(), packs.recover_unlinked_packs())).await;
     let name = |path: &PathBuf| path.display().to_string();
     found.unlinked_packs.extend(unlinked.iter().map(name));
     match recovered {
@@ -219,10 +221,12 @@ async fn recover_packs(node: &NodeOperations, found: &mut wire::Scrubbed) {
 
 /// Replaces truncated packs and packs with damage outside any block. Returns whether it replaced one.
 async fn rewrite_packs(node: &NodeOperations, found: &mut wire::Scrubbed, nothing_lost: bool) -> bool {
-    let store = node.read.store.clone();
+    let Some(packs) = node.read.store.packs().cloned() else {
+        return false;
+    };
     let unnamed = found.damaged.iter().filter(|damage| damage.cid.is_none());
     let numbers: Vec<u32> = unnamed.map(|damage| damage.pack).collect();
-    let rewritten = blocking(move || store.rewrite_damaged_packs(&numbers, nothing_lost)).await;
+    let rewritten = blocking(move || packs.rewrite_damaged_packs(&numbers, nothing_lost)).await;
     found
         .recovered_packs
         .extend(rewritten.iter().map(|path| path.display().to_string()));

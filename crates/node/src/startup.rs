@@ -18,6 +18,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_block::BlockStore;
 use stead_cluster::{Door, FOUNDER, Facts, RaftLog, Relay, Ticket, Together};
 use stead_event::Tenant;
 use stead_gateway::context::{Limits, Parts};
@@ -92,6 +93,7 @@ impl Startup {
             .transpose()?;
         let live = Live::load(data)?;
         let modules = Supervisor::bind(&builder, &registry, live.clone()).await?;
+        crate::backend::validate(&builder, live.begun())?;
         let directory = existing.map_or_else(|| Directory::create_or_open(data), Ok)?;
         quarantine::ensure_absent(data)?;
         let binding = Binding::acquire(data, &live.begun().storage.blocks)?;
@@ -110,6 +112,10 @@ impl Startup {
             ambient,
             name,
         };
+        if let Some(backend) = startup.builder.backend.clone() {
+            let (directory, rng) = (startup.directory.clone(), startup.ambient.rng.clone());
+            crate::backend::bind(backend, directory, node_id(&startup.key), rng).await?;
+        }
         Ok((startup, binding))
     }
 
@@ -197,7 +203,10 @@ impl Startup {
         let (data, settings, ambient) = (self.data(), self.live.begun(), &self.ambient);
         let secrets = SecretBox::new(self.directory.storage_key(&ambient.rng)?);
         let node = node_id(&self.key);
-        let store = open_store(data, settings, ambient, false).await?;
+        let store = match &self.builder.backend {
+            Some(backend) => BlockStore::new(backend.clone(), ambient.clock.clone()),
+            None => open_store(data, settings, ambient, false).await?,
+        };
         binding.advance(true)?;
         let (engine, views, tail) = open_engine(data, settings, ambient, &node, store.clone()).await?;
         let membership = mesh.membership.as_ref();
@@ -328,7 +337,9 @@ impl Startup {
         ballast::look_after(data, &ambient.space).await;
         self.modules.start(&core).await?;
         background::spawn(ambient, state.clone());
-        background::restriping(ambient, live, &context);
+        if !context.store.properties().redundant {
+            background::restriping(ambient, live, &context);
+        }
         background::places(
             ambient,
             (live.clone(), raft.clone()),

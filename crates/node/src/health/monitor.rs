@@ -8,6 +8,7 @@ use crate::Ambient;
 use crate::operations::NodeOperations;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_block::PackStore;
 use stead_client::wire::Health;
 use stead_runtime::blocking;
 use tokio::time::{Instant, sleep};
@@ -49,8 +50,8 @@ async fn recheck(node: Arc<NodeOperations>) {
     let mut not_before = Instant::now();
     loop {
         let store = node.read.store.clone();
-        blocking(move || store.check_packs()).await;
-        let faults = node.read.store.fault_count();
+        blocking(move || store.packs().map(PackStore::check_packs)).await;
+        let faults = node.read.store.packs().map_or(0, PackStore::fault_count);
         if std::mem::replace(&mut repaired_faults, faults) != faults {
             running.raft.request_repair();
         }

@@ -2,7 +2,7 @@
 
 use crate::doctor::{fail, ok, warn};
 use crate::operations::NodeOperations;
-use stead_block::DirectoryState;
+use stead_block::{BlockStore, DirectoryState, PackStore};
 use stead_client::wire::{Availability, Check, DamagedBlock, ReferenceReport};
 use stead_module::text::{count, size};
 
@@ -16,6 +16,9 @@ const REPAIR_PACKS: &str = "check the disk and upload any lost objects again; th
 
 /// Whether every configured block directory is usable. The `blocks` check reports the effect on data.
 pub(super) fn disks(node: &NodeOperations) -> Check {
+    let Some(packs) = node.read.store.packs() else {
+        return backend(&node.read.store);
+    };
     if let Err(error) = node.read.store.check_writable() {
         return fail(
             "disks",
@@ -23,7 +26,7 @@ pub(super) fn disks(node: &NodeOperations) -> Check {
             "check the kernel log for disk errors, then restart the node",
         );
     }
-    let open = node.read.store.directories();
+    let open = packs.directories();
     let configured = &node.live.begun().storage.blocks;
     let problems: Vec<String> = configured
         .iter()
@@ -46,10 +49,22 @@ pub(super) fn disks(node: &NodeOperations) -> Check {
     warn("disks", problems.join(", "), next)
 }
 
+/// The health that a custom backend reports. It replaces the `disks` check.
+fn backend(store: &BlockStore) -> Check {
+    let name = store.properties().name;
+    match store.check_writable() {
+        Ok(()) => ok(
+            "backend",
+            format!("{name}: writable, {} free", size(store.space().0)),
+        ),
+        Err(error) => fail("backend", format!("{name}: {error}"), "check the storage backend"),
+    }
+}
+
 /// Reports open packs that were deleted or truncated, and unrepaired damage from the last scrub.
 pub(super) fn packs(node: &NodeOperations) -> Option<Check> {
     let store = &node.read.store;
-    let unlinked = store.unlinked_packs();
+    let unlinked = store.packs().map(PackStore::unlinked_packs).unwrap_or_default();
     if let Some(first) = unlinked.first() {
         let files = count(unlinked.len() as u64, "pack file");
         let message = format!(
@@ -62,7 +77,7 @@ pub(super) fn packs(node: &NodeOperations) -> Option<Check> {
             "do not stop the node: run `stead scrub` to copy the blocks out of the open files",
         ));
     }
-    let corrupt = store.check_packs();
+    let corrupt = store.packs().map(PackStore::check_packs).unwrap_or_default();
     if let Some(first) = corrupt.first() {
         let files = count(corrupt.len() as u64, "pack file");
         let message = format!(
@@ -73,7 +88,7 @@ pub(super) fn packs(node: &NodeOperations) -> Option<Check> {
     }
     let is_unrepaired = |block: &&DamagedBlock| match block.cid.as_ref().and_then(|cid| cid.parse().ok()) {
         Some(cid) => store.is_damaged(&cid).unwrap_or(true),
-        None => store.has_pack(block.pack),
+        None => store.packs().is_none_or(|packs| packs.has_pack(block.pack)),
     };
     let scrub = node.scrubs.last().map(|last| last.result).unwrap_or_default();
     let damaged = scrub.damaged.iter().filter(is_unrepaired).count() as u64;
@@ -165,8 +180,8 @@ pub(super) fn redundancy(node: &NodeOperations) -> Option<Check> {
     // Without a report, or with missing data, `blocks` describes the problem.
     let report = node.findings.references()?;
     if report.degraded == 0 {
-        return report
-            .is_ok()
+        // The reference check cannot see the replicas inside a redundant backend.
+        return (report.is_ok() && !node.read.store.properties().redundant)
             .then(|| ok(REDUNDANCY, "the last check found no missing replica or shard"));
     }
     let names = examples(&report, Availability::Degraded, report.degraded);
