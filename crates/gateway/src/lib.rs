@@ -1,35 +1,23 @@
-//! What every protocol needs and none should write twice: context, objects, signatures, listeners, limits,
-//! drain, metrics, error codes.
-//!
-//! Owns: [`context`] (what a gateway may touch), [`objects`] (bodies to blocks and events, and back),
-//! [`sigv4`], [`sigv2`] (presigned URLs only), [`listen`] (the only HTTP server loop), [`metrics`], [`codes`] (every stable error code),
-//! [`secrets`], [`identity`] (access keys) and [`tokens`], [`access`] (who may do what), [`locks`].
-//! Promises: nothing is stored unless everything that the client claimed about its bytes is true; an
-//! answered write is durable; memory for one connection and one upload is bounded.
-//! Never: knows a protocol's syntax. XML, JSON and query names belong to the gateways.
+//! Re-exports that keep released import paths working. New code imports from the crates named here.
 
-pub mod access;
-pub mod codes;
-pub mod context;
-pub mod identity;
-pub mod ipfs;
-pub mod listen;
-pub mod locks;
-pub mod metrics;
-pub mod objects;
-pub mod protocol;
-pub mod secrets;
-pub mod sigv2;
-pub mod sigv4;
-pub mod tokens;
-pub mod transfer;
+/// Authorization: see [`stead_auth::access`].
+pub mod access {
+    pub use stead_auth::access::*;
+    pub use stead_objects::Guarded;
+}
 
-pub use codes::Code;
-pub use context::{Limits, ReadContext, WriteContext};
-pub use identity::{Caller, Credentials, Identity};
-pub use listen::{ListenOptions, Listener, Peer, Service};
-pub use metrics::Metrics;
-pub use objects::{ObjectError, Objects};
-pub use protocol::Gateway;
-pub use secrets::SecretBox;
+/// The object service: see [`stead_objects`]. `Objects` here also has the IPFS methods.
+pub mod objects {
+    pub use stead_ipfs::IpfsService as Objects;
+    pub use stead_objects::*;
+}
+
+pub use objects::Objects;
+pub use stead_auth::{Caller, Credentials, Identity, SecretBox, identity, secrets, sigv2, sigv4};
+pub use stead_codes::{self as codes, Code};
+pub use stead_ipfs as ipfs;
+pub use stead_locks as locks;
+pub use stead_metrics::{self as metrics, Metrics};
+pub use stead_net::{Gateway, ListenOptions, Listener, Peer, Service, listen, protocol};
+pub use stead_objects::{Limits, ObjectError, ReadContext, WriteContext, context, tokens, transfer};
 pub use stead_runtime::{TaskKind, blocking};

@@ -8,7 +8,7 @@ use serde::Serialize;
 use std::fmt;
 use stead_backup::BackupError;
 use stead_client::wire;
-use stead_gateway::Code;
+use stead_codes::Code;
 
 /// The command did what it was asked to.
 pub const OK: u8 = 0;

@@ -12,8 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_cluster::RaftLog;
 use stead_event::NodeId;
-use stead_gateway::listen::{ListenOptions, Runtime};
-use stead_gateway::{Listener, WriteContext};
+use stead_net::Listener;
+use stead_net::listen::{ListenOptions, Runtime};
+use stead_objects::WriteContext;
 use stead_runtime::{TaskKind, Tasks};
 use tokio::sync::watch;
 

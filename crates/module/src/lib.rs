@@ -4,7 +4,6 @@
 //! API routes. [`Module::start`] starts listeners, workers and health checks through a [`Host`], and the node removes
 //! all of them when the module is disabled.
 
-pub mod codes;
 mod console;
 pub mod encoding;
 pub mod failure;
@@ -20,6 +19,7 @@ pub use failure::Failure;
 pub use host::{Core, Host};
 pub use manifest::{Manifest, Port};
 pub use registry::Registry;
+pub use stead_codes as codes;
 
 /// A capability that a node can run.
 #[async_trait]

@@ -1,0 +1,29 @@
+//! Errors of request bodies.
+
+use stead_net::listen;
+
+/// Why a body ended before its end, whatever it came through.
+#[derive(Debug, thiserror::Error)]
+pub enum BodyError {
+    /// No byte for too long, or too slow on average.
+    #[error("{0}")]
+    TooSlow(String),
+    /// The connection broke or the framing was wrong.
+    #[error("{0}")]
+    Interrupted(String),
+    /// A chunk's or the trailer's signature does not match.
+    #[error("{0}")]
+    Signature(String),
+    /// Anything else that the protocol's decoder says of it.
+    #[error("{0}")]
+    Malformed(String),
+}
+
+impl From<listen::BodyError> for BodyError {
+    fn from(error: listen::BodyError) -> Self {
+        match error {
+            listen::BodyError::Interrupted(_) => Self::Interrupted(error.to_string()),
+            listen::BodyError::Stalled(_) | listen::BodyError::TooSlow(_) => Self::TooSlow(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,16 @@
+//! Authentication and authorization.
+//!
+//! [`identity`], [`tokens`], [`sigv4`] and [`sigv2`] establish who a caller is, and [`access`] decides what it may do.
+//! [`ObjectError`], the error type of all services, is defined here because the decision returns it.
+
+pub mod access;
+mod error;
+pub mod identity;
+pub mod secrets;
+pub mod sigv2;
+pub mod sigv4;
+pub mod tokens;
+
+pub use error::{BodyError, IpfsError, ObjectError};
+pub use identity::{Caller, Credentials, Identity};
+pub use secrets::SecretBox;

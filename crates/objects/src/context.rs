@@ -1,0 +1,258 @@
+//! What a gateway may touch, by type: a [`ReadContext`] has no log, so whoever holds only that cannot
+//! write. Built by the binary alone, from its components.
+
+use crate::transfer::Budget;
+use crate::{ObjectError, Peers};
+use parking_lot::RwLock;
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
+use stead_auth::access::Access;
+use stead_auth::{Credentials, SecretBox};
+use stead_block::LocalStore;
+use stead_event::{EventId, NodeId, Tenant, Timestamp};
+use stead_log::{Log, LogError, Tail};
+use stead_metrics::Metrics;
+use stead_metrics::{Sample, Source};
+use stead_runtime::{Clock, Rng, Space, Tasks};
+use stead_view::Views;
+
+/// The sizes that an object, a part and an upload may have. Defaults are S3's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// The largest body of one put or part, in bytes (5 GiB).
+    pub put_bytes: u64,
+    /// The largest object, in bytes (5 TiB).
+    pub object_bytes: u64,
+    /// The smallest part that is not the last, in bytes (5 MiB).
+    pub part_bytes: u64,
+    /// The highest part number (10,000).
+    pub parts: u32,
+    /// User metadata, names and values together, in bytes (2 KiB).
+    pub metadata_bytes: usize,
+    /// Tags of an object (10).
+    pub tags: usize,
+    /// Keys that one delete-many may name (1,000).
+    pub delete_many: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            put_bytes: 5 << 30,
+            object_bytes: 5 << 40,
+            part_bytes: 5 << 20,
+            parts: 10_000,
+            metadata_bytes: 2 << 10,
+            tags: 10,
+            delete_many: 1000,
+        }
+    }
+}
+
+/// The components that a context is made of.
+pub struct Parts {
+    /// Whose data the gateways of this context serve.
+    pub tenant: Tenant,
+    /// This node.
+    pub node: NodeId,
+    /// The views to read from.
+    pub views: Views,
+    /// The log's read side.
+    pub tail: Tail,
+    /// The local blocks.
+    pub store: LocalStore,
+    /// Time.
+    pub clock: Clock,
+    /// Randomness.
+    pub rng: Rng,
+    /// Where tasks run.
+    pub tasks: Tasks,
+    /// Room on the disk.
+    pub space: Space,
+    /// What is counted.
+    pub metrics: Metrics,
+    /// Seals and unseals secrets.
+    pub secrets: SecretBox,
+    /// Sizes.
+    pub limits: Limits,
+}
+
+impl Source for Parts {
+    fn sample(&self) -> Sample {
+        let stat = self.store.stat();
+        Sample {
+            clock: self.clock.clone(),
+            position: self.views.position(&self.tenant),
+            blocks: stat.blocks,
+            block_bytes: stat.bytes,
+            disk_free: self.space.free(),
+            tasks: self.tasks.list().len(),
+        }
+    }
+}
+
+/// Everything needed to answer a read. Cheap to clone.
+#[derive(Clone)]
+pub struct ReadContext(Arc<Inner>);
+
+struct Inner {
+    parts: Parts,
+    transfers: OnceLock<Budget>,
+    credentials: Credentials,
+    access: Access,
+    published: OnceLock<stead_view::published::Index>,
+    first_peers: OnceLock<Arc<dyn Peers>>,
+    peers: RwLock<Option<Arc<dyn Peers>>>,
+}
+
+impl ReadContext {
+    /// From its components.
+    pub fn new(parts: Parts) -> Self {
+        let credentials = Credentials::new(parts.views.clone(), parts.secrets.clone());
+        let access = Access::new(parts.views.clone(), parts.clock.clone());
+        Self(Arc::new(Inner {
+            parts,
+            transfers: OnceLock::new(),
+            credentials,
+            access,
+            published: OnceLock::new(),
+            first_peers: OnceLock::new(),
+            peers: RwLock::default(),
+        }))
+    }
+
+    /// The access keys, unsealed as they are needed.
+    pub fn credentials(&self) -> &Credentials {
+        &self.0.credentials
+    }
+
+    /// The buffer budget of uploads and downloads.
+    pub fn transfers(&self) -> &Budget {
+        self.0.transfers.get_or_init(|| Budget::fallback(&self.metrics))
+    }
+
+    /// Sets the buffer budget. Has no effect after the first transfer.
+    pub fn set_transfers(&self, budget: Budget) {
+        let _ = self.0.transfers.set(budget);
+    }
+
+    /// Who may do what.
+    pub fn access(&self) -> &Access {
+        &self.0.access
+    }
+
+    /// The index of what is public to IPFS, where it is kept up.
+    pub fn published(&self) -> Option<&stead_view::published::Index> {
+        self.0.published.get()
+    }
+
+    /// Says where the index of what is public is; called once, by the composition.
+    pub fn set_published(&self, index: stead_view::published::Index) {
+        let _ = self.0.published.set(index);
+    }
+
+    /// The running IPFS peer, if any.
+    pub fn current_peers(&self) -> Option<Arc<dyn Peers>> {
+        self.0.peers.read().clone()
+    }
+
+    /// Installs, replaces or removes the IPFS peer.
+    pub fn replace_peers(&self, peers: Option<Arc<dyn Peers>>) {
+        *self.0.peers.write() = peers;
+    }
+
+    /// The peer given to [`Self::set_peers`]. Prefer [`Self::current_peers`], which follows replacements.
+    pub fn peers(&self) -> Option<&Arc<dyn Peers>> {
+        self.0.first_peers.get()
+    }
+
+    /// Installs an IPFS peer for the lifetime of the context. Only the first call has an effect.
+    pub fn set_peers(&self, peers: Arc<dyn Peers>) {
+        if self.0.first_peers.set(peers.clone()).is_ok() {
+            self.replace_peers(Some(peers));
+        }
+    }
+
+    /// Cluster time, for timestamps. Use [`Self::retention_now`] to decide whether data may be destroyed.
+    pub fn now(&self) -> Timestamp {
+        Timestamp::from_micros(self.clock.now_micros())
+    }
+
+    /// The operating system's clock, for request signatures.
+    pub fn system_now(&self) -> Timestamp {
+        Timestamp::from_micros(self.clock.system_micros())
+    }
+
+    /// The time for expiry and object locks. Compare it with [corrected](Self::corrected) timestamps.
+    pub fn retention_now(&self) -> Timestamp {
+        Timestamp::from_micros(self.clock.retention_micros())
+    }
+
+    /// The latest real time at which a stored timestamp may have been taken.
+    pub fn corrected(&self, at: Timestamp) -> Timestamp {
+        let micros = at.as_micros();
+        Timestamp::from_micros(micros.saturating_add(self.clock.correction_micros(micros)))
+    }
+
+    /// A new event id, for this moment.
+    pub fn event_id(&self) -> EventId {
+        let millis = u64::try_from(self.clock.now_micros() / 1000).unwrap_or(0);
+        EventId::new(millis, self.rng.bytes())
+    }
+}
+
+impl Deref for ReadContext {
+    type Target = Parts;
+
+    fn deref(&self) -> &Parts {
+        &self.0.parts
+    }
+}
+
+/// A read context and the log: whoever holds it can write. Cheap to clone.
+#[derive(Clone)]
+pub struct WriteContext {
+    read: ReadContext,
+    log: Arc<dyn Log>,
+}
+
+impl WriteContext {
+    /// From a read context and the log's driver.
+    pub fn new(read: ReadContext, log: Arc<dyn Log>) -> Self {
+        Self { read, log }
+    }
+
+    /// The log.
+    pub fn log(&self) -> &Arc<dyn Log> {
+        &self.log
+    }
+
+    /// Whether what one node does for all is this node's to do.
+    pub fn leads(&self) -> bool {
+        self.log.leads()
+    }
+
+    /// Returns when this node has applied everything that was acknowledged before, by any node.
+    ///
+    /// # Errors
+    /// [`ObjectError::Behind`] where nobody leads, or this node is too far behind.
+    pub async fn caught_up(&self) -> Result<(), ObjectError> {
+        self.log.caught_up().await.map_err(|error| match error {
+            LogError::Unavailable(why) => ObjectError::Behind(why),
+            error => error.into(),
+        })
+    }
+
+    /// The same without the log.
+    pub fn read_only(&self) -> &ReadContext {
+        &self.read
+    }
+}
+
+impl Deref for WriteContext {
+    type Target = ReadContext;
+
+    fn deref(&self) -> &ReadContext {
+        &self.read
+    }
+}

@@ -1,0 +1,43 @@
+//! The IPFS parts of a context: the peer interface and IPNS keys.
+
+use crate::{IpfsError, ObjectError, ReadContext};
+use async_trait::async_trait;
+use bytes::Bytes;
+use ed25519_dalek::SigningKey;
+use stead_event::Cid;
+use stead_view::Publication;
+
+/// A node that exchanges blocks with peers.
+#[async_trait]
+pub trait Peers: Send + Sync {
+    /// Who it is to them.
+    fn peer_id(&self) -> String;
+
+    /// Where they find it: multiaddresses that end with its peer id.
+    fn addresses(&self) -> Vec<String>;
+
+    /// How many of them are connected.
+    fn connected(&self) -> usize;
+
+    /// Those that are asked where nobody names any.
+    fn usual(&self) -> Vec<String>;
+
+    /// A block from the first of the named peers (multiaddresses with a peer id) that gives it; it is what its
+    /// CID says, and no larger than what can be kept.
+    async fn fetch(&self, cid: &Cid, from: &[String]) -> Result<Bytes, IpfsError>;
+}
+
+impl ReadContext {
+    /// The key that signs a publication's records.
+    pub fn ipns_key(&self, publication: &Publication) -> Result<SigningKey, ObjectError> {
+        let unopened =
+            || ObjectError::Internal("a name's key does not open with this node's secret.key".into());
+        let seed = self
+            .secrets
+            .unseal(&publication.ipns, &publication.sealed_seed)
+            .map_err(|_| unopened())?;
+        let mut bytes = [0; 32];
+        hex::decode_to_slice(&seed, &mut bytes).map_err(|_| unopened())?;
+        Ok(SigningKey::from_bytes(&bytes))
+    }
+}

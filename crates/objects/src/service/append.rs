@@ -1,0 +1,66 @@
+//! From a change to an append and back: drafts, and rejections as errors that people understand.
+
+use super::{ObjectError, Objects};
+use crate::Fence;
+use bytes::Bytes;
+use stead_auth::Identity;
+use stead_event::{Body, Cid, Tenant, Timestamp};
+use stead_log::{Append, Appended, Draft, Precondition};
+
+impl Objects {
+    pub(super) fn draft(&self, who: &Identity, body: impl Into<Body>) -> Draft {
+        let context = self.context();
+        let micros = context.clock.now_micros();
+        let millis = u64::try_from(micros / 1000).unwrap_or(0);
+        Draft {
+            actor: who.principal.clone(),
+            at: Timestamp::from_micros(micros),
+            body: body.into(),
+            cause: None,
+            id: stead_event::EventId::new(millis, context.rng.bytes()),
+        }
+    }
+
+    pub(super) async fn append(
+        &self,
+        mut require: Vec<Precondition>,
+        events: Vec<Draft>,
+        blocks: Vec<(Cid, Bytes)>,
+    ) -> Result<Appended, ObjectError> {
+        require.extend(self.fence.as_ref().map(Fence::precondition));
+        self.append_to(self.context().tenant.clone(), require, events, blocks)
+            .await
+    }
+
+    /// An append to another tenant's log: the system's, which has the keys.
+    pub(super) async fn append_to(
+        &self,
+        tenant: Tenant,
+        require: Vec<Precondition>,
+        events: Vec<Draft>,
+        blocks: Vec<(Cid, Bytes)>,
+    ) -> Result<Appended, ObjectError> {
+        let context = self.context();
+        let append = Append {
+            node: None,
+            tenant,
+            require,
+            events,
+            blocks,
+        };
+        let appended = context.log().append(append).await?;
+        context.metrics.appended(appended.last + 1 - appended.first);
+        Ok(appended)
+    }
+
+    /// An append of one event without blocks, for services that have authorized it themselves.
+    pub async fn append_one(
+        &self,
+        who: &Identity,
+        require: Vec<Precondition>,
+        body: impl Into<Body>,
+    ) -> Result<Appended, ObjectError> {
+        let draft = self.draft(who, body);
+        self.append(require, vec![draft], Vec::new()).await
+    }
+}

@@ -1,0 +1,271 @@
+//! Putting objects, and what every object that is made has in common.
+
+use super::cipher::{Cipher, Protect, Secret};
+use super::ingest::{Incoming, Ingested, Keeping, ingest};
+use super::{BodyError, Lock, ObjectError, Objects, PutDone, PutRequest, Verify, rules};
+use crate::Limits;
+use bytes::Bytes;
+use futures::Stream;
+use std::pin::pin;
+use stead_auth::Caller;
+use stead_auth::access::{Belongs, Wanted};
+use stead_event::body::{Encryption, ObjectPut, Versioning};
+use stead_event::{EventId, TextMap};
+use stead_log::command::INLINE_MAX;
+use stead_log::{Draft, Expect, Precondition};
+
+/// The name of the configuration document that says that a bucket's objects are encrypted with the node's key.
+pub const ENCRYPTION: &str = "encryption";
+
+impl Objects {
+    /// Stores an object.
+    pub async fn put<S>(&self, request: PutRequest, body: S, verify: Verify) -> Result<PutDone, ObjectError>
+    where
+        S: Stream<Item = Result<Bytes, BodyError>> + Send,
+    {
+        self.put_listed(request, &Wanted::Unsaid, body, verify).await
+    }
+
+    /// As [`Self::put`], with an access control list.
+    pub async fn put_listed<S>(
+        &self,
+        request: PutRequest,
+        list: &Wanted,
+        body: S,
+        verify: Verify,
+    ) -> Result<PutDone, ObjectError>
+    where
+        S: Stream<Item = Result<Bytes, BodyError>> + Send,
+    {
+        let access = self.context().access();
+        let belongs = access.belongs(&request.caller.identity, &request.bucket, list)?;
+        let body = pin!(body);
+        self.put_pinned(request, belongs, body, verify).await
+    }
+
+    async fn put_pinned(
+        &self,
+        request: PutRequest,
+        belongs: Belongs,
+        body: Incoming<'_>,
+        verify: Verify,
+    ) -> Result<PutDone, ObjectError> {
+        let PutRequest {
+            bucket,
+            key,
+            headers,
+            metadata,
+            tags,
+            lock,
+            protect,
+            expect,
+            caller,
+        } = request;
+        let Caller { identity, via } = caller;
+        identity.check_write(&bucket)?;
+        rules::key(&key)?;
+        if lock != Lock::default() {
+            self.require_lock(&bucket)?;
+        }
+        let limits = &self.context().limits;
+        check_metadata(limits, &metadata)?;
+        check_tags(limits, &tags)?;
+        if verify
+            .content_length
+            .is_none_or(|length| length > INLINE_MAX as u64)
+        {
+            // The append checks this for all; here it spares a client from sending gigabytes in vain.
+            self.require_bucket(&bucket)?;
+        }
+        let (cipher, encryption) = self.begin(self.secret_for(&bucket, protect)?).unzip();
+        let durability = self.durability_for(&bucket, verify.content_length)?;
+        let taken = ingest(
+            self.context(),
+            &self.intake,
+            body,
+            verify,
+            limits.put_bytes,
+            Keeping { cipher, durability },
+        )
+        .await?;
+        let Ingested {
+            cid,
+            size,
+            md5,
+            checksum,
+            inline,
+            stripes,
+            pin,
+        } = taken;
+        let put = ObjectPut {
+            encryption,
+            acl: belongs.acl,
+            hold: lock.hold,
+            owner: belongs.owner,
+            retention: lock.retention,
+            bucket,
+            checksum: Some(checksum),
+            cid,
+            stripes,
+            etag: hex::encode(md5),
+            headers,
+            key,
+            metadata,
+            parts: Vec::new(),
+            size,
+            source: None,
+            tags,
+            upload: None,
+            via,
+        };
+        let done = self.append_put(&identity, put, Vec::new(), expect, inline).await;
+        drop(pin);
+        done
+    }
+
+    /// Appends a put whose blocks are stored, or in `inline`.
+    pub(super) async fn append_put(
+        &self,
+        who: &stead_auth::Identity,
+        mut put: ObjectPut,
+        mut require: Vec<Precondition>,
+        expect: Option<Expect>,
+        inline: Vec<(stead_event::Cid, Bytes)>,
+    ) -> Result<PutDone, ObjectError> {
+        let (bucket, checksum) = (put.bucket.clone(), put.checksum.clone());
+        let (cid, etag, size) = (put.cid, put.etag.clone(), put.size);
+        let encrypted = put.encryption.as_ref().map(|encryption| encryption.holder);
+        require.insert(0, Precondition::BucketExists(bucket.clone()));
+        // Whoever asked for nothing to be there is never told that nothing is: the object that was in the way may
+        // be gone again by the time that this is looked at.
+        let expected = expect.as_ref().filter(|expect| **expect != Expect::Absent);
+        let expected = expected.map(|_| put.key.clone());
+        if let Some(expect) = expect {
+            require.push(Precondition::Object {
+                bucket: bucket.clone(),
+                key: put.key.clone(),
+                expect,
+            });
+        }
+        let asked = Lock {
+            retention: put.retention,
+            hold: put.hold,
+        };
+        let at = self.context().now();
+        put.retention = self.lock_of_put(&bucket, asked, at)?.retention;
+        // An upload can outlast its access key.
+        self.context().check_not_revoked(who)?;
+        let draft = Draft {
+            at,
+            ..self.draft(who, put)
+        };
+        let event = draft.id;
+        let appended = match self.append(require, vec![draft], inline).await {
+            Err(ObjectError::Precondition(why)) => return Err(self.unmet(&bucket, expected, why)),
+            appended => appended?,
+        };
+        let version = self.version_of(&bucket, event)?;
+        Ok(PutDone {
+            cid,
+            etag,
+            size,
+            position: appended.first,
+            event,
+            at,
+            version,
+            checksum,
+            encrypted,
+        })
+    }
+
+    /// A condition on a key that does not exist says so, as S3 does.
+    fn unmet(&self, bucket: &str, key: Option<String>, why: String) -> ObjectError {
+        let missing = |key: &str| {
+            let names = self.context().views.names().ok()?;
+            let found = names.object(bucket, key).ok()?;
+            Some(found.is_none_or(|record| record.marker))
+        };
+        match key {
+            Some(key) if missing(&key) == Some(true) => ObjectError::NoSuchKey {
+                bucket: bucket.to_owned(),
+                key,
+            },
+            _ => ObjectError::Precondition(why),
+        }
+    }
+
+    /// What a new object in `bucket` is encrypted from; `None` where it is not encrypted.
+    pub(super) fn secret_for(&self, bucket: &str, protect: Protect) -> Result<Option<Secret>, ObjectError> {
+        let node = || Secret::Node(self.context().secrets.clone());
+        Ok(match protect {
+            Protect::Node => Some(node()),
+            Protect::Customer(key) => Some(Secret::Customer(key)),
+            Protect::AsBucket => {
+                let configured = self.context().views.names()?.config(bucket, ENCRYPTION)?;
+                configured.map(|_| node())
+            }
+        })
+    }
+
+    /// A run's cipher, and what its event says of it.
+    pub(super) fn begin(&self, secret: Option<Secret>) -> Option<(Cipher, Encryption)> {
+        let secret = secret?;
+        let (cipher, salt) = secret.begin(&self.context().rng);
+        Some((cipher, secret.describe(salt)))
+    }
+
+    /// Fails if the bucket does not exist.
+    pub fn require_bucket(&self, bucket: &str) -> Result<(), ObjectError> {
+        match self.context().views.names()?.bucket(bucket)? {
+            Some(_) => Ok(()),
+            None => Err(ObjectError::NoSuchBucket(bucket.to_owned())),
+        }
+    }
+
+    /// The version id that `event` gave a key of `bucket`; `None` where the bucket keeps no versions. It is
+    /// read after the append: a change of the bucket's versioning in between gives the later answer.
+    pub(super) fn version_of(&self, bucket: &str, event: EventId) -> Result<Option<String>, ObjectError> {
+        let record = self.context().views.names()?.bucket(bucket)?;
+        Ok(match record.map(|record| record.versioning).unwrap_or_default() {
+            Versioning::Off => None,
+            Versioning::Enabled => Some(event.to_string()),
+            Versioning::Suspended => Some("null".into()),
+        })
+    }
+}
+
+/// User metadata within the limit.
+pub(super) fn check_metadata(limits: &Limits, metadata: &TextMap) -> Result<(), ObjectError> {
+    let bytes: usize = metadata
+        .iter()
+        .map(|(name, value)| name.len() + value.len())
+        .sum();
+    if bytes > limits.metadata_bytes {
+        let (size, max) = (bytes as u64, limits.metadata_bytes as u64);
+        return Err(ObjectError::TooLarge {
+            what: "the user metadata",
+            size,
+            max,
+        });
+    }
+    Ok(())
+}
+
+/// Tags by S3's rules: their number, and the length of names (1 to 128) and values (up to 256 characters).
+pub(super) fn check_tags(limits: &Limits, tags: &TextMap) -> Result<(), ObjectError> {
+    if tags.len() > limits.tags {
+        let (size, max) = (tags.len() as u64, limits.tags as u64);
+        return Err(ObjectError::TooLarge {
+            what: "the number of tags",
+            size,
+            max,
+        });
+    }
+    for (name, value) in tags {
+        if !(1..=128).contains(&name.chars().count()) || value.chars().count() > 256 {
+            let why = "a tag's name has 1 to 128 characters and its value at most 256";
+            return Err(ObjectError::Invalid(why.into()));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,8 @@
+//! The crate's integration tests, in one executable so that they are linked once.
+
+mod common;
+mod encryption;
+mod keys;
+mod locks;
+mod objects;
+mod uploads;

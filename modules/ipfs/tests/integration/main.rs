@@ -1,0 +1,5 @@
+//! The crate's integration tests, in one executable so that they are linked once.
+
+#[path = "../../../../crates/objects/tests/integration/common/mod.rs"]
+mod common;
+mod pins;
