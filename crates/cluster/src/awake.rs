@@ -52,11 +52,11 @@ mod tests {
         let mut options = options(dir.path());
         options.clock = Clock::from_source(time.clone());
         let log = start(options, Box::new(Fake::default())).await.expect("starts");
-        assert!(log.awake.since_confirmed());
+        assert!(log.consensus.awake.since_confirmed());
         time.sleep(Duration::from_secs(2));
-        assert!(!log.awake.since_confirmed());
-        assert!(log.read_index().await.is_some());
-        assert!(log.awake.since_confirmed(), "the lease was relied on");
+        assert!(!log.consensus.awake.since_confirmed());
+        assert!(log.consensus.read_index().await.is_some());
+        assert!(log.consensus.awake.since_confirmed(), "the lease was relied on");
         log.stop().await.expect("stops");
     }
 }

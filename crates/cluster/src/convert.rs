@@ -1,22 +1,14 @@
 //! Between Raft's own types and what travels: numbers, lists and bytes.
 
-use crate::mesh::{AppendAnswer, AppendEntries, VoteAnswer, VoteAsk, WireEntry, WireId, WireVote};
-use crate::types::{Entry, LogId, TypeConfig, Vote, log_id, term};
+use crate::mesh::{AppendEntries, AppendReply, VoteReply, WireEntry, WireId, WireVote, WireVoteRequest};
+use crate::types::{Entry, LogId, TypeConfig, Vote, id_in, id_out};
 use crate::wal;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use std::io;
 
-pub(crate) fn id_out(id: &LogId) -> WireId {
-    (term(id), id.index)
-}
-
 /// The entry that made a membership; zeros before there is one.
 pub(crate) fn made_by(id: Option<&LogId>) -> WireId {
     id.map_or((0, 0), id_out)
-}
-
-pub(crate) fn id_in(id: WireId) -> LogId {
-    log_id(id.0, id.1)
 }
 
 pub(crate) fn vote_out(vote: &Vote) -> WireVote {
@@ -60,26 +52,26 @@ pub(crate) fn append_in(append: AppendEntries) -> io::Result<AppendEntriesReques
     })
 }
 
-pub(crate) fn appended_out(answer: &AppendEntriesResponse<TypeConfig>) -> AppendAnswer {
+pub(crate) fn appended_out(answer: &AppendEntriesResponse<TypeConfig>) -> AppendReply {
     match answer {
-        AppendEntriesResponse::Success => AppendAnswer::Success,
-        AppendEntriesResponse::PartialSuccess(id) => AppendAnswer::Partial(id.as_ref().map(id_out)),
-        AppendEntriesResponse::Conflict => AppendAnswer::Conflict,
-        AppendEntriesResponse::HigherVote(vote) => AppendAnswer::HigherVote(vote_out(vote)),
+        AppendEntriesResponse::Success => AppendReply::Success,
+        AppendEntriesResponse::PartialSuccess(id) => AppendReply::Partial(id.as_ref().map(id_out)),
+        AppendEntriesResponse::Conflict => AppendReply::Conflict,
+        AppendEntriesResponse::HigherVote(vote) => AppendReply::HigherVote(vote_out(vote)),
     }
 }
 
-pub(crate) fn appended_in(answer: AppendAnswer) -> AppendEntriesResponse<TypeConfig> {
+pub(crate) fn appended_in(answer: AppendReply) -> AppendEntriesResponse<TypeConfig> {
     match answer {
-        AppendAnswer::Success => AppendEntriesResponse::Success,
-        AppendAnswer::Partial(id) => AppendEntriesResponse::PartialSuccess(id.map(id_in)),
-        AppendAnswer::Conflict => AppendEntriesResponse::Conflict,
-        AppendAnswer::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote_in(vote)),
+        AppendReply::Success => AppendEntriesResponse::Success,
+        AppendReply::Partial(id) => AppendEntriesResponse::PartialSuccess(id.map(id_in)),
+        AppendReply::Conflict => AppendEntriesResponse::Conflict,
+        AppendReply::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote_in(vote)),
     }
 }
 
-pub(crate) fn ask_vote(request: &VoteRequest<TypeConfig>, pre: bool) -> VoteAsk {
-    VoteAsk {
+pub(crate) fn ask_vote(request: &VoteRequest<TypeConfig>, pre: bool) -> WireVoteRequest {
+    WireVoteRequest {
         vote: vote_out(&request.vote),
         last: request.last_log_id.as_ref().map(id_out),
         transfer: request.leadership_transfer,
@@ -87,22 +79,22 @@ pub(crate) fn ask_vote(request: &VoteRequest<TypeConfig>, pre: bool) -> VoteAsk 
     }
 }
 
-pub(crate) fn vote_request(ask: &VoteAsk) -> VoteRequest<TypeConfig> {
+pub(crate) fn vote_request(request: &WireVoteRequest) -> VoteRequest<TypeConfig> {
     VoteRequest {
-        vote: vote_in(ask.vote),
-        last_log_id: ask.last.map(id_in),
-        leadership_transfer: ask.transfer,
+        vote: vote_in(request.vote),
+        last_log_id: request.last.map(id_in),
+        leadership_transfer: request.transfer,
     }
 }
 
-pub(crate) fn voted_out(answer: &VoteResponse<TypeConfig>) -> VoteAnswer {
-    VoteAnswer {
+pub(crate) fn voted_out(answer: &VoteResponse<TypeConfig>) -> VoteReply {
+    VoteReply {
         vote: vote_out(&answer.vote),
         granted: answer.vote_granted,
         last: answer.last_log_id.as_ref().map(id_out),
     }
 }
 
-pub(crate) fn voted_in(answer: VoteAnswer) -> VoteResponse<TypeConfig> {
+pub(crate) fn voted_in(answer: VoteReply) -> VoteResponse<TypeConfig> {
     VoteResponse::new(vote_in(answer.vote), answer.last.map(id_in), answer.granted)
 }

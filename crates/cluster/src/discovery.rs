@@ -4,7 +4,7 @@
 //! to be approved by a code, which no one in between can make match (see `code`), and members know each other by key.
 //! Never: speaks beyond the local network.
 
-use crate::ClusterError;
+use crate::error::ClusterError;
 use crate::ticket::Ticket;
 use mdns_sd::{Receiver, ResolvedService, ServiceDaemon, ServiceEvent, ServiceInfo};
 use std::collections::BTreeMap;

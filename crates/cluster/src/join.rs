@@ -4,11 +4,13 @@
 //! Two that wait with one code are both turned away by it.
 
 use crate::code::{Nonce, code, commitment, plain};
-use crate::mesh::{Ask, Grant, Incarnation, JoinAsk, Mesh, MeshError, MeshOptions, Relay, Reply};
+use crate::endpoint::Endpoint;
+use crate::error::ClusterError;
+use crate::mesh::{Grant, Incarnation, JoinRequest, Mesh, MeshError, MeshOptions, Relay, Reply, Request};
 use crate::ticket::Ticket;
 use crate::types::Facts;
-use crate::{ClusterError, RaftLog};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -32,15 +34,11 @@ const ANSWER: Duration = Duration::from_secs(60);
 const FORGET: Duration = Duration::from_secs(90);
 /// Between two tries to reach a member.
 const RETRY: Duration = Duration::from_secs(1);
-/// How long members are asked who waits there.
-const ASK: Duration = Duration::from_secs(15);
-/// How long a member may take to let in who waits there: whoever leads has to agree with the other voters.
-const ADMIT: Duration = Duration::from_secs(50);
 
 /// Requests that wait here.
 #[derive(Default)]
 pub(crate) struct Joins {
-    requests: Mutex<Vec<Request>>,
+    requests: Mutex<Vec<PendingJoin>>,
     /// Who has committed itself to a number, and what was answered.
     met: Mutex<Vec<Meeting>>,
 }
@@ -52,9 +50,9 @@ struct Meeting {
     at: Instant,
 }
 
-struct Request {
+struct PendingJoin {
     node: NodeId,
-    ask: JoinAsk,
+    message: JoinRequest,
     /// What lets it in.
     code: String,
     asked: Instant,
@@ -62,7 +60,7 @@ struct Request {
     decided: watch::Sender<Option<Reply>>,
 }
 
-impl Request {
+impl PendingJoin {
     fn is_open(&self) -> bool {
         self.decided.borrow().is_none()
     }
@@ -106,22 +104,11 @@ pub struct Joined {
     /// Its number among the members.
     pub number: u64,
     /// Its end of the mesh, which others know now.
-    pub door: Door,
+    pub door: Endpoint,
     /// What every member has and nobody else.
     pub shared: Bytes,
     /// Whom to reach, until the log says so.
     pub members: Vec<(NodeId, Vec<SocketAddr>)>,
-}
-
-/// A node's end of the mesh before there is a consensus behind it.
-#[derive(Clone)]
-pub struct Door(pub(crate) Arc<Mesh>);
-
-impl Door {
-    /// Its port.
-    pub fn port(&self) -> u16 {
-        self.0.port()
-    }
 }
 
 /// Asks the member of a ticket to be let in, until somebody approves the code; `waiting` is called with it when the
@@ -149,64 +136,77 @@ pub async fn join_with_features(
     waiting: &(dyn Fn(&str) + Send + Sync),
     (rng, tasks): (&Rng, &Tasks),
 ) -> Result<Joined, ClusterError> {
-    let mesh = Mesh::start(MeshOptions {
-        secret: options.secret,
-        listen: options.listen,
-        relay: options.relay,
-        tasks: tasks.clone(),
-        incarnation: Incarnation::new(options.lot),
-    })
-    .await?;
-    if *mesh.own() == ticket.node {
-        mesh.close().await;
-        return Err(ClusterError::Refused(
-            "this is the ticket of this very node".into(),
-        ));
-    }
-    mesh.learn(&ticket.node, ticket.addresses.iter().copied());
-    let ask = JoinAsk {
-        drawn: Bytes::copy_from_slice(&rng.bytes::<32>()),
-        label: options.label,
-        addresses: mesh.addresses(),
-        release: options.release,
-        witness: options.witness,
-        facts: options.facts,
-        features,
-    };
-    let granted = wait_for_grant(&mesh, &ticket.node, ask, waiting).await;
-    let grant = match granted {
-        Ok(grant) => grant,
-        Err(error) => {
+    join_boxed(ticket, options, features, waiting, (rng, tasks)).await
+}
+
+fn join_boxed<'a>(
+    ticket: &'a Ticket,
+    options: JoinOptions,
+    features: BTreeSet<String>,
+    waiting: &'a (dyn Fn(&str) + Send + Sync),
+    (rng, tasks): (&'a Rng, &'a Tasks),
+) -> BoxFuture<'a, Result<Joined, ClusterError>> {
+    Box::pin(async move {
+        let mesh = Mesh::start(MeshOptions {
+            secret: options.secret,
+            listen: options.listen,
+            relay: options.relay,
+            tasks: tasks.clone(),
+            incarnation: Incarnation::new(options.lot),
+        })
+        .await?;
+        let door = Endpoint::new(mesh.clone());
+        if *mesh.own() == ticket.node {
             mesh.close().await;
-            return Err(error);
+            return Err(ClusterError::Refused(
+                "this is the ticket of this very node".into(),
+            ));
         }
-    };
-    Ok(Joined {
-        number: grant.number,
-        door: Door(mesh),
-        shared: grant.secrets,
-        members: grant.members,
+        mesh.learn(&ticket.node, ticket.addresses.iter().copied());
+        let message = JoinRequest {
+            drawn: Bytes::copy_from_slice(&rng.bytes::<32>()),
+            label: options.label,
+            addresses: mesh.addresses(),
+            release: options.release,
+            witness: options.witness,
+            facts: options.facts,
+            features,
+        };
+        let granted = wait_for_grant(&mesh, &ticket.node, message, waiting).await;
+        let grant = match granted {
+            Ok(grant) => grant,
+            Err(error) => {
+                mesh.close().await;
+                return Err(error);
+            }
+        };
+        Ok(Joined {
+            number: grant.number,
+            door,
+            shared: grant.secrets,
+            members: grant.members,
+        })
     })
 }
 
 async fn wait_for_grant(
     mesh: &Arc<Mesh>,
     member: &NodeId,
-    request: JoinAsk,
+    request: JoinRequest,
     waiting: &(dyn Fn(&str) + Send + Sync),
 ) -> Result<Grant, ClusterError> {
     let drawn: Nonce = request.drawn.as_ref().try_into().unwrap_or_default();
-    let meet = Ask::Meet(Bytes::copy_from_slice(&commitment(&drawn)));
-    let (knock, join) = (Ask::Knock(request.clone()), Ask::Join(request));
+    let meet = Request::Meet(Bytes::copy_from_slice(&commitment(&drawn)));
+    let (knock, join) = (Request::Knock(request.clone()), Request::Join(request));
     let (mut told, mut noted) = (false, false);
     let mut shown = None;
     loop {
-        let ask = match (&shown, noted) {
+        let message = match (&shown, noted) {
             (None, _) => &meet,
             (_, false) => &knock,
             (_, true) => &join,
         };
-        match mesh.ask(member, ask, ANSWER).await {
+        match mesh.request(member, message, ANSWER).await {
             Ok(Reply::Met(answered)) => {
                 let answered: Nonce = answered
                     .as_ref()
@@ -281,7 +281,7 @@ impl Joins {
         open.map(|request| {
             (
                 request.node.clone(),
-                request.ask.label.clone(),
+                request.message.label.clone(),
                 request.code.clone(),
             )
         })
@@ -296,9 +296,9 @@ impl Joins {
         &self,
         node: &NodeId,
         own: &NodeId,
-        ask: JoinAsk,
+        message: JoinRequest,
     ) -> Result<watch::Receiver<Option<Reply>>, Reply> {
-        let code = self.code_of(node, own, &ask.drawn).ok_or(Reply::Unmet)?;
+        let code = self.code_of(node, own, &message.drawn).ok_or(Reply::Unmet)?;
         let mut requests = self.requests.lock();
         requests.retain(|request| request.asked.elapsed() < FORGET);
         if let Some(known) = requests.iter_mut().find(|request| request.node == *node) {
@@ -313,9 +313,9 @@ impl Joins {
             return Err(Reply::Refused("too many wait here to be let in".into()));
         }
         let (decided, watched) = watch::channel(None);
-        requests.push(Request {
+        requests.push(PendingJoin {
             node: node.clone(),
-            ask,
+            message,
             code,
             asked: Instant::now(),
             decided,
@@ -324,8 +324,8 @@ impl Joins {
     }
 
     /// Waits a while for the decision on a request.
-    pub(crate) async fn wait(&self, node: NodeId, own: &NodeId, ask: JoinAsk) -> Reply {
-        let mut watched = match self.note(&node, own, ask) {
+    pub(crate) async fn wait(&self, node: NodeId, own: &NodeId, message: JoinRequest) -> Reply {
+        let mut watched = match self.note(&node, own, message) {
             Ok(watched) => watched,
             Err(reply) => return reply,
         };
@@ -341,18 +341,18 @@ impl Joins {
     }
 
     /// The open request with a code, if it is the only one with it.
-    fn find(&self, code: &str) -> Result<Option<(NodeId, JoinAsk)>, ClusterError> {
+    pub(crate) fn find(&self, code: &str) -> Result<Option<(NodeId, JoinRequest)>, ClusterError> {
         let code = plain(code);
         let mut requests = self.requests.lock();
         requests.retain(|request| request.asked.elapsed() < FORGET);
-        let has = |request: &&Request| {
+        let has = |request: &&PendingJoin| {
             let own = plain(&request.code);
             request.is_open() && bool::from(subtle::ConstantTimeEq::ct_eq(own.as_bytes(), code.as_bytes()))
         };
         let same: Vec<_> = requests.iter().filter(has).collect();
         match same[..] {
             [] => Ok(None),
-            [one] => Ok(Some((one.node.clone(), one.ask.clone()))),
+            [one] => Ok(Some((one.node.clone(), one.message.clone()))),
             _ => {
                 requests.retain(|request| plain(&request.code) != code);
                 Err(ClusterError::Refused(
@@ -362,77 +362,10 @@ impl Joins {
         }
     }
 
-    fn decide(&self, node: &NodeId, reply: Reply) {
+    pub(crate) fn decide(&self, node: &NodeId, reply: Reply) {
         let requests = self.requests.lock();
         if let Some(request) = requests.iter().find(|request| request.node == *node) {
             request.decided.send_replace(Some(reply));
-        }
-    }
-}
-
-impl RaftLog {
-    /// A ticket for nodes that are to join: this node's key and addresses. Opens the mesh where it is not.
-    pub async fn ticket(self: &Arc<Self>) -> Result<Ticket, ClusterError> {
-        self.open_mesh().await?;
-        let mesh = self.mesh()?;
-        Ok(Ticket {
-            node: self.node.clone(),
-            addresses: mesh.addresses(),
-        })
-    }
-
-    /// Who waits to be let in, here and at other members that answer.
-    pub async fn waiting(&self) -> Vec<Waiting> {
-        let mut all = self.joins.waiting();
-        for (node, reply) in self.ask_others(&Ask::Waiting, ASK).await {
-            match reply {
-                Ok(Reply::Waiting(waiting)) => all.extend(waiting),
-                Ok(_) | Err(_) => tracing::debug!(%node, "does not say who waits there"),
-            }
-        }
-        let of = |(node, label, code)| Waiting { node, label, code };
-        all.into_iter().map(of).collect()
-    }
-
-    /// Lets the node in that waits with this code, wherever it waits.
-    ///
-    /// # Errors
-    /// [`ClusterError::Refused`] where nobody waits with it; [`ClusterError::Mesh`] where a member did not say.
-    pub async fn approve(&self, code: &str) -> Result<NodeId, ClusterError> {
-        if let Some(node) = self.approve_here(code).await? {
-            return Ok(node);
-        }
-        let mut silent = None;
-        for (_, reply) in self.ask_others(&Ask::Approve(code.to_owned()), ADMIT).await {
-            match reply {
-                Ok(Reply::Approved(Some(node))) => return Ok(node),
-                Err(MeshError::Refused { why, .. }) => return Err(ClusterError::answered(why)),
-                Err(error @ MeshError::Lost { .. }) => silent = Some(error),
-                _ => {}
-            }
-        }
-        let code = plain(code);
-        Err(match silent {
-            Some(error) => ClusterError::Mesh(format!(
-                "{error}; a node may wait there with the code {code}, and be let in yet: `stead node list` shows it"
-            )),
-            None => ClusterError::Refused(format!("no node waits with the code {code}")),
-        })
-    }
-
-    /// Lets the node in if it waits here.
-    pub(crate) async fn approve_here(&self, code: &str) -> Result<Option<NodeId>, ClusterError> {
-        let Some((node, ask)) = self.joins.find(code)? else {
-            return Ok(None);
-        };
-        match self.admit_node(&node, &ask).await {
-            Ok(grant) => {
-                tracing::info!(%node, "a node was let in");
-                self.joins.decide(&node, Reply::Grant(grant));
-                Ok(Some(node))
-            }
-            // It waits on: the reason is the approver's to know, who may try again.
-            Err(error) => Err(error),
         }
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Never: changes a file, or guesses what others have.
 
-use crate::ClusterError;
+use crate::error::ClusterError;
 use crate::machine::read_marker;
 use crate::types::{LogId, Member, Payload, term};
 use crate::wal::{Look, WalOptions};

@@ -1,28 +1,33 @@
-//! Consensus: the Raft log as the write-ahead log of everything small, the driver of the event log, and the
-//! mesh between nodes that share it.
+//! Raft consensus, cluster membership and block replication.
 //!
-//! Owns: the write-ahead log's files (`<data>/raft`), the vote, the thread that applies committed entries
-//! to a [`stead_log::Machine`], the policy of checkpoints; who is a member and who votes; connections between
-//! members, and the copies of blocks that they keep for each other.
-//! Promises: an append that was answered is in a synced record of the write-ahead log of most voters or in
-//! their machines' durable files; concurrent appends share one Raft entry and one `fdatasync`; entries are
-//! dropped only below what the machine calls durable. Nobody gets in who was not approved.
-//! Never: knows what an event means, or what a view does with it.
+//! [`RaftLog`] is a facade over three components. `membership` depends on `replication`, and both depend on
+//! `consensus`, which owns the write-ahead log (WAL) in `<data>/raft`, the mesh, and the thread that applies entries
+//! to a [`stead_log::Machine`].
+//!
+//! An acknowledged append is durable on a quorum of voters. Concurrent appends share one Raft entry and one
+//! `fdatasync`. Entries are purged only after a checkpoint covers them. Nodes join only with approval. This crate
+//! does not interpret events or views.
 
 mod awake;
 mod batch;
-mod carrier;
 mod coalesce;
 mod code;
+mod consensus;
 mod convert;
-mod copies;
 mod discovery;
-mod forward;
+mod endpoint;
+mod error;
+#[cfg(test)]
+mod format_tests;
+mod fs;
 mod inspect;
 mod integrity;
 mod introduction;
 mod join;
 mod last_known;
+#[cfg(test)]
+mod layer_tests;
+mod lifecycle;
 mod machine;
 mod members;
 mod membership;
@@ -33,8 +38,10 @@ mod placement;
 mod proposer;
 mod raft_log;
 mod recover;
+mod replication;
+mod reports;
 mod reserve;
-mod service;
+mod rpc;
 mod store;
 #[cfg(test)]
 mod suite_tests;
@@ -45,25 +52,35 @@ mod tests;
 mod ticket;
 mod types;
 mod wal;
+mod wal_coverage;
 
-pub use copies::{CopyProgress, LevelOptions};
 pub use discovery::{Nearby, find_nearby};
+pub use endpoint::Endpoint;
+pub use error::{ClusterError, Damage};
 pub use inspect::{BlockPlacement, StoppedNode};
-pub use integrity::{Quarantine, QuarantineKind};
+pub use integrity::Quarantine;
 pub use introduction::{NotFound, find_at};
-pub use join::{Door, JoinOptions, Joined, Waiting, join, join_with_features};
+pub use join::{JoinOptions, Joined, Waiting, join, join_with_features};
 pub use last_known::{Ahead, KnownMember, LastKnown, last_known};
-pub use membership::{Call, Errands, NodeStatus, RequiredFeatures, Survival};
+pub use membership::{NodeStatus, PeerHandler, RequiredFeatures, Survival};
 pub use mesh::{Relay, RelayError, Traffic};
-pub use options::{ClusterError, ClusterOptions, Status, Together};
-pub use placement::{Classes, MAX_COPIES, USUAL_COPIES, Wants};
+pub use options::{ClusterOptions, PeerOptions, RepairOptions, Status};
+pub use placement::{Classes, DEFAULT_REPLICAS, MAX_COPIES, ReplicationPolicy};
 pub use raft_log::{RaftLog, start};
 pub use recover::decide_to_recover;
+pub use replication::WakeHandler;
+pub use reports::{QuarantineKind, RepairProgress};
 pub use ticket::{Ticket, TicketError};
 pub use types::{FOUNDER, Facts, Start};
-pub use wal::{Damage, WalCoverage};
+pub use wal_coverage::WalCoverage;
 
-/// What the libraries of the cluster log where nobody says otherwise, as a filter. `openraft` would warn of a node that is away
-/// at every heartbeat and every entry; `iroh` notes every datagram that it sends, which costs time although nothing of it is
-/// written.
+// Names of earlier releases.
+pub use self::{
+    DEFAULT_REPLICAS as USUAL_COPIES, Endpoint as Door, PeerHandler as Errands, PeerOptions as Together,
+    RepairOptions as LevelOptions, RepairProgress as CopyProgress, ReplicationPolicy as Wants,
+    WakeHandler as Call,
+};
+
+/// The default log filter for dependencies. `openraft` warns about an offline node on every heartbeat, and `iroh`
+/// traces every datagram.
 pub const LOG: &str = "openraft=error,iroh=warn";

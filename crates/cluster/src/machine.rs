@@ -80,7 +80,7 @@ pub(crate) struct Progress {
 
 /// How many lines of another node's log came, of how many: none before its blocks are here.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Taking {
+pub(crate) struct InstallProgress {
     pub lines: u64,
     pub of: u64,
 }
@@ -97,7 +97,7 @@ pub(crate) struct MachineThread {
     /// Index after the last applied entry.
     pub applied: watch::Receiver<u64>,
     /// How far that is, while another node's log is taken over.
-    pub taking: Arc<Mutex<Option<Taking>>>,
+    pub taking: Arc<Mutex<Option<InstallProgress>>>,
     source: Arc<OnceLock<Arc<dyn LineSource>>>,
 }
 
@@ -183,13 +183,13 @@ impl MachineThread {
     }
 
     /// Whether another node's log is taken over now.
-    pub fn takes_over(&self) -> bool {
+    pub fn installing_snapshot(&self) -> bool {
         self.taking.lock().is_some()
     }
 
     /// Takes over what `content.from` has applied.
     async fn adopt(&self, applied: LogId, membership: StoredMembership, content: &Content) -> io::Result<()> {
-        *self.taking.lock() = Some(Taking::default());
+        *self.taking.lock() = Some(InstallProgress::default());
         let taken = self.take_over(applied, membership, content).await;
         *self.taking.lock() = None;
         taken
@@ -267,10 +267,10 @@ async fn fetch(
     from: NodeId,
     wanted: Vec<(Tenant, Position, Position)>,
     feed: SyncSender<Lines>,
-    taking: &Mutex<Option<Taking>>,
+    taking: &Mutex<Option<InstallProgress>>,
 ) -> io::Result<()> {
     let of = wanted.iter().map(|(_, at, to)| to.saturating_sub(*at)).sum();
-    *taking.lock() = Some(Taking { lines: 0, of });
+    *taking.lock() = Some(InstallProgress { lines: 0, of });
     for (tenant, mut at, to) in wanted {
         while at < to {
             let lines = source.lines(&from, &tenant, at).await;

@@ -1,7 +1,6 @@
 //! The stored form of a membership. DAG-CBOR maps have text keys only, so the members are a list.
 
-use crate::convert::{id_in, id_out};
-use crate::types::{LogId, Member, StoredMembership};
+use crate::types::{LogId, Member, StoredMembership, id_in, id_out};
 use openraft::Membership;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,11 +1,11 @@
 //! Raft's way to other members: over the mesh, where there is one.
 
-use crate::convert::{append_out, appended_in, ask_vote, id_out, vote_in, vote_out, voted_in};
+use crate::convert::{append_out, appended_in, ask_vote, vote_in, vote_out, voted_in};
 use crate::integrity::Integrity;
 use crate::machine::Content;
 use crate::members::DriverState;
-use crate::mesh::{Ask, Mesh, MeshError, Offer, Reply};
-use crate::types::{Member, TypeConfig, Vote};
+use crate::mesh::{Mesh, MeshError, Reply, Request, SnapshotOffer};
+use crate::types::{Member, TypeConfig, Vote, id_out};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
@@ -34,7 +34,7 @@ pub(crate) struct Link {
     mesh: Arc<OnceLock<Arc<Mesh>>>,
     pub integrity: Arc<Integrity>,
     /// Who takes this node's log over now.
-    takers: Arc<Mutex<BTreeSet<NodeId>>>,
+    receivers: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Who said, when it was last asked, that it takes over a log, whoever's.
     heard: Arc<Mutex<BTreeSet<NodeId>>>,
 }
@@ -50,20 +50,20 @@ impl Link {
     }
 
     /// Whether anybody takes a log over.
-    pub fn is_taken_over(&self) -> bool {
-        let offered = !self.takers.lock().is_empty();
+    pub fn has_snapshot_receivers(&self) -> bool {
+        let offered = !self.receivers.lock().is_empty();
         offered || !self.heard.lock().is_empty()
     }
 
     /// Whether a node takes a log over. It answers nothing else of Raft's meanwhile.
-    pub fn is_taker(&self, node: &NodeId) -> bool {
-        let offered = self.takers.lock().contains(node);
+    pub fn is_snapshot_receiver(&self, node: &NodeId) -> bool {
+        let offered = self.receivers.lock().contains(node);
         offered || self.heard.lock().contains(node)
     }
 
     /// Notes who says that it takes a log over.
-    pub fn hear_takers(&self, takers: BTreeSet<NodeId>) {
-        *self.heard.lock() = takers;
+    pub fn set_snapshot_receivers(&self, receivers: BTreeSet<NodeId>) {
+        *self.heard.lock() = receivers;
     }
 
     /// A member's name, its addresses known to the mesh.
@@ -88,14 +88,14 @@ impl RaftNetworkFactory<TypeConfig> for Link {
 }
 
 /// Somebody counts as taking this node's log over as long as this is held.
-struct Taker {
+struct SnapshotReceiver {
     link: Link,
     node: NodeId,
 }
 
-impl Taker {
+impl SnapshotReceiver {
     fn new(link: &Link, node: &NodeId) -> Self {
-        link.takers.lock().insert(node.clone());
+        link.receivers.lock().insert(node.clone());
         Self {
             link: link.clone(),
             node: node.clone(),
@@ -103,9 +103,9 @@ impl Taker {
     }
 }
 
-impl Drop for Taker {
+impl Drop for SnapshotReceiver {
     fn drop(&mut self) {
-        self.link.takers.lock().remove(&self.node);
+        self.link.receivers.lock().remove(&self.node);
     }
 }
 
@@ -124,14 +124,14 @@ fn network(error: &(impl std::error::Error + 'static)) -> RPCError<TypeConfig> {
 }
 
 impl Peer {
-    async fn ask(&self, ask: &Ask, limit: Duration) -> Result<Reply, RPCError<TypeConfig>> {
+    async fn request(&self, request: &Request, limit: Duration) -> Result<Reply, RPCError<TypeConfig>> {
         let Some(mesh) = self.link.get() else {
             return Err(unreachable(&io::Error::other("this node has no mesh yet")));
         };
         if let Some(reason) = self.link.integrity.refusal(&self.node) {
             return Err(unreachable(&io::Error::other(reason)));
         }
-        mesh.ask(&self.node, ask, limit)
+        mesh.request(&self.node, request, limit)
             .await
             .map_err(|error| match error {
                 MeshError::Unreachable { .. } => unreachable(&error),
@@ -140,14 +140,14 @@ impl Peer {
     }
 
     /// Offers this node's log; returns when it is taken over.
-    async fn offer(&self, offer: Offer) -> Result<Reply, RPCError<TypeConfig>> {
+    async fn offer(&self, offer: SnapshotOffer) -> Result<Reply, RPCError<TypeConfig>> {
         // One that is away takes nothing over, however often it is offered.
         if let Some(mesh) = self.link.get() {
             let reached = mesh.reach(&self.node).await;
             reached.map_err(|error| unreachable(&error))?;
         }
-        let _taker = Taker::new(&self.link, &self.node);
-        self.ask(&Ask::Snapshot(offer), SNAPSHOT).await
+        let _taker = SnapshotReceiver::new(&self.link, &self.node);
+        self.request(&Request::Snapshot(offer), SNAPSHOT).await
     }
 
     async fn ask_for_vote(
@@ -155,7 +155,10 @@ impl Peer {
         request: &VoteRequest<TypeConfig>,
         pre: bool,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.ask(&Ask::Vote(ask_vote(request, pre)), SHORT).await? {
+        match self
+            .request(&Request::Vote(ask_vote(request, pre)), SHORT)
+            .await?
+        {
             Reply::Vote(answer) => Ok(voted_in(answer)),
             other => Err(network(&other.unexpected())),
         }
@@ -172,7 +175,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let limit = if rpc.entries.is_empty() { SHORT } else { ENTRIES };
         let request = append_out(&rpc).map_err(|e| network(&e))?;
-        match self.ask(&Ask::Append(request), limit).await? {
+        match self.request(&Request::Append(request), limit).await? {
             Reply::Append(answer) => Ok(appended_in(answer)),
             other => Err(network(&other.unexpected())),
         }
@@ -206,7 +209,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             return Err(StreamingError::Network(NetworkError::new(&empty)));
         };
         let marker = DriverState::new(applied, &snapshot.meta.last_membership).encode();
-        let offer = Offer {
+        let offer = SnapshotOffer {
             vote: vote_out(&vote),
             marker: (id_out(applied).1 + 1, marker.into()),
             heads: snapshot.snapshot.heads.clone(),
@@ -226,12 +229,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let ask = Ask::Transfer(
+        let request = Request::Transfer(
             vote_out(request.from_leader()),
             *request.to_node_id(),
             request.last_log_id().map(id_out),
         );
-        match self.ask(&ask, SHORT).await? {
+        match self.request(&request, SHORT).await? {
             Reply::Done => Ok(Ok(())),
             other => Err(network(&other.unexpected())),
         }

@@ -1,9 +1,8 @@
-//! What a node's consensus is started with, what it reports, and why it may refuse to start.
+//! Startup options and Raft status.
 
-use crate::copies::LevelOptions;
-use crate::join::Door;
+use crate::endpoint::Endpoint;
 use crate::mesh::Relay;
-use crate::placement::Wants;
+use crate::placement::ReplicationPolicy;
 use crate::ticket::Ticket;
 use crate::types::{FOUNDER, Facts, Member};
 use std::fmt;
@@ -14,8 +13,7 @@ use std::time::Duration;
 use stead_block::LocalStore;
 use stead_event::NodeId;
 use stead_log::Tail;
-use stead_runtime::Adjustable;
-use stead_runtime::{Clock, Rng, Space, Tasks};
+use stead_runtime::{Adjustable, Clock, Rng, Space, Tasks};
 
 /// Settings and capabilities of this node's consensus.
 #[derive(Clone, Debug)]
@@ -38,44 +36,44 @@ pub struct ClusterOptions {
     pub checkpoint_bytes: u64,
     /// This node's number among the members.
     pub number: u64,
-    /// What is needed to be one of several; without it a node stays alone.
-    pub together: Option<Together>,
+    /// Options for running with peers. Without them the node cannot form a cluster.
+    pub together: Option<PeerOptions>,
 }
 
-/// What a node that may have others beside it is given.
+/// Options for running with peers.
 #[derive(Clone)]
-pub struct Together {
+pub struct PeerOptions {
     /// The node's secret key: its identity in the mesh.
     pub secret: [u8; 32],
-    /// Where datagrams are listened for, once there is a mesh. Port zero takes a free one.
+    /// The UDP address of the mesh. Port zero picks a free port.
     pub listen: SocketAddr,
-    /// The relay server where nodes meet that do not reach each other, where one is set.
+    /// The relay server for peers without a direct path.
     pub relay: Option<Relay>,
-    /// Whether the mesh is opened at the start: this node has others beside it.
+    /// Whether this node has peers, and so opens the mesh at startup.
     pub member: bool,
     /// The log's read side.
     pub tail: Tail,
-    /// The blocks that are here.
+    /// The block store.
     pub store: LocalStore,
-    /// What people call this node.
+    /// Display name.
     pub label: String,
-    /// What can fail with it, and how much it holds. The others hear of a change.
+    /// Failure domains and capacity. Changes are published to the cluster.
     pub facts: Adjustable<Facts>,
-    /// How its copies are levelled.
-    pub level: Adjustable<LevelOptions>,
-    /// Which blocks want another number of copies than is usual.
-    pub wants: Option<Arc<dyn Wants>>,
-    /// Members that were named when this node was let in, and where they were: the log says later who is one.
+    /// Repair settings.
+    pub level: Adjustable<RepairOptions>,
+    /// The source of non-default replication policies.
+    pub wants: Option<Arc<dyn ReplicationPolicy>>,
+    /// The members in the join grant. Used until the log has a membership.
     pub known: Vec<(NodeId, Vec<SocketAddr>)>,
-    /// The mesh through which this node was let in just now.
-    pub door: Option<Door>,
-    /// Whether this node says who it is, by multicast and to whoever connects to its port, and listens for others.
+    /// The endpoint that this node has just joined through.
+    pub door: Option<Endpoint>,
+    /// Whether to enable discovery by mDNS and TCP.
     pub announce: bool,
-    /// Where somebody says that a member is now.
+    /// A hint with a member's current addresses.
     pub told: Option<Ticket>,
 }
 
-impl fmt::Debug for Together {
+impl fmt::Debug for PeerOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Together")
             .field("listen", &self.listen)
@@ -101,7 +99,7 @@ impl ClusterOptions {
         }
     }
 
-    /// This node as a member that nobody has to reach.
+    /// This node's member record, without addresses.
     pub(crate) fn member(&self) -> Member {
         let together = self.together.as_ref();
         let said = together.map(|together| (together.label.clone(), together.facts.get()));
@@ -115,7 +113,7 @@ impl ClusterOptions {
     }
 }
 
-/// How consensus stands, for the operator. Indexes count Raft entries, not events.
+/// The state of Raft and the WAL. Indexes count Raft entries, not events.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     /// The Raft term.
@@ -144,84 +142,26 @@ pub struct Status {
     pub wal_stalled: bool,
 }
 
-/// Why consensus does not start or stop.
-#[derive(Debug, thiserror::Error)]
-pub enum ClusterError {
-    /// A file could not be read or written.
-    #[error("{what}: {source}")]
-    Io {
-        /// What was being done, to what.
-        what: String,
-        /// The system's words.
-        source: std::io::Error,
-    },
-    /// Stored consensus state is not what was written, and going on would lose acknowledged writes.
-    #[error("{0}")]
-    Damaged(#[from] crate::Damage),
-    /// The directory was written by a newer version.
-    #[error("{what} has format {found}, this version reads up to {known}: start the newer version")]
-    Newer {
-        /// Which file.
-        what: String,
-        /// The format it names.
-        found: u16,
-        /// The newest that is read here.
-        known: u16,
-    },
-    /// The machine's files are behind or ahead of the write-ahead log in a way that cannot be bridged.
-    #[error("{0}")]
-    Diverged(String),
-    /// The disk is full, and something that was acknowledged is not applied yet.
-    #[error("the disk is full: what was acknowledged last cannot be applied")]
-    Full,
-    /// The node was told to stop before it was up.
-    #[error("this node was told to stop before it was up")]
-    Stopped,
-    /// Raft itself has failed.
-    #[error("consensus failed: {0}")]
-    Raft(String),
-    /// The mesh between nodes.
-    #[error("the mesh: {0}")]
-    Mesh(String),
-    /// Nobody leads, so nothing can be decided.
-    #[error("no leader: {0}")]
-    NoLeader(String),
-    /// It is not to be done as things are.
-    #[error("{0}")]
-    Refused(String),
+/// Repair settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RepairOptions {
+    /// Interval between full comparisons with peers.
+    pub every: Duration,
+    /// Fetch rate limit.
+    pub bytes_per_second: u64,
+    /// Time offline after which a member's replicas are reassigned.
+    pub out_after: Duration,
+    /// Minimum age of a surplus replica before eviction.
+    pub surplus_after: Duration,
 }
 
-/// How [`ClusterError::NoLeader`] begins. Other members know it by these words, so other releases have the same.
-const NO_LEADER: &str = "no leader: ";
-
-impl ClusterError {
-    /// What another member answered in place of doing something.
-    pub(crate) fn answered(why: String) -> Self {
-        match why.strip_prefix(NO_LEADER) {
-            Some(why) => Self::NoLeader(why.to_owned()),
-            None => Self::Refused(why),
+impl Default for RepairOptions {
+    fn default() -> Self {
+        Self {
+            every: Duration::from_secs(600),
+            bytes_per_second: 200 * 1024 * 1024,
+            out_after: Duration::from_secs(600),
+            surplus_after: Duration::from_secs(3600),
         }
-    }
-
-    pub(crate) fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> Self {
-        let what = what.into();
-        move |source| Self::Io { what, source }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn that_nobody_leads_is_the_same_whoever_says_it() {
-        let said = ClusterError::NoLeader("too few voters answer".into()).to_string();
-        let heard = ClusterError::answered(said);
-        assert!(
-            matches!(&heard, ClusterError::NoLeader(why) if why == "too few voters answer"),
-            "{heard:?}"
-        );
-        let refused = ClusterError::answered("this is the only node".into());
-        assert!(matches!(refused, ClusterError::Refused(_)), "{refused:?}");
     }
 }

@@ -1,14 +1,6 @@
-//! Which members hold the copies of a block: the cluster map as the membership makes it, and what this node
-//! believes of it.
-//!
-//! Promises: every member that knows the same membership names the same holders; a belief is replaced, never
-//! changed, and each has its own number.
-//! Never: asks anybody.
+//! Assigns blocks to members. The same membership gives the same owners on every node. No I/O.
 
-use crate::RaftLog;
-use crate::convert::made_by;
 use crate::types::Member;
-use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -19,9 +11,9 @@ use stead_event::{Cid, NodeId, cids};
 use stead_placement::rules::{self, Standing};
 use stead_placement::{ClusterMap, Placer, Policy};
 
-/// Copies of a block where nothing else is said.
-pub const USUAL_COPIES: u8 = 3;
-/// Copies at most.
+/// The default number of replicas.
+pub const DEFAULT_REPLICAS: u8 = 3;
+/// The maximum number of replicas.
 pub const MAX_COPIES: u8 = stead_placement::policy::MAX_REPLICAS;
 
 /// How blocks are kept, where that is not the usual number of copies. 64 bits of a digest stand for a block: of two
@@ -99,7 +91,7 @@ impl Classes {
 
     /// Copies of a block.
     pub fn of(&self, cid: &Cid) -> u8 {
-        self.noted(cid).unwrap_or(USUAL_COPIES)
+        self.noted(cid).unwrap_or(DEFAULT_REPLICAS)
     }
 
     fn noted(&self, cid: &Cid) -> Option<u8> {
@@ -116,18 +108,18 @@ fn prefix(cid: &Cid) -> Option<u64> {
     Some(u64::from_be_bytes(first))
 }
 
-/// What wants another number of copies than is usual: whoever knows the buckets tells it.
-pub trait Wants: Send + Sync + 'static {
-    /// A number that is another one after the answer of [`Self::classes`] may have changed.
+/// Provides the blocks that have a non-default replication policy.
+pub trait ReplicationPolicy: Send + Sync + 'static {
+    /// Changes whenever the result of [`Self::classes`] may have changed.
     fn revision(&self) -> u64;
 
-    /// How anything wants blocks to be kept.
+    /// The policies in use.
     fn kept(&self) -> BTreeSet<Keep>;
 
-    /// Every block that is to be kept otherwise than is usual. Blocks the thread, maybe for long.
+    /// All blocks with a non-default policy. Blocking, and possibly slow.
     ///
     /// # Errors
-    /// Where it cannot be known; then nothing is given up.
+    /// If they cannot be determined. No replica is evicted in that case.
     fn classes(&self) -> Result<Classes, String>;
 }
 
@@ -209,25 +201,24 @@ fn map(members: &[(u64, Member)]) -> ClusterMap {
     }))
 }
 
-/// What this node goes by.
+/// An immutable placement for one membership and one set of storage classes.
 #[derive(Debug)]
-pub(crate) struct Belief {
-    /// No two have the same; a later one has a higher one.
+pub(crate) struct PlacementEpoch {
+    /// Increases with each epoch.
     pub number: u64,
-    /// The entry that made the membership: term and index.
+    /// Term and index of the membership entry.
     pub membership: (u64, u64),
     pub placement: Placement,
     pub classes: Arc<Classes>,
 }
 
-impl Belief {
-    /// Whether every block has the same holders by both. A membership in which only others vote, or a node has another
-    /// address, moves none.
+impl PlacementEpoch {
+    /// Whether both epochs give every block the same owners. Voter and address changes move no blocks.
     pub fn places_as(&self, other: &Self) -> bool {
         self.placement.map == other.placement.map && Arc::ptr_eq(&self.classes, &other.classes)
     }
 
-    /// Who holds a block.
+    /// The owners of a block.
     pub fn owners(&self, cid: &Cid) -> Vec<NodeId> {
         let mut striped = self.classes.stripes_of(cid).peekable();
         if striped.peek().is_none() {
@@ -244,68 +235,6 @@ impl Belief {
         owners.sort();
         owners.dedup();
         owners
-    }
-}
-
-/// The current belief, and the lock under which copies are promised and given up.
-///
-/// [`stead_placement::rules`] says why two nodes never rely on each other: a node promises a copy only while it believes
-/// itself to be an owner, and gives one up only while it has believed since before it asked that it is none; both
-/// under this lock.
-#[derive(Default)]
-pub(crate) struct Beliefs(Mutex<State>);
-
-#[derive(Default)]
-struct State {
-    current: Option<Arc<Belief>>,
-    classes: Arc<Classes>,
-    count: u64,
-}
-
-impl RaftLog {
-    /// What this node believes now.
-    pub(crate) fn belief(&self) -> Arc<Belief> {
-        self.current(&mut self.beliefs.0.lock())
-    }
-
-    /// Runs `act` with the current belief, which stays it meanwhile.
-    pub(crate) fn believing<T>(&self, act: impl FnOnce(&Belief) -> T) -> T {
-        let mut state = self.beliefs.0.lock();
-        let belief = self.current(&mut state);
-        act(&belief)
-    }
-
-    /// Takes note of how many copies blocks have.
-    pub(crate) fn believe(&self, classes: Classes) {
-        let mut state = self.beliefs.0.lock();
-        if *state.classes != classes {
-            state.classes = Arc::new(classes);
-            state.current = None;
-        }
-    }
-
-    fn current(&self, state: &mut State) -> Arc<Belief> {
-        let metrics = self.raft.metrics();
-        let membership = {
-            let metrics = metrics.borrow_watched();
-            made_by(metrics.membership_config.log_id().as_ref())
-        };
-        if let Some(belief) = state
-            .current
-            .as_ref()
-            .filter(|belief| belief.membership == membership)
-        {
-            return belief.clone();
-        }
-        state.count += 1;
-        let belief = Arc::new(Belief {
-            number: state.count,
-            membership,
-            placement: Placement::new(&self.members()),
-            classes: state.classes.clone(),
-        });
-        state.current = Some(belief.clone());
-        belief
     }
 }
 
@@ -372,18 +301,18 @@ mod tests {
     fn a_membership_that_moves_no_block_places_as_the_one_before() {
         let mut members = members(&[("a", None), ("b", None), ("c", None), ("d", None)]);
         let classes = Arc::<Classes>::default();
-        let belief = |number, members: &[(u64, Member)], classes: &Arc<Classes>| Belief {
+        let epoch = |number, members: &[(u64, Member)], classes: &Arc<Classes>| PlacementEpoch {
             number,
             membership: (1, number),
             placement: Placement::new(members),
             classes: classes.clone(),
         };
-        let before = belief(1, &members, &classes);
+        let before = epoch(1, &members, &classes);
         members[0].1.addresses = vec!["127.0.0.1:7305".parse().expect("an address")];
-        assert!(before.places_as(&belief(2, &members, &classes)));
-        assert!(!before.places_as(&belief(3, &members, &Arc::default())));
+        assert!(before.places_as(&epoch(2, &members, &classes)));
+        assert!(!before.places_as(&epoch(3, &members, &Arc::default())));
         members[0].1.out = true;
-        assert!(!before.places_as(&belief(4, &members, &classes)));
+        assert!(!before.places_as(&epoch(4, &members, &classes)));
     }
 
     #[test]
@@ -402,20 +331,20 @@ mod tests {
         assert_eq!(classes.stripes().len(), 1);
         let holders = placement.holders(&cid, scheme);
         assert_eq!(holders.iter().collect::<BTreeSet<_>>().len(), 3);
-        let belief = |classes: &Classes| Belief {
+        let epoch = |classes: &Classes| PlacementEpoch {
             number: 1,
             membership: (1, 1),
             placement: Placement::new(&members),
             classes: Arc::new(classes.clone()),
         };
-        let alone = belief(&classes);
+        let alone = epoch(&classes);
         for (number, piece) in stripe.pieces() {
             assert_eq!(alone.owners(&piece), [holders[number].clone()]);
         }
         // What another bucket wants copies of has these as well.
         classes.note(&blocks[0].cid, 4);
-        assert_eq!(belief(&classes).owners(&blocks[0].cid).len(), 4);
-        assert_eq!(belief(&classes).owners(&blocks[1].cid).len(), 1);
+        assert_eq!(epoch(&classes).owners(&blocks[0].cid).len(), 4);
+        assert_eq!(epoch(&classes).owners(&blocks[1].cid).len(), 1);
     }
 
     #[test]
@@ -436,6 +365,6 @@ mod tests {
         classes.note(&raw(1), 1);
         classes.note(&raw(1), 5);
         classes.note(&raw(1), 2);
-        assert_eq!((classes.of(&raw(1)), classes.of(&raw(2))), (5, USUAL_COPIES));
+        assert_eq!((classes.of(&raw(1)), classes.of(&raw(2))), (5, DEFAULT_REPLICAS));
     }
 }

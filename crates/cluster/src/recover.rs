@@ -4,9 +4,12 @@
 //! node has, which makes it the only member, and lets it lead. What other members had acknowledged and this node
 //! never saw is lost; those members are members no longer, and have to be let in anew with empty directories.
 
+use crate::error::ClusterError;
+use crate::fs::sync_dir;
+use crate::integrity::Quarantine;
+use crate::options::ClusterOptions;
 use crate::types::{Entry, Payload, log_id, term};
-use crate::wal::{Wal, sync_dir};
-use crate::{ClusterError, ClusterOptions, Quarantine};
+use crate::wal::Wal;
 use openraft::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

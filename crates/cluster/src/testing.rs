@@ -1,7 +1,7 @@
 //! A machine for tests: it keeps what it applied in memory, loses at a "crash" what it did not checkpoint,
 //! and fails when told to.
 
-use crate::{ClusterOptions, Together};
+use crate::{ClusterOptions, PeerOptions};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -201,7 +201,7 @@ pub fn options_of_several(dir: &Path, member: bool) -> ClusterOptions {
     };
     let (packs, state) = (dir.join("blocks"), dir.join("state"));
     let store = LocalStore::open(&packs, &state, local, alone.space.clone()).expect("opens");
-    let together = Together {
+    let together = PeerOptions {
         secret: [1; 32],
         listen: "127.0.0.1:0".parse().expect("an address"),
         relay: None,

@@ -330,12 +330,14 @@ async fn what_is_kept_for_a_takeover_is_purged_behind_it_though_nobody_writes() 
     let mut often = options(dir.path());
     often.checkpoint_every = Duration::from_millis(50);
     let log = start(often, Box::new(Fake::default())).await.expect("starts");
-    log.link.hear_takers(BTreeSet::from([NodeId("away".into())]));
+    log.consensus
+        .link
+        .set_snapshot_receivers(BTreeSet::from([NodeId("away".into())]));
     log.append(append(0, 10)).await.expect("is accepted");
     log.checkpoint().await.expect("makes a checkpoint");
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_ne!(log.status().purged, log.status().durable, "the taker needs it");
-    log.link.hear_takers(BTreeSet::new());
+    log.consensus.link.set_snapshot_receivers(BTreeSet::new());
     for _ in 0..100 {
         if log.status().purged == log.status().durable {
             break;

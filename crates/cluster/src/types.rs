@@ -133,3 +133,11 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId {
 pub(crate) fn term(id: &LogId) -> u64 {
     *id.leader_id
 }
+
+pub(crate) fn id_in(id: (u64, u64)) -> LogId {
+    log_id(id.0, id.1)
+}
+
+pub(crate) fn id_out(id: &LogId) -> (u64, u64) {
+    (term(id), id.index)
+}

@@ -1,7 +1,7 @@
 //! openraft itself, simulated: three or five of its engines in one thread, with time that passes only while all wait,
 //! disks that lose at a crash what was not synced, and messages that are late, lost or cut off; all from a seed.
 //!
-//! Real: openraft's engine and tasks, with the cluster's times (`stead_plan::votes`) and settings. Not real: the
+//! Real: openraft's engine and tasks, with the cluster's times (`stead_placement::votes`) and settings. Not real: the
 //! write-ahead log and the machine (both have threads of their own, whose speed no seed decides), the mesh, snapshots.
 #![allow(clippy::disallowed_methods)] // tasks of a runtime whose time is simulated
 #![allow(clippy::unwrap_used)] // a panic is how a test fails, in its helpers too

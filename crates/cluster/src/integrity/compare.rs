@@ -1,17 +1,9 @@
 //! Compares two members' logs. Events are hash-chained, so one hash per tenant covers the whole common prefix.
 
 use crate::mesh::WireId;
-use serde::{Deserialize, Serialize};
-use stead_event::{ChainHead, Cid, Position, Tenant};
+use crate::reports::LogSummary;
+use stead_event::{Cid, Position, Tenant};
 use stead_log::Tail;
-
-/// Where a member's logs end.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct LogSummary {
-    /// The last applied Raft entry, and the number of events in all logs at that entry.
-    pub applied: Option<(WireId, u64)>,
-    pub heads: Vec<(Tenant, ChainHead)>,
-}
 
 impl LogSummary {
     /// Describes a conflict between this local summary and a peer's. Only the member with the longer log can compare
@@ -61,6 +53,7 @@ fn hash_at(tail: &Tail, tenant: &Tenant, position: Position) -> Option<Cid> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use stead_event::ChainHead;
     use stead_event::cids;
 
     #[test]

@@ -30,7 +30,7 @@ pub(super) fn save(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let temporary = path.with_extension("new");
     write_synced(&temporary, &[&Sha256::digest(&body)[..], &body].concat())?;
     fs::rename(&temporary, path)?;
-    path.parent().map_or(Ok(()), crate::wal::sync_dir)
+    path.parent().map_or(Ok(()), crate::fs::sync_dir)
 }
 
 pub(super) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {

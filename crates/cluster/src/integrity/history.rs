@@ -3,25 +3,11 @@
 //! A start counter is not enough: a copy overtakes it by restarting in isolation, and a snapshot of a running node
 //! shares it. So each run has a random id and records where the Raft log ended when it began.
 
+use crate::reports::Observation;
 use serde::{Deserialize, Serialize};
 
 /// Runs kept. Older observations are checked by log index only.
 const MAX_RUNS: usize = 1024;
-
-/// A durable state of a member, as a peer observed it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Observation {
-    /// Raft member number. A key that is removed and joins again gets a higher one.
-    pub member: u64,
-    /// Start count of the data directory.
-    pub start: u64,
-    /// Random id of the run.
-    pub run: u64,
-    /// A committed Raft index that the member had on disk during that run.
-    pub index: u64,
-    /// A committed Raft index that the member acknowledged to the observer, in any run.
-    pub acknowledged: u64,
-}
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 struct Run {
@@ -32,7 +18,7 @@ struct Run {
 
 /// The runs of this data directory, oldest first.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct History {
+pub(crate) struct History {
     runs: Vec<Run>,
     /// Earlier runs were dropped or lost.
     truncated: bool,

@@ -6,14 +6,13 @@
 //! wall clock or depends on a path or an address.
 
 mod compare;
-mod exchange;
+
 mod file;
 mod history;
 mod peers;
 mod quarantine;
 
-pub(crate) use exchange::{VerifyReply, VerifyRequest, monitor};
-pub use quarantine::{Quarantine, QuarantineKind};
+pub use quarantine::Quarantine;
 
 use history::History;
 use parking_lot::Mutex;
@@ -31,11 +30,11 @@ const PEERS_FILE: &str = "peers";
 /// Verification state of this node and its peers.
 #[derive(Default)]
 pub(crate) struct Integrity {
-    history: Mutex<History>,
-    peers: Mutex<Peers>,
+    pub history: Mutex<History>,
+    pub peers: Mutex<Peers>,
     /// Content of the peers file. The lock serializes writers.
     saved_peers: Mutex<Peers>,
-    quarantine: OnceLock<Quarantine>,
+    pub quarantine: OnceLock<Quarantine>,
 }
 
 impl Integrity {
@@ -57,7 +56,7 @@ impl Integrity {
     }
 
     /// Writes the peers file if it is out of date. Blocking.
-    fn save_peers(&self, dir: &Path) -> io::Result<()> {
+    pub fn save_peers(&self, dir: &Path) -> io::Result<()> {
         let mut saved = self.saved_peers.lock();
         let current = self.peers.lock().clone();
         if current != *saved {

@@ -1,8 +1,7 @@
 //! The result of the last verification of each peer. No I/O.
 
-use super::QuarantineKind;
-use super::history::Observation;
 use crate::mesh::Session;
+use crate::reports::{Observation, QuarantineKind};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use stead_event::NodeId;
@@ -19,7 +18,7 @@ struct Peer {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Peers(BTreeMap<NodeId, Peer>);
+pub(crate) struct Peers(BTreeMap<NodeId, Peer>);
 
 impl Peers {
     pub fn observation(&self, node: &NodeId) -> Option<Observation> {

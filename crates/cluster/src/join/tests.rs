@@ -6,8 +6,8 @@ fn node(letter: &str) -> NodeId {
     NodeId(letter.repeat(64))
 }
 
-fn ask(drawn: &Nonce) -> JoinAsk {
-    JoinAsk {
+fn request(drawn: &Nonce) -> JoinRequest {
+    JoinRequest {
         drawn: Bytes::copy_from_slice(drawn),
         label: "cellar".into(),
         addresses: Vec::new(),
@@ -19,7 +19,7 @@ fn ask(drawn: &Nonce) -> JoinAsk {
 }
 
 fn knock(joins: &Joins, who: &NodeId, drawn: &Nonce) -> Result<(), Reply> {
-    joins.note(who, &node("e"), ask(drawn)).map(drop)
+    joins.note(who, &node("e"), request(drawn)).map(drop)
 }
 
 #[test]

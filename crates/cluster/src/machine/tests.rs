@@ -6,12 +6,12 @@ use stead_log::{NextLines, Outcome};
 use tokio::sync::Notify;
 
 /// Takes lines over, or nothing for the reason that it is given; has the marker when all were there.
-struct Taker {
+struct SnapshotReceiver {
     refuses: Option<&'static str>,
     taken: Arc<Mutex<Option<Marker>>>,
 }
 
-impl Machine for Taker {
+impl Machine for SnapshotReceiver {
     fn applied(&self) -> Marker {
         Marker::default()
     }
@@ -59,7 +59,7 @@ impl LineSource for Source {
 /// it, and what was taken.
 async fn take_over(refuses: Option<&'static str>, lines: u64) -> (Option<io::Result<()>>, Option<Marker>) {
     let taken = Arc::<Mutex<Option<Marker>>>::default();
-    let taker = Taker {
+    let taker = SnapshotReceiver {
         refuses,
         taken: taken.clone(),
     };

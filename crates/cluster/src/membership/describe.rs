@@ -1,59 +1,71 @@
-//! What a member says of itself, kept in the membership: its name for people, where it is, what can fail with it.
+//! Keeps each member's label, addresses and failure domains current in the membership.
 
-use crate::mesh::{About, Ask, Reply};
+use super::Membership;
+use crate::error::ClusterError;
+use crate::mesh::{Description, Reply, Request};
 use crate::types::Member;
-use crate::{ClusterError, RaftLog};
+use futures::future::BoxFuture;
 use openraft::ChangeMembers;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_event::NodeId;
-use stead_log::Log;
 
-/// How long whoever leads may take over it.
+/// Request timeout.
 const DESCRIBE: Duration = Duration::from_secs(10);
 
-impl RaftLog {
-    /// Says what this node is, where the membership says something else.
-    ///
-    /// # Errors
-    /// Where whoever leads does not take it.
-    pub async fn describe(&self) -> Result<(), ClusterError> {
-        let about = self.about();
-        let own = self
-            .members()
-            .into_iter()
-            .find(|(number, _)| *number == self.number);
-        if own.is_none_or(|(_, member)| says(&member, &about)) {
-            return Ok(());
-        }
-        if self.leads() {
-            let _one = self.admitting.lock().await;
-            return self.describe_member(&self.node, &about).await;
-        }
-        let Some(leader) = self.leader_name() else {
-            return Ok(());
-        };
-        match self.mesh()?.ask(&leader, &Ask::Describe(about), DESCRIBE).await {
-            Ok(Reply::Done | Reply::NotLeader) => Ok(()),
-            Ok(other) => Err(ClusterError::Mesh(other.unexpected().to_string())),
-            Err(error) => Err(ClusterError::Mesh(error.to_string())),
-        }
+fn says(member: &Member, about: &Description) -> bool {
+    (&member.label, &member.addresses, &member.facts) == (&about.label, &about.addresses, &about.facts)
+}
+
+impl Membership {
+    pub(crate) fn describe(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(async move {
+            let about = self.about();
+            let own = self
+                .consensus
+                .members()
+                .into_iter()
+                .find(|(number, _)| *number == self.consensus.number);
+            if own.is_none_or(|(_, member)| says(&member, &about)) {
+                return Ok(());
+            }
+            if self.consensus.leads() {
+                let _guard = self.change_lock.lock().await;
+                return self.describe_member(&self.consensus.node, &about).await;
+            }
+            let Some(leader) = self.consensus.leader_name() else {
+                return Ok(());
+            };
+            match self
+                .consensus
+                .mesh()?
+                .request(&leader, &Request::Describe(about), DESCRIBE)
+                .await
+            {
+                Ok(Reply::Done | Reply::NotLeader) => Ok(()),
+                Ok(other) => Err(ClusterError::Mesh(other.unexpected().to_string())),
+                Err(error) => Err(ClusterError::Mesh(error.to_string())),
+            }
+        })
     }
 
-    /// As [`Self::describe`], by whoever leads and holds the lock of changes: the founder joined nobody, so nobody
-    /// was told.
+    /// Updates the leader's record; a founder never sent a join request. The caller holds the change lock.
     pub(super) async fn describe_self(&self) -> Result<(), ClusterError> {
         let about = self.about();
-        self.describe_member(&self.node, &about).await
+        self.describe_member(&self.consensus.node, &about).await
     }
 
-    /// What another member says of itself.
-    pub(crate) async fn describe_here(&self, node: &NodeId, about: &About) -> Result<(), ClusterError> {
-        let _one = self.admitting.lock().await;
+    /// Updates a follower's record.
+    pub(crate) async fn handle_describe(
+        &self,
+        node: &NodeId,
+        about: &Description,
+    ) -> Result<(), ClusterError> {
+        let _guard = self.change_lock.lock().await;
         self.describe_member(node, about).await
     }
 
-    async fn describe_member(&self, node: &NodeId, about: &About) -> Result<(), ClusterError> {
+    async fn describe_member(&self, node: &NodeId, about: &Description) -> Result<(), ClusterError> {
         let differs = |member: &Member| !says(member, about);
         self.set_member(node, differs, |member| {
             member.label.clone_from(&about.label);
@@ -63,14 +75,14 @@ impl RaftLog {
         .await
     }
 
-    /// Changes what the membership says of a member, where it is to be changed.
+    /// Applies `change` to a member's record if `when` holds.
     pub(super) async fn set_member(
         &self,
         node: &NodeId,
         when: impl FnOnce(&Member) -> bool,
         change: impl FnOnce(&mut Member),
     ) -> Result<(), ClusterError> {
-        let members = self.members().into_iter();
+        let members = self.consensus.members().into_iter();
         let own = members.into_iter().find(|(_, member)| member.name == node.0);
         let (number, mut member) =
             own.ok_or_else(|| ClusterError::Refused(format!("{node} is not a member")))?;
@@ -82,25 +94,21 @@ impl RaftLog {
             .await
     }
 
-    fn about(&self) -> About {
-        let together = self.together.as_ref();
-        let said = together.map(|together| (together.label.clone(), together.facts.get()));
+    fn about(&self) -> Description {
+        let peer_options = self.consensus.peer_options.as_ref();
+        let said = peer_options.map(|peer_options| (peer_options.label.clone(), peer_options.facts.get()));
         let (label, facts) = said.unwrap_or_default();
-        // Nobody has to reach a node that is alone.
-        let mesh = self.link.get();
+        // A node without a mesh has no addresses.
+        let mesh = self.consensus.link.get();
         let mut addresses = mesh.map(|mesh| mesh.addresses()).unwrap_or_default();
-        // In an order of their own, so that the same ones are the same.
+        // Sorted for comparison.
         addresses.sort();
-        About {
+        Description {
             label,
             addresses,
             facts,
         }
     }
-}
-
-fn says(member: &Member, about: &About) -> bool {
-    (&member.label, &member.addresses, &member.facts) == (&about.label, &about.addresses, &about.facts)
 }
 
 #[cfg(test)]
@@ -118,10 +126,20 @@ mod tests {
             .expect("starts");
         let mut facts = Facts::default();
         facts.domains.circuit = Some("hall".into());
-        log.together.as_ref().expect("is given").facts.set(facts.clone());
+        log.consensus
+            .peer_options
+            .as_ref()
+            .expect("is given")
+            .facts
+            .set(facts.clone());
         for _ in 0..600 {
             log.describe().await.expect("is told");
-            if log.members().iter().all(|(_, member)| member.facts == facts) {
+            if log
+                .consensus
+                .members()
+                .iter()
+                .all(|(_, member)| member.facts == facts)
+            {
                 return log.stop().await.expect("stops");
             }
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -1,41 +1,43 @@
-//! Members that are to hold nothing: because a person wants one to go, or because one has been away for long.
+//! Drains members, and marks members as out after a long time offline.
 
-use super::health::is_up;
-use crate::copies::CopyProgress;
-use crate::mesh::{Ask, NodeHealth, Reply};
+use super::Membership;
+use crate::consensus::is_up;
+use crate::error::ClusterError;
+use crate::mesh::{NodeHealth, Request};
 use crate::types::Member;
-use crate::{ClusterError, RaftLog};
-use std::collections::{BTreeMap, BTreeSet};
+use futures::future::BoxFuture;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_event::NodeId;
-use stead_log::Log;
 use stead_placement::rules;
 
-/// How long whoever leads may take over it.
-const CHANGE: Duration = Duration::from_secs(30);
-/// How long a member may take to say where its copies stand.
-const GLANCE: Duration = Duration::from_secs(2);
+/// Request timeout.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-impl RaftLog {
-    /// Has a member give up its copies and its vote, or take them again. Returns when that is decided; the copies
-    /// are made elsewhere after that ([`Self::copies`] says how far that is).
-    ///
-    /// # Errors
-    /// [`ClusterError::Refused`] where it is no member, or the only one that holds data.
-    pub async fn drain(&self, node: &NodeId, drain: bool) -> Result<(), ClusterError> {
-        if self.leads() {
-            return self.drain_here(node, drain).await;
-        }
-        let ask = Ask::Drain(node.clone(), drain);
-        self.ask_leader(&ask, "drain a node", CHANGE).await.map(drop)
+impl Membership {
+    pub(crate) fn drain<'a>(
+        &'a self,
+        node: &'a NodeId,
+        drain: bool,
+    ) -> BoxFuture<'a, Result<(), ClusterError>> {
+        Box::pin(async move {
+            if self.consensus.leads() {
+                return self.handle_drain(node, drain).await;
+            }
+            let request = Request::Drain(node.clone(), drain);
+            self.consensus
+                .request_leader(&request, "drain a node", CHANGE_TIMEOUT)
+                .await
+                .map(drop)
+        })
     }
 
-    pub(crate) async fn drain_here(&self, node: &NodeId, drain: bool) -> Result<(), ClusterError> {
-        let _one = self.admitting.lock().await;
+    pub(crate) async fn handle_drain(&self, node: &NodeId, drain: bool) -> Result<(), ClusterError> {
+        let _guard = self.change_lock.lock().await;
         let holds = |(_, member): &(u64, Member)| {
             !member.witness && !member.draining && !member.out && member.name != node.0
         };
-        if drain && !self.members().iter().any(holds) {
+        if drain && !self.consensus.members().iter().any(holds) {
             return Err(ClusterError::Refused(
                 "no other node is there to hold the data: let one in first".into(),
             ));
@@ -45,19 +47,24 @@ impl RaftLog {
             .await
     }
 
-    /// Notes who has been away for so long that others are to hold its copies, and who is back.
-    pub(super) async fn note_out(&self, after: Duration, led_for: Duration) {
-        let health: BTreeMap<u64, NodeHealth> = self.health().into_iter().map(|h| (h.number, h)).collect();
-        for (number, member) in self.members() {
+    /// Marks members that were offline for `after` as out, and clears the flag when they return.
+    pub(super) async fn update_out_flags(&self, after: Duration, led_for: Duration) {
+        let health: BTreeMap<u64, NodeHealth> = self
+            .consensus
+            .health()
+            .into_iter()
+            .map(|h| (h.number, h))
+            .collect();
+        for (number, member) in self.consensus.members() {
             let Some(health) = health.get(&number).filter(|_| !member.witness && !member.asleep) else {
                 continue;
             };
             let node = NodeId(member.name);
-            // One that never answered whoever leads now is counted from when that one began to lead.
+            // If it never replied, count from the start of this leadership.
             let away = health.silent().unwrap_or(led_for) > after;
             let out = rules::is_out(member.out, is_up(health), away);
-            // Who takes a log over is silent for long, and there.
-            if out == member.out || out && self.link.is_taker(&node) {
+            // A member sends no Raft replies while it installs a snapshot.
+            if out == member.out || out && self.consensus.link.is_snapshot_receiver(&node) {
                 continue;
             }
             tracing::info!(%node, out, "a node's copies are held by others while it is out");
@@ -67,51 +74,5 @@ impl RaftLog {
                 return;
             }
         }
-    }
-
-    /// Asks those that are there who takes a log over, so that this node knows of it although it did not offer it: it may
-    /// lead next.
-    pub(crate) async fn ask_for_takers(&self) {
-        let Some(mesh) = self.link.get() else { return };
-        let others = self.members().into_iter().map(|(_, member)| NodeId(member.name));
-        let there = others.filter(|node| mesh.process(node).is_some());
-        let asking = there.map(|node| async move {
-            let asked = mesh.ask(&node, &Ask::Copies, GLANCE).await;
-            matches!(asked, Ok(Reply::Copies(copies)) if copies.taking).then_some(node)
-        });
-        let takers = futures::future::join_all(asking).await;
-        self.link.hear_takers(takers.into_iter().flatten().collect());
-    }
-
-    /// Members that others hold the copies of.
-    pub(crate) fn out(&self) -> BTreeSet<NodeId> {
-        let members = self.members().into_iter();
-        members
-            .filter(|(_, member)| member.out)
-            .map(|(_, member)| NodeId(member.name))
-            .collect()
-    }
-
-    /// Where every member's copies stand. Of whoever does not answer nothing is known; a node that is alone has no
-    /// copies.
-    pub async fn copies(&self) -> BTreeMap<NodeId, CopyProgress> {
-        if self.alone() {
-            return BTreeMap::new();
-        }
-        let asked = self.ask_others(&Ask::Copies, GLANCE).await;
-        let mut copies: BTreeMap<NodeId, CopyProgress> = asked
-            .into_iter()
-            .filter_map(|(node, reply)| match reply {
-                Ok(Reply::Copies(copies)) => Some((node, copies)),
-                _ => None,
-            })
-            .collect();
-        copies.insert(self.node.clone(), self.own_copies());
-        // Who is owed something cannot know that it lacks it.
-        let owed: BTreeSet<NodeId> = copies.values().flat_map(|copies| copies.owes.clone()).collect();
-        for (_, lacking) in copies.iter_mut().filter(|(node, _)| owed.contains(*node)) {
-            lacking.level_at = None;
-        }
-        copies
     }
 }

@@ -3,17 +3,17 @@
 //! Raft replicates and persists the records, so an offline member's report stays valid. A release without feature
 //! reports drops them whenever it stores a membership. Members report again once the leader supports reports.
 
+use super::Membership;
 use crate::convert::made_by;
-use crate::mesh::{Ask, JoinAsk, WireId};
+use crate::error::ClusterError;
+use crate::lifecycle::Hook;
+use crate::mesh::{JoinRequest, Request, WireId};
 use crate::types::Member;
-use crate::{ClusterError, RaftLog};
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::OnceLock;
 use std::time::Duration;
 use stead_event::NodeId;
-use stead_log::Log;
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -24,12 +24,12 @@ pub type RequiredFeatures = Box<dyn Fn() -> BTreeSet<String> + Send + Sync>;
 pub(crate) struct Features {
     /// `None` until the node reports. The stored report applies until then.
     own: Mutex<Option<BTreeSet<String>>>,
-    required: OnceLock<RequiredFeatures>,
+    pub required: Hook<RequiredFeatures>,
 }
 
 impl Features {
     /// Refuses a joining node that lacks a feature in use.
-    pub fn check(&self, request: &JoinAsk) -> Result<(), ClusterError> {
+    pub fn check(&self, request: &JoinRequest) -> Result<(), ClusterError> {
         let required = self.required.get().map(|required| required()).unwrap_or_default();
         let missing: Vec<_> = required
             .difference(&request.features)
@@ -46,24 +46,28 @@ impl Features {
     }
 }
 
-impl RaftLog {
-    /// Sets this node's features. The other members learn them within seconds if there is a leader.
-    pub fn report_features(&self, features: BTreeSet<String>) {
+impl Membership {
+    pub(crate) fn report_features(&self, features: BTreeSet<String>) {
         *self.features.own.lock() = Some(features);
     }
 
-    /// Sets the source of the features that a joining node must support. Call it once, before the node admits members.
-    pub fn require_features(&self, required: RequiredFeatures) {
-        let _ = self.features.required.set(required);
+    pub(crate) fn require_features(&self, required: RequiredFeatures) {
+        self.features.required.set(required);
     }
 
-    /// The id and label of every member that has not reported `feature`. Performs no I/O.
-    pub fn members_lacking(&self, feature: &str) -> Vec<(NodeId, String)> {
+    pub(crate) fn members_lacking(&self, feature: &str) -> Vec<(NodeId, String)> {
         let own = self.features.own.lock().as_ref().map(|own| own.contains(feature));
-        let config = self.raft.metrics().borrow_watched().membership_config.clone();
+        let config = self
+            .consensus
+            .raft
+            .metrics()
+            .borrow_watched()
+            .membership_config
+            .clone();
         if config.membership().nodes().next().is_none() {
             // A new member knows no reports until it receives the log.
             return self
+                .consensus
                 .others()
                 .into_iter()
                 .map(|node| (node.clone(), node.short().to_string()))
@@ -72,7 +76,9 @@ impl RaftLog {
         let lacking = config.membership().nodes().filter_map(|(number, member)| {
             let node = NodeId(member.name.clone());
             let stored = || member.features.contains(feature) && !self.predates_features(&node);
-            let supported = own.filter(|_| *number == self.number).unwrap_or_else(stored);
+            let supported = own
+                .filter(|_| *number == self.consensus.number)
+                .unwrap_or_else(stored);
             (!supported).then(|| (node, member.label.clone()))
         });
         lacking.collect()
@@ -80,18 +86,23 @@ impl RaftLog {
 
     /// Whether the last handshake with a node showed a release without feature reports.
     fn predates_features(&self, node: &NodeId) -> bool {
-        let session = self.link.get().and_then(|mesh| mesh.session(node));
+        let session = self.consensus.link.get().and_then(|mesh| mesh.session(node));
         session.is_some_and(|session| !session.process.supports_features())
     }
 
     /// Updates this node's stored report. The leader also clears the reports of downgraded members.
     pub(super) async fn publish_features(&self) -> Result<(), ClusterError> {
-        if self.leads() {
+        if self.consensus.leads() {
             // The next round retries if a membership change is in progress.
-            let Ok(_guard) = self.admitting.try_lock() else {
+            let Ok(_guard) = self.change_lock.try_lock() else {
                 return Ok(());
             };
-            for node in self.others().iter().filter(|node| self.predates_features(node)) {
+            for node in self
+                .consensus
+                .others()
+                .iter()
+                .filter(|node| self.predates_features(node))
+            {
                 self.set_member(
                     node,
                     |member| !member.features.is_empty(),
@@ -102,15 +113,23 @@ impl RaftLog {
             return self.record_own_features().await;
         }
         let own = self.features.own.lock().clone();
-        let config = self.raft.metrics().borrow_watched().membership_config.clone();
-        if let (Some(own), Some(stored)) = (own, config.membership().get_node(&self.number))
+        let config = self
+            .consensus
+            .raft
+            .metrics()
+            .borrow_watched()
+            .membership_config
+            .clone();
+        if let (Some(own), Some(stored)) = (own, config.membership().get_node(&self.consensus.number))
             && own != stored.features
             && self
+                .consensus
                 .leader_name()
                 .is_some_and(|leader| !self.predates_features(&leader))
         {
-            let request = Ask::Features(own, made_by(config.log_id().as_ref()));
-            self.ask_leader(&request, "record features", REPORT_TIMEOUT)
+            let request = Request::Features(own, made_by(config.log_id().as_ref()));
+            self.consensus
+                .request_leader(&request, "record features", REPORT_TIMEOUT)
                 .await?;
         }
         Ok(())
@@ -122,7 +141,7 @@ impl RaftLog {
             return Ok(());
         };
         self.set_member(
-            &self.node,
+            &self.consensus.node,
             |member| member.features != own,
             |member| member.features.clone_from(&own),
         )
@@ -136,9 +155,10 @@ impl RaftLog {
         features: BTreeSet<String>,
         seen: WireId,
     ) -> Result<(), ClusterError> {
-        let _guard = self.admitting.lock().await;
+        let _guard = self.change_lock.lock().await;
         // If `seen` is current, an older release stripped the follower's copy. A new entry restores it.
-        let stale = |member: &Member| member.features != features || seen == self.belief().membership;
+        let stale =
+            |member: &Member| member.features != features || seen == self.replication.epoch().membership;
         self.set_member(node, stale, |member| member.features.clone_from(&features))
             .await
     }

@@ -1,173 +1,117 @@
-//! How members are, as whoever leads knows it.
+//! Member status as seen by the leader.
 
-use super::ASK;
-use crate::RaftLog;
-use crate::mesh::{Ask, NodeHealth, Reply};
+use super::Membership;
+use crate::consensus::{PEER_TIMEOUT, is_up};
+use crate::mesh::{NodeHealth, Reply, Request};
 use crate::types::{Facts, Member};
-use openraft::Instant as _;
-use openraft::async_runtime::watch::WatchReceiver;
+use futures::future::BoxFuture;
 use std::collections::BTreeSet;
-use std::time::Duration;
 use stead_event::NodeId;
-use stead_log::Log;
 
-/// A member that was silent for longer is away.
-const AWAY: Duration = Duration::from_secs(5);
-
-/// A member, for people.
+/// The status of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// Its number.
+    /// Raft id.
     pub number: u64,
     /// Its key.
     pub node: NodeId,
-    /// What people call it.
+    /// Display name.
     pub label: String,
-    /// Where it said that it is.
+    /// Advertised addresses.
     pub addresses: Vec<String>,
-    /// Whether it votes.
+    /// Whether it is a voter.
     pub voter: bool,
-    /// Whether it leads.
+    /// Whether it is the leader.
     pub leader: bool,
     /// It votes and holds no data.
     pub witness: bool,
-    /// What can fail with it, and how much it holds.
+    /// Failure domains and capacity.
     pub facts: Facts,
-    /// It gives up its copies and its vote.
+    /// Its replicas and vote are moving to other members.
     pub draining: bool,
-    /// It was away for so long that others hold its copies.
+    /// Its replicas were reassigned after a long time offline.
     pub out: bool,
-    /// It sleeps, or was allowed to just now.
+    /// It is asleep or about to sleep.
     pub asleep: bool,
-    /// Whether it answers the leader. `None` where nobody knows: nobody leads.
+    /// Whether it is online; `None` without a leader.
     pub up: Option<bool>,
-    /// Entries that it is behind the leader.
+    /// Replication lag in entries.
     pub behind: Option<u64>,
-    /// The entry that made the membership as it is: term and index.
+    /// Term and index of the membership entry.
     pub described_at: (u64, u64),
 }
 
-impl RaftLog {
-    /// What this node, leading, knows of the others.
-    pub(crate) fn health(&self) -> Vec<NodeHealth> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let last = metrics.last_log_index;
-        let of = |number: &u64| {
-            if *number == self.number {
-                return NodeHealth {
-                    number: *number,
-                    silent_ms: Some(0),
-                    matched: last,
-                };
-            }
-            let heard = metrics
-                .heartbeat
-                .as_ref()
-                .and_then(|all| all.get(number))
-                .copied()
-                .flatten();
-            let matched = metrics
-                .replication
-                .as_ref()
-                .and_then(|all| all.get(number))
-                .copied()
-                .flatten();
-            NodeHealth {
-                number: *number,
-                silent_ms: heard
-                    .map(|at| u64::try_from(at.into_inner().elapsed().as_millis()).unwrap_or(u64::MAX)),
-                matched: matched.map(|id| id.index),
-            }
-        };
-        let members = metrics.membership_config.membership().nodes();
-        members.map(|(number, _)| of(number)).collect()
-    }
-
-    /// Whether others may decide without this node: it has no way to a leader, or leads, and too few voters answer it.
-    pub(crate) fn is_cut_off(&self) -> bool {
-        if !self.leads() {
-            let leader = self.leader_name();
-            return leader
-                .and_then(|leader| self.link.get()?.process(&leader))
-                .is_none();
-        }
-        let (voters, health) = (self.voters(), self.health());
-        let up = health
-            .iter()
-            .filter(|one| voters.contains(&one.number) && is_up(one));
-        up.count() <= voters.len() / 2
-    }
-
+impl Membership {
     async fn health_of_all(&self) -> Option<Vec<NodeHealth>> {
-        if self.leads() {
-            return Some(self.health());
+        if self.consensus.leads() {
+            return Some(self.consensus.health());
         }
-        let (mesh, name) = (self.link.get()?, self.leader_name()?);
-        match mesh.ask(&name, &Ask::Health, ASK).await {
+        let (mesh, name) = (self.consensus.link.get()?, self.consensus.leader_name()?);
+        match mesh.request(&name, &Request::Health, PEER_TIMEOUT).await {
             Ok(Reply::Health(health)) => Some(health),
             _ => None,
         }
     }
 
-    /// How many voters answer, of how many; there are two sets while the second takes the place of the first. Whoever leads
-    /// knows it. Where that one does not answer, those count that answer this node.
-    pub async fn votes(&self) -> Vec<(usize, usize)> {
-        let answering: BTreeSet<u64> = match self.health_of_all().await {
-            Some(health) => health
-                .iter()
-                .filter(|one| is_up(one))
-                .map(|one| one.number)
-                .collect(),
-            None => {
-                let seen = self.sees().await;
-                let answers =
-                    |number: u64, name: &str| number == self.number || seen.iter().any(|node| node.0 == name);
-                let members = self.members().into_iter();
-                members
-                    .filter(|(number, member)| answers(*number, &member.name))
-                    .map(|(number, _)| number)
-                    .collect()
-            }
-        };
-        let votes = |set: &BTreeSet<u64>| (set.intersection(&answering).count(), set.len());
-        self.voter_sets().iter().map(votes).collect()
+    pub(crate) fn votes(&self) -> BoxFuture<'_, Vec<(usize, usize)>> {
+        Box::pin(async move {
+            let answering: BTreeSet<u64> = match self.health_of_all().await {
+                Some(health) => health
+                    .iter()
+                    .filter(|one| is_up(one))
+                    .map(|one| one.number)
+                    .collect(),
+                None => {
+                    let seen = self.sees().await;
+                    let answers = |number: u64, name: &str| {
+                        number == self.consensus.number || seen.iter().any(|node| node.0 == name)
+                    };
+                    let members = self.consensus.members().into_iter();
+                    members
+                        .filter(|(number, member)| answers(*number, &member.name))
+                        .map(|(number, _)| number)
+                        .collect()
+                }
+            };
+            let votes = |set: &BTreeSet<u64>| (set.intersection(&answering).count(), set.len());
+            self.consensus.voter_sets().iter().map(votes).collect()
+        })
     }
 
-    /// Every member and how it is.
-    pub async fn nodes(&self) -> Vec<NodeStatus> {
-        let (members, voters, leader) = (self.members(), self.voters(), self.leader());
-        let health = self.health_of_all().await;
-        let belief = self.belief();
-        let last = health
-            .as_ref()
-            .and_then(|all| all.iter().filter_map(|h| h.matched).max());
-        let of = |(number, member): (u64, Member)| {
-            let own = health
+    pub(crate) fn nodes(&self) -> BoxFuture<'_, Vec<NodeStatus>> {
+        Box::pin(async move {
+            let (members, voters, leader) = (
+                self.consensus.members(),
+                self.consensus.voters(),
+                self.consensus.leader(),
+            );
+            let health = self.health_of_all().await;
+            let epoch = self.replication.epoch();
+            let last = health
                 .as_ref()
-                .and_then(|all| all.iter().find(|h| h.number == number));
-            NodeStatus {
-                number,
-                node: NodeId(member.name),
-                label: member.label,
-                addresses: member.addresses.iter().map(ToString::to_string).collect(),
-                voter: voters.contains(&number),
-                leader: leader == Some(number),
-                witness: member.witness,
-                facts: member.facts,
-                draining: member.draining,
-                out: member.out,
-                asleep: member.asleep,
-                up: health.as_ref().map(|_| own.is_some_and(is_up)),
-                described_at: belief.membership,
-                behind: own.and_then(|h| Some(last?.saturating_sub(h.matched?))),
-            }
-        };
-        members.into_iter().map(of).collect()
+                .and_then(|all| all.iter().filter_map(|h| h.matched).max());
+            let of = |(number, member): (u64, Member)| {
+                let own = health
+                    .as_ref()
+                    .and_then(|all| all.iter().find(|h| h.number == number));
+                NodeStatus {
+                    number,
+                    node: NodeId(member.name),
+                    label: member.label,
+                    addresses: member.addresses.iter().map(ToString::to_string).collect(),
+                    voter: voters.contains(&number),
+                    leader: leader == Some(number),
+                    witness: member.witness,
+                    facts: member.facts,
+                    draining: member.draining,
+                    out: member.out,
+                    asleep: member.asleep,
+                    up: health.as_ref().map(|_| own.is_some_and(is_up)),
+                    described_at: epoch.membership,
+                    behind: own.and_then(|h| Some(last?.saturating_sub(h.matched?))),
+                }
+            };
+            members.into_iter().map(of).collect()
+        })
     }
-}
-
-/// Whether a member answers whoever leads.
-pub(super) fn is_up(health: &NodeHealth) -> bool {
-    health.silent().is_some_and(|silent| silent < AWAY)
 }

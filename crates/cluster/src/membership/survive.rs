@@ -1,9 +1,9 @@
-//! What may fail now without losing data, and without losing service.
+//! Computes which failures the cluster can tolerate.
 
-use super::NodeStatus;
-use crate::RaftLog;
-use crate::copies::CopyProgress;
-use crate::placement::USUAL_COPIES;
+use super::{Membership, NodeStatus};
+use crate::placement::DEFAULT_REPLICAS;
+use crate::reports::RepairProgress;
+use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use stead_block::Keep;
@@ -12,96 +12,107 @@ use stead_placement::Policy;
 use stead_placement::survive::{CopySets, Loss, Now};
 use stead_runtime::blocking;
 
-/// The answer.
+/// The cluster's current fault tolerance.
 #[derive(Clone, Debug)]
 pub struct Survival {
-    /// What each single failure does.
+    /// The effect of each single failure.
     pub losses: Vec<Loss>,
-    /// How many voters answer, of how many. There are two sets while the second takes the place of the first: more than
-    /// half of each have to agree then.
+    /// Online and total voters of each voter set. There are two sets during joint consensus.
     pub votes: Vec<(usize, usize)>,
-    /// Nodes that may be lost, whichever they are, before too few voters are left; `None` where too few are left now.
+    /// Number of node failures that keep a quorum; `None` if there is no quorum now.
     pub spare_votes: Option<usize>,
-    /// Nodes that may be lost, whichever they are, before the last copy of something is.
+    /// Number of node failures that lose no data.
     pub spare_copies: usize,
-    /// Nodes that have not yet all the copies that they should have.
+    /// Nodes that are still syncing.
     pub behind: Vec<NodeId>,
 }
 
-/// Sets of copies, and what they were made for.
+/// Cached replica sets, with their epoch and policies.
 pub(crate) type Sets = (u64, BTreeSet<Keep>, Arc<CopySets>);
 
-impl RaftLog {
-    /// What may fail, as things are now: `nodes` and `copies` say how they are.
-    pub async fn survival(&self, nodes: &[NodeStatus], copies: &BTreeMap<NodeId, CopyProgress>) -> Survival {
-        let belief = self.belief();
-        let sets = self.copy_sets().await;
-        let named = |keep: &dyn Fn(&NodeStatus) -> bool| -> BTreeSet<stead_placement::NodeId> {
-            let kept = nodes.iter().filter(|node| keep(node));
-            kept.map(|node| node.node.0.as_str().into()).collect()
-        };
-        let up = |node: &NodeStatus| node.up == Some(true);
-        let has_all = |node: &NodeStatus| {
-            self.alone()
-                || copies.get(&node.node).is_some_and(|own| {
-                    own.missing == 0 && own.level_at.is_some_and(|at| at >= node.described_at)
-                })
-        };
-        let voters = self.voter_sets();
-        let voters = voters.iter().map(|set| named(&|node| set.contains(&node.number)));
-        let (voters, answering) = (voters.collect::<Vec<_>>(), named(&up));
-        let now = Now {
-            map: belief.placement.map(),
-            sets: &sets,
-            voters: &voters,
-            up: &answering,
-            level: &named(&|node| up(node) && !node.witness && has_all(node)),
-        };
-        let (spare_votes, spare_copies) = now.spare();
-        let behind = |node: &&NodeStatus| up(node) && !node.witness && !has_all(node);
-        let votes =
-            |set: &BTreeSet<stead_placement::NodeId>| (set.intersection(&answering).count(), set.len());
-        Survival {
-            losses: now.losses(),
-            votes: voters.iter().map(votes).collect(),
-            spare_votes,
-            spare_copies,
-            behind: nodes
-                .iter()
-                .filter(behind)
-                .map(|node| node.node.clone())
-                .collect(),
-        }
+impl Membership {
+    pub(crate) fn survival<'a>(
+        &'a self,
+        nodes: &'a [NodeStatus],
+        copies: &'a BTreeMap<NodeId, RepairProgress>,
+    ) -> BoxFuture<'a, Survival> {
+        Box::pin(async move {
+            let epoch = self.replication.epoch();
+            let sets = self.copy_sets().await;
+            let named = |keep: &dyn Fn(&NodeStatus) -> bool| -> BTreeSet<stead_placement::NodeId> {
+                let kept = nodes.iter().filter(|node| keep(node));
+                kept.map(|node| node.node.0.as_str().into()).collect()
+            };
+            let up = |node: &NodeStatus| node.up == Some(true);
+            let has_all = |node: &NodeStatus| {
+                self.consensus.alone()
+                    || copies.get(&node.node).is_some_and(|own| {
+                        own.missing == 0 && own.level_at.is_some_and(|at| at >= node.described_at)
+                    })
+            };
+            let voters = self.consensus.voter_sets();
+            let voters = voters.iter().map(|set| named(&|node| set.contains(&node.number)));
+            let (voters, answering) = (voters.collect::<Vec<_>>(), named(&up));
+            let now = Now {
+                map: epoch.placement.map(),
+                sets: &sets,
+                voters: &voters,
+                up: &answering,
+                level: &named(&|node| up(node) && !node.witness && has_all(node)),
+            };
+            let (spare_votes, spare_copies) = now.spare();
+            let behind = |node: &&NodeStatus| up(node) && !node.witness && !has_all(node);
+            let votes =
+                |set: &BTreeSet<stead_placement::NodeId>| (set.intersection(&answering).count(), set.len());
+            Survival {
+                losses: now.losses(),
+                votes: voters.iter().map(votes).collect(),
+                spare_votes,
+                spare_copies,
+                behind: nodes
+                    .iter()
+                    .filter(behind)
+                    .map(|node| node.node.clone())
+                    .collect(),
+            }
+        })
     }
 
-    /// The failures that lose no data if every member that is syncing, asleep or in an unknown state has its replicas.
-    /// [`Self::survival`] counts verified replicas only, so a loss there is unverified if it is listed here.
-    pub async fn survivable_once_verified(&self, nodes: &[NodeStatus]) -> Vec<Loss> {
-        let (belief, sets) = (self.belief(), self.copy_sets().await);
-        let assumed = nodes.iter().filter(|node| node.up != Some(false) || node.asleep);
-        let assumed = assumed.map(|node| node.node.0.as_str().into()).collect();
-        let now = Now {
-            map: belief.placement.map(),
-            sets: &sets,
-            voters: &[],
-            up: &assumed,
-            level: &assumed,
-        };
-        now.losses().into_iter().filter(|loss| loss.data_stays).collect()
+    pub(crate) fn survivable_once_verified<'a>(
+        &'a self,
+        nodes: &'a [NodeStatus],
+    ) -> BoxFuture<'a, Vec<Loss>> {
+        Box::pin(async move {
+            let (epoch, sets) = (self.replication.epoch(), self.copy_sets().await);
+            let assumed = nodes.iter().filter(|node| node.up != Some(false) || node.asleep);
+            let assumed = assumed.map(|node| node.node.0.as_str().into()).collect();
+            let now = Now {
+                map: epoch.placement.map(),
+                sets: &sets,
+                voters: &[],
+                up: &assumed,
+                level: &assumed,
+            };
+            now.losses().into_iter().filter(|loss| loss.data_stays).collect()
+        })
     }
 
-    /// Which members have copies together, by what this node believes.
+    /// The replica sets of the current epoch.
     pub(super) async fn copy_sets(&self) -> Arc<CopySets> {
-        let belief = self.belief();
-        let wants = self.together.as_ref().and_then(|together| together.wants.clone());
+        let epoch = self.replication.epoch();
+        let wants = self
+            .consensus
+            .peer_options
+            .as_ref()
+            .and_then(|peer_options| peer_options.wants.clone());
         let known = self.sets.lock().clone();
         let made = blocking(move || {
             let mut kept = wants.map(|wants| wants.kept()).unwrap_or_default();
-            // What is in no stripe of a striped bucket is kept as copies.
+            // Blocks outside a stripe are replicated, even in an erasure-coded bucket.
             kept.extend(kept.clone().into_iter().map(|keep| Keep::Copies(keep.copies())));
-            kept.insert(Keep::Copies(USUAL_COPIES));
+            kept.insert(Keep::Copies(DEFAULT_REPLICAS));
             if let Some((number, of, sets)) = known
-                && number == belief.number
+                && number == epoch.number
                 && of == kept
             {
                 return (number, of, sets);
@@ -110,8 +121,8 @@ impl RaftLog {
                 Keep::Copies(copies) => Policy::replicas(*copies).ok(),
                 Keep::Stripes(scheme) => Policy::erasure(scheme.k, scheme.m).ok(),
             });
-            let sets = CopySets::of(belief.placement.map(), &policies.collect());
-            (belief.number, kept, Arc::new(sets))
+            let sets = CopySets::of(epoch.placement.map(), &policies.collect());
+            (epoch.number, kept, Arc::new(sets))
         });
         let made: Sets = made.await;
         let sets = made.2.clone();

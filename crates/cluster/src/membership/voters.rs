@@ -1,17 +1,17 @@
-//! Who votes and who leads: kept right by whoever leads.
+//! Chooses voters and transfers leadership. Runs on the leader.
 
-use super::health::is_up;
-use crate::copies::LevelOptions;
-use crate::mesh::{Ask, NodeHealth, Reply};
-use crate::raft_log::raft_error;
-use crate::{ClusterError, RaftLog};
+use super::Membership;
+use crate::consensus::is_up;
+use crate::error::{ClusterError, raft_error};
+use crate::mesh::{NodeHealth, Reply, Request};
+use crate::options::RepairOptions;
+use futures::future::BoxFuture;
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
 use std::time::Duration;
 use stead_event::NodeId;
-use stead_log::Log;
 use stead_placement::votes;
 use stead_runtime::Adjustable;
 use tokio::time::Instant;
@@ -19,125 +19,144 @@ use tokio::time::Instant;
 #[cfg(test)]
 mod tests;
 
-/// How often it is looked whether somebody else should vote.
+/// Timeout of the leadership transfer before a stop.
+const HAND_OVER: Duration = Duration::from_secs(3);
+/// Poll interval.
 const TICK: Duration = Duration::from_millis(500);
-/// A voter that was away for so long gives its vote to another, where there is one.
+/// A voter that is offline this long is replaced if possible.
 const LOST: Duration = Duration::from_secs(60);
-/// How long a member may take to show that it is there.
-const GLANCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Another voter that could lead; the least is the best.
+/// A candidate for leadership. The smallest value is the best.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Heir {
-    /// It takes another node's log over, and answers nothing of Raft's meanwhile.
-    takes_over: bool,
-    /// It is to hold nothing, or sleeps.
+struct Successor {
+    installing_snapshot: bool,
+    /// Draining or asleep.
     drains: bool,
     number: u64,
 }
 
-/// Keeps the right members voting, while this node leads.
-pub(super) async fn keep(log: Weak<RaftLog>, options: Adjustable<LevelOptions>) {
+/// Maintains the voter set while this node is the leader.
+pub(super) async fn maintain(membership: Weak<Membership>, options: Adjustable<RepairOptions>) {
     let mut leads_since: Option<Instant> = None;
     loop {
         tokio::time::sleep(TICK).await;
-        let Some(log) = log.upgrade() else { return };
-        if log.is_stopping() {
+        let Some(membership) = membership.upgrade() else {
+            return;
+        };
+        if membership.consensus.is_stopping() {
             return;
         }
-        if !log.leads() {
+        if !membership.consensus.leads() {
             leads_since = None;
             continue;
         }
         let led_for = leads_since.get_or_insert_with(Instant::now).elapsed();
-        if log.gives_way().await || log.drains_away().await || log.leads_without_room().await {
+        if membership.transfer_if_partitioned().await
+            || membership.transfer_if_draining().await
+            || membership.transfer_if_full().await
+        {
             continue;
         }
         let out_after = options.get().out_after;
-        log.rouse(led_for, out_after).await;
-        let _one = log.admitting.lock().await;
-        log.note_out(out_after, led_for).await;
-        if let Some(voters) = log.better_voters(led_for) {
+        membership.wake_if_needed(led_for, out_after).await;
+        let _guard = membership.change_lock.lock().await;
+        membership.update_out_flags(out_after, led_for).await;
+        if let Some(voters) = membership.better_voters(led_for) {
             tracing::info!(?voters, "other members vote from now on");
-            if let Err(error) = log.change(ChangeMembers::ReplaceAllVoters(voters)).await {
+            if let Err(error) = membership.change(ChangeMembers::ReplaceAllVoters(voters)).await {
                 tracing::warn!(%error, "the voters could not be changed");
             }
         }
     }
 }
 
-impl RaftLog {
-    /// Lets another voter lead, if there is one that is up.
-    pub async fn step_down(&self) -> Result<(), ClusterError> {
-        if !self.leads() {
-            return Ok(());
-        }
-        let next = self.heir().map(|heir| heir.number);
-        let next = next.ok_or_else(|| ClusterError::Refused("no other voter is up to lead".into()))?;
-        self.raft
-            .trigger()
-            .transfer_leader(next)
-            .await
-            .map_err(raft_error)?;
-        for _ in 0..100 {
-            if self.leader().is_some_and(|leader| leader != self.number) {
+impl Membership {
+    pub(crate) fn step_down(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(async move {
+            if !self.consensus.leads() {
                 return Ok(());
             }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        Err(ClusterError::NoLeader("no other voter has taken over".into()))
+            let next = self.successor().map(|successor| successor.number);
+            let next = next.ok_or_else(|| ClusterError::Refused("no other voter is up to lead".into()))?;
+            self.consensus
+                .raft
+                .trigger()
+                .transfer_leader(next)
+                .await
+                .map_err(raft_error)?;
+            for _ in 0..100 {
+                if self
+                    .consensus
+                    .leader()
+                    .is_some_and(|leader| leader != self.consensus.number)
+                {
+                    return Ok(());
+                }
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            Err(ClusterError::NoLeader("no other voter has taken over".into()))
+        })
     }
 
-    /// The voter that is to lead after this one, where one is up.
-    fn heir(&self) -> Option<Heir> {
-        let (voters, draining) = (self.voters(), self.draining());
-        let is_up = |h: &NodeHealth| h.number != self.number && voters.contains(&h.number) && is_up(h);
-        let up = self.health().into_iter().filter(is_up);
-        let heirs = up.map(|h| Heir {
-            takes_over: self
+    /// The best online voter to transfer leadership to.
+    fn successor(&self) -> Option<Successor> {
+        let (voters, draining) = (self.consensus.voters(), self.consensus.draining());
+        let is_up =
+            |h: &NodeHealth| h.number != self.consensus.number && voters.contains(&h.number) && is_up(h);
+        let up = self.consensus.health().into_iter().filter(is_up);
+        let successors = up.map(|h| Successor {
+            installing_snapshot: self
+                .consensus
                 .name_of(h.number)
-                .is_some_and(|node| self.link.is_taker(&node)),
+                .is_some_and(|node| self.consensus.link.is_snapshot_receiver(&node)),
             drains: draining.contains(&h.number),
             number: h.number,
         });
-        heirs.min()
+        successors.min()
     }
 
-    /// Lets another lead where this member is to give up what it has. Answers whether it does so: where all others are to
-    /// do the same, the lead would go round among them, and nobody would give the votes to others.
-    async fn drains_away(&self) -> bool {
-        self.drains() && self.heir().is_some_and(|heir| !heir.drains) && self.step_down().await.is_ok()
+    /// Transfers leadership if this member is draining and the successor is not. Otherwise leadership would circulate
+    /// among draining voters.
+    async fn transfer_if_draining(&self) -> bool {
+        self.consensus.drains()
+            && self.successor().is_some_and(|successor| !successor.drains)
+            && self.step_down().await.is_ok()
     }
 
-    /// Whether this member is to hold nothing.
-    pub(crate) fn drains(&self) -> bool {
-        self.draining().contains(&self.number)
-    }
-
-    /// Members that are to hold nothing, or sleep: neither is to vote.
-    fn draining(&self) -> BTreeSet<u64> {
-        let members = self.members().into_iter();
-        members
-            .filter(|(_, member)| member.draining || member.asleep)
-            .map(|(number, _)| number)
-            .collect()
-    }
-
-    /// Followers that are up to date and could vote.
+    /// Learners that are eligible for promotion.
     pub(super) fn spare(&self, voters: &BTreeSet<u64>) -> Vec<u64> {
-        let draining = self.draining();
-        let last = self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
+        let draining = self.consensus.draining();
+        let last = self
+            .consensus
+            .raft
+            .metrics()
+            .borrow_watched()
+            .last_log_index
+            .unwrap_or(0);
         let fit = |h: &&NodeHealth| {
             !voters.contains(&h.number)
                 && votes::is_fit(is_up(h), draining.contains(&h.number), h.matched, last)
         };
-        self.health().iter().filter(fit).map(|h| h.number).collect()
+        self.consensus
+            .health()
+            .iter()
+            .filter(fit)
+            .map(|h| h.number)
+            .collect()
     }
 
-    /// Members that answer this node now.
+    /// The peers that respond to this node.
     pub(crate) async fn sees(&self) -> Vec<NodeId> {
-        let own = self.mesh().map(|mesh| mesh.addresses()).unwrap_or_default();
-        let asked = self.ask_others(&Ask::Hello(own), GLANCE).await;
+        let own = self
+            .consensus
+            .mesh()
+            .map(|mesh| mesh.addresses())
+            .unwrap_or_default();
+        let asked = self
+            .consensus
+            .request_all(&Request::Hello(own), PROBE_TIMEOUT)
+            .await;
         asked
             .into_iter()
             .filter(|(_, reply)| reply.is_ok())
@@ -145,25 +164,28 @@ impl RaftLog {
             .collect()
     }
 
-    /// Lets another lead that reaches more voters: this one may be cut off from a voter that others reach, and
-    /// who does not hear its leader can do nothing. Answers whether it does so.
-    async fn gives_way(&self) -> bool {
-        let voters = self.voters();
-        let health = self.health();
+    /// Transfers leadership to a voter that reaches more voters during a partial partition. Returns whether it tried.
+    async fn transfer_if_partitioned(&self) -> bool {
+        let voters = self.consensus.voters();
+        let health = self.consensus.health();
         let silent = |h: &NodeHealth| voters.contains(&h.number) && !is_up(h);
         if !health.iter().any(silent) {
             return false;
         }
         let names: BTreeMap<NodeId, u64> = self
+            .consensus
             .members()
             .into_iter()
             .filter(|(number, _)| voters.contains(number))
             .map(|(number, member)| (NodeId(member.name), number))
             .collect();
         let voting = |seen: &[NodeId]| 1 + seen.iter().filter(|other| names.contains_key(*other)).count();
-        // Counted as the others count: who takes a log over answers them, and this node, but nothing of Raft's.
-        let ask = Ask::Sees;
-        let (own, asked) = tokio::join!(self.sees(), self.ask_others(&ask, GLANCE * 2));
+        // Probe as the peers do: a member that installs a snapshot replies to probes but not to Raft.
+        let request = Request::Sees;
+        let (own, asked) = tokio::join!(
+            self.sees(),
+            self.consensus.request_all(&request, PROBE_TIMEOUT * 2)
+        );
         let own = voting(&own);
         for (node, reply) in asked {
             let (Ok(Reply::Sees(seen)), Some(number)) = (reply, names.get(&node)) else {
@@ -172,7 +194,7 @@ impl RaftLog {
             let sees = voting(&seen);
             if sees > own {
                 tracing::info!(%node, sees, own, "another member reaches more voters; it is to lead");
-                if let Err(error) = self.raft.trigger().transfer_leader(*number).await {
+                if let Err(error) = self.consensus.raft.trigger().transfer_leader(*number).await {
                     tracing::warn!(%error, "it could not be asked to");
                 }
                 return true;
@@ -181,28 +203,40 @@ impl RaftLog {
         false
     }
 
-    /// Whether the last change of the membership is decided: another can begin only then.
+    /// Whether the last membership change is committed.
     fn is_settled(&self) -> bool {
-        let metrics = self.raft.metrics();
+        let metrics = self.consensus.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.log_id() == metrics.committed_membership_config.log_id()
     }
 
-    /// Who should vote, where that is not who does.
+    /// The desired voter set, if it differs from the current one.
     fn better_voters(&self, led_for: Duration) -> Option<BTreeSet<u64>> {
-        // Voters change in two steps, and whoever led may have been lost, or have given up, after the first.
-        if let [_, .., wanted] = &self.voter_sets()[..] {
+        // Finish an interrupted joint consensus change.
+        if let [_, .., wanted] = &self.consensus.voter_sets()[..] {
             return self.is_settled().then(|| wanted.clone());
         }
-        let voters = self.voters();
-        let health = self.health();
-        let draining = self.draining();
+        let voters = self.consensus.voters();
+        let health = self.consensus.health();
+        let draining = self.consensus.draining();
         let lost = |number: &u64| {
             let own = health.iter().find(|h| h.number == *number);
-            // One that never answered whoever leads now is counted from when that one began to lead.
+            // If it never replied, count from the start of this leadership.
             let silent = own.and_then(NodeHealth::silent).unwrap_or(led_for);
-            votes::is_lost(draining.contains(number), silent > LOST)
+            votes::is_lost(draining.contains(number), silent > stead_runtime::scaled(LOST))
         };
         votes::better(&voters, lost, &self.spare(&voters))
+    }
+
+    pub(crate) fn transfer_leadership(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if self.consensus.alone() || self.consensus.quarantine().is_some() {
+                return;
+            }
+            let handed = tokio::time::timeout(HAND_OVER, self.step_down()).await;
+            if !matches!(handed, Ok(Ok(()))) {
+                tracing::debug!("no other voter took over before the stop");
+            }
+        })
     }
 }

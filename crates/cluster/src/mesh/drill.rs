@@ -29,7 +29,7 @@ impl Mesh {
         self.drill.on.store(number, Ordering::Release);
         tracing::warn!(?time, "a drill: this node is cut off from the others");
         let mesh = self.clone();
-        let mut stop = self.tasks.shutdown_signal();
+        let mut stop = self.tasks.parent().shutdown_signal();
         self.tasks.spawn(TaskKind::Background, "drill", async move {
             tokio::select! {
                 () = tokio::time::sleep(time) => {}

@@ -8,41 +8,45 @@
 
 mod book;
 mod drill;
-mod evolve;
 mod find;
 mod frame;
-mod greet;
+mod handshake;
 mod relay;
 mod serve;
 #[cfg(test)]
 mod tests;
 mod traffic;
+mod version;
 mod whole;
 mod wire;
 
-pub(crate) use greet::{Incarnation, Session};
+pub(crate) use handshake::{Incarnation, Session};
 pub use relay::{Relay, RelayError};
 pub(crate) use serve::Service;
 pub use traffic::Traffic;
 pub(crate) use wire::{
-    About, AppendAnswer, AppendEntries, Ask, Grant, JoinAsk, NodeHealth, Offer, Proposed, Reply, VoteAnswer,
-    VoteAsk, WireEntry, WireId, WireVote,
+    AppendEntries, AppendReply, Description, Grant, JoinRequest, NodeHealth, Proposed, Reply, Request,
+    SnapshotOffer, VoteReply, WireEntry, WireId, WireVote, WireVoteRequest,
 };
 
-use crate::ClusterError;
+use crate::error::ClusterError;
+use crate::lifecycle::TaskScope;
 use frame::FrameError;
+use futures::future::BoxFuture;
 use iroh::endpoint::{AckFrequencyConfig, Connection, IdleTimeout, QuicTransportConfig, presets};
 use iroh::{Endpoint, EndpointAddr, SecretKey};
 use parking_lot::Mutex;
-use serve::Greeted;
+use serve::Handshake;
 use std::collections::{BTreeSet, HashMap};
+use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_runtime::{TaskKind, Tasks};
+use tokio::sync::oneshot;
 
-/// The protocol's name and version: frames, and how they are encoded. Questions change within one (`evolve`); a release that
+/// The protocol's name and version: frames, and how they are encoded. Questions change within one (`version`); a release that
 /// changes frames offers the older name as well.
 const ALPN: &[u8] = b"stead/2";
 /// Questions that one connection may have open.
@@ -109,11 +113,11 @@ pub(crate) struct Mesh {
     own: NodeId,
     listen: SocketAddr,
     relay: Option<Relay>,
-    tasks: Tasks,
+    tasks: TaskScope,
     /// Those who look for nodes, each with an endpoint of its own: they end with the mesh.
     finding: Tasks,
     incarnation: Incarnation,
-    met: greet::Met,
+    met: handshake::Met,
     book: book::Book,
     connections: Mutex<HashMap<NodeId, Connection>>,
     /// Held while a connection to that node is being made, so that it is made once.
@@ -125,6 +129,16 @@ pub(crate) struct Mesh {
     away: Mutex<BTreeSet<NodeId>>,
     /// Whose last answer was that this node is no member.
     refusers: Mutex<BTreeSet<NodeId>>,
+}
+
+/// The QUIC library closes sockets in the background, so a node that restarts in one process may find its port in use.
+async fn wait_for_port(address: SocketAddr) {
+    for _ in 0..25 {
+        if !std::net::UdpSocket::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
 }
 
 fn transport() -> QuicTransportConfig {
@@ -143,6 +157,7 @@ fn transport() -> QuicTransportConfig {
 impl Mesh {
     /// Binds the port. Nothing is answered before [`Self::serve`].
     pub async fn start(options: MeshOptions) -> Result<Arc<Self>, ClusterError> {
+        wait_for_port(options.listen).await;
         let secret = SecretKey::from_bytes(&options.secret);
         let own = NodeId::from_public_key(secret.public().as_bytes());
         let failed = |why: String| ClusterError::Mesh(format!("cannot listen on {}: {why}", options.listen));
@@ -170,10 +185,10 @@ impl Mesh {
             own,
             listen: bound,
             relay: options.relay,
-            tasks: options.tasks,
+            tasks: TaskScope::new(options.tasks),
             finding: Tasks::new(),
             incarnation: options.incarnation,
-            met: greet::Met::default(),
+            met: handshake::Met::default(),
             book: book::Book::default(),
             connections: Mutex::default(),
             making: Mutex::default(),
@@ -241,11 +256,34 @@ impl Mesh {
         self.connection(node).await.map(drop)
     }
 
-    /// Asks a node, and waits at most `limit` for its answer.
-    pub async fn ask(
+    /// Like [`Self::request`], but `limit` includes connecting. Only for optional queries: connecting through a relay takes
+    /// over a second, so a short limit can miss a healthy peer.
+    pub async fn try_request(
         self: &Arc<Self>,
         node: &NodeId,
-        ask: &Ask,
+        request: &Request,
+        limit: Duration,
+    ) -> Option<Reply> {
+        tokio::time::timeout(limit, self.request(node, request, limit))
+            .await
+            .ok()?
+            .ok()
+    }
+
+    /// Sends a request. `limit` starts once the peer is connected; connecting has its own timeout.
+    pub fn request<'a>(
+        self: &'a Arc<Self>,
+        node: &'a NodeId,
+        request: &'a Request,
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<Reply, MeshError>> {
+        Box::pin(self.exchange(node, request, limit))
+    }
+
+    async fn exchange(
+        self: &Arc<Self>,
+        node: &NodeId,
+        request: &Request,
         limit: Duration,
     ) -> Result<Reply, MeshError> {
         if self.drill.is_on() {
@@ -255,7 +293,7 @@ impl Mesh {
             });
         }
         let connection = self.connection(node).await?;
-        let ask = evolve::spoken(ask, self.speaks(node));
+        let request = version::downgrade(request, self.version(node));
         let lost = |why: String| MeshError::Lost {
             node: node.clone(),
             why,
@@ -268,7 +306,7 @@ impl Mesh {
                     why: error.to_string(),
                 }
             })?;
-            frame::write(&mut send, &*ask)
+            frame::write(&mut send, &*request)
                 .await
                 .map_err(|e| lost(e.to_string()))?;
             // The end of the stream may have been met already; then the answer is on its way.
@@ -372,13 +410,14 @@ impl Mesh {
         }
         // Goes on when whoever asked gives up: Raft waits less long for an answer than a slow way to the node takes.
         let (mesh, to) = (self.clone(), node.clone());
-        let made = self.tasks.spawn(TaskKind::Core, "mesh-connect", async move {
+        let (done, made) = oneshot::channel();
+        self.tasks.spawn(TaskKind::Core, "mesh-connect", async move {
             let made = mesh.make(&to).await;
             drop(one);
-            made
+            let _ = done.send(made);
         });
         made.await
-            .unwrap_or_else(|error| Err(error.to_string()))
+            .unwrap_or_else(|_| Err("this node is stopping".into()))
             .map_err(unreachable)
     }
 
@@ -402,11 +441,11 @@ impl Mesh {
     /// Serves the peer's requests on a connection that this node opened.
     fn serve_outgoing(self: &Arc<Self>, node: &NodeId, connection: &Connection, process: Incarnation) {
         if let Some(service) = self.service.get() {
-            let answering = serve::questions(
+            let answering = serve::serve_requests(
                 connection.clone(),
                 node.clone(),
                 (self.clone(), service.clone()),
-                Greeted::by(process),
+                Handshake::by(process),
                 None,
             );
             self.tasks.spawn(TaskKind::Core, "mesh-connection", answering);
@@ -419,7 +458,7 @@ impl Mesh {
             let address = EndpointAddr::from_parts(key, [self.way(node, key).await?]);
             let connected = self.endpoint.connect(address, ALPN).await;
             let connection = connected.map_err(|error| error.to_string())?;
-            let process = self.greet(node, &connection).await?;
+            let process = self.handshake(node, &connection).await?;
             Ok((connection, process))
         };
         match tokio::time::timeout(CONNECT, connecting).await {
@@ -434,6 +473,17 @@ impl Mesh {
         self.finding.shutdown();
         let found = self.finding.drain(TaskKind::Background, CLOSE);
         tokio::join!(self.endpoint.close(), found);
+        self.tasks.cancel().await;
+    }
+
+    /// Closes the mesh from a destructor, unless it is already closed.
+    pub fn close_in_background(self: &Arc<Self>) {
+        if !self.endpoint.is_closed() && tokio::runtime::Handle::try_current().is_ok() {
+            let mesh = self.clone();
+            self.tasks
+                .parent()
+                .spawn(TaskKind::Core, "mesh-close", async move { mesh.close().await });
+        }
     }
 
     /// This node.

@@ -3,9 +3,10 @@
 //! It goes on while a node that stops drains its clients, until the mesh is closed: their last requests take the other
 //! nodes, and whoever leads asks this one.
 
-use super::greet::Incarnation;
-use super::wire::{Ask, Reply};
+use super::handshake::Incarnation;
+use super::wire::{Reply, Request};
 use super::{Mesh, NO_MEMBER, frame};
+use crate::lifecycle::TaskScope;
 use async_trait::async_trait;
 use iroh::Endpoint;
 use iroh::endpoint::{Connection, Incoming, RecvStream, SendStream};
@@ -13,7 +14,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
-use stead_runtime::{TaskKind, Tasks};
+use stead_runtime::TaskKind;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Connections that may be open at once; a member needs one or two.
@@ -21,7 +22,7 @@ const CONNECTIONS: usize = 512;
 /// Connections of nodes that are no members.
 const STRANGERS: usize = 16;
 /// How long a handshake, and a question after its stream was opened, may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What answers.
 #[async_trait]
@@ -41,10 +42,10 @@ pub(crate) trait Service: Send + Sync + 'static {
     }
 
     /// The answer to a question of `from`, which is a member unless it asks to join.
-    async fn answer(&self, from: NodeId, ask: Ask) -> Reply;
+    async fn answer(&self, from: NodeId, request: Request) -> Reply;
 }
 
-pub(super) async fn accept(mesh: Arc<Mesh>, endpoint: Endpoint, tasks: Tasks, service: Arc<dyn Service>) {
+pub(super) async fn accept(mesh: Arc<Mesh>, endpoint: Endpoint, tasks: TaskScope, service: Arc<dyn Service>) {
     let all = Arc::new(Semaphore::new(CONNECTIONS));
     let strangers = Arc::new(Semaphore::new(STRANGERS));
     while let Some(incoming) = endpoint.accept().await {
@@ -66,7 +67,7 @@ async fn connection(
     service: Arc<dyn Service>,
     strangers: Arc<Semaphore>,
 ) {
-    let Ok(Ok(connection)) = tokio::time::timeout(PATIENCE, incoming).await else {
+    let Ok(Ok(connection)) = tokio::time::timeout(REQUEST_TIMEOUT, incoming).await else {
         return;
     };
     let from = NodeId::from_public_key(connection.remote_id().as_bytes());
@@ -80,11 +81,11 @@ async fn connection(
         };
         Some(permit)
     };
-    questions(
+    serve_requests(
         connection,
         from,
         (mesh.clone(), service),
-        Greeted::default(),
+        Handshake::default(),
         stranger,
     )
     .await;
@@ -92,9 +93,9 @@ async fn connection(
 
 /// Which process is at the other end of a connection, once it has said so.
 #[derive(Clone, Default)]
-pub(super) struct Greeted(Arc<Mutex<Option<Incarnation>>>);
+pub(super) struct Handshake(Arc<Mutex<Option<Incarnation>>>);
 
-impl Greeted {
+impl Handshake {
     /// For a connection on which this node greeted: who is there was answered.
     pub fn by(process: Incarnation) -> Self {
         Self(Arc::new(Mutex::new(Some(process))))
@@ -118,28 +119,28 @@ impl Greeted {
 
 /// Answers what comes over a connection, whichever side made it. A stranger takes one of the places that there are for them
 /// until it is let in: it goes on over the same connection then.
-pub(super) async fn questions(
+pub(super) async fn serve_requests(
     connection: Connection,
     from: NodeId,
     (mesh, service): (Arc<Mesh>, Arc<dyn Service>),
-    greeted: Greeted,
+    handshake: Handshake,
     mut stranger: Option<OwnedSemaphorePermit>,
 ) {
     let tasks = mesh.tasks.clone();
     while let Ok((send, receive)) = connection.accept_bi().await {
         stranger = stranger.filter(|_| !service.is_member(&from));
-        let (mesh, service, greeted) = (mesh.clone(), service.clone(), greeted.clone());
+        let (mesh, service, handshake) = (mesh.clone(), service.clone(), handshake.clone());
         let (from, connection) = (from.clone(), connection.clone());
         tasks.spawn(TaskKind::Core, "mesh-question", async move {
-            question(&connection, (send, receive), (&mesh, service, greeted), from).await;
+            serve_request(&connection, (send, receive), (&mesh, service, handshake), from).await;
         });
     }
 }
 
-async fn question(
+async fn serve_request(
     connection: &Connection,
     (mut send, mut receive): (SendStream, RecvStream),
-    (mesh, service, greeted): (&Arc<Mesh>, Arc<dyn Service>, Greeted),
+    (mesh, service, handshake): (&Arc<Mesh>, Arc<dyn Service>, Handshake),
     from: NodeId,
 ) {
     let max = if service.is_member(&from) {
@@ -147,8 +148,9 @@ async fn question(
     } else {
         frame::STRANGERS_MAX
     };
-    let ask = match tokio::time::timeout(PATIENCE, frame::read::<Ask>(&mut receive, max)).await {
-        Ok(Ok(ask)) => ask,
+    let request = match tokio::time::timeout(REQUEST_TIMEOUT, frame::read::<Request>(&mut receive, max)).await
+    {
+        Ok(Ok(request)) => request,
         Ok(Err(error)) => {
             tracing::debug!(%from, %error, "a question was not understood");
             let refused = Reply::Refused(error.to_string());
@@ -159,40 +161,42 @@ async fn question(
         Err(_) => return,
     };
     // Greeting is answered, or nobody could be told that it is over.
-    if mesh.drill.is_on() && !matches!(ask, Ask::Drill(_) | Ask::Hail(_)) {
+    if mesh.drill.is_on() && !matches!(request, Request::Drill(_) | Request::Handshake(_)) {
         return;
     }
     let member = service.is_member(&from);
-    if member && greeted.serves_requests(mesh, &from) && mesh.open(&from).is_none() {
+    if member && handshake.serves_requests(mesh, &from) && mesh.open(&from).is_none() {
         // After an address change, the peer's connection may work while dialling it fails.
         mesh.adopt(&from, connection);
     }
-    let reply = match ask {
-        Ask::Hail(process) if member => match mesh.meet(&from, process, connection).await {
+    let reply = match request {
+        Request::Handshake(process) if member => match mesh.meet(&from, process, connection).await {
             Ok(()) => {
-                *greeted.0.lock() = Some(process);
+                *handshake.0.lock() = Some(process);
                 // Whoever reached this node is reached the same way: it may be behind something that lets nobody in.
                 mesh.adopt(&from, connection);
-                Reply::Hail(mesh.incarnation)
+                Reply::Handshake(mesh.incarnation)
             }
             Err(why) => {
                 tracing::error!(%from, why, "two processes say to be one node");
                 Reply::Superseded(why)
             }
         },
-        Ask::Hail(process) => {
+        Request::Handshake(process) => {
             // It may be a member soon, and go on over this connection.
-            *greeted.0.lock() = Some(process);
-            Reply::Hail(mesh.incarnation)
+            *handshake.0.lock() = Some(process);
+            Reply::Handshake(mesh.incarnation)
         }
-        ask if member && !greeted.may_ask(mesh, &from) => {
-            tracing::debug!(%from, ?ask, "asked by a process that does not count");
+        request if member && !handshake.may_ask(mesh, &from) => {
+            tracing::debug!(%from, ?request, "asked by a process that does not count");
             Reply::Superseded("another process counts as this node".into())
         }
-        ask if member || matches!(ask, Ask::Meet(_) | Ask::Knock(_) | Ask::Join(_)) => tokio::select! {
-            reply = service.answer(from, ask) => reply,
-            _ = connection.closed() => return,
-        },
+        request if member || matches!(request, Request::Meet(_) | Request::Knock(_) | Request::Join(_)) => {
+            tokio::select! {
+                reply = service.answer(from, request) => reply,
+                _ = connection.closed() => return,
+            }
+        }
         _ => {
             service.refused();
             Reply::Refused(NO_MEMBER.into())

@@ -1,6 +1,6 @@
 //! Two ends of the mesh on loopback: who may ask for what.
 
-use super::wire::{Ask, JoinAsk, Reply};
+use super::wire::{JoinRequest, Reply, Request};
 use super::{Incarnation, Mesh, MeshError, MeshOptions, Relay, Service};
 
 mod older;
@@ -17,10 +17,10 @@ use stead_runtime::Tasks;
 const LIMIT: Duration = Duration::from_secs(10);
 
 /// Answers everything with "done", and takes everybody for a member or nobody.
-struct Answers(AtomicBool);
+struct RpcHandler(AtomicBool);
 
 #[async_trait]
-impl Service for Answers {
+impl Service for RpcHandler {
     fn is_member(&self, _node: &NodeId) -> bool {
         self.0.load(Ordering::SeqCst)
     }
@@ -31,7 +31,7 @@ impl Service for Answers {
         self.0.store(false, Ordering::SeqCst);
     }
 
-    async fn answer(&self, _from: NodeId, _ask: Ask) -> Reply {
+    async fn answer(&self, _from: NodeId, _ask: Request) -> Reply {
         Reply::Done
     }
 }
@@ -51,8 +51,8 @@ async fn mesh_by(key: u8, relay: Option<Relay>) -> Arc<Mesh> {
     Mesh::start(options).await.expect("has a port")
 }
 
-fn knock(drawn: &str) -> Ask {
-    Ask::Knock(JoinAsk {
+fn knock(drawn: &str) -> Request {
+    Request::Knock(JoinRequest {
         drawn: drawn.to_owned().into(),
         label: "attic".into(),
         addresses: Vec::new(),
@@ -66,19 +66,19 @@ fn knock(drawn: &str) -> Ask {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stranger_may_knock_and_nothing_else() {
     let (member, stranger) = (mesh(1).await, mesh(2).await);
-    let answers = Arc::new(Answers(AtomicBool::new(false)));
+    let answers = Arc::new(RpcHandler(AtomicBool::new(false)));
     member.serve(answers.clone());
     stranger.learn(member.own(), member.addresses());
     let to = member.own().clone();
 
     assert!(matches!(
-        stranger.ask(&to, &knock("ABCDEF"), LIMIT).await,
+        stranger.request(&to, &knock("ABCDEF"), LIMIT).await,
         Ok(Reply::Done)
     ));
-    let refused = stranger.ask(&to, &Ask::ReadIndex, LIMIT).await;
+    let refused = stranger.request(&to, &Request::ReadIndex, LIMIT).await;
     assert!(matches!(refused, Err(MeshError::Refused { .. })), "{refused:?}");
     assert!(stranger.refusers().contains(&to), "it does not notice why");
-    let long = stranger.ask(&to, &knock(&"A".repeat(100_000)), LIMIT).await;
+    let long = stranger.request(&to, &knock(&"A".repeat(100_000)), LIMIT).await;
     assert!(
         !matches!(long, Ok(Reply::Done)),
         "a stranger's message is short: {long:?}"
@@ -86,22 +86,25 @@ async fn a_stranger_may_knock_and_nothing_else() {
 
     answers.0.store(true, Ordering::SeqCst);
     assert!(matches!(
-        stranger.ask(&to, &Ask::ReadIndex, LIMIT).await,
+        stranger.request(&to, &Request::ReadIndex, LIMIT).await,
         Ok(Reply::Done)
     ));
     assert!(stranger.refusers().is_empty(), "it was let in since");
     let block = Bytes::from(vec![7; 1 << 20]);
-    let blocks = Ask::Put(vec![(cids::raw(&block), block)]);
-    assert!(matches!(stranger.ask(&to, &blocks, LIMIT).await, Ok(Reply::Done)));
+    let blocks = Request::Put(vec![(cids::raw(&block), block)]);
+    assert!(matches!(
+        stranger.request(&to, &blocks, LIMIT).await,
+        Ok(Reply::Done)
+    ));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_right_address_with_another_key_behind_it_is_not_the_node() {
     let (there, asking) = (mesh(1).await, mesh(2).await);
-    there.serve(Arc::new(Answers(AtomicBool::new(true))));
+    there.serve(Arc::new(RpcHandler(AtomicBool::new(true))));
     let expected = mesh(3).await.own().clone();
     asking.learn(&expected, there.addresses());
-    let asked = asking.ask(&expected, &Ask::ReadIndex, LIMIT).await;
+    let asked = asking.request(&expected, &Request::ReadIndex, LIMIT).await;
     assert!(matches!(asked, Err(MeshError::Unreachable { .. })), "{asked:?}");
 }
 
@@ -110,14 +113,14 @@ async fn who_looks_for_a_node_ends_with_the_mesh() {
     let (asking, absent) = (mesh(1).await, mesh(2).await.own().clone());
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("has a port");
     asking.hear(&absent, silent.local_addr());
-    let question = Ask::ReadIndex;
+    let serve_request = Request::ReadIndex;
     let closing = async {
         while asking.finding.list().is_empty() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         asking.close().await;
     };
-    let (asked, ()) = tokio::join!(asking.ask(&absent, &question, LIMIT), closing);
+    let (asked, ()) = tokio::join!(asking.request(&absent, &serve_request, LIMIT), closing);
     assert!(matches!(asked, Err(MeshError::Unreachable { .. })), "{asked:?}");
     assert!(asking.finding.list().is_empty(), "an endpoint is left open");
 }
@@ -127,20 +130,20 @@ async fn a_node_is_found_at_its_address_whatever_else_is_said_of_it() {
     let (there, liar, asking) = (mesh(1).await, mesh(2).await, mesh(3).await);
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("has a port");
     for node in [&there, &liar] {
-        node.serve(Arc::new(Answers(AtomicBool::new(true))));
+        node.serve(Arc::new(RpcHandler(AtomicBool::new(true))));
     }
     let name = there.own().clone();
 
     // First only what is wrong is heard: another node that answers, and an address that never does.
     asking.hear(&name, liar.addresses());
     asking.hear(&name, silent.local_addr());
-    let asked = asking.ask(&name, &Ask::ReadIndex, LIMIT).await;
+    let asked = asking.request(&name, &Request::ReadIndex, LIMIT).await;
     assert!(matches!(asked, Err(MeshError::Unreachable { .. })), "{asked:?}");
 
     // What is right is found beside it, at once and not after the silent one's bound.
     asking.hear(&name, there.addresses());
     let began = tokio::time::Instant::now();
-    let asked = asking.ask(&name, &Ask::ReadIndex, LIMIT).await;
+    let asked = asking.request(&name, &Request::ReadIndex, LIMIT).await;
     assert!(matches!(asked, Ok(Reply::Done)), "{asked:?}");
     assert!(began.elapsed() < super::CONNECT, "{:?}", began.elapsed());
 
@@ -152,10 +155,10 @@ async fn a_node_is_found_at_its_address_whatever_else_is_said_of_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_connection_opened_before_serving_carries_requests_both_ways() {
     let (member, joiner) = (mesh(1).await, mesh(2).await);
-    member.serve(Arc::new(Answers(AtomicBool::new(true))));
+    member.serve(Arc::new(RpcHandler(AtomicBool::new(true))));
     joiner.learn(member.own(), member.addresses());
     joiner.reach(member.own()).await.expect("connects");
-    joiner.serve(Arc::new(Answers(AtomicBool::new(true))));
-    let reply = member.ask(joiner.own(), &Ask::ReadIndex, LIMIT).await;
+    joiner.serve(Arc::new(RpcHandler(AtomicBool::new(true))));
+    let reply = member.request(joiner.own(), &Request::ReadIndex, LIMIT).await;
     assert!(matches!(reply, Ok(Reply::Done)), "{reply:?}");
 }

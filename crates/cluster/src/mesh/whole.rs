@@ -150,7 +150,7 @@ pub(super) mod blocks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mesh::Ask;
+    use crate::mesh::Request;
     use stead_event::cids;
 
     #[test]
@@ -158,7 +158,7 @@ mod tests {
         let (long, short) = (Bytes::from(vec![7; FROM]), Bytes::from_static(b"short"));
         let named = |bytes: &Bytes| (cids::raw(bytes), bytes.clone());
         let blocks = vec![named(&long), named(&short), named(&long)];
-        let pieces = encode(&Ask::Put(blocks.clone())).expect("encodes");
+        let pieces = encode(&Request::Put(blocks.clone())).expect("encodes");
         let is_long = |piece: &&Bytes| std::ptr::eq::<[u8]>(&***piece, &*long);
         assert_eq!(pieces.iter().filter(is_long).count(), 2);
 
@@ -167,7 +167,7 @@ mod tests {
         let frame = Bytes::from(pieces.concat());
         assert_eq!(frame, serde_ipld_dagcbor::to_vec(&plain).expect("encodes"));
 
-        let Ok(Ask::Put(read)) = decode(&frame) else {
+        let Ok(Request::Put(read)) = decode(&frame) else {
             panic!("it does not decode");
         };
         assert_eq!(read, blocks);

@@ -1,9 +1,8 @@
-//! What nodes say to each other. DAG-CBOR: maps have text keys, so members and the like are lists.
+//! Peer messages. DAG-CBOR maps have text keys only, so other maps are encoded as lists.
 
-use super::greet::Incarnation;
+use super::handshake::Incarnation;
 use super::whole;
-use crate::copies::CopyProgress;
-use crate::integrity::{VerifyReply, VerifyRequest};
+use crate::reports::{RepairProgress, VerifyReply, VerifyRequest};
 use crate::types::Facts;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -24,7 +23,7 @@ pub(crate) type WireId = (u64, u64);
 pub(crate) struct WireEntry {
     pub id: WireId,
     pub kind: u8,
-    /// Copied when it is read: it is kept for long, and the frame around it is not to be.
+    /// Copied on decoding, so that a cached entry does not retain the whole frame.
     #[serde(serialize_with = "whole::serialize")]
     pub body: Bytes,
 }
@@ -40,25 +39,25 @@ pub(crate) struct AppendEntries {
 
 /// The answer to [`AppendEntries`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum AppendAnswer {
+pub(crate) enum AppendReply {
     Success,
     Partial(Option<WireId>),
     Conflict,
     HigherVote(WireVote),
 }
 
-/// Raft's RequestVote, or the question before it.
+/// Raft's RequestVote or PreVote.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct VoteAsk {
+pub(crate) struct WireVoteRequest {
     pub vote: WireVote,
     pub last: Option<WireId>,
     pub transfer: bool,
     pub pre: bool,
 }
 
-/// The answer to [`VoteAsk`].
+/// The answer to [`WireVoteRequest`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct VoteAnswer {
+pub(crate) struct VoteReply {
     pub vote: WireVote,
     pub granted: bool,
     pub last: Option<WireId>,
@@ -66,7 +65,7 @@ pub(crate) struct VoteAnswer {
 
 /// A snapshot that the leader holds; its content is fetched from there.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Offer {
+pub(crate) struct SnapshotOffer {
     pub vote: WireVote,
     /// The machine's marker as of the snapshot: driver's index and bytes.
     pub marker: (u64, Bytes),
@@ -74,7 +73,7 @@ pub(crate) struct Offer {
     pub heads: Vec<(Tenant, Position)>,
 }
 
-/// What became of an append that another node brought.
+/// The result of a forwarded append.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Proposed {
     /// Its positions, and the Raft entry that it is in.
@@ -83,29 +82,28 @@ pub(crate) enum Proposed {
     Rejected(stead_log::Rejection),
     /// This node does not lead. Nothing was written.
     NotLeader,
-    /// Too many wait. Nothing was written.
+    /// The queue is full. Nothing was written.
     Busy,
-    /// No room. Nothing was written.
+    /// The disk is full. Nothing was written.
     Full,
     /// It may or may not have been written.
     Unavailable(String),
 }
 
-/// What a member says of itself.
+/// A member's description of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct About {
-    /// A name for people.
+pub(crate) struct Description {
+    /// Display name.
     pub label: String,
     pub addresses: Vec<SocketAddr>,
     pub facts: Facts,
 }
 
-/// A node that wants to be let in.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct JoinAsk {
-    /// The number that it had committed itself to.
+pub(crate) struct JoinRequest {
+    /// The nonce that the node committed to.
     pub drawn: Bytes,
-    /// A name for people.
+    /// Display name.
     pub label: String,
     pub addresses: Vec<SocketAddr>,
     pub release: String,
@@ -116,14 +114,14 @@ pub(crate) struct JoinAsk {
     pub features: BTreeSet<String>,
 }
 
-/// What a node is given when it is let in.
+/// The reply to an approved join request.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Grant {
     /// Its Raft number.
     pub number: u64,
-    /// Everybody: name, addresses.
+    /// All members and their addresses.
     pub members: Vec<(NodeId, Vec<SocketAddr>)>,
-    /// What the nodes of a cluster share and nobody else has; opaque here.
+    /// The cluster's secrets, opaque to this crate.
     pub secrets: Bytes,
 }
 
@@ -152,143 +150,142 @@ impl NodeHealth {
     }
 }
 
-/// A question. How it may change: [`super::evolve`].
+/// A peer request. See [`super::version`] for the compatibility rules.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Ask {
-    /// This process of me speaks; which of you?
-    Hail(Incarnation),
+pub(crate) enum Request {
+    /// Identifies the sender's process.
+    #[serde(rename = "Hail")]
+    Handshake(Incarnation),
     /// Checks both members for a rollback and compares their logs.
     Verify(VerifyRequest),
-    /// Here I am; these are my addresses.
+    /// The sender's addresses.
     Hello(Vec<SocketAddr>),
     Append(AppendEntries),
-    Vote(VoteAsk),
-    Snapshot(Offer),
-    /// To the node that is to lead: its leader's vote, whom it is to be, its last entry.
+    Vote(WireVoteRequest),
+    Snapshot(SnapshotOffer),
+    /// Transfers leadership: the leader's vote, the successor, and the last entry.
     Transfer(WireVote, u64, Option<WireId>),
     /// An append, encoded.
     Propose(#[serde(with = "whole")] Bytes),
     /// Several appends, each encoded.
     ProposeAll(#[serde(with = "whole::each")] Vec<Bytes>),
-    /// Up to which entry a read must have applied to see all that was acknowledged.
+    /// Gets the index that a linearizable read must wait for.
     ReadIndex,
-    /// To the leader: the lease of a lock is to begin anew.
+    /// To the leader: renews a lock lease.
     Renew(Renewal),
     /// Lines of a tenant's log after a position.
     Lines(Tenant, Position),
-    /// Names of blocks that belong to whoever asks, behind one.
+    /// Lists the blocks that the sender owns, after a cursor.
     List(Option<Cid>),
-    /// The same, of one that knows the membership which I go by: term and index of its entry.
+    /// Like `List`, but the receiver must know this membership entry.
     ListAt(Option<Cid>, (u64, u64)),
     Get(Vec<Cid>),
     Put(#[serde(with = "whole::blocks")] Vec<(Cid, Bytes)>),
-    /// Which of these do you have, and believe to be yours to keep?
+    /// Confirms which blocks the receiver owns and stores.
     Promise(Vec<Cid>),
-    /// For how long has nobody stored or used these?
+    /// Gets the time since each block was last stored or used.
     Ages(Vec<Cid>),
     /// Look these blocks up. Blocks that are known to be damaged count as absent.
     Has(Vec<Cid>),
-    /// Where do your copies stand?
+    /// Gets repair progress.
     Copies,
-    /// How old may blocks be that you have sent others, and that nothing names yet?
+    /// Gets the age of the oldest upload in progress.
     Uploading,
-    /// To the leader: this is what I am now.
-    Describe(About),
+    /// To the leader: updates the sender's record.
+    Describe(Description),
     /// To the leader: the sender's features, and the membership entry in which it found different ones.
     Features(BTreeSet<String>, WireId),
-    /// To the leader: a member is to give up its copies and its vote, or is not any more.
+    /// To the leader: starts or cancels a drain.
     Drain(NodeId, bool),
-    /// To the leader: may I sleep? Or: I am awake.
+    /// To the leader: requests sleep, or reports waking.
     Sleep(bool),
-    /// I want to be let in, and have drawn a number, of which this is the hash.
+    /// Join step 1: commits to a nonce by its hash.
     Meet(Bytes),
-    /// I want to be let in: note it.
-    Knock(JoinAsk),
-    /// The same, held until somebody decides or a while has passed.
-    Join(JoinAsk),
-    /// To whoever holds the request with this code: let it in.
+    /// Join step 2: registers the request.
+    Knock(JoinRequest),
+    /// Join step 3: long-polls for approval.
+    Join(JoinRequest),
+    /// Approves the join request with this code.
     Approve(String),
-    /// To the leader: make it a member.
-    Admit(NodeId, JoinAsk),
-    /// To the leader: make it no member.
+    /// To the leader: adds a member.
+    Admit(NodeId, JoinRequest),
+    /// To the leader: removes a member.
     Remove(NodeId),
-    /// The same, unless the membership is another one than that of this entry: term and index.
+    /// Like `Remove`, but only if this membership entry is current.
     RemoveAt(NodeId, WireId),
-    /// What waits for approval here.
+    /// Lists pending join requests.
     Waiting,
-    /// Who is a member, by a newer entry than the one of this term and index?
+    /// Gets the membership if it is newer than this entry.
     Members(WireId),
-    /// Which members answer you?
+    /// Lists the peers that the receiver can reach.
     Sees,
-    /// The whole cluster is to stop; end as an operator would have you end.
+    /// Requests a graceful stop.
     Stop,
     Health,
-    /// For so many seconds be as if your cable were pulled; none: it is plugged in again.
+    /// Disconnects the receiver for this many seconds. Zero reconnects it.
     Drill(u32),
-    /// Could you take a client's write?
+    /// Checks for free disk space.
     HasRoom,
-    /// Something that this room does not understand, and only passes on.
-    Errand(Bytes),
+    /// An opaque request for the peer handler.
+    #[serde(rename = "Errand")]
+    Extension(Bytes),
 }
 
-/// An answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
     Done,
-    /// This one.
-    Hail(Incarnation),
-    /// You are not who counts as you any more; why.
+    #[serde(rename = "Hail")]
+    Handshake(Incarnation),
+    /// Another process has the sender's identity.
     Superseded(String),
     Verify(Box<VerifyReply>),
     Refused(String),
-    Append(AppendAnswer),
-    Vote(VoteAnswer),
+    Append(AppendReply),
+    Vote(VoteReply),
     Snapshot(WireVote),
     Proposed(Proposed),
-    /// What became of each.
+    /// One result per append.
     ProposedAll(Vec<Proposed>),
     /// The entry; `None` where this node does not lead.
     ReadIndex(Option<u64>),
     /// Whether the lock was still held.
     Renewed(bool),
     Lines(Vec<Bytes>),
-    /// Names of blocks, and behind which one to go on.
+    /// CIDs and the next cursor.
     List(Vec<Cid>, Option<Cid>),
-    /// Those that are.
+    /// The confirmed blocks.
     Promised(Vec<Cid>),
-    /// Of those that are here, in seconds.
+    /// Ages of the stored blocks, in seconds.
     Ages(Vec<(Cid, u64)>),
     /// Whether each requested block is stored, in order.
     Has(Vec<bool>),
-    Copies(CopyProgress),
-    /// So many seconds; nothing where there are none.
+    Copies(RepairProgress),
+    /// Age in seconds; `None` without uploads.
     Uploading(Option<u64>),
-    /// Those that are here, in any order.
+    /// The blocks found, in any order.
     Blocks(#[serde(with = "whole::blocks")] Vec<(Cid, Bytes)>),
     Grant(Grant),
     /// Whether there was such a request here.
     Approved(Option<NodeId>),
-    /// The number that this one has drawn.
+    /// The member's nonce.
     Met(Bytes),
-    /// That does not fit what was said before, or nothing was.
+    /// The commitment is unknown or does not match.
     Unmet,
-    /// The membership is another one by now.
+    /// The membership has changed.
     Changed,
-    /// Node, name for people, code.
+    /// Node, label and code.
     Waiting(Vec<(NodeId, String, String)>),
-    /// The entry that says who is a member, and everybody: name, addresses.
+    /// The membership entry, and the members with their addresses.
     Members(WireId, Vec<(NodeId, Vec<SocketAddr>)>),
-    /// What the leader knows of everybody.
     Health(Vec<NodeHealth>),
-    /// Those that do.
     Sees(Vec<NodeId>),
-    /// What came of it.
-    Errand(Bytes),
+    #[serde(rename = "Errand")]
+    Extension(Bytes),
     NotLeader,
 }
 
 impl Reply {
-    /// The error of whoever asked for something else.
+    /// The error for a reply of the wrong type.
     pub fn unexpected(&self) -> io::Error {
         io::Error::other(format!("an answer to another question: {self:?}"))
     }

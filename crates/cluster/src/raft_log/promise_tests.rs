@@ -1,11 +1,17 @@
 //! A voter that was restarted keeps what it promised before, and one that is being started can be stopped.
 
-use super::start::{begin, open_wal};
 use super::*;
-use crate::mesh::{Ask, Reply, Service, VoteAsk};
-use crate::service::Answers;
+use crate::consensus::{START_WAIT, begin, open_wal};
+use crate::machine::MachineThread;
+use crate::mesh::{Reply, Request, Service, WireVoteRequest};
+use crate::rpc::RpcHandler;
 use crate::testing::{Fake, append, options, options_of_several};
 use crate::types::Member;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use stead_event::NodeId;
+use stead_placement::votes::ELECTION_MS;
+use tokio::time::Instant;
 
 /// A log whose newest entry makes node 2 a voter too, as a crash leaves it.
 async fn of_two_voters(dir: &std::path::Path, machine: &Fake) {
@@ -17,14 +23,18 @@ async fn of_two_voters(dir: &std::path::Path, machine: &Fake) {
         name: "02".repeat(32),
         ..Member::default()
     };
-    log.raft.add_learner(2, other, false).await.expect("is added");
+    log.consensus
+        .raft
+        .add_learner(2, other, false)
+        .await
+        .expect("is added");
     // Decided by both, and the other does not exist.
-    let voters = log.raft.change_membership([1, 2], false);
+    let voters = log.consensus.raft.change_membership([1, 2], false);
     let decided = tokio::time::timeout(Duration::from_millis(300), voters).await;
     assert!(decided.is_err(), "it cannot be decided");
-    let _ = log.raft.shutdown().await;
-    log.wal.stop().await;
-    log.machine.stop().await;
+    let _ = log.consensus.raft.shutdown().await;
+    log.consensus.wal.stop().await;
+    log.consensus.machine.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,10 +46,10 @@ async fn a_voter_that_was_restarted_does_not_vote_until_its_promises_have_run_ou
     let wal = open_wal(&options, None).await.expect("opens");
     let thread = MachineThread::start(Box::new(Fake::default()), None, &options.tasks).expect("starts");
     let began = Instant::now();
-    let log = begin(&options, &wal, &thread).await.expect("begins");
-    let answers = Answers::new(Arc::downgrade(&log));
-    let ask = |transfer| {
-        Ask::Vote(VoteAsk {
+    let log = RaftLog::new(begin(&options, &wal, &thread).await.expect("begins"));
+    let answers = RpcHandler::new(Arc::downgrade(&log.membership));
+    let request = |transfer| {
+        Request::Vote(WireVoteRequest {
             vote: (100, 2, false),
             last: Some((100, 1_000)),
             transfer,
@@ -47,9 +57,9 @@ async fn a_voter_that_was_restarted_does_not_vote_until_its_promises_have_run_ou
         })
     };
     let from = NodeId("02".repeat(32));
-    let refused = answers.answer(from.clone(), ask(false)).await;
+    let refused = answers.answer(from.clone(), request(false)).await;
     assert!(matches!(refused, Reply::Refused(_)), "{refused:?}");
-    let known = log.raft.wait(Some(Duration::from_secs(1)));
+    let known = log.consensus.raft.wait(Some(Duration::from_secs(1)));
     known
         .metrics(|metrics| metrics.current_term > 0, "it has a term")
         .await
@@ -58,12 +68,12 @@ async fn a_voter_that_was_restarted_does_not_vote_until_its_promises_have_run_ou
     tokio::time::sleep_until(began + Duration::from_millis(ELECTION_MS.1 - 100)).await;
     assert_eq!(log.status().term, term, "it does not stand for election either");
     tokio::time::sleep_until(began + Duration::from_millis(ELECTION_MS.1 + 100)).await;
-    let granted = answers.answer(from, ask(false)).await;
+    let granted = answers.answer(from, request(false)).await;
     assert!(
         matches!(&granted, Reply::Vote(vote) if vote.granted),
         "{granted:?}"
     );
-    let _ = log.raft.shutdown().await;
+    let _ = log.consensus.raft.shutdown().await;
     wal.stop().await;
     thread.stop().await;
 }
@@ -75,9 +85,9 @@ async fn a_node_that_is_told_to_stop_while_it_starts_ends_its_start_and_later_it
     let options = options_of_several(dir.path(), true);
     let wal = open_wal(&options, None).await.expect("opens");
     let thread = MachineThread::start(Box::new(Fake::default()), None, &options.tasks).expect("starts");
-    let log = begin(&options, &wal, &thread).await.expect("begins");
-    log.stop_process();
-    let waited = log.wait_for_others(START_WAIT).await;
+    let log = RaftLog::new(begin(&options, &wal, &thread).await.expect("begins"));
+    log.consensus.request_stop();
+    let waited = log.membership.catch_up(START_WAIT).await;
     assert!(matches!(waited, Err(ClusterError::Stopped)), "{waited:?}");
     let ended = Arc::new(AtomicU64::new(0));
     let count = ended.clone();
@@ -89,9 +99,9 @@ async fn a_node_that_is_told_to_stop_while_it_starts_ends_its_start_and_later_it
         1,
         "it was told before anybody said how"
     );
-    log.stop_process();
+    log.consensus.request_stop();
     assert_eq!(ended.load(Ordering::SeqCst), 2);
-    let _ = log.raft.shutdown().await;
+    let _ = log.consensus.raft.shutdown().await;
     wal.stop().await;
     thread.stop().await;
 }

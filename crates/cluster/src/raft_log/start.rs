@@ -1,273 +1,123 @@
-//! Starting: the write-ahead log, the machine, Raft, and the wait for whoever leads.
+//! Starts the components and connects them to the mesh.
 
-use super::*;
-use crate::Quarantine;
-use stead_placement::votes;
+use super::RaftLog;
+use crate::consensus::{self, START_WAIT};
+use crate::error::ClusterError;
+use crate::options::ClusterOptions;
+use crate::rpc::RpcHandler;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use stead_log::Machine;
+use stead_runtime::TaskKind;
+use tokio::sync::oneshot;
 
-fn config() -> Result<Arc<Config>, ClusterError> {
-    let config = Config {
-        cluster_name: "stead".into(),
-        // Writes stop for an election's time when a leader is lost; a slow disk's sync must fit in it.
-        heartbeat_interval: votes::HEARTBEAT_MS,
-        election_timeout_min: ELECTION_MS.0,
-        election_timeout_max: ELECTION_MS.1,
-        // Checkpoints decide when there is a snapshot, and the log is purged right behind it.
-        snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: 0,
-        purge_batch_size: 1,
-        // A restarted leader may have lost unsynced entries of its term, so it begins a new one.
-        enable_leader_restore: Some(false),
-        ..Config::default()
-    };
-    config.validate().map(Arc::new).map_err(raft_error)
-}
+type Started = Result<Arc<RaftLog>, ClusterError>;
 
-/// Starts consensus on `options.dir` over `machine`, making a cluster of one voter at the first start.
-/// A node that is alone leads, and has applied everything that was acknowledged before, when this returns; a
-/// member of several has what was acknowledged before, too, unless it finds nobody who leads or gets no nearer to it.
+/// Starts consensus on `options.dir`. The first start creates a cluster with one voter.
+///
+/// On return, a single node is the leader and has applied all acknowledged writes. A member of a larger cluster has
+/// caught up, unless it found no leader or made no progress. If this future is dropped, a task in `options.tasks` stops
+/// everything that was started, and drops `machine` only after the WAL has stopped.
 ///
 /// # Errors
-/// [`ClusterError::Full`] where the disk has no room for what must be applied first. [`ClusterError::Stopped`] where the
-/// process is to end, which ends what still runs. Others where the directory cannot be read or written, is damaged
-/// above what the machine holds durably, or was written by a newer version.
-/// [`ClusterError::Refused`] if the node is quarantined.
+/// [`ClusterError::Full`] if the disk has no space to replay the WAL. [`ClusterError::Stopped`] if a stop was requested.
+/// [`ClusterError::Refused`] if the node is quarantined. Other errors if the directory is inaccessible, damaged, or from
+/// a newer release.
 pub async fn start(options: ClusterOptions, machine: Box<dyn Machine>) -> Result<Arc<RaftLog>, ClusterError> {
-    if let Some(quarantine) = Quarantine::read(&options.dir) {
-        return Err(ClusterError::Refused(quarantine.to_string()));
-    }
-    let marker = machine.applied();
-    let durable = read_marker(&marker)
-        .map_err(|why| ClusterError::Diverged(format!("the applied marker is not readable: {why}")))?;
-    let wal = open_wal(&options, durable.as_ref().map(|(id, _)| *id)).await?;
-    let (purged, _) = wal.bounds();
-    if purged.is_some_and(|purged| durable.as_ref().is_none_or(|(id, _)| id.index < purged.index)) {
-        wal.stop().await;
-        return Err(ClusterError::Diverged(format!(
-            "the write-ahead log begins after entry {}, but the machine's files hold only {}: an older copy \
-             of log/ or state/ was put beside a newer raft/. Put back the files that belong together",
-            purged.map_or(0, |id| id.index),
-            durable.map_or_else(
-                || "nothing".into(),
-                |(id, _)| format!("entries up to {}", id.index)
-            ),
-        )));
-    }
-    if let Err(error) = recover::recover(&options, &wal).await {
-        wal.stop().await;
-        return Err(error);
-    }
-    let machine = MachineThread::start(machine, durable, &options.tasks)
-        .map_err(ClusterError::io("cannot start the machine's thread"))?;
-    let log = match begin(&options, &wal, &machine).await {
-        Ok(log) => log,
-        Err(error) => {
-            wal.stop().await;
-            machine.stop().await;
-            return Err(error);
+    let (accept, accepted) = oneshot::channel();
+    let started = spawn(options, machine, accepted).await;
+    let _ = accept.send(());
+    started.map_err(|_| ClusterError::Raft("the startup task failed".into()))?
+}
+
+/// Runs the start in a task, which can still clean up after the caller is cancelled.
+fn spawn(
+    options: ClusterOptions,
+    machine: Box<dyn Machine>,
+    mut accepted: oneshot::Receiver<()>,
+) -> oneshot::Receiver<Started> {
+    let (result, receiver) = oneshot::channel();
+    let tasks = options.tasks.clone();
+    tasks.spawn(TaskKind::Core, "cluster-start", async move {
+        let started = run(options, machine, &mut accepted).await;
+        let log = started.as_ref().ok().cloned();
+        drop(result.send(started));
+        if let Some(log) = log
+            && accepted.await.is_err()
+        {
+            log.abort_start(false).await;
         }
+    });
+    receiver
+}
+
+async fn run(
+    options: ClusterOptions,
+    machine: Box<dyn Machine>,
+    cancelled: &mut oneshot::Receiver<()>,
+) -> Started {
+    let log = RaftLog::new(consensus::open(&options, machine).await?);
+    let ready = tokio::select! {
+        ready = log.wait_until_ready(&options) => ready,
+        _ = cancelled => Err(ClusterError::Stopped),
     };
-    let settled = settle(&log, &options).await;
     if let Some(reason) = log.quarantine() {
         // The final checkpoint makes everything that was applied readable offline.
-        if let Err(error) = log.stop().await {
-            tracing::warn!(%error, "the quarantined node did not stop cleanly");
-        }
+        log.abort_start(true).await;
         return Err(ClusterError::Refused(reason));
     }
-    if let Err(error) = settled {
-        if matches!(error, ClusterError::Full) {
-            log.give_up_waiting();
-        }
-        log.stop_notice();
-        if matches!(error, ClusterError::Stopped) {
-            // The process ends now: a log that is being taken over would be waited for.
-            return Err(error);
-        }
-        // The first error says why; that the shut-down fails as well adds nothing.
-        let _ = log.raft.shutdown().await;
-        wal.stop().await;
-        machine.stop().await;
-        return Err(error);
+    if ready.is_err() {
+        log.abort_start(false).await;
     }
-    Ok(log)
+    ready.map(|()| log)
 }
 
-/// Puts Raft and what serves it together.
-pub(super) async fn begin(
-    options: &ClusterOptions,
-    wal: &Wal,
-    machine: &MachineThread,
-) -> Result<Arc<RaftLog>, ClusterError> {
-    let link = Link::default();
-    // What is known to be committed is applied again in here.
-    let begun = Raft::new(
-        options.number,
-        config()?,
-        link.clone(),
-        LogStore(wal.clone()),
-        machine.clone(),
-    );
-    let raft = unless_full(wal, machine, begun).await?.map_err(raft_error)?;
-    let member = options.together.as_ref().is_some_and(|together| together.member);
-    let promised = member.then(|| keep_promise(&raft, &options.tasks));
-    let (queue, proposals) = mpsc::channel(QUEUE);
-    let stalled = {
-        let (wal, machine) = (wal.metrics.clone(), machine.stalled.clone());
-        move || wal.stalled.load(Ordering::SeqCst) || machine.load(Ordering::SeqCst)
-    };
-    let proposer = Proposer {
-        raft: raft.clone(),
-        queue: proposals,
-        stalled: Box::new(stalled),
-    };
-    options.tasks.spawn(TaskKind::Core, "proposer", proposer.run());
-    let (parcels, to_carry) = mpsc::channel(carrier::QUEUE);
-    let log = Arc::new(RaftLog {
-        raft,
-        machine: machine.clone(),
-        wal: wal.clone(),
-        space: options.space.clone(),
-        queue,
-        parcels,
-        barriers: Coalesced::default(),
-        dir: options.dir.clone(),
-        lot: options.rng.below(u64::MAX),
-        rng: options.rng.clone(),
-        announced: parking_lot::Mutex::default(),
-        node: options.node.clone(),
-        number: options.number,
-        tasks: options.tasks.clone(),
-        link,
-        together: options.together.clone(),
-        joins: Joins::default(),
-        features: Features::default(),
-        heard: Heard::default(),
-        owed: Owed::default(),
-        progress: Progress::default(),
-        beliefs: Beliefs::default(),
-        sets: parking_lot::Mutex::default(),
-        shared: OnceLock::new(),
-        stopper: OnceLock::new(),
-        told: AtomicBool::new(false),
-        errands: OnceLock::new(),
-        rest: Rest::default(),
-        leases: OnceLock::new(),
-        lanes: Lanes::default(),
-        stripes: StripeIndex::default(),
-        admitting: Mutex::new(()),
-        checkpoint: Mutex::new(()),
-        checkpoint_at: AtomicU64::new(0),
-        was_taken_over: AtomicBool::new(false),
-        stopped: AtomicBool::new(false),
-        stop: Arc::default(),
-        promised,
-        awake: Awake::new(options.clock.clone()),
-    });
-    let carrying = carrier::carry(Arc::downgrade(&log), to_carry);
-    options.tasks.spawn(TaskKind::Core, "carrier", carrying);
-    options.tasks.spawn(
-        TaskKind::Core,
-        "checkpoints",
-        policy(Arc::downgrade(&log), options.clone()),
-    );
-    Ok(log)
-}
-
-/// What a voter has promised to whoever leads is forgotten with its process: not to elect another for a while, which
-/// reads rely on. So it neither votes nor stands for election until any such promise has run out.
-fn keep_promise(raft: &Raft<TypeConfig, MachineThread>, tasks: &Tasks) -> Instant {
-    raft.runtime_config().elect(false);
-    let until = Instant::now() + Duration::from_millis(ELECTION_MS.1);
-    let raft = raft.clone();
-    tasks.spawn(TaskKind::Core, "promise", async move {
-        tokio::time::sleep_until(until).await;
-        raft.runtime_config().elect(true);
-    });
-    until
-}
-
-/// Waits until this node leads, where it is alone; else opens the mesh and waits for whoever leads.
-async fn settle(log: &Arc<RaftLog>, options: &ClusterOptions) -> Result<(), ClusterError> {
-    let member = options.together.as_ref().is_some_and(|together| together.member);
-    if member {
-        log.open_mesh().await?;
-        if !log.alone() {
-            return log.wait_for_others(START_WAIT).await;
+impl RaftLog {
+    async fn abort_start(&self, checkpoint: bool) {
+        if let Err(error) = self.shut_down(checkpoint).await {
+            tracing::warn!(%error, "cannot stop cleanly after an incomplete start");
         }
     }
-    let elected = unless_full(&log.wal, &log.machine, elect(&log.raft, options)).await;
-    elected.and_then(|elected| elected)
-}
 
-pub(super) async fn open_wal(
-    options: &ClusterOptions,
-    durable: Option<crate::types::LogId>,
-) -> Result<Wal, ClusterError> {
-    let (smallest, largest) = SEGMENT_BYTES;
-    let room = options
-        .dir
-        .parent()
-        .and_then(|parent| free_bytes(parent).ok())
-        .unwrap_or(u64::MAX);
-    let wal = WalOptions {
-        dir: options.dir.clone(),
-        segment_bytes: (room / 64).next_multiple_of(4096).clamp(smallest, largest),
-        recent_bytes: RECENT_BYTES,
-        durable,
-        member: options.together.as_ref().is_some_and(|together| together.member),
-        tasks: options.tasks.clone(),
-        clock: options.clock.clone(),
-    };
-    blocking(move || {
-        let wal = Wal::open(wal)?;
-        // A restart forgets a purge that removed no file, but new members must still start from a snapshot.
-        if durable.is_some() && matches!(wal.bounds(), (None, Some(_))) {
-            let purged = wal.purge(crate::types::log_id(0, 0));
-            purged.map_err(ClusterError::io("cannot purge the write-ahead log"))?;
+    async fn wait_until_ready(&self, options: &ClusterOptions) -> Result<(), ClusterError> {
+        if options.together.as_ref().is_some_and(|peers| peers.member) {
+            self.open_mesh().await?;
+            if !self.consensus.alone() {
+                return self.membership.catch_up(START_WAIT).await;
+            }
         }
-        Ok(wal)
-    })
-    .await
-}
+        self.consensus.elect_self(options).await
+    }
 
-/// Waits for a step of the start, but not for room on a full disk: nobody could tell how long that takes.
-async fn unless_full<T>(
-    wal: &Wal,
-    machine: &MachineThread,
-    step: impl Future<Output = T>,
-) -> Result<T, ClusterError> {
-    tokio::pin!(step);
-    let mut full = 0;
-    loop {
-        tokio::select! {
-            done = &mut step => return Ok(done),
-            () = tokio::time::sleep(START_TICK) => {}
-        }
-        let stalled = wal.metrics.stalled.load(Ordering::SeqCst) || machine.stalled.load(Ordering::SeqCst);
-        full = if stalled { full + 1 } else { 0 };
-        if full > START_FULL_TICKS {
-            return Err(ClusterError::Full);
-        }
+    /// Opens the mesh and starts serving peers, unless it is already open.
+    pub(crate) fn open_mesh(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(async move {
+            let consensus = &self.consensus;
+            if consensus.link.get().is_some() {
+                return Ok(());
+            }
+            let _guard = self.membership.change_lock.lock().await;
+            if consensus.link.get().is_some() {
+                return Ok(());
+            }
+            let options = consensus
+                .peer_options
+                .as_ref()
+                .ok_or_else(|| ClusterError::Refused("this node was started without peer options".into()))?;
+            let mesh = consensus.bind_mesh(options).await?;
+            if consensus.is_stopping() {
+                mesh.close().await;
+                return Err(ClusterError::Refused("this node is stopping".into()));
+            }
+            let handler = Arc::new(RpcHandler::new(Arc::downgrade(&self.membership)));
+            consensus.machine.set_source(handler.clone());
+            mesh.serve(handler);
+            self.replication.start(options);
+            self.membership.start(options);
+            if options.announce {
+                self.membership.introduce(mesh.listens_at()).await;
+            }
+            Ok(())
+        })
     }
-}
-
-/// Makes this node the leader and waits until what was committed before is applied.
-async fn elect(raft: &Raft<TypeConfig, MachineThread>, options: &ClusterOptions) -> Result<(), ClusterError> {
-    if raft.is_initialized().await.map_err(raft_error)? {
-        raft.trigger().elect(false).await.map_err(raft_error)?;
-    } else {
-        raft.initialize(BTreeMap::from([(FOUNDER, options.member())]))
-            .await
-            .map_err(raft_error)?;
-    }
-    let wait = raft.wait(Some(START_WAIT));
-    wait.metrics(|m| m.current_leader == Some(options.number), "this node leads")
-        .await
-        .map_err(raft_error)?;
-    if let Err(late) = raft.wait_for_recovery(Some(START_WAIT)).await {
-        let broken = raft.metrics().borrow_watched().running_state.clone();
-        broken.map_err(raft_error)?;
-        tracing::warn!(%late, "what was written before is not all applied yet");
-    }
-    Ok(())
 }

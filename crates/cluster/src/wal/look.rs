@@ -2,7 +2,7 @@
 
 use super::state::State;
 use super::{WalOptions, missing, read_from, recover};
-use crate::ClusterError;
+use crate::error::ClusterError;
 use crate::types::{Entry, LogId, Vote};
 use std::io;
 

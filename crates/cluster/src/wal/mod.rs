@@ -18,10 +18,8 @@ mod vote;
 mod writer;
 
 pub(crate) use look::Look;
-pub use loss::WalCoverage;
-pub(crate) use segment::sync_dir;
 
-use crate::ClusterError;
+use crate::error::{ClusterError, Damage};
 use crate::members::Members;
 use crate::types::{Entry, LogId, Payload, Vote, log_id};
 use crate::{batch::Batch, types};
@@ -32,31 +30,10 @@ use state::{Location, State};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use stead_runtime::{Clock, TaskKind, Tasks};
 use writer::{Command, Pending, Writer};
-
-/// A record of the write-ahead log that is not what was written.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}: the record at byte {offset}{} is damaged: {why}. {advice}", file.display(), entry(index))]
-pub struct Damage {
-    /// Which file.
-    pub file: PathBuf,
-    /// Where in it, in bytes.
-    pub offset: u64,
-    /// Which Raft entry it should have held, where that is known.
-    pub index: Option<u64>,
-    /// What is wrong.
-    pub why: String,
-    /// What a person can do.
-    pub advice: String,
-}
-
-fn entry(index: &Option<u64>) -> String {
-    index.map_or_else(String::new, |index| format!(" (Raft entry {index})"))
-}
 
 /// Called when what was appended is on the disk, or will never be.
 pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
@@ -244,7 +221,7 @@ impl Wal {
         if removed.is_empty() {
             Ok(())
         } else {
-            segment::sync_dir(&self.dir)
+            crate::fs::sync_dir(&self.dir)
         }
     }
 

@@ -11,7 +11,7 @@ use super::segment::{self, Segment};
 use super::state::{Location, State};
 use super::vote::VoteFile;
 use super::{Damage, WalOptions};
-use crate::ClusterError;
+use crate::error::ClusterError;
 use crate::types::{FOUNDER, LogId, Vote, log_id, term};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -69,7 +69,7 @@ pub fn recover(options: &WalOptions) -> Result<Recovered, ClusterError> {
     std::fs::create_dir_all(dir).map_err(ClusterError::io(format!("cannot make {}", dir.display())))?;
     // Its own name too is to survive a power cut: without it a voter would come back without what it acknowledged.
     if let Some(parent) = dir.parent().filter(|parent| parent.is_dir()) {
-        segment::sync_dir(parent).map_err(ClusterError::io(format!("cannot sync {}", parent.display())))?;
+        crate::fs::sync_dir(parent).map_err(ClusterError::io(format!("cannot sync {}", parent.display())))?;
     }
     let (vote_file, vote) = VoteFile::open(dir)?;
     let kept = drop_unneeded(open_all(dir, false)?, options)?;

@@ -3,6 +3,7 @@
 //! A segment is filled with zeros and synced before it is used, so that a later write changes no metadata
 //! and `fdatasync` has nothing but data to wait for.
 
+use crate::fs::sync_dir;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -40,11 +41,6 @@ pub fn list(dir: &Path) -> io::Result<Vec<u64>> {
     }
     numbers.sort_unstable();
     Ok(numbers)
-}
-
-/// Syncs a directory, so that names made or removed in it stay so.
-pub fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }
 
 /// Makes segment `number`: zeros, synced, its name durable. A half-made file of that name is replaced. Not more than `step`

@@ -5,7 +5,7 @@
 //! DAG-CBOR, and at byte 504 the CRC-64/NVME of the bytes before.
 
 use super::Damage;
-use crate::ClusterError;
+use crate::error::ClusterError;
 use crate::types::Vote;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -40,7 +40,7 @@ impl VoteFile {
             file.write_all_at(&[0; 2 * STRIDE as usize], 0)
                 .map_err(io("cannot write"))?;
             file.sync_all().map_err(io("cannot sync"))?;
-            super::segment::sync_dir(dir).map_err(ClusterError::io("cannot sync the raft directory"))?;
+            crate::fs::sync_dir(dir).map_err(ClusterError::io("cannot sync the raft directory"))?;
         }
         let (newest, unsound) = newest(&file, &path)?;
         if unsound > 0 {

@@ -7,7 +7,7 @@ use super::segment::{self, Segment};
 use super::state::State;
 use super::vote::VoteFile;
 use super::{Done, Metrics, WalOptions};
-use crate::ClusterError;
+use crate::error::ClusterError;
 use crate::types::{LogId, Vote, log_id, term};
 use bytes::Bytes;
 use parking_lot::Mutex;

@@ -1,7 +1,7 @@
 //! A node of an earlier release, which knows neither `ListAt` nor that greetings say what is spoken: written down as it was.
 
-use super::{Answers, LIMIT, mesh};
-use crate::mesh::{ALPN, Ask, Reply, frame, transport};
+use super::{LIMIT, RpcHandler, mesh};
+use crate::mesh::{ALPN, Reply, Request, frame, transport};
 use iroh::endpoint::{Connection, presets};
 use iroh::{Endpoint, EndpointAddr, PublicKey, SecretKey, TransportAddr};
 use serde::{Deserialize, Serialize};
@@ -70,14 +70,14 @@ async fn an_older_node_is_asked_in_the_form_that_it_knows() {
         }
     };
     let asking = async {
-        let listed = new.ask(&name, &Ask::ListAt(None, (4, 2)), LIMIT).await;
+        let listed = new.request(&name, &Request::ListAt(None, (4, 2)), LIMIT).await;
         assert!(
             matches!(&listed, Ok(Reply::List(names, None)) if names.len() == 1),
             "{listed:?}"
         );
         // What it has no older form for, it refuses, and goes on.
-        assert!(new.ask(&name, &Ask::Drill(1), LIMIT).await.is_err());
-        assert!(new.ask(&name, &Ask::List(None), LIMIT).await.is_ok());
+        assert!(new.request(&name, &Request::Drill(1), LIMIT).await.is_err());
+        assert!(new.request(&name, &Request::List(None), LIMIT).await.is_ok());
     };
     tokio::select! {
         () = answering => panic!("the connection ended"),
@@ -88,19 +88,19 @@ async fn an_older_node_is_asked_in_the_form_that_it_knows() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_node_understands_what_a_newer_one_answers_to_its_greeting() {
     let new = mesh(9).await;
-    new.serve(Arc::new(Answers(AtomicBool::new(true))));
+    new.serve(Arc::new(RpcHandler(AtomicBool::new(true))));
     let older = endpoint(10).await;
     let key = new.own().public_key().expect("is a key");
     let key = PublicKey::from_bytes(&key).expect("is a key");
     let address = EndpointAddr::from_parts(key, new.addresses().into_iter().map(TransportAddr::Ip));
     let connection = older.connect(address, ALPN).await.expect("connects");
-    for (ask, good) in [(OldAsk::Hail(OLD), "Hail"), (OldAsk::List(None), "Done")] {
+    for (request, good) in [(OldAsk::Hail(OLD), "Hail"), (OldAsk::List(None), "Done")] {
         let (mut send, mut receive) = connection.open_bi().await.expect("opens");
-        frame::write(&mut send, &ask).await.expect("is written");
+        frame::write(&mut send, &request).await.expect("is written");
         send.finish().expect("ends");
         let reply: OldReply = frame::read(&mut receive, frame::MAX)
             .await
             .expect("is understood");
-        assert!(format!("{reply:?}").starts_with(good), "{ask:?}: {reply:?}");
+        assert!(format!("{reply:?}").starts_with(good), "{request:?}: {reply:?}");
     }
 }

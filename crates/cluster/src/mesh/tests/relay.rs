@@ -1,7 +1,7 @@
 //! When a relay is asked. This one is only a port: that two nodes speak through a real one is not tried here.
 
-use super::{Answers, LIMIT, mesh, mesh_by};
-use crate::mesh::{Ask, MeshError, Relay, Reply, find};
+use super::{LIMIT, RpcHandler, mesh, mesh_by};
+use crate::mesh::{MeshError, Relay, Reply, Request, find};
 use iroh::TransportAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -51,7 +51,7 @@ async fn a_node_whose_addresses_do_not_answer_is_asked_for_at_the_relay() {
     let asking = mesh_by(1, Some(relay)).await;
     let nowhere = mesh(2).await.own().clone();
     let (asked, wanted) = tokio::join!(
-        asking.ask(&nowhere, &Ask::ReadIndex, LIMIT),
+        asking.request(&nowhere, &Request::ReadIndex, LIMIT),
         tokio::time::timeout(LIMIT, wanted(&port)),
     );
     assert!(matches!(asked, Err(MeshError::Unreachable { .. })), "{asked:?}");
@@ -62,11 +62,11 @@ async fn a_node_whose_addresses_do_not_answer_is_asked_for_at_the_relay() {
 async fn a_node_that_answers_at_its_address_is_reached_there_also_where_a_relay_is_set() {
     let (_port, relay) = port().await;
     let (there, asking) = (mesh(1).await, mesh_by(2, Some(relay)).await);
-    there.serve(Arc::new(Answers(AtomicBool::new(true))));
+    there.serve(Arc::new(RpcHandler(AtomicBool::new(true))));
     asking.learn(there.own(), there.addresses());
     let key = find::public_key(there.own()).expect("is a key");
     let way = asking.way(there.own(), key).await;
     assert!(matches!(way, Ok(TransportAddr::Ip(_))), "{way:?}");
-    let asked = asking.ask(there.own(), &Ask::ReadIndex, LIMIT).await;
+    let asked = asking.request(there.own(), &Request::ReadIndex, LIMIT).await;
     assert!(matches!(asked, Ok(Reply::Done)), "{asked:?}");
 }

@@ -1,0 +1,122 @@
+//! Checkpoints, and purging the WAL behind them.
+
+use super::Consensus;
+use crate::mesh::{Reply, Request};
+use crate::options::ClusterOptions;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+use stead_event::NodeId;
+use stead_log::MachineError;
+
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum WAL size to retain for a member that is installing a snapshot.
+const HELD_BYTES: u64 = 1024 * 1024 * 1024;
+/// How often a checkpoint is tried while the disk is full.
+const FULL_TICK: Duration = Duration::from_secs(3);
+/// Poll interval for the WAL size.
+const POLICY_TICK: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(super) struct Checkpoints {
+    /// Serializes checkpoints.
+    running: tokio::sync::Mutex<()>,
+    /// WAL bytes written at the last checkpoint.
+    written: AtomicU64,
+    /// A snapshot install delayed the last purge, so another checkpoint is due even without writes.
+    purge_pending: AtomicBool,
+}
+
+/// Triggers checkpoints by time and WAL size. Requests a stop if Raft fails.
+pub(crate) async fn policy(consensus: std::sync::Weak<Consensus>, options: ClusterOptions) {
+    let mut last = options.clock.instant();
+    let tick = POLICY_TICK.min(options.checkpoint_every);
+    loop {
+        tokio::time::sleep(tick).await;
+        let Some(consensus) = consensus.upgrade() else {
+            return;
+        };
+        if let Some(why) = consensus.failed() {
+            // Without a handler the node is still starting, and the start reports the failure.
+            if consensus.stop.handler.get().is_none() {
+                continue;
+            }
+            tracing::error!(
+                why,
+                "consensus has failed: this process ends, so that it can begin anew"
+            );
+            consensus.request_stop();
+            return;
+        }
+        let written = consensus.wal.metrics.bytes.load(Ordering::Relaxed);
+        let since = written.saturating_sub(consensus.checkpoints.written.load(Ordering::Relaxed));
+        // A checkpoint frees disk space by purging the WAL.
+        let every = if consensus.is_stalled() {
+            FULL_TICK.min(options.checkpoint_every)
+        } else {
+            options.checkpoint_every
+        };
+        let has_more =
+            consensus.needs_checkpoint() || consensus.checkpoints.purge_pending.load(Ordering::Relaxed);
+        let due = since >= options.checkpoint_bytes || (last.elapsed() >= every && has_more);
+        if !due {
+            continue;
+        }
+        last = options.clock.instant();
+        consensus.poll_snapshot_receivers().await;
+        if consensus.is_stopping() {
+            return;
+        }
+        match consensus.make_checkpoint().await {
+            Ok(()) => {}
+            Err(MachineError::Full) => tracing::warn!("the disk is full: no checkpoint could be made"),
+            Err(error) => tracing::error!(%error, "no checkpoint could be made"),
+        }
+    }
+}
+
+impl Consensus {
+    /// Whether anything was applied that is not durable outside the write-ahead log.
+    pub(crate) fn needs_checkpoint(&self) -> bool {
+        let progress = self.machine.progress.lock();
+        progress.applied != progress.durable.as_ref().map(|(id, _)| *id)
+    }
+
+    /// Whether there is space to retain the WAL during a snapshot install. Without the newer entries, the receiver
+    /// would need another snapshot.
+    fn can_retain_wal(&self) -> bool {
+        self.wal.file_bytes() < HELD_BYTES && self.space.admits(HELD_BYTES)
+    }
+
+    pub(crate) async fn make_checkpoint(&self) -> Result<(), MachineError> {
+        let _guard = self.checkpoints.running.lock().await;
+        let written = self.wal.metrics.bytes.load(Ordering::Relaxed);
+        self.machine.checkpoint().await?;
+        self.checkpoints.written.store(written, Ordering::Relaxed);
+        let taken_over = self.link.has_snapshot_receivers();
+        self.checkpoints
+            .purge_pending
+            .store(taken_over, Ordering::Relaxed);
+        if taken_over && self.can_retain_wal() {
+            return Ok(());
+        }
+        // Raft takes the durable marker for its snapshot and purges the log below it.
+        if let Err(error) = self.raft.trigger().snapshot().await {
+            tracing::warn!(%error, "the write-ahead log is not purged");
+        }
+        Ok(())
+    }
+
+    /// Asks connected peers whether they are installing a snapshot, because this node may become the leader.
+    pub(crate) async fn poll_snapshot_receivers(&self) {
+        let Some(mesh) = self.link.get() else { return };
+        let others = self.members().into_iter().map(|(_, member)| NodeId(member.name));
+        let there = others.filter(|node| mesh.process(node).is_some());
+        let asking = there.map(|node| async move {
+            let asked = mesh.request(&node, &Request::Copies, PROGRESS_TIMEOUT).await;
+            matches!(asked, Ok(Reply::Copies(copies)) if copies.taking).then_some(node)
+        });
+        let receivers = futures::future::join_all(asking).await;
+        self.link
+            .set_snapshot_receivers(receivers.into_iter().flatten().collect());
+    }
+}

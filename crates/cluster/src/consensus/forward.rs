@@ -1,0 +1,144 @@
+//! Routes appends to the leader.
+
+use super::Consensus;
+use super::append::QUEUE_WAIT;
+use super::forwarder::{ForwardedProposal, PROPOSE};
+use crate::batch::Encoded;
+use crate::mesh::Proposed;
+use crate::proposer::{Answer, Unplaced};
+use bytes::Bytes;
+use std::time::Duration;
+use stead_event::NodeId;
+use stead_log::{Appended, LogError};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+/// How long a request waits for a leader.
+pub(super) const LEADER_WAIT: Duration = Duration::from_secs(8);
+/// Timeout for applying a committed entry locally.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
+/// Poll interval for leader changes.
+pub(crate) const TICK: Duration = Duration::from_millis(50);
+/// The error message of a removed node.
+pub(crate) const REMOVED: &str =
+    "the others say that this node was removed: start it with an empty directory to let it join again";
+
+fn unavailable(why: impl Into<String>) -> Unplaced {
+    LogError::Unavailable(why.into()).into()
+}
+
+fn refused(proposed: Proposed) -> LogError {
+    match proposed {
+        Proposed::Rejected(rejection) => LogError::Rejected(rejection),
+        Proposed::Busy => LogError::Busy,
+        Proposed::Full => LogError::Full,
+        Proposed::Unavailable(why) => LogError::Unavailable(why),
+        Proposed::Done(..) | Proposed::NotLeader => LogError::Unavailable("an answer that cannot be".into()),
+    }
+}
+
+impl Consensus {
+    pub(crate) fn no_leader_error(&self) -> LogError {
+        if self.is_removed() {
+            return LogError::Unavailable(REMOVED.into());
+        }
+        LogError::Unavailable(
+            "too few members of the cluster answer each other to decide anything; `stead node list` says which are away"
+                .into(),
+        )
+    }
+
+    /// Returns the leader, waiting for an election if necessary.
+    pub(crate) async fn leader_by(&self, until: Instant) -> Result<u64, LogError> {
+        loop {
+            self.ensure_not_quarantined()?;
+            if let Some(leader) = self.leader() {
+                return Ok(leader);
+            }
+            if Instant::now() >= until {
+                return Err(self.no_leader_error());
+            }
+            tokio::time::sleep(TICK).await;
+        }
+    }
+
+    /// Commits an append through the leader, retrying if the leader changes.
+    pub(crate) async fn decide(&self, encoded: Encoded) -> Result<Appended, LogError> {
+        let until = Instant::now() + LEADER_WAIT;
+        let cbor = encoded.cbor.clone();
+        let mut made = Some(encoded);
+        loop {
+            let leader = self.leader_by(until).await?;
+            let placed = if leader == self.number {
+                let encoded = made.take().map_or_else(|| Encoded::read(cbor.clone()), Ok)?;
+                self.propose(encoded).await.map(|(appended, _)| appended)
+            } else {
+                self.forward(leader, cbor.clone()).await
+            };
+            match placed {
+                Ok(appended) => return Ok(appended),
+                Err(Unplaced::Log(error)) => return Err(error),
+                Err(Unplaced::NotLeader) if Instant::now() >= until => return Err(self.no_leader_error()),
+                Err(Unplaced::NotLeader) => tokio::time::sleep(TICK).await,
+            }
+        }
+    }
+
+    /// Forwards an append and waits until it is applied locally.
+    async fn forward(&self, leader: u64, cbor: Bytes) -> Result<Appended, Unplaced> {
+        let (answer, answered) = oneshot::channel();
+        let proposal = ForwardedProposal { leader, cbor, answer };
+        let taken = tokio::time::timeout(QUEUE_WAIT, self.forward_queue.send(proposal)).await;
+        taken
+            .map_err(|_| LogError::Busy)?
+            .map_err(|_| self.unavailable())?;
+        // Allow for an earlier batch in flight.
+        let proposed = tokio::time::timeout(PROPOSE * 2, answered).await;
+        match proposed.map_err(|_| unavailable("the leader does not answer"))? {
+            Ok(Proposed::Done(appended, index)) => {
+                self.wait_applied(index).await?;
+                Ok(appended)
+            }
+            Ok(Proposed::NotLeader) => Err(Unplaced::NotLeader),
+            Ok(other) => Err(refused(other).into()),
+            Err(_) => Err(self.unavailable().into()),
+        }
+    }
+
+    pub(crate) async fn wait_applied(&self, index: u64) -> Result<(), LogError> {
+        let waited = tokio::time::timeout(APPLY_TIMEOUT, self.machine.wait_applied(index)).await;
+        waited.map_err(|_| LogError::Unavailable("this node is too far behind the others".into()))
+    }
+
+    /// Handles an append that a follower forwarded.
+    pub(crate) async fn take(&self, from: &NodeId, cbor: Bytes) -> Proposed {
+        if self.leader() != Some(self.number) {
+            return Proposed::NotLeader;
+        }
+        match self.take_from(from, cbor).await {
+            Ok((appended, index)) => Proposed::Done(appended, index),
+            Err(Unplaced::NotLeader) => Proposed::NotLeader,
+            Err(Unplaced::Log(LogError::Rejected(rejection))) => Proposed::Rejected(rejection),
+            Err(Unplaced::Log(LogError::Busy)) => Proposed::Busy,
+            Err(Unplaced::Log(LogError::Full)) => Proposed::Full,
+            Err(Unplaced::Log(LogError::Unavailable(why))) => Proposed::Unavailable(why),
+            Err(Unplaced::Log(error)) => Proposed::Unavailable(error.to_string()),
+        }
+    }
+
+    async fn take_from(&self, from: &NodeId, cbor: Bytes) -> Answer {
+        let encoded = Encoded::read(cbor)?;
+        if encoded.append.node.as_ref() != Some(from) {
+            return Err(unavailable("an append in another node's name"));
+        }
+        self.admit(&encoded.append)?;
+        self.propose(encoded).await
+    }
+
+    /// Returns when `leader` loses leadership.
+    pub(crate) async fn deposed(&self, leader: u64) {
+        while self.leader() == Some(leader) {
+            tokio::time::sleep(TICK).await;
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Read-only queries of the membership that Raft has stored.
+
+use super::Consensus;
+use crate::convert::made_by;
+use crate::types::Member;
+use openraft::async_runtime::watch::WatchReceiver;
+use std::collections::{BTreeMap, BTreeSet};
+use stead_event::NodeId;
+use stead_placement::votes::quorum;
+
+impl Consensus {
+    /// The leader's Raft id, if known.
+    pub(crate) fn leader(&self) -> Option<u64> {
+        self.raft.metrics().borrow_watched().current_leader
+    }
+
+    pub(crate) fn leader_name(&self) -> Option<NodeId> {
+        self.name_of(self.leader()?)
+    }
+
+    /// The name of a member.
+    pub(crate) fn name_of(&self, number: u64) -> Option<NodeId> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let member = metrics.membership_config.membership().get_node(&number)?;
+        Some(self.link.reachable(member))
+    }
+
+    /// Whether this node is the only member.
+    pub(crate) fn alone(&self) -> bool {
+        self.link.get().is_none() || {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let mut members = metrics.membership_config.membership().nodes();
+            // An empty membership means that this node has just joined a cluster.
+            members.next().is_some_and(|(number, _)| *number == self.number) && members.next().is_none()
+        }
+    }
+
+    /// Every member, by number.
+    pub(crate) fn members(&self) -> Vec<(u64, Member)> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let members = metrics.membership_config.membership();
+        members.nodes().map(|(n, member)| (*n, member.clone())).collect()
+    }
+
+    pub(crate) fn voters(&self) -> BTreeSet<u64> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.membership().voter_ids().collect()
+    }
+
+    /// The voters. There are two sets during joint consensus, and each needs a quorum.
+    pub(crate) fn voter_sets(&self) -> Vec<BTreeSet<u64>> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.membership().get_joint_config().clone()
+    }
+
+    /// Whether a node is a member according to the local log or newer gossip.
+    pub(crate) fn has_member(&self, node: &NodeId) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let config = &metrics.membership_config;
+        let mut members = config.membership().nodes().peekable();
+        // The join grant applies only until the log arrives, because it does not reflect removals.
+        let is_named = if members.peek().is_none() {
+            self.is_known(node)
+        } else {
+            members.any(|(_, member)| member.name == node.0)
+        };
+        is_named || self.gossip.has(node, made_by(config.log_id().as_ref()))
+    }
+
+    /// Whether the join grant lists the node.
+    pub(crate) fn is_known(&self, node: &NodeId) -> bool {
+        let peer_options = self.peer_options.as_ref();
+        peer_options.is_some_and(|peer_options| peer_options.known.iter().any(|(known, _)| known == node))
+    }
+
+    pub(crate) fn is_removed(&self) -> bool {
+        let refusers = self.link.get().map(|mesh| mesh.refusers()).unwrap_or_default();
+        if refusers.is_empty() {
+            return false;
+        }
+        let members = self.members();
+        let refuse = members
+            .iter()
+            .filter(|(_, member)| refusers.contains(&NodeId(member.name.clone())));
+        let refuse: BTreeSet<u64> = refuse.map(|(number, _)| *number).collect();
+        // One refusal may come from a lagging member, so require a quorum unless this node is the sole voter.
+        let is_sure = |voters: &BTreeSet<u64>| {
+            *voters == BTreeSet::from([self.number])
+                || voters.intersection(&refuse).count() >= quorum(voters.len())
+        };
+        !members.is_empty() && self.voter_sets().iter().all(is_sure)
+    }
+
+    /// Offline members whose replicas were reassigned.
+    pub(crate) fn out(&self) -> BTreeSet<NodeId> {
+        let members = self.members().into_iter();
+        members
+            .filter(|(_, member)| member.out)
+            .map(|(_, member)| NodeId(member.name))
+            .collect()
+    }
+
+    /// Sleeping members and their MAC addresses.
+    pub(crate) fn sleepers(&self) -> BTreeMap<NodeId, Vec<String>> {
+        let members = self.members().into_iter();
+        members
+            .filter(|(_, member)| member.asleep)
+            .map(|(_, member)| (NodeId(member.name), member.facts.start.cards))
+            .collect()
+    }
+
+    /// Sleeping members that are not draining.
+    pub(crate) fn resting(&self) -> BTreeSet<NodeId> {
+        let members = self.members().into_iter();
+        members
+            .filter(|(_, member)| member.asleep && !member.draining)
+            .map(|(_, member)| NodeId(member.name))
+            .collect()
+    }
+
+    /// Whether this member is draining or asleep.
+    pub(crate) fn drains(&self) -> bool {
+        self.draining().contains(&self.number)
+    }
+
+    /// Draining and sleeping members, which should not vote.
+    pub(crate) fn draining(&self) -> BTreeSet<u64> {
+        let members = self.members().into_iter();
+        members
+            .filter(|(_, member)| member.draining || member.asleep)
+            .map(|(number, _)| number)
+            .collect()
+    }
+
+    pub(crate) fn leads(&self) -> bool {
+        self.leader() == Some(self.number)
+    }
+
+    /// Term and index of the current membership entry.
+    pub(crate) fn membership_id(&self) -> (u64, u64) {
+        made_by(
+            self.raft
+                .metrics()
+                .borrow_watched()
+                .membership_config
+                .log_id()
+                .as_ref(),
+        )
+    }
+}

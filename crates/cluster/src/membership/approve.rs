@@ -1,0 +1,79 @@
+//! Lists and approves join requests.
+
+use super::Membership;
+use crate::code::plain;
+use crate::error::ClusterError;
+use crate::join::Waiting;
+use crate::mesh::{MeshError, Reply, Request};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use std::time::Duration;
+use stead_event::NodeId;
+
+const LIST_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout of an approval, which includes a membership change.
+const ADMIT: Duration = Duration::from_secs(50);
+
+impl Membership {
+    pub(crate) fn set_join_secrets(&self, shared: Bytes) {
+        let _ = self.shared.set(shared);
+    }
+
+    pub(crate) fn pending_joins(&self) -> BoxFuture<'_, Vec<Waiting>> {
+        Box::pin(async move {
+            let mut all = self.joins.waiting();
+            for (node, reply) in self.consensus.request_all(&Request::Waiting, LIST_TIMEOUT).await {
+                match reply {
+                    Ok(Reply::Waiting(waiting)) => all.extend(waiting),
+                    Ok(_) | Err(_) => tracing::debug!(%node, "does not say who waits there"),
+                }
+            }
+            let of = |(node, label, code)| Waiting { node, label, code };
+            all.into_iter().map(of).collect()
+        })
+    }
+
+    pub(crate) fn approve<'a>(&'a self, code: &'a str) -> BoxFuture<'a, Result<NodeId, ClusterError>> {
+        Box::pin(async move {
+            if let Some(node) = self.handle_approve(code).await? {
+                return Ok(node);
+            }
+            let mut silent = None;
+            for (_, reply) in self
+                .consensus
+                .request_all(&Request::Approve(code.to_owned()), ADMIT)
+                .await
+            {
+                match reply {
+                    Ok(Reply::Approved(Some(node))) => return Ok(node),
+                    Err(MeshError::Refused { why, .. }) => return Err(ClusterError::answered(why)),
+                    Err(error @ MeshError::Lost { .. }) => silent = Some(error),
+                    _ => {}
+                }
+            }
+            let code = plain(code);
+            Err(match silent {
+                Some(error) => ClusterError::Mesh(format!(
+                    "{error}; a node may wait there with the code {code}, and be let in yet: `stead node list` shows it"
+                )),
+                None => ClusterError::Refused(format!("no node waits with the code {code}")),
+            })
+        })
+    }
+
+    /// Approves the join request if this member holds it.
+    pub(crate) async fn handle_approve(&self, code: &str) -> Result<Option<NodeId>, ClusterError> {
+        let Some((node, message)) = self.joins.find(code)? else {
+            return Ok(None);
+        };
+        match self.admit_node(&node, &message).await {
+            Ok(grant) => {
+                tracing::info!(%node, "a node was let in");
+                self.joins.decide(&node, Reply::Grant(grant));
+                Ok(Some(node))
+            }
+            // The request stays pending, so that the operator can retry.
+            Err(error) => Err(error),
+        }
+    }
+}

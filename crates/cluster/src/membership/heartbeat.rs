@@ -1,0 +1,53 @@
+//! Periodically publishes this node's addresses, description and features.
+
+use super::Membership;
+use crate::consensus::PEER_TIMEOUT;
+use crate::mesh::Request;
+use std::sync::Weak;
+use std::time::Duration;
+
+/// Heartbeat interval.
+const HELLO: Duration = Duration::from_secs(2);
+
+/// Runs until the node stops.
+pub(super) async fn run(weak: Weak<Membership>) {
+    let (mut told, mut announced) = (Vec::new(), None);
+    loop {
+        let Some(membership) = weak.upgrade() else { return };
+        if membership.consensus.is_stopping() {
+            return;
+        }
+        if let Ok(mesh) = membership.consensus.mesh() {
+            let own = mesh.addresses();
+            // A new member must not announce itself as a separate cluster before it has the membership.
+            let said = membership.cluster().map(|cluster| (cluster, own.clone()));
+            if let Some((cluster, addresses)) = said.as_ref().filter(|_| said != announced) {
+                membership.announce_at(cluster, addresses);
+                announced = said;
+            }
+            // A refusal may come from a lagging member, so keep trying all of them.
+            let silent = membership.consensus.leader().is_none() || membership.consensus.is_removed();
+            if own != told || silent {
+                let handshake = membership
+                    .consensus
+                    .request_all(&Request::Hello(own.clone()), PEER_TIMEOUT)
+                    .await;
+                if handshake.iter().all(|(_, reply)| reply.is_ok()) {
+                    told = own;
+                }
+            }
+            membership.consensus.refresh_gossip().await;
+            if let Err(error) = membership.publish_features().await {
+                tracing::debug!(%error, "cannot report features to the leader");
+            }
+            if let Err(error) = membership.describe().await {
+                tracing::debug!(%error, "the others do not know yet what this node is");
+            }
+            if let Err(error) = membership.report_awake().await {
+                tracing::debug!(%error, "the others do not know yet that this node is awake");
+            }
+        }
+        drop(membership);
+        tokio::time::sleep(HELLO).await;
+    }
+}

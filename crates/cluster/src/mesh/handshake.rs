@@ -1,0 +1,217 @@
+//! The handshake identifies a peer's process. A copy of a data directory has the same key, and must not vote as that
+//! node.
+//!
+//! Each connection begins with the directory's start count and a random run id. A new process is refused while the
+//! previous one responds. Peer verification detects rollbacks; start counts are compared here only for processes that
+//! it cannot verify.
+
+use super::version::PROTOCOL_VERSION;
+use super::wire::{Reply, Request};
+use super::{Mesh, frame};
+use iroh::endpoint::Connection;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::fs;
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::Duration;
+use stead_event::NodeId;
+
+/// Timeout for probing the previous process.
+const PROBE: Duration = Duration::from_secs(1);
+/// The file that counts the starts, in the Raft directory.
+const FILE: &str = "starts";
+
+/// A process of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Incarnation {
+    /// The start count of its data directory.
+    pub start: u64,
+    /// Random run id.
+    pub lot: u64,
+    /// Protocol version.
+    #[serde(default, rename = "speaks")]
+    pub version: u16,
+}
+
+/// One handshake with a peer. A VM resumed from a snapshot keeps its process, but needs a new connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Session {
+    pub process: Incarnation,
+    connection: usize,
+}
+
+impl Incarnation {
+    /// Whether the process understands [`Request::Verify`].
+    pub fn supports_verify(self) -> bool {
+        self.version >= 4
+    }
+
+    /// Whether the process reports and stores features.
+    pub fn supports_features(self) -> bool {
+        self.version >= 5
+    }
+
+    /// Increments the directory's start count.
+    ///
+    /// # Errors
+    /// If the count cannot be read or stored.
+    pub fn of_start(dir: &Path, lot: u64) -> io::Result<Self> {
+        let path = dir.join(FILE);
+        let before = match fs::read_to_string(&path) {
+            Ok(text) => text.trim().parse().map_err(io::Error::other)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            Err(error) => return Err(error),
+        };
+        let start = before + 1;
+        let new = path.with_extension("new");
+        let mut file = fs::File::create(&new)?;
+        writeln!(file, "{start}")?;
+        file.sync_all()?;
+        fs::rename(&new, &path)?;
+        crate::fs::sync_dir(dir)?;
+        Ok(Self {
+            start,
+            lot,
+            version: PROTOCOL_VERSION,
+        })
+    }
+
+    /// The identity of a joining process, which has no stored state yet.
+    pub fn new(lot: u64) -> Self {
+        Self {
+            start: 0,
+            lot,
+            version: PROTOCOL_VERSION,
+        }
+    }
+}
+
+/// The last handshake with each node.
+#[derive(Default)]
+pub(super) struct Met(Mutex<HashMap<NodeId, (Incarnation, Connection)>>);
+
+impl Mesh {
+    /// This process.
+    pub fn incarnation(&self) -> Incarnation {
+        self.incarnation
+    }
+
+    /// The latest handshake with a node.
+    pub fn session(&self, node: &NodeId) -> Option<Session> {
+        let met = self.met.0.lock();
+        met.get(node).map(|(process, connection)| Session {
+            process: *process,
+            connection: connection.stable_id(),
+        })
+    }
+
+    /// Whether this is the node's accepted process.
+    pub(super) fn is_current(&self, node: &NodeId, process: Incarnation) -> bool {
+        let met = self.met.0.lock();
+        met.get(node).is_none_or(|(known, _)| *known == process)
+    }
+
+    /// The node's process, if it is connected.
+    pub fn process(&self, node: &NodeId) -> Option<Incarnation> {
+        self.open(node)?;
+        let met = self.met.0.lock();
+        met.get(node).map(|(process, _)| *process)
+    }
+
+    /// The protocol version from the last handshake.
+    pub(super) fn version(&self, node: &NodeId) -> u16 {
+        let met = self.met.0.lock();
+        met.get(node)
+            .map_or(PROTOCOL_VERSION, |(process, _)| process.version)
+    }
+
+    /// Whether a node understands [`Request::ProposeAll`].
+    pub fn takes_many(&self, node: &NodeId) -> bool {
+        self.version(node) >= 2
+    }
+
+    /// Accepts a process as the node, or returns the reason for refusing it.
+    pub(super) async fn meet(
+        &self,
+        node: &NodeId,
+        process: Incarnation,
+        connection: &Connection,
+    ) -> Result<(), String> {
+        let known = self.met.0.lock().get(node).cloned();
+        let previous = known.filter(|(known, _)| *known != process);
+        let verified = self
+            .service
+            .get()
+            .and_then(|service| service.last_verified_run(node));
+        // An unverified copy must not lock out the verified process.
+        if verified.is_none_or(|(_, run)| run != process.lot) {
+            let verifiable = process.supports_verify() && process.start > 0;
+            let latest_start = match &previous {
+                Some((known, _)) if !verifiable || !known.supports_verify() => Some(known.start),
+                _ => verified
+                    .filter(|_| !process.supports_verify())
+                    .map(|(start, _)| start),
+            };
+            if let Some(latest) = latest_start.filter(|latest| process.start <= *latest) {
+                return Err(format!(
+                    "this is an older copy of the data directory (start {}, but start {latest} was already seen)",
+                    process.start
+                ));
+            }
+            if let Some((known, old)) = &previous
+                && self.answers(old, *known).await
+            {
+                return Err("another process of this node runs, with a copy of its directory".into());
+            }
+        }
+        if previous.is_some() {
+            // Requests must reach the new process without waiting for the old connection to time out.
+            self.connections.lock().remove(node);
+        }
+        let mut met = self.met.0.lock();
+        met.insert(node.clone(), (process, connection.clone()));
+        Ok(())
+    }
+
+    /// Whether a known process still responds.
+    async fn answers(&self, connection: &Connection, process: Incarnation) -> bool {
+        let asked = self.send_handshake(connection);
+        matches!(tokio::time::timeout(PROBE, asked).await, Ok(Ok(Reply::Handshake(now))) if now == process)
+    }
+
+    async fn send_handshake(&self, connection: &Connection) -> Result<Reply, String> {
+        let (mut send, mut receive) = connection.open_bi().await.map_err(|e| e.to_string())?;
+        let request = Request::Handshake(self.incarnation);
+        frame::write(&mut send, &request)
+            .await
+            .map_err(|e| e.to_string())?;
+        // The peer may have closed the stream already.
+        let _ = send.finish();
+        frame::read(&mut receive, frame::STRANGERS_MAX)
+            .await
+            .map_err(|e| e.to_string())
+    }
+
+    /// Performs the handshake on a new connection.
+    pub(super) async fn handshake(
+        &self,
+        node: &NodeId,
+        connection: &Connection,
+    ) -> Result<Incarnation, String> {
+        match self.send_handshake(connection).await? {
+            Reply::Handshake(process) => {
+                self.meet(node, process, connection).await?;
+                Ok(process)
+            }
+            Reply::Superseded(why) => {
+                if let Some(service) = self.service.get() {
+                    service.superseded(node, &why);
+                }
+                Err(why)
+            }
+            other => Err(other.unexpected().to_string()),
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Fetches missing replicas from a peer, concurrently and rate-limited.
+
+use super::{REQUEST_TIMEOUT, Replication, store_verified};
+use crate::mesh::{Mesh, Reply, Request};
+use crate::options::RepairOptions;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_block::LocalStore;
+use stead_event::{Cid, NodeId};
+use stead_runtime::{Adjustable, blocking};
+use tokio::time::Instant;
+
+/// Maximum blocks per request.
+const REQUEST_BLOCKS: usize = 64;
+/// Target bytes per request. Kept small, because client writes wait for the fsync of each batch.
+const REQUEST_BYTES: u64 = 1024 * 1024;
+/// CIDs per age lookup.
+const NAMES: usize = 4096;
+/// Missing CIDs to collect before fetching.
+const GATHER: usize = 100_000;
+
+/// Fetches the missing replicas that `from` stores, and returns their count. If `membership` is given, the peer must
+/// know that entry, or its listing would be incomplete.
+pub(crate) async fn fetch_all(
+    replication: &Replication,
+    (store, options): (&LocalStore, &Adjustable<RepairOptions>),
+    from: &NodeId,
+    membership: Option<(u64, u64)>,
+) -> io::Result<u64> {
+    let (mut after, mut fetched) = (None, 0);
+    loop {
+        let mut missing = missing(replication, store, (from, membership), &mut after).await?;
+        let ages = skip_garbage(replication, store, from, &mut missing).await;
+        if missing.is_empty() && after.is_none() {
+            return Ok(fetched);
+        }
+        let before = replication.progress.now().missing;
+        replication.progress.found(missing.len() as u64);
+        let came = fetch_these(replication, (store, options), from, (missing, ages)).await;
+        // A retry counts the missing blocks again.
+        let left = replication.progress.now().missing.saturating_sub(before);
+        replication.progress.asked(left, 0, 0);
+        fetched += came?;
+        if after.is_none() {
+            return Ok(fetched);
+        }
+    }
+}
+
+/// Lists missing replicas that `from` stores, and advances the cursor `after`.
+async fn missing(
+    replication: &Replication,
+    store: &LocalStore,
+    (from, membership): (&NodeId, Option<(u64, u64)>),
+    after: &mut Option<Cid>,
+) -> io::Result<BTreeSet<Cid>> {
+    let mesh = replication.consensus.mesh().map_err(io::Error::other)?;
+    let mut missing = BTreeSet::new();
+    while missing.len() < GATHER {
+        let request = match membership {
+            Some(membership) => Request::ListAt(*after, membership),
+            None => Request::List(*after),
+        };
+        let (names, next) = match mesh.request(from, &request, REQUEST_TIMEOUT).await {
+            Ok(Reply::List(names, next)) => (names, next),
+            Ok(other) => return Err(other.unexpected()),
+            Err(error) => return Err(io::Error::other(error)),
+        };
+        *after = next;
+        missing.extend(names.into_iter().filter(|cid| !store.contains(cid)));
+        if after.is_none() {
+            break;
+        }
+    }
+    Ok(missing)
+}
+
+/// Returns block ages from the peer. Removes from `missing` the blocks that local GC deleted and that were not used
+/// since.
+async fn skip_garbage(
+    replication: &Replication,
+    store: &LocalStore,
+    from: &NodeId,
+    missing: &mut BTreeSet<Cid>,
+) -> BTreeMap<Cid, Duration> {
+    let names: Vec<Cid> = missing.iter().copied().collect();
+    let mut ages = BTreeMap::new();
+    let Some(mesh) = replication.consensus.link.get() else {
+        return ages;
+    };
+    for names in names.chunks(NAMES) {
+        // If the peer is too old or times out, treat its blocks as new.
+        let Ok(Reply::Ages(of)) = mesh
+            .request(from, &Request::Ages(names.to_vec()), REQUEST_TIMEOUT)
+            .await
+        else {
+            break;
+        };
+        ages.extend(of.into_iter().map(|(cid, age)| (cid, Duration::from_secs(age))));
+    }
+    let is_garbage = |cid: &Cid| ages.get(cid).is_some_and(|age| store.has_collected(cid, *age));
+    missing.retain(|cid| !is_garbage(cid));
+    ages
+}
+
+async fn fetch_these(
+    replication: &Replication,
+    (store, options): (&LocalStore, &Adjustable<RepairOptions>),
+    from: &NodeId,
+    (missing, ages): (BTreeSet<Cid>, BTreeMap<Cid, Duration>),
+) -> io::Result<u64> {
+    let fetching = Fetching {
+        replication,
+        mesh: replication.consensus.mesh().map_err(io::Error::other)?,
+        store,
+        options,
+        from,
+        missing: Mutex::new(missing),
+        ages: Arc::new(ages),
+        due: Mutex::new(Instant::now()),
+    };
+    // Overlap network and disk I/O.
+    let one = || fetching.fetch_some();
+    let (a, b, c) = tokio::try_join!(one(), one(), one())?;
+    Ok(a + b + c)
+}
+
+/// A transfer from one peer.
+struct Fetching<'a> {
+    replication: &'a Replication,
+    mesh: Arc<Mesh>,
+    store: &'a LocalStore,
+    options: &'a Adjustable<RepairOptions>,
+    from: &'a NodeId,
+    /// Blocks not yet requested.
+    missing: Mutex<BTreeSet<Cid>>,
+    ages: Arc<BTreeMap<Cid, Duration>>,
+    /// When the rate limit allows the next request.
+    due: Mutex<Instant>,
+}
+
+impl Fetching<'_> {
+    /// Fetches until the queue is empty. Returns the number of blocks received.
+    async fn fetch_some(&self) -> io::Result<u64> {
+        // Start small: block sizes are unknown, and large replies time out on slow links.
+        let (mut fetched, mut most) = (0, 1);
+        loop {
+            let wanted = self.next(most);
+            if wanted.is_empty() {
+                return Ok(fetched);
+            }
+            let request = Request::Get(wanted.clone());
+            let blocks = match self.mesh.request(self.from, &request, REQUEST_TIMEOUT).await {
+                Ok(Reply::Blocks(blocks)) => blocks,
+                Ok(other) => return Err(other.unexpected()),
+                Err(error) => return Err(io::Error::other(error)),
+            };
+            let mut asked = wanted.len();
+            let has_come = |cid: &Cid| blocks.iter().any(|(name, _)| name == cid);
+            let left: Vec<Cid> = wanted.into_iter().filter(|cid| !has_come(cid)).collect();
+            // An empty reply means that the peer no longer has them, so do not retry.
+            if left.len() < asked {
+                asked -= left.len();
+                self.missing.lock().extend(left);
+            }
+            let size: u64 = blocks.iter().map(|(_, bytes)| bytes.len() as u64).sum();
+            most = fitting(size, blocks.len())
+                .unwrap_or(REQUEST_BLOCKS)
+                .min(most * 2);
+            let came = self.keep(blocks).await?;
+            self.replication.progress.asked(asked as u64, came, size);
+            fetched += came;
+            tokio::time::sleep_until(self.pace(size)).await;
+        }
+    }
+
+    fn next(&self, most: usize) -> Vec<Cid> {
+        let mut missing = self.missing.lock();
+        std::iter::from_fn(|| missing.pop_first()).take(most).collect()
+    }
+
+    /// Stores the valid blocks and returns their count.
+    async fn keep(&self, blocks: Vec<(Cid, Bytes)>) -> io::Result<u64> {
+        let (store, ages, came) = (self.store.clone(), self.ages.clone(), blocks.len());
+        let wrong = blocking(move || store_verified(&store, blocks, &ages)).await;
+        let wrong = wrong.map_err(io::Error::other)?;
+        for cid in &wrong {
+            // Another peer may have a valid replica.
+            tracing::warn!(node = %self.from, %cid, "a node gave other bytes than the block's, which are not used");
+        }
+        Ok((came - wrong.len()) as u64)
+    }
+
+    /// Charges `size` bytes to the current rate limit. Returns the time of the next request.
+    fn pace(&self, size: u64) -> Instant {
+        let rate = self.options.get().bytes_per_second.max(1);
+        let mut due = self.due.lock();
+        *due += Duration::from_secs_f64(size as f64 / rate as f64);
+        *due
+    }
+}
+
+/// The next batch size, based on the last reply; `None` if that was empty.
+fn fitting(size: u64, blocks: usize) -> Option<usize> {
+    let fits = (REQUEST_BYTES * blocks as u64).checked_div(size)?;
+    Some(
+        usize::try_from(fits)
+            .unwrap_or(REQUEST_BLOCKS)
+            .clamp(1, REQUEST_BLOCKS),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_blocks_are_asked_for_by_the_dozen_and_large_ones_one_by_one() {
+        assert_eq!(fitting(0, 0), None);
+        assert_eq!(fitting(4 * REQUEST_BYTES, 4), Some(1));
+        assert_eq!(fitting(REQUEST_BYTES, 10), Some(10));
+        assert_eq!(fitting(64 * 4096, 64), Some(REQUEST_BLOCKS));
+    }
+}

@@ -1,0 +1,102 @@
+//! Hinted handoff: delivers replicas to nodes that were offline during a write.
+
+use super::{Replication, send};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use stead_block::LocalStore;
+use stead_event::{Cid, NodeId};
+
+/// Repair finds the replicas beyond this limit.
+const MAX_HINTS: usize = 100_000;
+
+/// Undelivered replicas by node.
+#[derive(Default)]
+pub(crate) struct HintedHandoff(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    to: BTreeMap<NodeId, BTreeSet<Cid>>,
+    /// Nodes with a delivery in progress.
+    settling: BTreeSet<NodeId>,
+}
+
+impl HintedHandoff {
+    pub fn note(&self, node: &NodeId, names: &[Cid]) {
+        let mut state = self.0.lock();
+        let hints = &mut state.to;
+        let total: usize = hints.values().map(BTreeSet::len).sum();
+        let room = MAX_HINTS.saturating_sub(total);
+        hints
+            .entry(node.clone())
+            .or_default()
+            .extend(names.iter().take(room));
+    }
+
+    /// Whether all hints are delivered, except those for `but`.
+    pub fn is_settled(&self, but: &BTreeSet<NodeId>) -> bool {
+        let state = self.0.lock();
+        state.settling.is_empty() && state.to.keys().all(|node| but.contains(node))
+    }
+
+    /// The nodes with undelivered hints.
+    pub fn targets(&self) -> BTreeSet<NodeId> {
+        let state = self.0.lock();
+        state.to.keys().chain(&state.settling).cloned().collect()
+    }
+
+    fn take(&self) -> BTreeMap<NodeId, BTreeSet<Cid>> {
+        let mut state = self.0.lock();
+        state.settling = state.to.keys().cloned().collect();
+        std::mem::take(&mut state.to)
+    }
+
+    fn settled(&self) {
+        self.0.lock().settling.clear();
+    }
+}
+
+/// Delivers hints to reachable nodes.
+pub(super) async fn settle(replication: &Replication, store: &LocalStore) {
+    let asleep = replication.consensus.resting();
+    for (node, names) in replication.hints.take() {
+        if !super::others(replication).contains(&node) {
+            continue; // the node was removed
+        }
+        let names: Vec<Cid> = names.into_iter().collect();
+        if asleep.contains(&node) {
+            replication.hints.note(&node, &names);
+            continue;
+        }
+        match send(replication, store, &node, &names).await {
+            // Blocks that were collected or damaged since are skipped.
+            Ok(lost) => {
+                tracing::info!(%node, copies = names.len() - lost, "copies were made that it was owed")
+            }
+            Err(_) => replication.hints.note(&node, &names),
+        }
+    }
+    replication.hints.settled();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stead_event::cids;
+
+    #[test]
+    fn who_is_owed_something_is_so_until_it_has_it() {
+        let hints = HintedHandoff::default();
+        let node = NodeId("away".into());
+        hints.note(&node, &[cids::raw(b"a block")]);
+        let taken = hints.take();
+        assert_eq!(taken.len(), 1);
+        assert_eq!(
+            hints.targets(),
+            BTreeSet::from([node.clone()]),
+            "its copies are on their way"
+        );
+        assert!(!hints.is_settled(&BTreeSet::from([node])));
+        hints.settled();
+        assert!(hints.targets().is_empty());
+    }
+}

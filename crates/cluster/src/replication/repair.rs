@@ -1,0 +1,233 @@
+//! Anti-entropy repair. Runs at startup, after peer, membership or policy changes, and periodically.
+
+use super::{Replication, fetch_all, handoff, others, stripes, surplus};
+use crate::mesh::Incarnation;
+use crate::options::RepairOptions;
+use crate::placement::{PlacementEpoch, ReplicationPolicy};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use stead_block::LocalStore;
+use stead_event::NodeId;
+use stead_placement::rules;
+use stead_runtime::{Adjustable, blocking};
+use tokio::time::Instant;
+
+/// Poll interval for changes.
+const TICK: Duration = Duration::from_secs(2);
+/// A disconnection this long outlasts an election, so writes may have been missed.
+const CUT_OFF: Duration = Duration::from_secs(5);
+
+/// The state of the repair task.
+struct Repair {
+    store: LocalStore,
+    options: Adjustable<RepairOptions>,
+    wants: Option<Arc<dyn ReplicationPolicy>>,
+    /// Peers compared since the last change.
+    compared: BTreeSet<NodeId>,
+    /// The epoch of those comparisons.
+    under: Option<Arc<PlacementEpoch>>,
+    /// The last seen process of each peer.
+    processes: BTreeMap<NodeId, Incarnation>,
+    /// When this node became disconnected.
+    cut_off: Option<Instant>,
+    /// A replica may exist on only one peer, so all peers must be compared.
+    missed: bool,
+    /// Time of the next full comparison.
+    due: Option<Instant>,
+    /// The loaded revision of the replication policy.
+    revision: Option<u64>,
+    /// Epoch and time of the last eviction pass.
+    trimmed: Option<(u64, Instant)>,
+}
+
+/// Runs until the node stops.
+pub(crate) async fn run(
+    replication: Weak<Replication>,
+    store: LocalStore,
+    options: Adjustable<RepairOptions>,
+    wants: Option<Arc<dyn ReplicationPolicy>>,
+) {
+    let mut repair = Repair {
+        store,
+        options,
+        wants,
+        compared: BTreeSet::new(),
+        under: None,
+        processes: BTreeMap::new(),
+        cut_off: None,
+        missed: true,
+        due: None,
+        revision: None,
+        trimmed: None,
+    };
+    let mut changes = repair.options.changes();
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep(TICK) => {}
+            // Apply a new interval immediately.
+            () = changes.next() => repair.due = None,
+        }
+        let Some(replication) = replication.upgrade() else {
+            return;
+        };
+        if replication.consensus.is_stopping() {
+            return;
+        }
+        // A snapshot install fetches its own blocks.
+        if replication.consensus.machine.installing_snapshot() {
+            continue;
+        }
+        if replication.progress.take_repair_request() {
+            repair.due = None;
+        }
+        handoff::settle(&replication, &repair.store).await;
+        if repair.learn(&replication).await {
+            repair.round(&replication).await;
+        }
+    }
+}
+
+impl Repair {
+    /// Reloads the replication policy. Returns false on failure.
+    async fn learn(&mut self, replication: &Replication) -> bool {
+        let Some(wants) = self.wants.clone() else {
+            return true;
+        };
+        let revision = wants.revision();
+        if self.revision == Some(revision) && self.due.is_some_and(|due| Instant::now() < due) {
+            return true;
+        }
+        match blocking(move || wants.classes()).await {
+            Ok(classes) => {
+                replication.set_classes(classes);
+                self.revision = Some(revision);
+                true
+            }
+            Err(why) => {
+                tracing::warn!(why, "it is not known how many copies blocks are to have");
+                false
+            }
+        }
+    }
+
+    /// Whether replicas may have been missed since the last round.
+    fn doubts(
+        &mut self,
+        replication: &Replication,
+        epoch: &PlacementEpoch,
+        others: &BTreeSet<NodeId>,
+    ) -> bool {
+        let process = |node: &NodeId| Some((node.clone(), replication.consensus.link.get()?.process(node)?));
+        let processes: BTreeMap<_, _> = others.iter().filter_map(process).collect();
+        // A peer that stopped or restarted has lost its hints for this node.
+        let mut known = self.processes.iter();
+        let forgot = known.any(|(node, process)| processes.get(node) != Some(process));
+        self.processes = processes;
+        let since = || self.cut_off.unwrap_or_else(Instant::now);
+        self.cut_off = replication.consensus.is_cut_off().then(since);
+        let under = self.under.as_ref();
+        let is_new = under.is_none_or(|under| under.number != epoch.number);
+        let moved = under.is_none_or(|under| !under.places_as(epoch));
+        self.missed |= moved || self.cut_off.is_some_and(|since| since.elapsed() >= CUT_OFF);
+        is_new || forgot || self.cut_off.is_some()
+    }
+
+    async fn round(&mut self, replication: &Arc<Replication>) {
+        let now = Instant::now();
+        let epoch = replication.epoch();
+        // Skip sleeping members: all nodes were in sync before they slept. Draining ones are still compared, because
+        // they may have the last intact replica.
+        let asleep = replication.consensus.resting();
+        let others = others(replication)
+            .into_iter()
+            .filter(|node| !asleep.contains(node));
+        let others: BTreeSet<NodeId> = others.collect();
+        let in_doubt = self.doubts(replication, &epoch, &others);
+        if in_doubt {
+            replication.progress.doubt();
+        }
+        if in_doubt || self.due.is_none_or(|due| now >= due) {
+            self.compared.clear();
+            self.under = Some(epoch.clone());
+            self.due = Some(now + self.options.get().every);
+        }
+        self.compared.retain(|node| others.contains(node));
+        let before = self.compared.len();
+        for node in others.difference(&self.compared.clone()) {
+            match fetch_all(
+                replication,
+                (&self.store, &self.options),
+                node,
+                Some(epoch.membership),
+            )
+            .await
+            {
+                Ok(fetched) => {
+                    if fetched > 0 {
+                        tracing::info!(%node, fetched, "blocks that were missing here were fetched");
+                    }
+                    self.compared.insert(node.clone());
+                }
+                Err(error) => tracing::debug!(%node, %error, "its blocks cannot be compared now"),
+            }
+        }
+        // The replicas of members that are out were reassigned.
+        let out: BTreeSet<NodeId> = replication.consensus.out();
+        let with_all = rules::is_level(others.iter(), &self.compared, &out);
+        self.missed &= !with_all;
+        // Offline peers can be skipped if this node was in sync, because newer writes have other replicas.
+        let is_there = |node: &&NodeId| {
+            self.missed
+                || replication
+                    .consensus
+                    .link
+                    .get()
+                    .is_some_and(|mesh| mesh.process(node).is_some())
+        };
+        let level = self.cut_off.is_none()
+            && rules::is_level(others.iter().filter(is_there), &self.compared, &out)
+            && self.rebuild(replication).await;
+        replication.progress.ended(level.then_some(epoch.membership));
+        if level && with_all && (self.compared.len() > before || self.is_trim_due(epoch.number)) {
+            self.trim(replication).await;
+        }
+    }
+
+    /// Rebuilds lost shards. Returns whether all were rebuilt.
+    async fn rebuild(&self, replication: &Replication) -> bool {
+        match stripes::rebuild(replication, &self.store, self.options.get().bytes_per_second).await {
+            Ok((made, failed)) => {
+                if made > 0 {
+                    tracing::info!(made, "pieces of stripes that were lost were made anew");
+                }
+                failed == 0
+            }
+            Err(error) => {
+                tracing::warn!(%error, "pieces of stripes that were lost could not be made anew");
+                false
+            }
+        }
+    }
+
+    fn is_trim_due(&self, epoch: u64) -> bool {
+        let options = self.options.get();
+        let after = options.surplus_after.min(options.every);
+        self.trimmed
+            .is_none_or(|(under, at)| under != epoch || at.elapsed() >= after)
+    }
+
+    async fn trim(&mut self, replication: &Arc<Replication>) {
+        let epoch = replication.epoch();
+        match surplus::give_up(replication, &self.store, self.options.get().surplus_after).await {
+            Ok(given) => {
+                self.trimmed = Some((epoch.number, Instant::now()));
+                if given > 0 {
+                    replication.progress.gave_up(given);
+                    tracing::info!(given, "copies that other nodes hold were given up");
+                }
+            }
+            Err(error) => tracing::debug!(%error, "nothing is given up now"),
+        }
+    }
+}

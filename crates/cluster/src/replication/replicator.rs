@@ -1,0 +1,183 @@
+//! Connects the block store to peers: replicates writes, and fetches missing or damaged blocks.
+
+use super::{REQUEST_TIMEOUT, Replication, others, stripes, write};
+use crate::mesh::{Reply, Request};
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
+use std::time::Duration;
+use stead_block::{Copying, Elsewhere, Fetched, LocalStore, Lot};
+use stead_event::{Cid, NodeId, cids};
+use stead_runtime::TaskKind;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+/// Retries when no peer returns the block.
+const AGAIN: u32 = 2;
+/// Timeout for a sleeping node to wake and return a block.
+const WAKE_TIMEOUT: Duration = Duration::from_secs(45);
+/// Delay before a hedged request to the next peer.
+const HEDGE: Duration = Duration::from_millis(250);
+
+/// The other members' block stores.
+///
+/// A remote read blocks a thread but cannot deadlock. It needs no other local pool thread, and peers serve it on
+/// [`super::RPC_THREADS`], which never wait for another node.
+pub(crate) struct Replicator {
+    replication: Weak<Replication>,
+    runtime: Handle,
+}
+
+impl Replicator {
+    pub fn new(replication: Weak<Replication>, runtime: Handle) -> Self {
+        Self { replication, runtime }
+    }
+
+    /// Sends hedged requests to the owners, then to the other peers. The first valid reply wins.
+    async fn fetch_one(replication: &Replication, cid: Cid) -> Option<Fetched> {
+        let epoch = replication.epoch();
+        let owners = epoch.owners(&cid);
+        let asleep = replication.consensus.sleepers();
+        let mut ranked: Vec<NodeId> = owners
+            .iter()
+            .filter(|node| **node != replication.consensus.node)
+            .cloned()
+            .collect();
+        let rest = others(replication)
+            .into_iter()
+            .filter(|node| !owners.contains(node));
+        ranked.extend(rest.collect::<Vec<_>>());
+        ranked.retain(|node| !asleep.contains_key(node));
+        // Prefer the local site, then owners.
+        let sites = write::Sites::of(replication);
+        ranked.sort_by_key(|node| (sites.is_far(node), !owners.contains(node)));
+        let everybody = ranked;
+        let mut ranked = everybody.iter().cloned();
+        let mut again = 0..AGAIN;
+        let mut asking = FuturesUnordered::new();
+        loop {
+            if let Some(node) = ranked.next() {
+                asking.push(fetch_from(replication, node, cid));
+            } else if asking.is_empty() {
+                let bytes = match stripes::fetch(replication, cid).await {
+                    Some(bytes) => bytes,
+                    // A peer counts as offline briefly while it reconnects.
+                    None if !everybody.is_empty() && again.next().is_some() => {
+                        tokio::time::sleep(HEDGE * 4).await;
+                        ranked = everybody.iter().cloned();
+                        continue;
+                    }
+                    None => from_sleepers(replication, asleep, cid).await?,
+                };
+                let keep = owners.contains(&replication.consensus.node);
+                return Some(Fetched { bytes, keep });
+            }
+            let answered = tokio::time::timeout(HEDGE, asking.next()).await;
+            if let Ok(Some(Some(bytes))) = answered {
+                let keep = owners.contains(&replication.consensus.node);
+                return Some(Fetched { bytes, keep });
+            }
+        }
+    }
+}
+
+/// The last resort: wakes the sleeping members and retries until each has replied.
+async fn from_sleepers(
+    replication: &Replication,
+    asleep: BTreeMap<NodeId, Vec<String>>,
+    cid: Cid,
+) -> Option<Bytes> {
+    let mesh = replication.consensus.link.get()?;
+    let cards = asleep.values().flatten().cloned().collect();
+    let mut left: BTreeSet<NodeId> = asleep
+        .into_keys()
+        .filter(|node| *node != replication.consensus.node)
+        .collect();
+    if left.is_empty() {
+        return None;
+    }
+    tracing::info!(%cid, "a block is needed that only nodes may have that sleep: they are woken");
+    replication.call(cards).await;
+    let asking = async {
+        while !left.is_empty() {
+            let asked = left.iter().cloned().map(|node| async move {
+                let reply = mesh
+                    .request(&node, &Request::Get(vec![cid]), REQUEST_TIMEOUT)
+                    .await;
+                (node, reply)
+            });
+            let mut answers = asked.collect::<FuturesUnordered<_>>();
+            while let Some((node, reply)) = answers.next().await {
+                let Ok(Reply::Blocks(blocks)) = reply else {
+                    continue;
+                };
+                let is_it = |(name, bytes): &(Cid, Bytes)| *name == cid && cids::verify(&cid, bytes);
+                if let Some((_, bytes)) = blocks.into_iter().find(is_it) {
+                    return Some(bytes);
+                }
+                left.remove(&node);
+            }
+            tokio::time::sleep(HEDGE * 4).await;
+        }
+        None
+    };
+    tokio::time::timeout(WAKE_TIMEOUT, asking).await.ok().flatten()
+}
+
+async fn fetch_from(replication: &Replication, node: NodeId, cid: Cid) -> Option<Bytes> {
+    let mesh = replication.consensus.link.get()?;
+    let Ok(Reply::Blocks(blocks)) = mesh
+        .request(&node, &Request::Get(vec![cid]), REQUEST_TIMEOUT)
+        .await
+    else {
+        return None;
+    };
+    let (_, bytes) = blocks.into_iter().find(|(name, _)| *name == cid)?;
+    let is_right = cids::verify(&cid, &bytes);
+    if !is_right {
+        tracing::warn!(%node, %cid, "a node gave other bytes than the block's, which are not used");
+    }
+    is_right.then_some(bytes)
+}
+
+impl Elsewhere for Replicator {
+    fn fetch(&self, cid: &Cid) -> Option<Fetched> {
+        let replication = self.replication.upgrade()?;
+        let (runtime, cid) = (self.runtime.clone(), *cid);
+        let fetching = async move {
+            if !replication.consensus.alone() {
+                return Self::fetch_one(&replication, cid).await;
+            }
+            // The last remaining member may have enough shards to rebuild the block.
+            let bytes = stripes::fetch(&replication, cid).await?;
+            Some(Fetched { bytes, keep: true })
+        };
+        // Some reads run on async threads, which require `block_in_place`.
+        if Handle::try_current().is_ok() {
+            tokio::task::block_in_place(|| runtime.block_on(fetching))
+        } else {
+            runtime.block_on(fetching)
+        }
+    }
+
+    fn replicate(&self, store: &LocalStore, batch: Lot) -> Copying {
+        let (answer, copying) = oneshot::channel();
+        let Some(replication) = self
+            .replication
+            .upgrade()
+            .filter(|replication| !replication.consensus.alone())
+        else {
+            let _ = answer.send(Ok(()));
+            return copying;
+        };
+        let store = store.clone();
+        let _within = self.runtime.enter(); // the caller may be a thread of its own
+        let tasks = replication.consensus.tasks.clone();
+        tasks.spawn(TaskKind::Core, "copies-out", async move {
+            let _ = answer.send(write::replicate(&replication, &store, &batch).await);
+        });
+        copying
+    }
+}
