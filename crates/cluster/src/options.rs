@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::LocalStore;
+use stead_block::BlockStore;
 use stead_event::NodeId;
 use stead_log::Tail;
 use stead_runtime::{Adjustable, Clock, Rng, Space, Tasks};
@@ -54,7 +54,7 @@ pub struct PeerOptions {
     /// The log's read side.
     pub tail: Tail,
     /// The block store.
-    pub store: LocalStore,
+    pub store: BlockStore,
     /// Display name.
     pub label: String,
     /// Failure domains and capacity. Changes are published to the cluster.

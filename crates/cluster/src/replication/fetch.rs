@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::LocalStore;
+use stead_block::BlockStore;
 use stead_event::{Cid, NodeId};
 use stead_runtime::{Adjustable, blocking};
 use tokio::time::Instant;
@@ -27,7 +27,7 @@ const GATHER: usize = 100_000;
 /// know that entry, or its listing would be incomplete.
 pub(crate) async fn fetch_all(
     replication: &Replication,
-    (store, options): (&LocalStore, &Adjustable<RepairOptions>),
+    (store, options): (&BlockStore, &Adjustable<RepairOptions>),
     from: &NodeId,
     membership: Option<(u64, u64)>,
 ) -> io::Result<u64> {
@@ -54,7 +54,7 @@ pub(crate) async fn fetch_all(
 /// Lists missing replicas that `from` stores, and advances the cursor `after`.
 async fn missing(
     replication: &Replication,
-    store: &LocalStore,
+    store: &BlockStore,
     (from, membership): (&NodeId, Option<(u64, u64)>),
     after: &mut Option<Cid>,
 ) -> io::Result<BTreeSet<Cid>> {
@@ -83,7 +83,7 @@ async fn missing(
 /// since.
 async fn skip_garbage(
     replication: &Replication,
-    store: &LocalStore,
+    store: &BlockStore,
     from: &NodeId,
     missing: &mut BTreeSet<Cid>,
 ) -> BTreeMap<Cid, Duration> {
@@ -109,7 +109,7 @@ async fn skip_garbage(
 
 async fn fetch_these(
     replication: &Replication,
-    (store, options): (&LocalStore, &Adjustable<RepairOptions>),
+    (store, options): (&BlockStore, &Adjustable<RepairOptions>),
     from: &NodeId,
     (missing, ages): (BTreeSet<Cid>, BTreeMap<Cid, Duration>),
 ) -> io::Result<u64> {
@@ -133,7 +133,7 @@ async fn fetch_these(
 struct Fetching<'a> {
     replication: &'a Replication,
     mesh: Arc<Mesh>,
-    store: &'a LocalStore,
+    store: &'a BlockStore,
     options: &'a Adjustable<RepairOptions>,
     from: &'a NodeId,
     /// Blocks not yet requested.

@@ -3,7 +3,7 @@
 use super::{Replication, send};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use stead_block::LocalStore;
+use stead_block::BlockStore;
 use stead_event::{Cid, NodeId};
 
 /// Repair finds the replicas beyond this limit.
@@ -56,7 +56,7 @@ impl HintedHandoff {
 }
 
 /// Delivers hints to reachable nodes.
-pub(super) async fn settle(replication: &Replication, store: &LocalStore) {
+pub(super) async fn settle(replication: &Replication, store: &BlockStore) {
     let asleep = replication.consensus.resting();
     for (node, names) in replication.hints.take() {
         if !super::others(replication).contains(&node) {

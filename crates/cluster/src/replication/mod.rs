@@ -56,8 +56,9 @@ impl Replication {
 
     /// Attaches to the block store and starts the repair task.
     pub(crate) fn start(self: &Arc<Self>, options: &PeerOptions) {
-        let replicator = replicator::Replicator::new(Arc::downgrade(self), tokio::runtime::Handle::current());
-        options.store.set_elsewhere(Arc::new(replicator));
+        let replicator =
+            replicator::MeshReplicator::new(Arc::downgrade(self), tokio::runtime::Handle::current());
+        options.store.set_replicator(Arc::new(replicator));
         let repair = repair::run(
             Arc::downgrade(self),
             options.store.clone(),

@@ -7,7 +7,7 @@ use crate::placement::{PlacementEpoch, ReplicationPolicy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use stead_block::LocalStore;
+use stead_block::BlockStore;
 use stead_event::NodeId;
 use stead_placement::rules;
 use stead_runtime::{Adjustable, blocking};
@@ -20,7 +20,7 @@ const CUT_OFF: Duration = Duration::from_secs(5);
 
 /// The state of the repair task.
 struct Repair {
-    store: LocalStore,
+    store: BlockStore,
     options: Adjustable<RepairOptions>,
     wants: Option<Arc<dyn ReplicationPolicy>>,
     /// Peers compared since the last change.
@@ -44,7 +44,7 @@ struct Repair {
 /// Runs until the node stops.
 pub(crate) async fn run(
     replication: Weak<Replication>,
-    store: LocalStore,
+    store: BlockStore,
     options: Adjustable<RepairOptions>,
     wants: Option<Arc<dyn ReplicationPolicy>>,
 ) {
@@ -219,7 +219,7 @@ impl Repair {
 
     async fn trim(&mut self, replication: &Arc<Replication>) {
         let epoch = replication.epoch();
-        match surplus::give_up(replication, &self.store, self.options.get().surplus_after).await {
+        match surplus::evict(replication, &self.store, self.options.get().surplus_after).await {
             Ok(given) => {
                 self.trimmed = Some((epoch.number, Instant::now()));
                 if given > 0 {

@@ -8,7 +8,7 @@ use futures::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;
 use std::time::Duration;
-use stead_block::{Copying, Elsewhere, Fetched, LocalStore, Lot};
+use stead_block::{Batch, BlockStore, Copying, Fetched, Replicator};
 use stead_event::{Cid, NodeId, cids};
 use stead_runtime::TaskKind;
 use tokio::runtime::Handle;
@@ -25,12 +25,12 @@ const HEDGE: Duration = Duration::from_millis(250);
 ///
 /// A remote read blocks a thread but cannot deadlock. It needs no other local pool thread, and peers serve it on
 /// [`super::RPC_THREADS`], which never wait for another node.
-pub(crate) struct Replicator {
+pub(crate) struct MeshReplicator {
     replication: Weak<Replication>,
     runtime: Handle,
 }
 
-impl Replicator {
+impl MeshReplicator {
     pub fn new(replication: Weak<Replication>, runtime: Handle) -> Self {
         Self { replication, runtime }
     }
@@ -142,7 +142,7 @@ async fn fetch_from(replication: &Replication, node: NodeId, cid: Cid) -> Option
     is_right.then_some(bytes)
 }
 
-impl Elsewhere for Replicator {
+impl Replicator for MeshReplicator {
     fn fetch(&self, cid: &Cid) -> Option<Fetched> {
         let replication = self.replication.upgrade()?;
         let (runtime, cid) = (self.runtime.clone(), *cid);
@@ -162,7 +162,7 @@ impl Elsewhere for Replicator {
         }
     }
 
-    fn replicate(&self, store: &LocalStore, batch: Lot) -> Copying {
+    fn replicate(&self, store: &BlockStore, batch: Batch) -> Copying {
         let (answer, copying) = oneshot::channel();
         let Some(replication) = self
             .replication

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::time::Duration;
 use stead_block::stripe::Stripe;
-use stead_block::{BlockError, LocalStore};
+use stead_block::{BlockError, BlockStore};
 use stead_event::{Cid, NodeId, cids};
 use stead_placement::rules;
 use stead_runtime::blocking;
@@ -68,7 +68,7 @@ pub(super) fn are_met(stripes: &[(Cid, Stripe)], have: &BTreeMap<NodeId, BTreeSe
 /// Sends the shards of offline owners to other peers, round-robin. `have` tracks the delivered shards.
 pub(super) async fn hand_over(
     replication: &Replication,
-    store: &LocalStore,
+    store: &BlockStore,
     stripes: &[(Cid, Stripe)],
     have: &mut BTreeMap<NodeId, BTreeSet<Cid>>,
     away: &BTreeSet<NodeId>,
@@ -128,13 +128,13 @@ fn prefix(cid: &Cid) -> Option<u64> {
 }
 
 impl StripeIndex {
-    fn get(&self, store: &LocalStore, piece: &Cid) -> Option<(Cid, Stripe)> {
+    fn get(&self, store: &BlockStore, piece: &Cid) -> Option<(Cid, Stripe)> {
         let cid = *self.found.lock().stripes.get(&prefix(piece)?)?;
         read(store, cid).filter(|(_, stripe)| stripe.pieces().any(|(_, cid)| cid == *piece))
     }
 
     /// Scans for new descriptors, which every node stores. Blocking; concurrent callers share one scan.
-    fn search(&self, store: &LocalStore) -> Result<(), BlockError> {
+    fn search(&self, store: &BlockStore) -> Result<(), BlockError> {
         let mut searched = self.searched.lock();
         if searched.is_some_and(|at| at.elapsed() < SEARCH_EVERY) {
             return Ok(());
@@ -159,8 +159,8 @@ impl StripeIndex {
     }
 }
 
-fn read(store: &LocalStore, cid: Cid) -> Option<(Cid, Stripe)> {
-    let bytes = store.read_here(&cid).ok()?;
+fn read(store: &BlockStore, cid: Cid) -> Option<(Cid, Stripe)> {
+    let bytes = store.read_local(&cid).ok()?;
     Stripe::read(&cid, &bytes).map(|stripe| (cid, stripe))
 }
 
@@ -189,14 +189,14 @@ pub(super) async fn fetch(replication: &Replication, wanted: Cid) -> Option<Byte
 /// Collects enough shards to decode: locally, then from their owners, then from any peer.
 async fn others_of(
     replication: &Replication,
-    store: &LocalStore,
+    store: &BlockStore,
     (cid, stripe): &(Cid, Stripe),
     wanted: &Cid,
 ) -> Vec<(usize, Bytes)> {
     let mut missing: BTreeMap<Cid, usize> = BTreeMap::new();
     let mut pieces: Vec<(usize, Bytes)> = Vec::new();
     for (number, piece) in stripe.pieces().filter(|(_, piece)| piece != wanted) {
-        match store.read_here(&piece) {
+        match store.read_local(&piece) {
             Ok(bytes) => pieces.push((number, bytes)),
             Err(_) => drop(missing.insert(piece, number)),
         }
@@ -274,7 +274,7 @@ async fn get(replication: &Replication, node: &NodeId, mut names: Vec<Cid>) -> V
 /// Rebuilds this node's missing shards. Returns the numbers of successes and failures.
 pub(super) async fn rebuild(
     replication: &Replication,
-    store: &LocalStore,
+    store: &BlockStore,
     bytes_per_second: u64,
 ) -> io::Result<(u64, u64)> {
     let epoch = replication.epoch();

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::{BlockError, GivenUp, LocalStore, Store};
+use stead_block::{BlockError, BlockStore, Evicted, Store};
 use stead_event::{Cid, NodeId, cids};
 use stead_placement::rules;
 use stead_runtime::blocking;
@@ -15,9 +15,9 @@ use stead_runtime::blocking;
 const NAMES: usize = 256;
 
 /// Evicts old surplus replicas that are durable on every owner. Returns their count.
-pub(super) async fn give_up(
+pub(super) async fn evict(
     replication: &Arc<Replication>,
-    store: &LocalStore,
+    store: &BlockStore,
     older: Duration,
 ) -> io::Result<u64> {
     let (mut after, mut given) = (None, 0);
@@ -27,13 +27,13 @@ pub(super) async fn give_up(
             return Ok(given);
         };
         after = Some(*last);
-        given += give_up_some(replication, store, older, names).await?;
+        given += evict_some(replication, store, older, names).await?;
     }
 }
 
-async fn give_up_some(
+async fn evict_some(
     replication: &Arc<Replication>,
-    store: &LocalStore,
+    store: &BlockStore,
     older: Duration,
     names: Vec<Cid>,
 ) -> io::Result<u64> {
@@ -63,9 +63,9 @@ async fn give_up_some(
         // a new record. A crash in between leaves an extra replica.
         let given = shared.with_epoch(|now| {
             // The epoch must be unchanged since the owners were asked.
-            rules::may_give_up(epoch.number, now.number).then(|| store.give_up(&sure))
+            rules::may_give_up(epoch.number, now.number).then(|| store.evict(&sure))
         });
-        given.transpose()?.map_or(Ok(0), GivenUp::settle)
+        given.transpose()?.map_or(Ok(0), Evicted::settle)
     });
     given.await.map_err(io::Error::other)
 }
@@ -99,7 +99,7 @@ async fn held_by_all(replication: &Replication, owners: HashMap<Cid, Vec<NodeId>
 /// Confirms the blocks that this node owns and stores durably.
 pub(crate) async fn promise(
     replication: &Arc<Replication>,
-    store: &LocalStore,
+    store: &BlockStore,
     names: Vec<Cid>,
 ) -> Result<Vec<Cid>, BlockError> {
     let (replication, store) = (replication.clone(), store.clone());
@@ -107,7 +107,7 @@ pub(crate) async fn promise(
         // Read each block, because a corrupt replica must not count.
         let whole: Vec<Cid> = names
             .into_iter()
-            .filter(|cid| store.read_here(cid).is_ok())
+            .filter(|cid| store.read_local(cid).is_ok())
             .collect();
         store.sync()?;
         Ok(replication.with_epoch(|epoch| {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
-use stead_block::{Block, BlockError, LocalStore};
+use stead_block::{Block, BlockError, BlockStore};
 use stead_event::{Cid, NodeId, cids};
 use stead_runtime::{Threads, blocking};
 
@@ -29,7 +29,7 @@ pub(crate) fn others(replication: &Replication) -> Vec<NodeId> {
 /// Stores blocks durably on a peer. Returns the number skipped because they are unreadable locally.
 pub(crate) async fn send(
     replication: &Replication,
-    store: &LocalStore,
+    store: &BlockStore,
     node: &NodeId,
     names: &[Cid],
 ) -> io::Result<usize> {
@@ -50,11 +50,11 @@ pub(crate) async fn send(
 }
 
 /// Reads about [`SEND_BYTES`] of blocks, skipping unreadable ones. Also returns the remaining CIDs.
-pub(crate) fn read_some(store: &LocalStore, mut names: Vec<Cid>) -> (Vec<(Cid, Bytes)>, Vec<Cid>) {
+pub(crate) fn read_some(store: &BlockStore, mut names: Vec<Cid>) -> (Vec<(Cid, Bytes)>, Vec<Cid>) {
     let (mut blocks, mut bytes, mut taken) = (Vec::new(), 0, 0);
     for cid in &names {
         taken += 1;
-        if let Ok(block) = store.read_here(cid) {
+        if let Ok(block) = store.read_local(cid) {
             bytes += block.len();
             blocks.push((*cid, block));
         }
@@ -67,7 +67,7 @@ pub(crate) fn read_some(store: &LocalStore, mut names: Vec<Cid>) -> (Vec<(Cid, B
 }
 
 /// Like [`store_verified`], but a hash mismatch is an error.
-pub(crate) fn keep(store: &LocalStore, blocks: Vec<(Cid, Bytes)>) -> Result<(), BlockError> {
+pub(crate) fn keep(store: &BlockStore, blocks: Vec<(Cid, Bytes)>) -> Result<(), BlockError> {
     match store_verified(store, blocks, &BTreeMap::new())?.first() {
         Some(wrong) => Err(BlockError::Mismatch(*wrong)),
         None => Ok(()),
@@ -77,11 +77,11 @@ pub(crate) fn keep(store: &LocalStore, blocks: Vec<(Cid, Bytes)>) -> Result<(), 
 /// Durably stores the blocks that match their CIDs, and returns the other CIDs. A block without an entry in `ages`
 /// counts as new even if it existed, because an event is about to reference it.
 pub(crate) fn store_verified(
-    store: &LocalStore,
+    store: &BlockStore,
     blocks: Vec<(Cid, Bytes)>,
     ages: &BTreeMap<Cid, Duration>,
 ) -> Result<Vec<Cid>, BlockError> {
-    let mut writer = store.writer_here();
+    let mut writer = store.local_writer();
     let mut wrong = Vec::new();
     for (cid, bytes) in blocks {
         if !cids::verify(&cid, &bytes) {
@@ -106,7 +106,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (packs, state) = (dir.path().join("blocks"), dir.path().join("state"));
         let space = Space::new(dir.path(), 0);
-        let store = LocalStore::open(&packs, &state, LocalOptions::default(), space).expect("opens");
+        let store = BlockStore::open(&packs, &state, LocalOptions::default(), space).expect("opens");
         let [first, wrong, last] = [&b"first"[..], b"wrong", b"last"].map(cids::raw);
         let sent = || {
             vec![

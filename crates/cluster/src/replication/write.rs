@@ -7,7 +7,7 @@
 use super::{Replication, others, send, stripes};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
-use stead_block::{BlockError, LocalStore, Lot, Quorum};
+use stead_block::{Batch, BlockError, BlockStore, Quorum};
 use stead_event::{Cid, NodeId};
 use stead_placement::rules::{Need, When};
 use stead_runtime::TaskKind;
@@ -63,7 +63,7 @@ fn when(quorum: Quorum) -> When {
 
 /// The quorum state of a batch.
 struct Waiting<'a> {
-    batch: &'a Lot,
+    batch: &'a Batch,
     needs: HashMap<Cid, Need>,
     sites: Sites,
     /// The blocks that each peer acknowledged.
@@ -97,7 +97,7 @@ impl Sites {
 }
 
 impl<'a> Waiting<'a> {
-    fn new(replication: &Replication, batch: &'a Lot) -> (Self, BTreeMap<NodeId, Vec<Cid>>) {
+    fn new(replication: &Replication, batch: &'a Batch) -> (Self, BTreeMap<NodeId, Vec<Cid>>) {
         let epoch = replication.epoch();
         let sites = Sites::of(replication);
         let elsewhere = others(replication).iter().any(|node| sites.is_far(node));
@@ -151,7 +151,7 @@ impl<'a> Waiting<'a> {
     }
 
     /// Stores a temporary replica of blocks whose only other owner is offline.
-    async fn stand_in(&mut self, replication: &Replication, store: &LocalStore, away: &BTreeSet<NodeId>) {
+    async fn stand_in(&mut self, replication: &Replication, store: &BlockStore, away: &BTreeSet<NodeId>) {
         let alone = self.needs.iter().filter(|(_, need)| need.is_alone());
         let alone: Vec<Cid> = alone.map(|(cid, _)| *cid).collect();
         if alone.is_empty() {
@@ -184,8 +184,8 @@ impl<'a> Waiting<'a> {
 /// Sends blocks to their owners and waits for the quorum.
 pub(super) async fn replicate(
     replication: &Arc<Replication>,
-    store: &LocalStore,
-    batch: &Lot,
+    store: &BlockStore,
+    batch: &Batch,
 ) -> Result<(), BlockError> {
     let _slot = replication.queues.1.acquire().await;
     let (mut waiting, batches) = Waiting::new(replication, batch);
@@ -216,7 +216,7 @@ pub(super) async fn replicate(
 /// Starts a transfer in a task. A failure becomes a hint.
 fn begin(
     replication: &Arc<Replication>,
-    store: &LocalStore,
+    store: &BlockStore,
     node: NodeId,
     names: Vec<Cid>,
     answer: mpsc::Sender<(NodeId, Option<Vec<Cid>>)>,
