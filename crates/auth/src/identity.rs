@@ -1,15 +1,21 @@
 //! Who asks: an access key's identity, what it may do, and the bounded cache of unsealed secrets.
 
+mod caller;
+
+pub use caller::{Caller, Conditions, via};
+
 use crate::access::{ADMINISTRATOR, ANONYMOUS, ANONYMOUS_ID};
 use crate::{ObjectError, SecretBox};
+use caller::Origin;
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use stead_codes::Code;
 use stead_event::body::Scope;
-use stead_event::{Position, Principal, Tenant, Via};
+use stead_event::{Position, Principal, Tenant};
 use stead_view::Views;
+use subtle::ConstantTimeEq;
 
 /// Someone who may ask for something.
 pub struct Identity {
@@ -27,6 +33,8 @@ pub struct Identity {
     /// The scope of its access key, of which a token may have taken away.
     key_scope: Scope,
     secret: String,
+    tenant: Option<Tenant>,
+    origin: Origin,
 }
 
 /// How somebody comes to be known.
@@ -60,6 +68,8 @@ impl Identity {
             user: String::new(),
             key_scope: Scope::default(),
             secret: String::new(),
+            tenant: None,
+            origin: Origin::default(),
         })
     }
 
@@ -74,6 +84,8 @@ impl Identity {
             user: String::new(),
             key_scope: Scope::default(),
             secret: String::new(),
+            tenant: None,
+            origin: Origin::default(),
         })
     }
 
@@ -120,14 +132,37 @@ impl Identity {
     pub(crate) fn narrowed(&self, name: &str, scope: Scope) -> Arc<Self> {
         Arc::new(Self {
             principal: Principal(name.to_owned()),
+            scope,
+            ..self.with_origin(Origin::default())
+        })
+    }
+
+    fn with_origin(&self, origin: Origin) -> Self {
+        Self {
+            principal: self.principal.clone(),
             access_key: self.access_key.clone(),
             canonical_id: self.canonical_id.clone(),
-            scope,
+            scope: self.scope.clone(),
             kind: self.kind,
             user: self.user.clone(),
             key_scope: self.key_scope.clone(),
             secret: self.secret.clone(),
-        })
+            tenant: self.tenant.clone(),
+            origin,
+        }
+    }
+
+    /// The tenant that authenticated it. The node's owner and anonymous callers belong to no tenant.
+    pub fn tenant(&self) -> Option<&Tenant> {
+        self.tenant.as_ref()
+    }
+
+    /// Refuses an identity of another tenant.
+    pub fn check_tenant(&self, tenant: &Tenant) -> Result<(), ObjectError> {
+        match self.tenant() {
+            Some(own) if own != tenant => Err(self.denied("access tenant", tenant.as_str())),
+            _ => Ok(()),
+        }
     }
 
     /// The secret that it signs with.
@@ -195,7 +230,7 @@ impl Identity {
         }
     }
 
-    fn denied(&self, what: &str, on: &str) -> ObjectError {
+    pub(crate) fn denied(&self, what: &str, on: &str) -> ObjectError {
         ObjectError::Denied {
             who: self.principal.0.clone(),
             what: what.to_owned(),
@@ -217,23 +252,9 @@ impl Identity {
             user: id.to_owned(),
             key_scope: Scope::default(),
             secret: String::new(),
+            tenant: None,
+            origin: Origin::default(),
         })
-    }
-}
-
-/// Who asks for a change, and through what.
-#[derive(Clone, Debug)]
-pub struct Caller {
-    /// Who.
-    pub identity: Arc<Identity>,
-    /// Through what; goes into the event.
-    pub via: Via,
-}
-
-impl Caller {
-    /// Who, through what.
-    pub fn new(identity: Arc<Identity>, via: Via) -> Self {
-        Self { identity, via }
     }
 }
 
@@ -275,6 +296,7 @@ const CACHED: usize = 1024;
 /// whenever the system tenant's log, which has the keys, moves on: a revocation takes effect with the next
 /// request.
 pub struct Credentials {
+    tenant: Tenant,
     views: Views,
     pub(crate) secrets: SecretBox,
     cache: RwLock<Cache>,
@@ -292,7 +314,30 @@ impl Credentials {
         Self {
             views,
             secrets,
+            tenant: Tenant::main(),
             cache: RwLock::default(),
+        }
+    }
+
+    /// Issues identities for `tenant` instead of the main tenant.
+    #[must_use]
+    pub fn for_tenant(self, tenant: Tenant) -> Self {
+        Self {
+            tenant,
+            cache: RwLock::default(),
+            ..self
+        }
+    }
+
+    /// Verifies an access key and its secret. An unknown key and a wrong secret give the same error.
+    pub fn verify(&self, access_key: &str, secret: &str) -> Result<Arc<Identity>, ObjectError> {
+        match self.find(access_key) {
+            Ok(identity) if bool::from(identity.secret.as_bytes().ct_eq(secret.as_bytes())) => Ok(identity),
+            Ok(_) | Err(CredentialError::Unknown(_)) => {
+                Err(Identity::anonymous().denied("authenticate with", "this access key and secret"))
+            }
+            Err(CredentialError::View(error)) => Err((*error).into()),
+            Err(error) => Err(ObjectError::Internal(error.to_string())),
         }
     }
 
@@ -344,6 +389,8 @@ impl Credentials {
             scope: record.scope,
             kind: Kind::Signed,
             secret,
+            tenant: Some(self.tenant.clone()),
+            origin: Origin::default(),
         })
     }
 }

@@ -108,7 +108,8 @@ struct Inner {
 impl ReadContext {
     /// From its components.
     pub fn new(parts: Parts) -> Self {
-        let credentials = Credentials::new(parts.views.clone(), parts.secrets.clone());
+        let credentials =
+            Credentials::new(parts.views.clone(), parts.secrets.clone()).for_tenant(parts.tenant.clone());
         let access = Access::new(parts.views.clone(), parts.clock.clone());
         Self(Arc::new(Inner {
             parts,

@@ -1,4 +1,4 @@
-//! The first log position that an access key may read history from.
+//! Authorization of history, which only a bucket's owner may read, and a scoped key only from its creation on.
 //!
 //! Keys and objects are in different logs, and timestamps cannot order them reliably. The `key.created` event of a
 //! scoped key is therefore preceded, in the same append, by an `ext` event that records the data log's position.
@@ -6,8 +6,10 @@
 use crate::{ObjectError, ReadContext};
 use ipld_core::ipld::Ipld;
 use stead_auth::Identity;
+use stead_auth::access::{Action, Ask, Object};
 use stead_event::body::{Ext, Scope};
 use stead_event::{Body, Position, Tenant};
+use stead_view::ObjectRecord;
 
 const OWNER: &str = "access";
 const FIELD: &str = "history_start";
@@ -29,7 +31,69 @@ fn recorded_start(body: &Body) -> Option<Position> {
     }
 }
 
+fn before_key(ask: &Ask<'_>) -> ObjectError {
+    ObjectError::Denied {
+        who: ask.who.principal.0.clone(),
+        what: "read history older than its access key in".into(),
+        on: ask.bucket.to_owned(),
+    }
+}
+
 impl ReadContext {
+    /// Authorizes access to the history of a bucket or key. `ask` names the versioned action.
+    pub fn authorize_history(&self, ask: &Ask<'_>) -> Result<(), ObjectError> {
+        self.check_caller(ask.who)?;
+        let access = self.access();
+        access.check_owner(ask.who, ask.bucket)?;
+        // The administrator may read the history of a deleted bucket, which has no policy.
+        if access.bucket(ask.bucket)?.is_some() {
+            access.check_not_denied(ask)?;
+            // History includes the present, so a Deny of the unversioned action applies too.
+            let action = ask.key.map_or(Action::ListBucket, |_| Action::GetObject);
+            access.check_not_denied(&Ask { action, ..*ask })?;
+        }
+        Ok(())
+    }
+
+    /// Authorizes learning which objects existed at a position.
+    pub(crate) fn authorize_position(&self, ask: &Ask<'_>, at: Position) -> Result<(), ObjectError> {
+        self.authorize_history(ask)?;
+        self.check_same_bucket(ask, at)?;
+        if at < self.history_start(ask.who)?.saturating_sub(1) {
+            return Err(before_key(ask));
+        }
+        Ok(())
+    }
+
+    /// Authorizes reading a past state, under the current policy. `ask` names the unversioned action.
+    pub fn authorize_past_state(&self, ask: &Ask<'_>, record: &ObjectRecord) -> Result<(), ObjectError> {
+        self.check_caller(ask.who)?;
+        let access = self.access();
+        access.check_owner(ask.who, ask.bucket)?;
+        self.check_same_bucket(ask, record.seq)?;
+        let removed = record.superseded.map_or(record.seq, |(position, _)| position);
+        if !record.listed && removed < self.history_start(ask.who)? {
+            return Err(before_key(ask));
+        }
+        if access.bucket(ask.bucket)?.is_none() {
+            return Ok(());
+        }
+        let ask = Ask {
+            object: Object::There(record),
+            ..*ask
+        };
+        access.check(&ask)?;
+        access.check_not_denied(&ask.version(Some(record.version_id())))
+    }
+
+    /// An earlier bucket of the same name may have had another owner.
+    fn check_same_bucket(&self, ask: &Ask<'_>, at: Position) -> Result<(), ObjectError> {
+        if !ask.who.is_administrator() && at < self.access().existing(ask.bucket)?.record.id {
+            return Err(ObjectError::NoSuchBucket(ask.bucket.to_owned()));
+        }
+        Ok(())
+    }
+
     /// The first position written after a scoped key was created; 0 for a key without a scope.
     pub fn history_start(&self, who: &Identity) -> Result<Position, ObjectError> {
         if *who.key_scope() == Scope::default() {

@@ -2,7 +2,11 @@
 //!
 //! [`Objects`] turns request bodies into blocks and events, and [`Reader`] turns them back. Lengths and checksums are
 //! verified before the append, an acknowledged write is durable, and the [`transfer`] budget bounds buffer memory.
+//!
+//! Every method that takes a caller authorizes it. The views, store and log of a context are unchecked: they are for
+//! implementing services, and a gateway should not serve from them.
 
+mod authorize;
 pub mod context;
 pub mod fence;
 mod guard;

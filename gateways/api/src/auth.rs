@@ -40,7 +40,10 @@ pub(crate) fn caller(
     } else {
         (signed(request, context, keys)?, None)
     };
-    Ok((Caller::new(identity, via), until))
+    Ok((
+        Caller::for_request(&identity, via, crate::permit::conditions(request)),
+        until,
+    ))
 }
 
 /// The token of a request: in its header, or for reading in its URL, where a header cannot be set.

@@ -9,9 +9,9 @@ use axum::{Extension, Json};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
-use stead_gateway::ObjectError;
-use stead_gateway::objects::check_kept;
-use stead_view::{ListQuery, Names, ObjectRecord, VersionQuery};
+use stead_gateway::objects::Reader;
+use stead_gateway::{Caller, Identity};
+use stead_view::{ListQuery, ObjectRecord, VersionQuery};
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct List {
@@ -33,23 +33,13 @@ pub(crate) struct List {
 /// `GET /api/v1/objects/{bucket}?prefix=&delimiter=&cursor=&limit=&at=&versions=`
 pub(crate) async fn list(
     State(shared): State<Arc<Shared>>,
+    Extension(caller): Extension<Caller>,
     Extension(may): Extension<May>,
     Path(bucket): Path<String>,
     Query(query): Query<List>,
 ) -> Result<Json<wire::Listing>, ApiError> {
     let at = position(&shared, query.at.as_deref())?;
     may.snapshot(&bucket, at)?;
-    let names = shared.context().views.names()?;
-    if let Some(at) = at {
-        check_kept(&names, at, &format!("the listing of {bucket}"))?;
-    }
-    let known = match at {
-        Some(at) => names.bucket_at(&bucket, at)?,
-        None => names.bucket(&bucket)?,
-    };
-    if known.is_none() {
-        return Err(ObjectError::NoSuchBucket(bucket).into());
-    }
     let every = query.versions.as_deref().is_some_and(truth);
     if every && at.is_some() {
         return Err(ApiError::invalid(
@@ -67,8 +57,8 @@ pub(crate) async fn list(
         item
     };
     Ok(Json(match every {
-        true => versions(&names, &bucket, query, &item)?,
-        false => objects(&names, &bucket, query, at, &item)?,
+        true => versions(&shared.reader, &caller.identity, &bucket, query, &item)?,
+        false => objects(&shared.reader, &caller.identity, &bucket, query, at, &item)?,
     }))
 }
 
@@ -81,7 +71,8 @@ pub(crate) fn truth(flag: &str) -> bool {
 }
 
 fn objects(
-    names: &Names,
+    reader: &Reader,
+    who: &Identity,
     bucket: &str,
     query: List,
     at: Option<u64>,
@@ -93,20 +84,26 @@ fn objects(
         delimiter: query.delimiter.filter(|delimiter| !delimiter.is_empty()),
         max: paging::limit(query.limit),
     };
-    let page = match at {
-        Some(at) => names.list_at(bucket, &wanted, at)?,
-        None => names.list(bucket, &wanted)?,
+    let (page, position) = match at {
+        Some(at) => (reader.list_at(who, bucket, &wanted, at)?, at),
+        None => reader.list(who, bucket, &wanted)?,
     };
     let items = page.objects.iter();
     Ok(wire::Listing {
         items: items.map(|(key, record)| item(key, record)).collect(),
         prefixes: page.prefixes,
         next: page.next.map(|last| paging::cursor(&last)),
-        position: at.map_or_else(|| names.position(), Ok)?,
+        position,
     })
 }
 
-fn versions(names: &Names, bucket: &str, query: List, item: Describe<'_>) -> Result<wire::Listing, ApiError> {
+fn versions(
+    reader: &Reader,
+    who: &Identity,
+    bucket: &str,
+    query: List,
+    item: Describe<'_>,
+) -> Result<wire::Listing, ApiError> {
     let (key, version) = match paging::place::<(String, Option<String>)>(query.cursor.as_deref())? {
         Some((key, version)) => (Some(key), version),
         None => (None, None),
@@ -118,7 +115,7 @@ fn versions(names: &Names, bucket: &str, query: List, item: Describe<'_>) -> Res
         delimiter: query.delimiter.filter(|delimiter| !delimiter.is_empty()),
         max: paging::limit(query.limit),
     };
-    let page = names.list_versions(bucket, &wanted)?;
+    let (page, position) = reader.list_versions(who, bucket, &wanted)?;
     let items = page.versions.iter();
     Ok(wire::Listing {
         items: items
@@ -129,6 +126,6 @@ fn versions(names: &Names, bucket: &str, query: List, item: Describe<'_>) -> Res
             .collect(),
         prefixes: page.prefixes,
         next: page.next.map(|last| paging::cursor(&last)),
-        position: names.position()?,
+        position,
     })
 }

@@ -16,11 +16,12 @@ use crate::listing::truth;
 use http::Method;
 use http::request::Parts;
 use percent_encoding::percent_decode_str;
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use stead_event::Position;
 use stead_gateway::access::policy::{Key, Values};
-use stead_gateway::access::{Action, Ask, Object};
+use stead_gateway::access::{Action, Ask, Object, Requirement};
+use stead_gateway::identity::Conditions;
+use stead_gateway::objects::{Reader, Snapshot};
 use stead_gateway::{Caller, Identity, ObjectError, ReadContext};
 use stead_view::ObjectRecord;
 
@@ -108,6 +109,8 @@ pub(crate) struct May {
     who: Arc<Identity>,
     known: Arc<Known>,
     until: Option<Until>,
+    /// The log position when the request arrived.
+    pub(crate) started: Snapshot,
     key_start: OnceLock<Position>,
 }
 
@@ -116,6 +119,7 @@ impl May {
     pub(crate) fn new(context: &ReadContext, caller: &Caller, until: Option<Until>, request: &Parts) -> Self {
         Self {
             until,
+            started: Reader::new(context.clone()).snapshot(),
             key_start: OnceLock::new(),
             context: context.clone(),
             who: caller.identity.clone(),
@@ -130,9 +134,14 @@ impl May {
         }
     }
 
+    /// Refuses before the handler does any work. The service accepts the permit.
+    fn permit(&self, ask: &Ask<'_>) -> Result<(), ApiError> {
+        Ok(self.context.access().permit(ask, Requirement::Allowed)?)
+    }
+
     /// Something with a bucket.
     pub(crate) fn bucket(&self, action: Action, bucket: &str) -> Result<(), ApiError> {
-        Ok(self.context.access().check(&self.ask(action, bucket, None))?)
+        self.permit(&self.ask(action, bucket, None))
     }
 
     /// Something with an object, or with the version of it that is named.
@@ -144,7 +153,7 @@ impl May {
         version: Option<&str>,
     ) -> Result<(), ApiError> {
         let ask = self.ask(action, bucket, Some(key)).version(version);
-        Ok(self.context.access().check(&ask)?)
+        self.permit(&ask)
     }
 
     /// To read an object that was looked up already.
@@ -168,7 +177,7 @@ impl May {
             upload: Some(upload),
             ..self.ask(action, bucket, Some(key))
         };
-        Ok(self.context.access().check(&ask)?)
+        self.permit(&ask)
     }
 
     /// Authorizes listing a prefix, now or in the past.
@@ -189,16 +198,7 @@ impl May {
 
     /// To look into the past of a bucket, of which `action` reads.
     pub(crate) fn past(&self, action: Action, bucket: &str, key: Option<&str>) -> Result<(), ApiError> {
-        let access = self.context.access();
-        access.check_owner(&self.who, bucket)?;
-        // The administrator also sees what was in a bucket that is gone, and whose policy is gone with it.
-        if access.bucket(bucket)?.is_some() {
-            access.check_not_denied(&self.ask(action, bucket, key))?;
-            // History includes the present, so a Deny of the unversioned action applies too.
-            let unversioned = key.map_or(Action::ListBucket, |_| Action::GetObject);
-            access.check_not_denied(&self.ask(unversioned, bucket, key))?;
-        }
-        Ok(())
+        Ok(self.context.authorize_history(&self.ask(action, bucket, key))?)
     }
 
     /// Where the past of a bucket begins for the caller: what was there before under the same name was
@@ -243,13 +243,23 @@ fn value(query: &str, name: &str) -> Option<String> {
     )
 }
 
-/// What a condition may ask of the request.
+/// The transport and condition keys of a request.
+pub(crate) fn conditions(request: &Parts) -> Conditions {
+    let header = |(key, name): (&'static str, &str)| {
+        let value = request.headers.get(name)?;
+        Some((key, String::from_utf8_lossy(value.as_bytes()).into_owned()))
+    };
+    let keys = [("aws:UserAgent", "user-agent"), ("aws:Referer", "referer")];
+    Conditions {
+        secure: stead_gateway::listen::is_secure(&request.headers),
+        keys: keys.into_iter().filter_map(header).collect(),
+    }
+}
+
+/// The caller's condition keys, and the parameters of a listing.
 #[derive(Clone)]
 struct Known {
-    remote: Option<String>,
-    secure: bool,
-    agent: Option<String>,
-    referer: Option<String>,
+    who: Arc<Identity>,
     prefix: Option<String>,
     delimiter: Option<String>,
     limit: Option<String>,
@@ -257,22 +267,11 @@ struct Known {
 
 impl Known {
     fn of(caller: &Caller, request: &Parts) -> Self {
-        let header = |name: &str| {
-            let value = request.headers.get(name)?;
-            Some(String::from_utf8_lossy(value.as_bytes()).into_owned())
-        };
         // Other endpoints ignore the listing parameters, so these must not satisfy a condition there.
         let lists = request.uri.path().starts_with("/api/v1/objects/");
         let query = request.uri.query().filter(|_| lists).unwrap_or_default();
-        let remote = || {
-            let remote: SocketAddr = caller.via.remote.as_ref()?.parse().ok()?;
-            Some(remote.ip().to_canonical().to_string())
-        };
         Self {
-            remote: remote(),
-            secure: stead_gateway::listen::is_secure(&request.headers),
-            agent: header("user-agent"),
-            referer: header("referer"),
+            who: caller.identity.clone(),
             prefix: value(query, "prefix"),
             delimiter: value(query, "delimiter"),
             limit: value(query, "limit"),
@@ -283,14 +282,10 @@ impl Known {
 impl Values for Known {
     fn get(&self, key: &Key) -> Option<Vec<String>> {
         let found = match key.name {
-            "aws:SourceIp" => self.remote.clone(),
-            "aws:SecureTransport" => Some(self.secure.to_string()),
-            "aws:UserAgent" => self.agent.clone(),
-            "aws:Referer" => self.referer.clone(),
             "s3:prefix" => self.prefix.clone(),
             "s3:delimiter" => self.delimiter.clone(),
             "s3:max-keys" => self.limit.clone(),
-            _ => None,
+            _ => return self.who.get(key),
         };
         found.map(|value| vec![value])
     }

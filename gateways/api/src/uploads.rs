@@ -12,9 +12,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
 use stead_event::TextMap;
+use stead_gateway::Caller;
 use stead_gateway::access::Action;
 use stead_gateway::objects::{CompleteRequest, CompletedPart, Lock, PartRequest, StartRequest};
-use stead_gateway::{Caller, ObjectError};
 
 /// Which object an upload is for.
 #[derive(Deserialize, JsonSchema)]
@@ -58,22 +58,15 @@ pub(crate) async fn start(
 /// `GET /api/v1/uploads/{upload}?bucket=&key=`: the parts that arrived.
 pub(crate) async fn parts(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
+    Extension(caller): Extension<Caller>,
     Path(upload): Path<String>,
     Query(target): Query<Target>,
 ) -> Result<Json<wire::Upload>, ApiError> {
     let Target { bucket, key } = &target;
-    may.upload(Action::ListMultipartUploadParts, bucket, key, &upload)?;
-    let names = shared.context().views.names()?;
-    if names.upload(&target.bucket, &target.key, &upload)?.is_none() {
-        return Err(ObjectError::NoSuchUpload {
-            bucket: target.bucket,
-            key: target.key,
-            upload,
-        }
-        .into());
-    }
-    let records = names.parts(&upload, 0, shared.context().limits.parts as usize)?;
+    let max = shared.context().limits.parts as usize;
+    let (_, records) = shared
+        .reader
+        .list_parts(&caller.identity, bucket, key, &upload, 0, max)?;
     let parts = records
         .into_iter()
         .map(|part| wire::Part {
@@ -161,12 +154,9 @@ pub(crate) async fn complete(
 pub(crate) async fn abort(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
     Path(upload): Path<String>,
     Query(target): Query<Target>,
 ) -> Result<StatusCode, ApiError> {
-    let Target { bucket, key } = &target;
-    may.upload(Action::AbortMultipartUpload, bucket, key, &upload)?;
     shared
         .objects()?
         .abort_upload(&target.bucket, &target.key, &upload, caller)

@@ -3,7 +3,7 @@
 use crate::facts::Facts;
 use crate::{acl, errors};
 use s3s::S3Result;
-use stead_gateway::access::{Access, Action, Ask};
+use stead_gateway::access::{Access, Action, Ask, Requirement};
 
 /// What is to be checked of an operation before it is begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,33 +136,28 @@ fn unimplemented_rule(operation: &str) -> Rule {
 pub fn check_put(access: &Access, facts: &Facts<'_>, bucket: &str, key: &str) -> S3Result<()> {
     let who = &facts.caller.identity;
     let ask = |action| Ask::object(who, action, bucket, key).values(facts);
+    let permit = |action, requirement: Requirement<'_>| {
+        access
+            .permit(&ask(action), requirement)
+            .map_err(errors::from_object)
+    };
     let has = |name: &str| facts.header(name).is_some();
-    access
-        .check(&ask(Action::PutObject))
-        .map_err(errors::from_object)?;
+    permit(Action::PutObject, Requirement::Allowed)?;
     // Amazon's reference wants `s3:PutObjectTagging` for tags; its example "Require a specific tag key and value when
     // allowing users to add objects" permits `s3:PutObject` alone. So they come along, unless a policy forbids it.
     if has("x-amz-tagging") {
-        access
-            .check_not_denied(&ask(Action::PutObjectTagging))
-            .map_err(errors::from_object)?;
+        permit(Action::PutObjectTagging, Requirement::NotDenied)?;
     }
     if acl::is_asked(facts) {
         let users = access.users().map_err(errors::from_object)?;
         let wanted = acl::in_headers(facts, &users)?;
-        access
-            .check_list(&ask(Action::PutObjectAcl), &wanted)
-            .map_err(errors::from_object)?;
+        permit(Action::PutObjectAcl, Requirement::NewAcl(&wanted))?;
     }
     if has("x-amz-object-lock-mode") || has("x-amz-object-lock-retain-until-date") {
-        access
-            .check_new(&ask(Action::PutObjectRetention))
-            .map_err(errors::from_object)?;
+        permit(Action::PutObjectRetention, Requirement::OnBucket)?;
     }
     if has("x-amz-object-lock-legal-hold") {
-        access
-            .check_new(&ask(Action::PutObjectLegalHold))
-            .map_err(errors::from_object)?;
+        permit(Action::PutObjectLegalHold, Requirement::OnBucket)?;
     }
     Ok(())
 }

@@ -12,7 +12,8 @@ use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
 use std::sync::Arc;
 use stead_event::Via;
-use stead_gateway::access::{Action, Ask};
+use stead_gateway::access::{Action, Ask, Requirement};
+use stead_gateway::identity::Conditions;
 use stead_gateway::identity::CredentialError;
 use stead_gateway::{Caller, Identity, ObjectError, ReadContext};
 
@@ -90,9 +91,12 @@ impl Keys {
         Ok(found.is_some_and(|upload| upload.actor == caller.identity.principal))
     }
 
-    /// Refuses what is not permitted.
+    /// Refuses early, because S3 reports `AccessDenied` before other errors. The service accepts the permit.
     pub fn permit(&self, ask: &Ask<'_>) -> S3Result<()> {
-        self.context.access().check(ask).map_err(errors::from_object)
+        self.context
+            .access()
+            .permit(ask, Requirement::Allowed)
+            .map_err(errors::from_object)
     }
 
     /// Refuses an operation, by the name that `s3s` gives it, to whoever may not do it.
@@ -163,11 +167,10 @@ impl S3Access for Keys {
 
 /// Leaves the caller where the operation finds it.
 pub fn enter(extensions: &mut Extensions, identity: Arc<Identity>) -> Caller {
-    let via = match extensions.get::<Arrival>() {
-        Some(arrival) => arrival.is_of(&identity).via(),
-        None => Via::default(),
+    let caller = match extensions.get::<Arrival>() {
+        Some(arrival) => arrival.is_of(&identity).caller(&identity),
+        None => Caller::for_request(&identity, Via::default(), Conditions::default()),
     };
-    let caller = Caller::new(identity, via);
     extensions.insert(caller.clone());
     caller
 }

@@ -148,25 +148,9 @@ impl S3Gateway {
         action: Action,
         request: &GetRequest<'_>,
     ) -> S3Result<ObjectRecord> {
-        let found = self.objects.head(request);
-        let object = match &found {
-            Ok(record) => Object::There(record),
-            Err(
-                ObjectError::NoSuchBucket(_)
-                | ObjectError::NoSuchKey { .. }
-                | ObjectError::NoSuchVersion { .. }
-                | ObjectError::Marker { .. },
-            ) => Object::Missing,
-            Err(_) => return found.map_err(errors::from_object),
-        };
-        let facts = ask.facts(self);
-        let wanted = access::Ask {
-            object,
-            ..access::Ask::object(request.who, action, request.bucket, request.key)
-        };
-        self.keys
-            .permit(&wanted.version(request.version).values(&facts))?;
-        found.map_err(errors::from_object)
+        self.objects
+            .head_for(request, action, &ask.facts(self))
+            .map_err(errors::from_object)
     }
 
     /// The version id that an answer names. The null version is named only in buckets that know versions, and where
@@ -279,20 +263,16 @@ impl S3Gateway {
         }
     }
 
+    /// The state that the conditions of an authorized write are compared with.
     pub(crate) fn current(&self, ask: &Ask<'_>) -> S3Result<Option<ObjectRecord>> {
-        let request = GetRequest {
-            who: &ask.caller.identity,
-            bucket: ask.bucket,
-            key: ask.key,
-            version: None,
-            at: None,
-            range: None,
-        };
-        match self.objects.head(&request) {
-            Ok(record) => Ok(Some(record)),
-            Err(ObjectError::NoSuchKey { .. } | ObjectError::Marker { .. }) => Ok(None),
-            Err(error) => Err(errors::from_object(error)),
-        }
+        self.objects
+            .require_bucket(ask.bucket)
+            .map_err(errors::from_object)?;
+        let found = self
+            .names()?
+            .object(ask.bucket, ask.key)
+            .map_err(|error| errors::from_object(error.into()))?;
+        Ok(found.filter(|record| !record.marker))
     }
 
     /// PUT of a part.

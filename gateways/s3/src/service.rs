@@ -19,6 +19,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use stead_event::body::Versioning;
 use stead_event::{Timestamp, Via};
+use stead_gateway::identity::{Caller, Conditions};
 use stead_gateway::locks::Fence;
 use stead_gateway::metrics::Answered;
 use stead_gateway::{Identity, ObjectError, Objects, Peer, ReadContext, WriteContext, listen};
@@ -40,6 +41,8 @@ pub struct Arrival {
     pub peer: Peer,
     /// The program that the other side says it is.
     pub agent: Option<String>,
+    /// Whether the client used TLS.
+    secure: bool,
     /// Who sent it, once that is known.
     who: Arc<OnceLock<Arc<Identity>>>,
 }
@@ -52,6 +55,7 @@ impl Arrival {
             id,
             peer,
             agent: agent.map(|agent| agent.chars().take(200).collect()),
+            secure: listen::is_secure(headers),
             who: Arc::default(),
         }
     }
@@ -66,6 +70,15 @@ impl Arrival {
     /// Who sent it, where that was found out.
     pub fn who(&self) -> Option<&Identity> {
         self.who.get().map(|who| &**who)
+    }
+
+    /// The caller of this request.
+    pub(crate) fn caller(&self, who: &Identity) -> Caller {
+        let conditions = Conditions {
+            secure: self.secure,
+            ..Conditions::default()
+        };
+        Caller::for_request(who, self.via(), conditions)
     }
 
     /// As an event carries it.

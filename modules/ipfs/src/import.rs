@@ -12,8 +12,8 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use std::collections::HashSet;
 use std::pin::pin;
-use stead_auth::Caller;
-use stead_auth::access::{Action, Ask};
+use stead_auth::access::Action;
+use stead_auth::{Caller, Identity};
 use stead_block::unixfs::hamt;
 use stead_block::unixfs::node::{Kind, PbNode};
 use stead_block::{LocalStore, Pin, ipld};
@@ -164,11 +164,17 @@ impl IpfsService {
         self.keep(request, roots, taken).await
     }
 
+    /// A pin changes what the bucket can publish, and stores objects.
+    fn authorize_pin(&self, who: &Identity, bucket: &str, key: &str) -> Result<(), ObjectError> {
+        self.context()
+            .authorize_bucket(who, Action::PutBucketWebsite, bucket)?;
+        self.context()
+            .authorize_object(who, Action::PutObject, bucket, key, None)
+    }
+
     pub(super) fn may_import(&self, request: &ImportRequest) -> Result<(), ObjectError> {
         let who = &request.caller.identity;
-        who.check_write(&request.bucket)?;
-        let ask = Ask::object(who, Action::PutObject, &request.bucket, &request.key);
-        self.context().access().check(&ask)?;
+        self.authorize_pin(who, &request.bucket, &request.key)?;
         if request.partial && !may_see_all(&request.caller) {
             // What is missing would tell what others have stored.
             return Err(ObjectError::Denied {
@@ -217,6 +223,12 @@ impl IpfsService {
             bytes: taken.bytes,
             ..ImportDone::default()
         };
+        // Check all keys first, so that a denied key leaves no partial import.
+        let who = &request.caller.identity;
+        for file in &planned {
+            self.context()
+                .authorize_object(who, Action::PutObject, &request.bucket, &file.key, None)?;
+        }
         for file in planned {
             self.put_file(&request, file).await?;
             done.objects += 1;
@@ -273,7 +285,7 @@ impl IpfsService {
         caller: Caller,
     ) -> Result<Position, ObjectError> {
         let Caller { identity, via } = caller;
-        identity.check_write(bucket)?;
+        self.authorize_pin(&identity, bucket, key)?;
         let pins = self.context().views.published()?.pins()?;
         let known = pins
             .iter()

@@ -11,6 +11,7 @@ mod barrier;
 mod blocks;
 pub mod car;
 mod car_in;
+mod compat;
 mod export;
 pub mod file;
 mod follower;

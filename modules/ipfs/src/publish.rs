@@ -3,7 +3,7 @@
 use super::{IpfsError, ipns};
 use crate::IpfsService;
 use std::time::Duration;
-use stead_auth::access::{Action, Ask};
+use stead_auth::access::Action;
 use stead_auth::{Caller, Identity};
 use stead_event::Position;
 use stead_event::body::{IpfsPublished, IpfsUnpublished};
@@ -113,9 +113,9 @@ impl IpfsService {
 
     /// Making public is a grant to everybody: it takes the right to grant, not only that to write.
     pub(crate) fn may_publish(&self, who: &Identity, bucket: &str) -> Result<(), ObjectError> {
-        who.check_write(bucket)?;
-        let ask = Ask::bucket(who, Action::PutBucketAcl, bucket);
-        self.context().access().check(&ask)
+        self.context()
+            .authorize_bucket(who, Action::PutBucketWebsite, bucket)?;
+        self.context().authorize_bucket(who, Action::PutBucketAcl, bucket)
     }
 
     /// Waits until what is public is as of a position, at most so long. Answers whether it is.

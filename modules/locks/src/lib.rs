@@ -17,6 +17,7 @@ pub use keeper::LeaseKeeper;
 pub use stead_objects::Fence;
 
 use std::time::Duration;
+use stead_auth::access::Operation;
 use stead_auth::{Caller, Identity};
 use stead_event::Position;
 use stead_event::body::{LockAcquired, LockEnd, LockReleased};
@@ -60,22 +61,9 @@ fn check_words(what: &str, words: &str) -> Result<(), ObjectError> {
     )))
 }
 
-/// A key without a scope may lock any name; one for some buckets only names below theirs.
-fn check_may(who: &Identity, name: &str) -> Result<(), ObjectError> {
-    let first = name.split('/').next().unwrap_or_default();
-    if who.is_anonymous() || !who.may_write(first) {
-        return Err(ObjectError::Denied {
-            who: who.principal.0.clone(),
-            what: "hold".into(),
-            on: format!("lock {name}"),
-        });
-    }
-    Ok(())
-}
-
 /// Whether somebody may know of a lock: as it may lock it, also where it may only read.
 pub fn may_see(who: &Identity, name: &str) -> bool {
-    !who.is_anonymous() && who.may_read(name.split('/').next().unwrap_or_default())
+    Operation::read("see lock", name).check(who).is_ok()
 }
 
 /// Whose a lock has to be that this one may renew or release.
@@ -99,6 +87,22 @@ impl LockService {
 
     fn context(&self) -> &WriteContext {
         self.objects.context()
+    }
+
+    fn authorize(&self, name: &str, caller: &Caller) -> Result<(), ObjectError> {
+        self.context()
+            .authorize(caller, Operation::write("hold lock", name))
+    }
+
+    /// A caller that may not hold the lock gets the same error as one with a wrong token.
+    fn authorize_holder(&self, name: &str, token: Position, caller: &Caller) -> Result<(), ObjectError> {
+        self.authorize(name, caller).map_err(|error| match error {
+            ObjectError::Denied { .. } => ObjectError::LockLost {
+                name: name.to_owned(),
+                token,
+            },
+            error => error,
+        })
     }
 
     /// Every lock that is held, by name.
@@ -130,10 +134,9 @@ impl LockService {
                 format!("a request draws something of its own, and a lease lasts {least} to {most} seconds");
             return Err(ObjectError::Invalid(why));
         }
-        check_may(&caller.identity, &request.name)?;
         let until = self.context().clock.instant() + request.wait.min(WAIT_MAX);
         loop {
-            self.context().check_not_revoked(&caller.identity)?;
+            self.authorize(&request.name, caller)?;
             let seen = self.context().views.position(&self.context().tenant);
             let owner = match self.try_acquire(&request, caller).await? {
                 Ok(lock) => return Ok(lock),
@@ -206,6 +209,7 @@ impl LockService {
         token: Position,
         caller: &Caller,
     ) -> Result<LockRecord, ObjectError> {
+        self.authorize_holder(name, token, caller)?;
         let name = name.to_owned();
         let lost = ObjectError::LockLost {
             name: name.clone(),
@@ -229,6 +233,7 @@ impl LockService {
     /// # Errors
     /// [`ObjectError::LockLost`] where it is not held with that token, or not by the caller.
     pub async fn release(&self, name: &str, token: Position, caller: &Caller) -> Result<(), ObjectError> {
+        self.authorize_holder(name, token, caller)?;
         let held = self.context().views.locks()?.lock(name)?;
         let of = of(&caller.identity);
         let held = held.filter(|lock| lock.token == token && of.is_none_or(|user| user == lock.user));
@@ -244,7 +249,7 @@ impl LockService {
     /// # Errors
     /// [`ObjectError::NoSuchLock`] where nobody does.
     pub async fn break_lock(&self, name: &str, caller: &Caller) -> Result<LockRecord, ObjectError> {
-        caller.identity.check_administrator()?;
+        self.context().authorize_administrator(&caller.identity)?;
         let held = self.lock(name)?;
         self.end(held.clone(), LockEnd::Broken, caller).await?;
         Ok(held)

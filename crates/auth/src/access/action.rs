@@ -212,7 +212,7 @@ impl Action {
     }
 
     /// Whether it says of an object whether it is there: who may not list is told nothing.
-    pub(crate) fn reveals(self) -> bool {
+    pub fn reveals(self) -> bool {
         self.on() == On::Object
             && matches!(
                 self.need(),

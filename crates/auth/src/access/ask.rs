@@ -1,7 +1,7 @@
 //! What is asked: who wants to do what.
 
 use super::Action;
-use super::policy::{Key, Values};
+use super::policy::Values;
 use crate::Identity;
 use stead_view::ObjectRecord;
 
@@ -38,15 +38,6 @@ pub struct Ask<'a> {
     pub values: &'a dyn Values,
 }
 
-/// A request of which nothing more is known.
-struct Unknown;
-
-impl Values for Unknown {
-    fn get(&self, _: &Key) -> Option<Vec<String>> {
-        None
-    }
-}
-
 impl<'a> Ask<'a> {
     /// About a bucket.
     pub fn bucket(who: &'a Identity, action: Action, bucket: &'a str) -> Self {
@@ -58,7 +49,7 @@ impl<'a> Ask<'a> {
             version: None,
             upload: None,
             object: Object::Unread,
-            values: &Unknown,
+            values: who,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Buckets: made, removed, configured.
 
 use super::{LockConfig, NewBucket, ObjectError, Objects, rules};
-use stead_auth::access::{document, grants};
+use stead_auth::access::{Action, document, grants};
 use stead_auth::{Caller, Identity};
 use stead_event::body::{BucketConfigured, BucketCreated, BucketDeleted, BucketVersioned, Versioning};
 use stead_log::Precondition;
@@ -25,7 +25,8 @@ impl Objects {
         caller: Caller,
     ) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        identity.check_administer()?;
+        self.context
+            .authorize_bucket(&identity, Action::CreateBucket, bucket)?;
         rules::bucket(bucket)?;
         let require = vec![Precondition::BucketAbsent(bucket.to_owned())];
         // What nobody owns is the administrator's.
@@ -88,7 +89,8 @@ impl Objects {
     /// Removes an empty bucket. Uploads that are open in it are given up.
     pub async fn delete_bucket(&self, bucket: &str, caller: Caller) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        identity.check_administer()?;
+        self.context
+            .authorize_bucket(&identity, Action::DeleteBucket, bucket)?;
         let bucket = bucket.to_owned();
         let require = vec![
             Precondition::BucketExists(bucket.clone()),
@@ -107,7 +109,8 @@ impl Objects {
         caller: Caller,
     ) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        identity.check_write(bucket)?;
+        self.context
+            .authorize_bucket(&identity, Action::PutBucketVersioning, bucket)?;
         let bucket = bucket.to_owned();
         if state == Versioning::Off {
             let why = "versioning cannot be turned off again, only suspended";
@@ -128,7 +131,7 @@ impl Objects {
         caller: Caller,
     ) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        identity.check_write(bucket)?;
+        self.authorize_document(&identity, bucket, name, document.is_none())?;
         if let Some(size) = document
             .as_ref()
             .map(String::len)

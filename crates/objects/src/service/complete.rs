@@ -6,6 +6,7 @@ use super::{CompleteRequest, CompletedPart, GetRequest, ObjectError, Objects, Pu
 use crate::Limits;
 use std::collections::HashMap;
 use stead_auth::Caller;
+use stead_auth::access::Action;
 use stead_block::stripe::{self, Scheme};
 use stead_block::unixfs::{DagBuilder, Finished, Leaves};
 use stead_block::{BlockWriter, LocalStore, Pin};
@@ -20,7 +21,9 @@ impl Objects {
     /// Joins the parts into the object. Completing once more an upload that made the key's current object
     /// succeeds again, for clients that lost the first answer.
     pub async fn complete_upload(&self, request: CompleteRequest) -> Result<PutDone, ObjectError> {
-        request.caller.identity.check_write(&request.bucket)?;
+        let who = &request.caller.identity;
+        self.context
+            .authorize_object(who, Action::PutObject, &request.bucket, &request.key, None)?;
         let upload = match self.upload_record(&request.bucket, &request.key, &request.upload) {
             Err(error @ ObjectError::NoSuchUpload { .. }) => {
                 return self.completed_before(&request).ok_or(error);
@@ -123,7 +126,7 @@ impl Objects {
 
     fn completed_before(&self, request: &CompleteRequest) -> Option<PutDone> {
         let record = self
-            .head(&GetRequest {
+            .lookup(&GetRequest {
                 who: &request.caller.identity,
                 bucket: &request.bucket,
                 key: &request.key,

@@ -9,8 +9,8 @@ use stead_log::command::INLINE_MAX;
 use stead_view::{Names, ObjectRecord, ViewError};
 
 /// The documents' names.
-const DOCUMENT: &str = "copies";
-const WRITES: &str = "writes";
+pub(super) const DOCUMENT: &str = "copies";
+pub(super) const WRITES: &str = "writes";
 
 /// How a bucket wants its blocks kept; nothing where it leaves that to the cluster.
 pub fn keep_wanted(names: &Names, bucket: &str) -> Result<Option<Keep>, ViewError> {

@@ -12,10 +12,10 @@ use bytes::Bytes;
 use futures::StreamExt;
 use std::pin::pin;
 use stead_auth::Caller;
-use stead_auth::access::Wanted;
+use stead_auth::access::{Action, Ask, Wanted};
 use stead_block::Durability;
-use stead_event::Cid;
 use stead_event::body::{Checksum, Encryption, KeyHolder, ObjectPut, Part};
+use stead_event::{Cid, TextMap};
 use stead_runtime::blocking;
 use stead_view::ObjectRecord;
 
@@ -70,7 +70,14 @@ impl Objects {
             expect,
             caller: Caller { identity, via },
         } = request;
-        identity.check_write(&bucket)?;
+        self.authorize_put(
+            &identity,
+            &bucket,
+            &key,
+            tags.as_ref().unwrap_or(&TextMap::new()),
+            lock,
+            list,
+        )?;
         rules::key(&key)?;
         let belongs = self.context().access().belongs(&identity, &bucket, list)?;
         let same_place = source_bucket == bucket && source_key == key;
@@ -88,6 +95,11 @@ impl Objects {
             at: source_at,
             range: None,
         })?;
+        if tags.is_none() && !record.tags.is_empty() && source_at.is_none() {
+            let ask = Ask::object(&identity, Action::GetObjectTagging, &source_bucket, &source_key);
+            self.context
+                .authorize_action(&ask.version(source_version.as_deref()))?;
+        }
         check_source_etag(source_etag.as_deref(), &record.etag)?;
         let (headers, metadata) =
             metadata.unwrap_or_else(|| (record.headers.clone(), record.metadata.clone()));

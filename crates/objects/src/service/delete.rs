@@ -1,6 +1,7 @@
 //! Deleting and tagging.
 
 use super::{DeleteDone, DeleteRequest, DeleteTarget, ObjectError, Objects, TagRequest, put, rules};
+use stead_auth::access::Action;
 use stead_auth::{Caller, Identity};
 use stead_event::body::{ObjectDeleted, ObjectTagged, Versioning};
 use stead_event::{EventId, Via};
@@ -39,6 +40,7 @@ impl Objects {
         targets: Vec<DeleteTarget>,
         caller: Caller,
     ) -> Result<Vec<Result<DeleteDone, ObjectError>>, ObjectError> {
+        self.context.check_caller(&caller.identity)?;
         caller.identity.check_write(bucket)?;
         let max = self.context().limits.delete_many;
         if targets.len() > max {
@@ -73,7 +75,9 @@ impl Objects {
                 return Err(ObjectError::NoSuchBucket(bucket.to_owned()));
             };
             for target in targets {
-                let plan = self.plan_delete(&names, record.versioning, bucket, target, caller);
+                let plan = self
+                    .authorize_delete(&caller.identity, bucket, target)
+                    .and_then(|()| self.plan_delete(&names, record.versioning, bucket, target, caller));
                 outcomes.push(plan.map(|plan| {
                     let at = plan.event.as_ref().map(|_| events.len() as u64);
                     events.extend(plan.event);
@@ -92,6 +96,21 @@ impl Objects {
             ..done
         };
         Ok(outcomes.into_iter().map(|outcome| outcome.map(placed)).collect())
+    }
+
+    fn authorize_delete(
+        &self,
+        who: &Identity,
+        bucket: &str,
+        target: &DeleteTarget,
+    ) -> Result<(), ObjectError> {
+        let (key, version) = (&target.key, target.version.as_deref());
+        self.context
+            .authorize_object(who, Action::DeleteObject, bucket, key, version)?;
+        if target.bypass {
+            self.authorize_bypass(who, bucket, key)?;
+        }
+        Ok(())
     }
 
     fn plan_delete(
@@ -201,9 +220,9 @@ impl Objects {
             caller,
         } = request;
         let Caller { identity, via } = caller;
-        identity.check_write(&bucket)?;
+        self.authorize_tagging(&identity, &bucket, &key, version.as_deref(), &tags)?;
         put::check_tags(&self.context().limits, &tags)?;
-        let record = self.head(&super::GetRequest {
+        let record = self.lookup(&super::GetRequest {
             who: &identity,
             bucket: &bucket,
             key: &key,

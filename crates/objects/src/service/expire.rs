@@ -2,6 +2,7 @@
 
 use super::{Expiry, ObjectError, Objects};
 use stead_auth::Caller;
+use stead_auth::access::Action;
 use stead_event::body::ObjectDeleted;
 use stead_log::{Draft, Expect, Precondition};
 
@@ -11,6 +12,11 @@ const BATCH: usize = 100;
 impl Objects {
     /// Deletes what is due, as far as it still is what was looked at; answers how many. Locked versions stay.
     pub async fn expire(&self, bucket: &str, due: Vec<Expiry>, caller: &Caller) -> Result<u64, ObjectError> {
+        let who = &caller.identity;
+        for Expiry { key, version, .. } in &due {
+            self.context
+                .authorize_object(who, Action::DeleteObject, bucket, key, version.as_deref())?;
+        }
         let mut deleted = 0;
         for batch in due.chunks(BATCH) {
             match self.expire_batch(bucket, batch, caller).await {
@@ -33,7 +39,6 @@ impl Objects {
     }
 
     async fn expire_batch(&self, bucket: &str, due: &[Expiry], caller: &Caller) -> Result<(), ObjectError> {
-        caller.identity.check_write(bucket)?;
         let mut require = vec![Precondition::BucketExists(bucket.to_owned())];
         let mut events: Vec<Draft> = Vec::with_capacity(due.len());
         for Expiry {

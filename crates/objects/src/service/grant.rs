@@ -1,7 +1,7 @@
 //! Access control lists and access documents, replaced.
 
 use super::{GetRequest, GrantRequest, ObjectError, Objects, buckets};
-use stead_auth::access::{BucketAccess, Ownership, PublicAccessBlock, Wanted, document, grants};
+use stead_auth::access::{Action, BucketAccess, Ownership, PublicAccessBlock, Wanted, document, grants};
 use stead_auth::{Caller, Identity};
 use stead_event::body::ObjectGranted;
 use stead_log::{Expect, Precondition};
@@ -20,8 +20,9 @@ impl Objects {
             caller,
         } = request;
         let Caller { identity, via } = caller;
-        identity.check_write(&bucket)?;
-        let record = self.head(&GetRequest {
+        self.context
+            .authorize_object(&identity, Action::PutObjectAcl, &bucket, &key, version.as_deref())?;
+        let record = self.lookup(&GetRequest {
             who: &identity,
             bucket: &bucket,
             key: &key,
@@ -62,6 +63,8 @@ impl Objects {
     /// # Errors
     /// As [`stead_auth::access::Access::belongs`].
     pub async fn grant_bucket(&self, bucket: &str, list: &Wanted, caller: Caller) -> Result<(), ObjectError> {
+        self.context
+            .authorize_bucket(&caller.identity, Action::PutBucketAcl, bucket)?;
         let access = self.context().access();
         let known = access.existing(bucket)?;
         let kept = access.list_of_bucket(&caller.identity, bucket, &known, list)?;
@@ -74,6 +77,8 @@ impl Objects {
     /// # Errors
     /// [`ObjectError::Denied`] then; [`ObjectError::Policy`], where it is not a policy.
     pub async fn put_policy(&self, bucket: &str, text: String, caller: Caller) -> Result<(), ObjectError> {
+        self.context
+            .authorize_bucket(&caller.identity, Action::PutBucketPolicy, bucket)?;
         let access = self.context().access();
         let known = access.existing(bucket)?;
         let policy = stead_auth::access::policy::Policy::parse(&text, bucket, &*access.users()?)
@@ -111,6 +116,8 @@ impl Objects {
         ownership: Option<Ownership>,
         caller: Caller,
     ) -> Result<(), ObjectError> {
+        self.context
+            .authorize_bucket(&caller.identity, Action::PutBucketOwnershipControls, bucket)?;
         let known = self.context().access().existing(bucket)?;
         if ownership.is_some_and(|ownership| !ownership.has_lists()) && opens(&known) {
             return Err(ObjectError::ListsInUse(bucket.to_owned()));

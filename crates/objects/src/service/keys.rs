@@ -20,7 +20,7 @@ impl Objects {
     pub async fn create_key(&self, request: KeyRequest, caller: Caller) -> Result<KeyDone, ObjectError> {
         let KeyRequest { name, scope, given } = request;
         let Caller { identity, via } = caller;
-        identity.check_administrator()?;
+        self.context.authorize_administrator(&identity)?;
         check_name(&name)?;
         let context = self.context();
         let (access_key, secret_key) = match given {
@@ -65,7 +65,7 @@ impl Objects {
     /// Revokes an access key. Its next request is refused.
     pub async fn revoke_key(&self, access_key: &str, caller: Caller) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        identity.check_administrator()?;
+        self.context.authorize_administrator(&identity)?;
         let access_key = access_key.to_owned();
         let require = vec![Precondition::KeyActive(access_key.clone())];
         let draft = self.draft(&identity, KeyRevoked { access_key, via });

@@ -5,6 +5,7 @@
 use super::{GetRequest, HoldRequest, Lock, ObjectError, Objects, Reader, RetainRequest};
 use serde::{Deserialize, Serialize};
 use stead_auth::Caller;
+use stead_auth::access::Action;
 use stead_event::Timestamp;
 use stead_event::body::{
     BucketConfigured, BucketVersioned, LockMode, ObjectHeld, ObjectRetained, Retention, Versioning,
@@ -148,7 +149,8 @@ impl Objects {
         caller: Caller,
     ) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        identity.check_write(bucket)?;
+        self.context
+            .authorize_bucket(&identity, Action::PutBucketObjectLockConfiguration, bucket)?;
         let Some(record) = self.context().views.names()?.bucket(bucket)? else {
             return Err(ObjectError::NoSuchBucket(bucket.to_owned()));
         };
@@ -182,7 +184,16 @@ impl Objects {
             bypass,
             caller,
         } = request;
-        let record = self.lockable(&bucket, &key, version.as_deref(), &caller)?;
+        let record = self.lockable(
+            Action::PutObjectRetention,
+            &bucket,
+            &key,
+            version.as_deref(),
+            &caller,
+        )?;
+        if bypass {
+            self.authorize_bypass(&caller.identity, &bucket, &key)?;
+        }
         if let Some(old) = self.active_retention(&record, bypass)
             && !retention.is_some_and(|new| new.mode == old.mode && new.until >= old.until)
         {
@@ -211,7 +222,13 @@ impl Objects {
             hold,
             caller,
         } = request;
-        let record = self.lockable(&bucket, &key, version.as_deref(), &caller)?;
+        let record = self.lockable(
+            Action::PutObjectLegalHold,
+            &bucket,
+            &key,
+            version.as_deref(),
+            &caller,
+        )?;
         let version = record.version_id().to_owned();
         let held = ObjectHeld {
             hold,
@@ -227,14 +244,16 @@ impl Objects {
 
     fn lockable(
         &self,
+        action: Action,
         bucket: &str,
         key: &str,
         version: Option<&str>,
         caller: &Caller,
     ) -> Result<ObjectRecord, ObjectError> {
-        caller.identity.check_write(bucket)?;
+        self.context
+            .authorize_object(&caller.identity, action, bucket, key, version)?;
         self.require_lock(bucket)?;
-        self.head(&GetRequest {
+        self.lookup(&GetRequest {
             who: &caller.identity,
             bucket,
             key,

@@ -6,6 +6,7 @@
 //! that ends early leaves only blocks that nothing names, which the collector frees.
 //! Never: knows a protocol's syntax, or evaluates conditional headers of reads.
 
+mod actions;
 mod append;
 mod buckets;
 pub mod checksum;
@@ -18,9 +19,11 @@ mod delete;
 mod digest;
 mod expire;
 mod grant;
+mod head;
 mod ingest;
 mod keys;
 mod lanes;
+mod list;
 mod lock;
 mod multipart;
 mod put;
@@ -32,6 +35,7 @@ pub mod rules;
 pub use checksum::{Algorithm, ChecksumSpec, TrailerValue, Verify};
 pub use cipher::{CustomerKey, Protect};
 pub use copies::{keep_wanted, quorum_wanted};
+pub use head::Snapshot;
 pub use lock::{DefaultRetention, LockConfig, Period};
 pub use put::ENCRYPTION;
 pub use read::{ObjectBody, check_kept};

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use std::pin::pin;
 use stead_auth::Caller;
-use stead_auth::access::Wanted;
+use stead_auth::access::{Action, Ask, Wanted};
 use stead_event::body::{KeyHolder, UploadAborted, UploadPart, UploadStarted};
 use stead_log::{Draft, Precondition};
 use stead_view::UploadRecord;
@@ -44,7 +44,7 @@ impl Objects {
             caller,
         } = request;
         let Caller { identity, via } = caller;
-        identity.check_write(&bucket)?;
+        self.authorize_put(&identity, &bucket, &key, &tags, lock, list)?;
         rules::key(&key)?;
         if lock != Lock::default() {
             self.require_lock(&bucket)?;
@@ -187,7 +187,8 @@ impl Objects {
             caller,
             ..
         } = request;
-        caller.identity.check_write(bucket)?;
+        self.context
+            .authorize_object(&caller.identity, Action::PutObject, bucket, key, None)?;
         if !(1..=self.context().limits.parts).contains(number) {
             return Err(ObjectError::PartNumber(*number));
         }
@@ -260,7 +261,10 @@ impl Objects {
         caller: Caller,
     ) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        identity.check_write(bucket)?;
+        self.context.authorize_action(&Ask {
+            upload: Some(upload),
+            ..Ask::object(&identity, Action::AbortMultipartUpload, bucket, key)
+        })?;
         self.upload_record(bucket, key, upload)?;
         let [bucket, key, upload] = [bucket, key, upload].map(str::to_owned);
         let open = Precondition::UploadOpen {

@@ -37,8 +37,16 @@ impl Objects {
     where
         S: Stream<Item = Result<Bytes, BodyError>> + Send,
     {
-        let access = self.context().access();
-        let belongs = access.belongs(&request.caller.identity, &request.bucket, list)?;
+        let who = &request.caller.identity;
+        self.authorize_put(
+            who,
+            &request.bucket,
+            &request.key,
+            &request.tags,
+            request.lock,
+            list,
+        )?;
+        let belongs = self.context().access().belongs(who, &request.bucket, list)?;
         let body = pin!(body);
         self.put_pinned(request, belongs, body, verify).await
     }
@@ -62,7 +70,6 @@ impl Objects {
             caller,
         } = request;
         let Caller { identity, via } = caller;
-        identity.check_write(&bucket)?;
         rules::key(&key)?;
         if lock != Lock::default() {
             self.require_lock(&bucket)?;

@@ -39,18 +39,15 @@ pub fn check_kept(names: &Names, at: Position, what: &str) -> Result<(), ObjectE
 }
 
 impl Reader {
-    /// The state of a key: the current one, a version, or that at a position. A delete marker is an error
-    /// ([`ObjectError::Marker`]). Quick; reads only the view.
-    pub fn head(&self, request: &GetRequest<'_>) -> Result<ObjectRecord, ObjectError> {
+    /// [`Self::head`] without authorization.
+    pub(super) fn lookup(&self, request: &GetRequest<'_>) -> Result<ObjectRecord, ObjectError> {
         let GetRequest {
-            who,
             bucket,
             key,
             version,
             at,
             ..
         } = *request;
-        who.check_read(bucket)?;
         let names = self.context.views.names()?;
         let found = match (version, at) {
             (Some(version), _) => names.version(bucket, key, version)?,

@@ -1,5 +1,7 @@
 //! The crate's integration tests, in one executable so that they are linked once.
 
+mod authorization;
+mod callers;
 mod common;
 mod encryption;
 mod keys;

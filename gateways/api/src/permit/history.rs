@@ -10,7 +10,7 @@ use crate::log::Lines;
 use http::StatusCode;
 use std::collections::HashSet;
 use stead_event::{Body, Cid, Event, Position, TextMap};
-use stead_gateway::access::{Action, Ask, Object};
+use stead_gateway::access::Action;
 use stead_gateway::codes;
 use stead_gateway::objects::{GetRequest, Reader};
 use stead_view::ObjectRecord;
@@ -99,31 +99,15 @@ impl May {
 
     /// Authorizes reading the content of a past state.
     pub(crate) fn read_past(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<(), ApiError> {
-        let access = self.context.access();
-        access.check_owner(&self.who, bucket)?;
-        if self.predates_key(record)? {
-            return Err(before_key());
-        }
-        if access.bucket(bucket)?.is_none() {
-            // Only the administrator gets here, and a deleted bucket has no policy.
-            return Ok(());
-        }
-        let request = Ask {
-            object: Object::There(record),
-            ..self.ask(Action::GetObject, bucket, Some(key))
-        };
-        access.check(&request)?;
-        Ok(access.check_not_denied(&request.version(Some(record.version_id())))?)
+        let request = self.ask(Action::GetObject, bucket, Some(key));
+        Ok(self.context.authorize_past_state(&request, record)?)
     }
 
-    /// Looks up the state that a request names, and authorizes it if it is a past one.
+    /// Looks up a state. A position from before the caller's key gets an error with its own next step.
     pub(crate) fn find(&self, reader: &Reader, request: &GetRequest<'_>) -> Result<ObjectRecord, ApiError> {
         let found = reader.head(request);
-        match &found {
-            Ok(record) if request.at.is_some() => self.read_past(request.bucket, request.key, record)?,
-            Ok(_) => {}
-            // The error must not reveal which objects existed before the caller's key.
-            Err(_) => self.snapshot(request.bucket, request.at)?,
+        if found.is_err() {
+            self.snapshot(request.bucket, request.at)?;
         }
         Ok(found?)
     }

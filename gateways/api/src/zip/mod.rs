@@ -171,7 +171,7 @@ fn plan(
             at: Some(at),
             range: None,
         };
-        let record = shared.reader.head(&request)?;
+        let record = shared.reader.head_since(&request, may.started)?;
         readable(key, &record)?;
         push(&mut items, &mut names, key, record.size, record.at)?;
     }
@@ -292,7 +292,7 @@ impl Making {
             at: Some(self.at),
             range: None,
         };
-        let record = self.shared.reader.head(&request)?;
+        let record = self.shared.reader.head_since(&request, self.may.started)?;
         if record.size != item.size {
             return Err(ObjectError::Precondition(format!("{} has changed", item.key)).into());
         }

@@ -67,7 +67,10 @@ impl S3Gateway {
             at: None,
             range: None,
         };
-        let record = self.objects.head(&get).map_err(failed)?;
+        let record = self
+            .objects
+            .head_for(&get, Action::GetObjectAcl, get.who)
+            .map_err(failed)?;
         let known = self.access_of(&input.bucket)?;
         let users = self.users()?;
         let owner = known.owner_of(record.owner.as_deref());

@@ -41,22 +41,9 @@ impl S3Gateway {
                     )
                 })?,
         };
-        let mut found = self.names()?.buckets().map_err(failed)?;
-        let access = self.context().access();
-        let mut fault = None;
-        found.retain(|(name, record)| {
-            let wanted = name.starts_with(&prefix) && after.as_ref().is_none_or(|after| name > after);
-            wanted
-                && access
-                    .lists(&identity, name, record.owner_id.as_deref())
-                    .unwrap_or_else(|error| {
-                        fault = Some(error);
-                        false
-                    })
-        });
-        if let Some(error) = fault {
-            return Err(failed(error));
-        }
+        let mut found = self.objects.list_buckets(&identity).map_err(failed)?;
+        found
+            .retain(|(name, _)| name.starts_with(&prefix) && after.as_ref().is_none_or(|after| name > after));
         let mut buckets = Vec::new();
         for (name, record) in found {
             let region = match says_region {

@@ -76,8 +76,8 @@ impl S3Gateway {
             caller,
         };
         self.keys.check_payer(&ask.facts(self), &source.bucket)?;
-        let record = self
-            .seen(&ask, Action::GetObject, &request)
+        let read = access::Ask::object(request.who, Action::GetObject, request.bucket, request.key);
+        let record = self.seen(&ask, Action::GetObject, &request)
             .map_err(|error| match error.code() {
                 S3ErrorCode::MethodNotAllowed => s3_error!(
                     InvalidRequest,
@@ -85,6 +85,9 @@ impl S3Gateway {
                 ),
                 _ => error,
             })?;
+        // The copy looks the source up again, without the condition keys of S3.
+        self.keys
+            .permit(&read.version(request.version).values(&ask.facts(self)))?;
         let key = sse::SOURCE.read(headers)?;
         self.objects.check_key(&record, key.as_ref()).map_err(failed)?;
         match conditions::judge(&conditions::COPY, headers, &record.etag, record.at.as_secs()) {

@@ -128,10 +128,9 @@ impl S3Gateway {
             if known.acl.is_empty() || !known.owns().has_lists() {
                 return Ok(());
             }
-        } else {
-            let ask = Ask::bucket(&facts.caller.identity, Action::PutBucketAcl, bucket);
-            self.keys.permit(&ask.values(facts))?;
         }
+        let ask = Ask::bucket(&facts.caller.identity, Action::PutBucketAcl, bucket);
+        self.keys.permit(&ask.values(facts))?;
         self.objects
             .grant_bucket(bucket, list, facts.caller.clone())
             .await

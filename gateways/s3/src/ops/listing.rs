@@ -11,7 +11,7 @@ use crate::xml::{self, Document, printable};
 use s3s::dto::*;
 use s3s::xml::{SerResult, SerializeContent, Serializer};
 use s3s::{S3Request, S3Response, S3Result, s3_error};
-use stead_view::{ListQuery, ObjectRecord, Page, VersionEntry, VersionPage, VersionQuery};
+use stead_view::{ListQuery, ObjectRecord, VersionEntry, VersionQuery};
 
 pub(super) fn prefixes(found: Vec<String>, encoding: Encoding) -> Option<CommonPrefixList> {
     let list: CommonPrefixList = found
@@ -62,17 +62,6 @@ fn echoed(prefix: &str, encoding: Encoding) -> String {
 }
 
 impl S3Gateway {
-    fn page(&self, bucket: &str, query: &ListQuery) -> S3Result<Page> {
-        let names = self.names()?;
-        if names.bucket(bucket).map_err(failed)?.is_none() {
-            return Err(s3_error!(NoSuchBucket));
-        }
-        if query.max == 0 {
-            return Ok(Page::default());
-        }
-        names.list(bucket, query).map_err(failed)
-    }
-
     fn objects_of(
         page: Vec<(String, ObjectRecord)>,
         encoding: Encoding,
@@ -103,6 +92,7 @@ impl S3Gateway {
         request: S3Request<ListObjectsInput>,
     ) -> S3Result<S3Response<ListObjectsOutput>> {
         check_order(&request.uri, request.input.delimiter.as_deref())?;
+        let who = super::caller(&request)?.identity;
         let input = request.input;
         let encoding = Encoding::of(input.encoding_type.as_ref())?;
         let (max, max_keys) = limit("max-keys", input.max_keys)?;
@@ -112,7 +102,7 @@ impl S3Gateway {
             delimiter: filled(input.delimiter.clone()),
             max,
         };
-        let page = self.page(&input.bucket, &query)?;
+        let (page, _) = self.objects.list(&who, &input.bucket, &query).map_err(failed)?;
         let next = page.next.as_deref().filter(|_| query.delimiter.is_some());
         let owners = self.owners(&input.bucket)?;
         Ok(S3Response::new(ListObjectsOutput {
@@ -135,6 +125,7 @@ impl S3Gateway {
         request: S3Request<ListObjectsV2Input>,
     ) -> S3Result<S3Response<ListObjectsV2Output>> {
         check_order(&request.uri, request.input.delimiter.as_deref())?;
+        let who = super::caller(&request)?.identity;
         let input = request.input;
         let encoding = Encoding::of(input.encoding_type.as_ref())?;
         let (max, max_keys) = limit("max-keys", input.max_keys)?;
@@ -149,7 +140,7 @@ impl S3Gateway {
             delimiter: filled(input.delimiter.clone()),
             max,
         };
-        let page = self.page(&input.bucket, &query)?;
+        let (page, _) = self.objects.list(&who, &input.bucket, &query).map_err(failed)?;
         let owners = match input.fetch_owner {
             Some(true) => Some(self.owners(&input.bucket)?),
             _ => None,
@@ -175,6 +166,7 @@ impl S3Gateway {
         &self,
         request: S3Request<ListObjectVersionsInput>,
     ) -> S3Result<S3Response<ListObjectVersionsOutput>> {
+        let who = super::caller(&request)?.identity;
         let input = request.input;
         let encoding = Encoding::of(input.encoding_type.as_ref())?;
         let (max, max_keys) = limit("max-keys", input.max_keys)?;
@@ -192,14 +184,10 @@ impl S3Gateway {
             ));
         }
         query.version_marker.as_deref().map_or(Ok(()), check_version)?;
-        self.bucket(&input.bucket)?;
-        let page = match max {
-            0 => VersionPage::default(),
-            _ => self
-                .names()?
-                .list_versions(&input.bucket, &query)
-                .map_err(failed)?,
-        };
+        let (page, _) = self
+            .objects
+            .list_versions(&who, &input.bucket, &query)
+            .map_err(failed)?;
         let owners = self.owners(&input.bucket)?;
         let (next_key, next_version) = page.next.clone().unzip();
         let output = ListObjectVersionsOutput {

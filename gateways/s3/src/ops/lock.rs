@@ -8,7 +8,7 @@ use http::StatusCode;
 use s3s::dto::*;
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
 use stead_gateway::Caller;
-use stead_gateway::access::{Action, Ask};
+use stead_gateway::access::{Action, Ask, Requirement};
 use stead_gateway::objects::{DefaultRetention, GetRequest, HoldRequest, LockConfig, Period, RetainRequest};
 use stead_view::ObjectRecord;
 use time::OffsetDateTime;
@@ -39,7 +39,12 @@ impl S3Gateway {
             bucket,
             key,
         );
-        asked && self.context().access().check_new(&ask.values(facts)).is_ok()
+        asked
+            && self
+                .context()
+                .access()
+                .permit(&ask.values(facts), Requirement::OnBucket)
+                .is_ok()
     }
 
     pub(crate) async fn get_object_lock_configuration(
@@ -85,6 +90,7 @@ impl S3Gateway {
     /// A version that can be locked: its bucket locks objects, and it is there.
     fn lockable(
         &self,
+        action: Action,
         caller: &Caller,
         bucket: &str,
         key: &str,
@@ -99,7 +105,7 @@ impl S3Gateway {
             at: None,
             range: None,
         };
-        self.objects.head(&get).map_err(failed)
+        self.objects.head_for(&get, action, get.who).map_err(failed)
     }
 
     pub(crate) async fn get_object_retention(
@@ -108,7 +114,13 @@ impl S3Gateway {
     ) -> S3Result<S3Response<GetObjectRetentionOutput>> {
         let caller = caller(&request)?;
         let input = request.input;
-        let record = self.lockable(&caller, &input.bucket, &input.key, input.version_id.as_deref())?;
+        let record = self.lockable(
+            Action::GetObjectRetention,
+            &caller,
+            &input.bucket,
+            &input.key,
+            input.version_id.as_deref(),
+        )?;
         let retention = record.retention.ok_or_else(none_there)?;
         Ok(S3Response::new(GetObjectRetentionOutput {
             retention: Some(ObjectLockRetention {
@@ -175,7 +187,13 @@ impl S3Gateway {
     ) -> S3Result<S3Response<GetObjectLegalHoldOutput>> {
         let caller = caller(&request)?;
         let input = request.input;
-        let record = self.lockable(&caller, &input.bucket, &input.key, input.version_id.as_deref())?;
+        let record = self.lockable(
+            Action::GetObjectLegalHold,
+            &caller,
+            &input.bucket,
+            &input.key,
+            input.version_id.as_deref(),
+        )?;
         if !record.hold_said {
             return Err(none_there());
         }

@@ -17,7 +17,7 @@ use stead_event::body as event;
 use stead_gateway::ObjectError;
 use stead_gateway::listen::scheme;
 use stead_gateway::objects::{self, Algorithm, CompleteRequest, StartRequest};
-use stead_view::{PartRecord, UploadPage, UploadQuery, UploadRecord};
+use stead_view::{PartRecord, UploadQuery, UploadRecord};
 
 impl S3Gateway {
     pub(crate) async fn create_multipart_upload(
@@ -79,6 +79,7 @@ impl S3Gateway {
         &self,
         request: S3Request<ListPartsInput>,
     ) -> S3Result<S3Response<ListPartsOutput>> {
+        let who = caller(&request)?.identity;
         let input = request.input;
         let (max, max_parts) = limit("max-parts", input.max_parts)?;
         let after = u32::try_from(input.part_number_marker.unwrap_or(0)).map_err(|_| {
@@ -87,12 +88,9 @@ impl S3Gateway {
                 "Argument part-number-marker must be an integer between 0 and 2147483647"
             )
         })?;
-        let Some(record) = self.upload(&input.bucket, &input.key, &input.upload_id)? else {
-            return Err(s3_error!(NoSuchUpload));
-        };
-        let mut parts = self
-            .names()?
-            .parts(&input.upload_id, after, max + 1)
+        let (record, mut parts) = self
+            .objects
+            .list_parts(&who, &input.bucket, &input.key, &input.upload_id, after, max + 1)
             .map_err(failed)?;
         // A page of none says nothing of others, as of objects.
         let truncated = max > 0 && parts.len() > max;
@@ -124,6 +122,7 @@ impl S3Gateway {
         &self,
         request: S3Request<ListMultipartUploadsInput>,
     ) -> S3Result<S3Response<ListMultipartUploadsOutput>> {
+        let who = caller(&request)?.identity;
         let input = request.input;
         let encoding = Encoding::of(input.encoding_type.as_ref())?;
         let (max, max_uploads) = limit("max-uploads", input.max_uploads)?;
@@ -136,11 +135,10 @@ impl S3Gateway {
             delimiter: filled(&input.delimiter),
             max,
         };
-        self.bucket(&input.bucket)?;
-        let page = match max {
-            0 => UploadPage::default(),
-            _ => self.names()?.uploads(&input.bucket, &query).map_err(failed)?,
-        };
+        let page = self
+            .objects
+            .list_uploads(&who, &input.bucket, &query)
+            .map_err(failed)?;
         let (next_key, next_upload) = page.next.clone().unzip();
         let owners = self.owners(&input.bucket)?;
         Ok(S3Response::new(ListMultipartUploadsOutput {

@@ -7,6 +7,7 @@ use crate::service::S3Gateway;
 use http::{HeaderValue, StatusCode};
 use s3s::dto::*;
 use s3s::{S3Error, S3Request, S3Response, S3Result, s3_error};
+use stead_gateway::access::Action;
 use stead_gateway::objects::GetRequest;
 
 fn no_configuration() -> S3Error {
@@ -132,7 +133,9 @@ impl S3Gateway {
             at: None,
             range: None,
         };
-        self.objects.head(&get).map_err(failed)?;
+        self.objects
+            .head_for(&get, Action::RestoreObject, get.who)
+            .map_err(failed)?;
         Err(s3_error!(
             InvalidObjectState,
             "Restore is not allowed for the object's current storage class"

@@ -26,7 +26,10 @@ impl S3Gateway {
             at: None,
             range: None,
         };
-        let record = self.objects.head(&get).map_err(failed)?;
+        let record = self
+            .objects
+            .head_for(&get, Action::GetObjectTagging, get.who)
+            .map_err(failed)?;
         let output = GetObjectTaggingOutput {
             version_id: self.version_shown(&input.bucket, &record, input.version_id.is_some())?,
             tag_set: tags::to_set(&record.tags),

@@ -32,8 +32,6 @@ use policy::Policy;
 use s3s::dto::Tagging;
 use s3s::{Body, S3Error, S3Result, s3_error};
 use std::sync::{Arc, Mutex, PoisonError};
-use stead_event::Via;
-use stead_gateway::Caller;
 use stead_gateway::listen::SECURE_TRANSPORT;
 use stead_gateway::objects::{BodyError, Verify};
 
@@ -77,11 +75,7 @@ impl S3Gateway {
         }
         check_key(&key)?;
         let identity = self.keys.signed_or_anonymous(signer);
-        let via = Via {
-            protocol: NAME.into(),
-            ..arrival.is_of(&identity).via()
-        };
-        let caller = Caller::new(identity.clone(), via);
+        let caller = arrival.is_of(&identity).caller(&identity);
         let headers = headers(&form, &head.headers)?;
         let facts = Facts {
             form_signed: signature::signed_at(&form),

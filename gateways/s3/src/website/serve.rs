@@ -60,7 +60,7 @@ impl S3Gateway {
         if !matches!(head.method, Method::GET | Method::HEAD) {
             return Err(s3_error!(MethodNotAllowed));
         }
-        let visitor = Caller::new(Identity::anonymous(), arrival.via());
+        let visitor = arrival.caller(&Identity::anonymous());
         let facts = self.keys.facts(&visitor, &head.headers, None);
         self.keys.check_payer(&facts, bucket)?;
         Ok(Visit {
@@ -112,9 +112,8 @@ impl S3Gateway {
         let (who, bucket) = (&visit.visitor.identity, visit.bucket);
         let facts = self.keys.facts(&visit.visitor, &visit.head.headers, None);
         let ask = access::Ask::object(who, access::Action::GetObject, bucket, key);
-        self.context()
-            .access()
-            .check(&ask.values(&facts))
+        self.keys
+            .permit(&ask.values(&facts))
             .map_err(|_| s3_error!(AccessDenied, "Access Denied"))?;
         let get = GetRequest {
             who,

@@ -1,5 +1,6 @@
 //! The crate's integration tests, in one executable so that they are linked once.
 
+mod authorization;
 #[path = "../../../../crates/objects/tests/integration/common/mod.rs"]
 mod common;
 mod named_locks;

@@ -4,16 +4,18 @@
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use std::sync::Arc;
-use stead_auth::{Caller, Identity, SecretBox};
+use stead_auth::access::ADMINISTRATOR;
+use stead_auth::{Caller, Credentials, Identity, SecretBox};
 use stead_block::{LocalOptions, LocalStore};
+use stead_event::body::Scope;
 use stead_event::{NodeId, Tenant, TextMap, Via};
 use stead_log::Log;
 use stead_log::memory::MemoryLog;
 use stead_metrics::Metrics;
 use stead_objects::context::Parts;
 use stead_objects::{
-    BodyError, ByteRange, GetRequest, Limits, Lock, ObjectError, Objects, PutDone, PutRequest, ReadContext,
-    Verify, WriteContext,
+    BodyError, ByteRange, GetRequest, KeyRequest, Limits, Lock, ObjectError, Objects, PutDone, PutRequest,
+    ReadContext, Verify, WriteContext,
 };
 use stead_runtime::{Clock, Rng, Space, Tasks};
 use stead_view::{Engine, EngineOptions};
@@ -91,6 +93,42 @@ impl Node {
         )
     }
 
+    /// Creates an access key and authenticates with it.
+    pub async fn user(&self, name: &str, read_only: bool, buckets: &[&str]) -> Caller {
+        let buckets = buckets.iter().map(ToString::to_string).collect();
+        let request = KeyRequest {
+            name: name.into(),
+            scope: Scope { read_only, buckets },
+            given: None,
+        };
+        let key = self.objects.create_key(request, self.caller()).await.unwrap();
+        self.objects
+            .context()
+            .authenticate(&key.access_key, &key.secret_key, Via::default())
+            .unwrap()
+    }
+
+    /// Callers without any access: anonymous, out of scope, revoked, and of another tenant.
+    pub async fn outsiders(&self) -> Vec<Caller> {
+        let context = self.objects.context();
+        let revoked = self.user(ADMINISTRATOR, false, &[]).await;
+        let valid = self.user(ADMINISTRATOR, false, &[]).await;
+        self.objects
+            .revoke_key(&revoked.identity.access_key, self.caller())
+            .await
+            .unwrap();
+        let foreign = Credentials::new(context.views.clone(), context.secrets.clone())
+            .for_tenant("other".parse().unwrap())
+            .find(&valid.identity.access_key)
+            .unwrap();
+        vec![
+            Caller::new(Identity::anonymous(), Via::default()),
+            self.user("scoped", false, &["elsewhere"]).await,
+            revoked,
+            Caller::new(foreign, Via::default()),
+        ]
+    }
+
     pub fn position(&self) -> u64 {
         self.objects.context().views.position(&Tenant::main())
     }
@@ -154,6 +192,12 @@ impl Node {
         assert_eq!(bytes.len() as u64, expected);
         Ok(bytes)
     }
+}
+
+#[track_caller]
+pub fn assert_denied<T>(result: Result<T, ObjectError>) {
+    let error = result.err();
+    assert!(matches!(error, Some(ObjectError::Denied { .. })), "{error:?}");
 }
 
 /// A body in frames of `size` bytes.

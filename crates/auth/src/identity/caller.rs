@@ -1,0 +1,95 @@
+//! The caller of a service: tenant, principal, source address, transport and condition keys.
+//!
+//! The caller's own copy of its [`Identity`] holds all of these, so methods that take only `&Identity` see them too.
+
+use super::Identity;
+use crate::access::Permits;
+use crate::access::policy::{Key, Values};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use stead_event::Via;
+use stead_net::Peer;
+
+/// The caller of a service method.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    /// The principal and its tenant.
+    pub identity: Arc<Identity>,
+    /// The protocol and source address, which events record.
+    pub via: Via,
+}
+
+/// The policy condition keys that only the gateway knows.
+#[derive(Clone, Debug, Default)]
+pub struct Conditions {
+    /// `aws:SecureTransport`: whether the client's connection is encrypted.
+    pub secure: bool,
+    /// Protocol-specific keys and their values, such as `aws:Referer`.
+    pub keys: Vec<(&'static str, String)>,
+}
+
+#[derive(Default)]
+pub(super) struct Origin {
+    address: Option<IpAddr>,
+    conditions: Conditions,
+    /// Only a caller that lives for one request keeps permits.
+    permits: Option<Permits>,
+}
+
+/// Describes a connection from `peer`.
+pub fn via(protocol: &str, peer: Peer) -> Via {
+    Via {
+        protocol: protocol.to_owned(),
+        remote: peer.remote.map(|remote| remote.to_string()),
+        ..Via::default()
+    }
+}
+
+impl Caller {
+    /// A caller that may be kept for a whole session: every call is evaluated against the current policy.
+    pub fn new(identity: Arc<Identity>, via: Via) -> Self {
+        Self::build(&identity, via, identity.origin.conditions.clone(), None)
+    }
+
+    /// Sets the transport and condition keys of a session. The default is an unencrypted connection.
+    #[must_use]
+    pub fn with_conditions(self, conditions: Conditions) -> Self {
+        Self::build(&self.identity, self.via, conditions, None)
+    }
+
+    /// A caller for a single request. It keeps [permits](crate::access::Access::permit), so do not reuse it.
+    pub fn for_request(identity: &Identity, via: Via, conditions: Conditions) -> Self {
+        Self::build(identity, via, conditions, Some(Permits::default()))
+    }
+
+    fn build(identity: &Identity, via: Via, conditions: Conditions, permits: Option<Permits>) -> Self {
+        let remote = via
+            .remote
+            .as_ref()
+            .and_then(|remote| remote.parse::<SocketAddr>().ok());
+        let address = remote.map(|remote| remote.ip().to_canonical());
+        let identity = Arc::new(identity.with_origin(Origin {
+            address,
+            conditions,
+            permits,
+        }));
+        Self { identity, via }
+    }
+}
+
+impl Identity {
+    pub(crate) fn permits(&self) -> Option<&Permits> {
+        self.origin.permits.as_ref()
+    }
+}
+
+impl Values for Identity {
+    fn get(&self, key: &Key) -> Option<Vec<String>> {
+        let Conditions { secure, keys } = &self.origin.conditions;
+        Some(vec![match key.name {
+            "aws:SourceIp" => self.origin.address?.to_string(),
+            "aws:SecureTransport" => secure.to_string(),
+            name => keys.iter().find(|(known, _)| *known == name)?.1.clone(),
+        }])
+    }
+}
