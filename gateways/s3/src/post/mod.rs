@@ -75,7 +75,8 @@ impl S3Gateway {
         }
         check_key(&key)?;
         let identity = self.keys.signed_or_anonymous(signer);
-        let caller = arrival.is_of(&identity).caller(&identity);
+        let mut caller = arrival.is_of(&identity).caller(&identity);
+        caller.via.protocol = NAME.into();
         let headers = headers(&form, &head.headers)?;
         let facts = Facts {
             form_signed: signature::signed_at(&form),
