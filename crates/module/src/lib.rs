@@ -4,6 +4,7 @@
 //! API routes. [`Module::start`] starts listeners, workers and health checks through a [`Host`], and the node removes
 //! all of them when the module is disabled.
 
+pub mod api;
 mod console;
 pub mod encoding;
 pub mod failure;

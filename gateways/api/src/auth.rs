@@ -6,14 +6,12 @@ use http::request::Parts;
 use http::{HeaderMap, Method, header};
 use percent_encoding::percent_decode_str;
 use std::sync::Arc;
-use stead_event::{Timestamp, Via};
+use stead_event::Via;
 use stead_gateway::listen::Peer;
 use stead_gateway::sigv4::{self, AuthError, Signable, SigningKeys};
 use stead_gateway::{Caller, Identity, ReadContext, tokens};
 
-/// Until when the caller's token works; what is made with it lasts no longer.
-#[derive(Clone, Copy)]
-pub(crate) struct Until(pub(crate) Timestamp);
+pub(crate) use stead_module::api::TokenExpiry as Until;
 
 /// Put into a request's extensions by whoever shares this process and has identified the caller already: the
 /// web console. Nothing that comes over a connection can have it.

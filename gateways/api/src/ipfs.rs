@@ -208,7 +208,7 @@ pub(crate) async fn pin(
         partial: false,
         caller,
     };
-    Ok(steps::answer(move |progress| async move {
+    Ok(steps::respond(move |progress| async move {
         let told = |done| progress(wire::Progress { done, total: 0 });
         let done = objects.pin_from(request, root, &wanted.from, told).await?;
         objects.published_at(done.position, WAIT).await;

@@ -15,7 +15,6 @@ mod clock;
 mod cluster;
 mod config;
 mod console;
-mod error;
 mod events;
 mod explain;
 mod filter;
@@ -31,7 +30,6 @@ mod objects;
 mod openapi;
 pub mod operations;
 mod overview;
-mod paging;
 mod permit;
 mod plan;
 mod presign;
@@ -40,7 +38,6 @@ mod provenance;
 mod restore;
 mod routes;
 mod series;
-mod steps;
 mod time;
 mod tokens;
 mod upkeep;
@@ -52,9 +49,11 @@ pub use stead_client::wire;
 
 pub use auth::Vouched;
 pub use body::ApiBody;
-pub use error::ApiError;
 pub use gateway::{Api, ApiGateway, Components};
 pub use operations::{Operations, Progress};
+pub use stead_module::api::ApiError;
+
+use stead_module::api::{paging, steps};
 
 /// The service name in the scope of signatures.
 pub const SERVICE: &str = "stead";

@@ -364,7 +364,7 @@ pub(crate) async fn verify(
     })?;
     let against = Some(text).filter(|text| !text.trim().is_empty());
     let operations = shared.operations.clone();
-    Ok(steps::answer(move |progress| async move {
+    Ok(steps::respond(move |progress| async move {
         operations.verify(whose.tenant, against, progress).await
     }))
 }

@@ -1,15 +1,13 @@
 //! What the API asks of the node beyond objects and views: the work that only the composition root can do,
 //! because it touches rooms that a gateway may not know.
 
-use crate::error::ApiError;
+use crate::ApiError;
 use crate::wire;
 use async_trait::async_trait;
-use std::sync::Arc;
 use stead_event::{Position, Tenant};
 use stead_gateway::Identity;
 
-/// Is told how far long work is. Called from any thread, possibly often.
-pub type Progress = Arc<dyn Fn(wire::Progress) + Send + Sync>;
+pub use stead_module::api::Progress;
 
 /// The node's own work, done by the binary.
 #[async_trait]

@@ -91,7 +91,7 @@ pub(crate) async fn scrub(
 ) -> Result<Response, ApiError> {
     caller.identity.check_administrator()?;
     let operations = shared.operations.clone();
-    Ok(steps::answer(move |progress| async move {
+    Ok(steps::respond(move |progress| async move {
         operations.scrub(rate.bytes_per_second, progress).await
     }))
 }
@@ -106,7 +106,7 @@ pub(crate) async fn collect(
     caller.identity.check_administrator()?;
     let wanted: wire::Collect = body::json(&headers, body).await?;
     let operations = shared.operations.clone();
-    Ok(steps::answer(move |progress| async move {
+    Ok(steps::respond(move |progress| async move {
         operations.collect(wanted, progress).await
     }))
 }
@@ -120,7 +120,7 @@ pub(crate) async fn collect_cluster(
 ) -> Result<Response, ApiError> {
     caller.identity.check_administrator()?;
     let options: wire::Collect = body::json(&headers, body).await?;
-    Ok(steps::answer(move |_| async move {
+    Ok(steps::respond(move |_| async move {
         shared.operations.collect_cluster(options).await
     }))
 }
@@ -135,7 +135,7 @@ pub(crate) async fn empty_disk(
     caller.identity.check_administrator()?;
     let wanted: wire::EmptyDisk = body::json(&headers, body).await?;
     let operations = shared.operations.clone();
-    Ok(steps::answer(move |progress| async move {
+    Ok(steps::respond(move |progress| async move {
         operations.empty_disk(&wanted.path, progress).await
     }))
 }
@@ -147,7 +147,7 @@ pub(crate) async fn rebuild(
 ) -> Result<Response, ApiError> {
     caller.identity.check_administrator()?;
     let operations = shared.operations.clone();
-    Ok(steps::answer(move |progress| async move {
+    Ok(steps::respond(move |progress| async move {
         operations.rebuild(progress).await
     }))
 }

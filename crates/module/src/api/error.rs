@@ -1,13 +1,15 @@
 //! Errors as clients get them (RFC 9457): a status, a stable code, what failed, and the next step.
 
-use crate::wire;
+use super::wire;
+use crate::{Failure, codes};
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
-use stead_gateway::identity::CredentialError;
-use stead_gateway::sigv4::AuthError;
-use stead_gateway::tokens::TokenError;
-use stead_gateway::{Code, ObjectError, codes};
+use stead_auth::identity::CredentialError;
+use stead_auth::sigv4::AuthError;
+use stead_auth::tokens::TokenError;
+use stead_codes::Code;
+use stead_objects::ObjectError;
 use stead_view::ViewError;
 
 /// An error on its way to a client.
@@ -22,8 +24,11 @@ pub struct ApiError {
 impl ApiError {
     /// With the code's own next step.
     pub fn new(status: StatusCode, code: Code, message: impl Into<String>) -> Self {
-        let page = codes::page(code);
-        let code = code.to_string();
+        Self::with_code(status, code.to_string(), message.into())
+    }
+
+    fn with_code(status: StatusCode, code: String, detail: String) -> Self {
+        let page = codes::find(&code);
         Self {
             status,
             body: Box::new(wire::Problem {
@@ -32,7 +37,7 @@ impl ApiError {
                     .map_or("Something unexpected happened", |page| page.title)
                     .to_owned(),
                 status: status.as_u16(),
-                detail: message.into(),
+                detail,
                 code,
                 next: page.map(|page| page.next.to_owned()).unwrap_or_default(),
             }),
@@ -55,6 +60,13 @@ impl ApiError {
     /// A request that does not say what it must.
     pub fn invalid(message: impl Into<String>) -> Self {
         ObjectError::Invalid(message.into()).into()
+    }
+
+    /// The request needs a running node, but the data directory was opened offline.
+    pub fn not_running(data: &std::path::Path) -> Self {
+        let message = format!("no node runs on {}", data.display());
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, codes::NOT_RUNNING, message)
+            .next(format!("start it with `stead up --data {}`", data.display()))
     }
 
     /// Something inside went wrong.
@@ -84,8 +96,31 @@ impl IntoResponse for ApiError {
 }
 
 /// Where the page of a code is.
-pub(crate) fn explain_url(code: &str) -> String {
+fn explain_url(code: &str) -> String {
     format!("/api/v1/explain/{code}")
+}
+
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Self {
+        (*error.body).into()
+    }
+}
+
+/// Keeps the code, message and next step. A failure has no HTTP status: common codes get theirs, and others get 500.
+impl From<Failure> for ApiError {
+    fn from(failure: Failure) -> Self {
+        let status = match codes::find(&failure.code).map(|page| page.code) {
+            Some(codes::USAGE | codes::INVALID | codes::SETTINGS) => StatusCode::BAD_REQUEST,
+            Some(codes::ACCESS_DENIED) => StatusCode::FORBIDDEN,
+            Some(codes::CLUSTER) => StatusCode::CONFLICT,
+            Some(codes::DISK_FULL) => StatusCode::INSUFFICIENT_STORAGE,
+            Some(codes::NOT_RUNNING | codes::UNAVAILABLE | codes::NO_LEADER | codes::MODULE_DISABLED) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        Self::with_code(status, failure.code, failure.message).next(failure.next)
+    }
 }
 
 impl From<TokenError> for ApiError {

@@ -1,29 +1,38 @@
 //! Pages of lists: opaque cursors, and how many items a page has.
 
-use crate::{ApiError, wire};
+use super::{ApiError, wire};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// Items of a page where nobody says how many.
-pub(crate) const PAGE: usize = 100;
+pub const PAGE: usize = 100;
 /// Items of a page at most.
-pub(crate) const MOST: usize = 1000;
+pub const MOST: usize = 1000;
+
+/// The query parameters of a paginated list.
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+pub struct Paging {
+    /// `next` of the previous page.
+    pub cursor: Option<String>,
+    /// The page size: 1 to 1,000, 100 by default.
+    pub limit: Option<usize>,
+}
 
 /// How many items the page is to have.
-pub(crate) fn limit(asked: Option<usize>) -> usize {
+pub fn limit(asked: Option<usize>) -> usize {
     asked.unwrap_or(PAGE).clamp(1, MOST)
 }
 
 /// Where the next page begins, as text that its receiver has no reason to take apart.
-pub(crate) fn cursor<T: Serialize>(place: &T) -> String {
+pub fn cursor<T: Serialize>(place: &T) -> String {
     // Strings and numbers, which JSON can hold.
     BASE64.encode(serde_json::to_vec(place).unwrap_or_default())
 }
 
 /// What [`cursor`] was made of.
-pub(crate) fn place<T: DeserializeOwned>(cursor: Option<&str>) -> Result<Option<T>, ApiError> {
+pub fn place<T: DeserializeOwned>(cursor: Option<&str>) -> Result<Option<T>, ApiError> {
     let Some(cursor) = cursor.filter(|cursor| !cursor.is_empty()) else {
         return Ok(None);
     };
@@ -33,12 +42,7 @@ pub(crate) fn place<T: DeserializeOwned>(cursor: Option<&str>) -> Result<Option<
 }
 
 /// A page of a list that is in memory whole, in the order of `name`, which is the place of an item.
-pub(crate) fn page<T>(
-    all: Vec<T>,
-    name: impl Fn(&T) -> &str,
-    after: Option<String>,
-    limit: usize,
-) -> wire::Page<T> {
+pub fn page<T>(all: Vec<T>, name: impl Fn(&T) -> &str, after: Option<String>, limit: usize) -> wire::Page<T> {
     let mut items = all;
     if let Some(after) = after {
         items.retain(|item| name(item) > after.as_str());

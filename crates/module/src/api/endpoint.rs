@@ -1,0 +1,170 @@
+//! One route: its handler, access rule, consistency requirement and metrics label.
+
+use super::openapi::Operation;
+use super::{ApiContext, ApiError, Response};
+use axum::extract::Request;
+use axum::handler::Handler;
+use futures::future::BoxFuture;
+use http::Method;
+use http::request::Parts;
+use std::sync::Arc;
+use stead_auth::Caller;
+
+/// Type-erased, so that the router's generic code is compiled once, not once per route.
+type HandlerFn<S> = Arc<dyn Fn(Request, S) -> BoxFuture<'static, Response> + Send + Sync>;
+type Guard = fn(&Parts) -> Result<(), ApiError>;
+
+/// Who may call a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Access {
+    /// Anyone. The request is not authenticated and has no caller.
+    Public,
+    /// Any valid key or token. The service or the handler authorizes the operation.
+    Authenticated,
+    /// The administrator, including read-only keys and tokens.
+    Monitor,
+    /// The administrator with an unrestricted key or token. This is the default.
+    Administrator,
+}
+
+/// Everything about a route except its handler.
+#[derive(Clone)]
+pub(super) struct Spec {
+    pub method: Method,
+    pub path: &'static str,
+    pub module: &'static str,
+    pub access: Access,
+    pub operation: Operation,
+    guard: Option<Guard>,
+    allow_stale: bool,
+    label: &'static str,
+}
+
+/// An API route. Create it with [`get`], [`put`], [`post`] or [`delete`]. `S` is the handler's axum state.
+#[derive(Clone)]
+#[must_use]
+pub struct Endpoint<S = ApiContext> {
+    pub(super) spec: Spec,
+    handler: HandlerFn<S>,
+}
+
+macro_rules! methods {
+    ($($name:ident = $method:ident,)*) => {$(
+        #[doc = concat!("A ", stringify!($method), " route. `tag` and `summary` appear in the OpenAPI document.")]
+        ///
+        /// In `path`, `{name}` matches one segment and `{*name}` matches the rest.
+        pub fn $name<T, S>(
+            path: &'static str,
+            tag: &'static str,
+            summary: &'static str,
+            handler: impl Handler<T, S, Future = BoxFuture<'static, Response>>,
+        ) -> Endpoint<S> {
+            let handler = Arc::new(move |request, state| handler.clone().call(request, state));
+            Endpoint::new(Method::$method, path, Operation::new(tag, summary), handler)
+        }
+    )*};
+}
+
+methods! {
+    get = GET,
+    put = PUT,
+    post = POST,
+    delete = DELETE,
+}
+
+impl<S> Endpoint<S> {
+    fn new(method: Method, path: &'static str, operation: Operation, handler: HandlerFn<S>) -> Self {
+        let spec = Spec {
+            method,
+            path,
+            module: "core",
+            access: Access::Administrator,
+            operation,
+            guard: None,
+            allow_stale: false,
+            label: "Other",
+        };
+        Self { spec, handler }
+    }
+
+    /// Sets who may call the route.
+    pub fn access(mut self, access: Access) -> Self {
+        self.spec.access = access;
+        self
+    }
+
+    /// Sets a check that runs after the access rule, before the parameters and the body are parsed.
+    pub fn guard(mut self, guard: Guard) -> Self {
+        self.spec.guard = Some(guard);
+        self
+    }
+
+    /// Serves the route from local state, even without a quorum. By default, a request waits until this node has
+    /// applied every acknowledged write.
+    pub fn allow_stale(mut self) -> Self {
+        self.spec.allow_stale = true;
+        self
+    }
+
+    /// Sets the `operation` label of the request metrics. The default is `Other`.
+    pub fn label(mut self, label: &'static str) -> Self {
+        self.spec.label = label;
+        self
+    }
+
+    /// Supplies the value for a handler that takes `State<S>`.
+    pub fn with_state(self, state: S) -> Endpoint
+    where
+        S: Clone + Send + Sync + 'static,
+    {
+        let Self { spec, handler } = self;
+        Endpoint {
+            spec,
+            handler: Arc::new(move |request, _| handler(request, state.clone())),
+        }
+    }
+
+    /// The HTTP method.
+    pub fn method(&self) -> &Method {
+        &self.spec.method
+    }
+
+    /// The path pattern.
+    pub fn path(&self) -> &'static str {
+        self.spec.path
+    }
+
+    /// Who may call the route.
+    pub fn access_rule(&self) -> Access {
+        self.spec.access
+    }
+
+    /// Whether a request must wait for an up-to-date view.
+    pub fn needs_current_view(&self) -> bool {
+        !self.spec.allow_stale
+    }
+
+    /// The `operation` label of the request metrics.
+    pub fn metrics_label(&self) -> &'static str {
+        self.spec.label
+    }
+}
+
+impl Endpoint {
+    /// Enforces the access rule and runs the handler. The authenticated `Caller` must be in the request's extensions.
+    pub async fn call(&self, request: Request, mut context: ApiContext) -> Result<Response, ApiError> {
+        let (parts, body) = request.into_parts();
+        match (self.spec.access, parts.extensions.get::<Caller>()) {
+            (Access::Public, _) | (Access::Authenticated, Some(_)) => {}
+            (Access::Monitor, Some(caller)) => caller.identity.check_oversee()?,
+            (Access::Administrator, Some(caller)) => caller.identity.check_administrator()?,
+            (_, None) => return Err(ApiError::internal("the request was not authenticated")),
+        }
+        if let Some(guard) = self.spec.guard {
+            guard(&parts)?;
+        }
+        context.module = self.spec.module;
+        Ok((self.handler)(Request::from_parts(parts, body), context).await)
+    }
+}
