@@ -114,7 +114,15 @@ impl Repository {
     /// Advances `snapshot` to the current state of the cluster.
     fn pass(&self, source: &mut dyn Source, snapshot: &mut Snapshot, copier: &mut Copier) -> Result<Missing> {
         let heads = source.begin()?;
-        snapshot.roots = self.store_roots(|| source.next_root())?;
+        let mut has_module_data = false;
+        snapshot.roots = self.store_roots(|| {
+            Ok(source
+                .next_root()?
+                .inspect(|root| has_module_data |= root.name.starts_with("module:")))
+        })?;
+        if has_module_data {
+            self.require_module_support()?;
+        }
         for (tenant, head) in heads {
             let pages = snapshot.logs.entry(tenant.clone()).or_default();
             let stored = |cid| matches!((copier.lookup)(&self.store, cid), Ok(Some(_)));

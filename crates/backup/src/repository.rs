@@ -5,7 +5,7 @@ use crate::{BackupError, Result, Snapshot};
 use bytes::Bytes;
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use stead_block::{Block, LocalOptions, LocalStore};
 use stead_event::Cid;
@@ -13,6 +13,8 @@ use stead_runtime::{Space, total_bytes};
 
 const MARKER: &str = "stead-backup";
 const FORMAT: &str = "1";
+/// The same layout, with module data. A release without modules would restore that data and then collect it.
+const MODULE_FORMAT: &str = "2";
 const SNAPSHOTS: &str = "snapshots";
 /// Left by a failed verification. The next backup rereads every block instead of trusting the index.
 const RECHECK: &str = "recheck";
@@ -24,7 +26,8 @@ const MAX_RESERVE_BYTES: u64 = 64 << 20;
 pub struct Repository {
     pub(crate) path: PathBuf,
     pub(crate) store: LocalStore,
-    _lock: File,
+    /// The locked format file.
+    marker: File,
 }
 
 impl Repository {
@@ -67,11 +70,14 @@ impl Repository {
         let io = BackupError::io(path);
         let marker = path.join(MARKER);
         match fs::read(&marker) {
-            Ok(format) if format.trim_ascii() == FORMAT.as_bytes() => {}
+            Ok(format)
+                if [FORMAT, MODULE_FORMAT]
+                    .map(str::as_bytes)
+                    .contains(&format.trim_ascii()) => {}
             Ok(_) => {
                 return Err(refused(
                     &marker,
-                    "names a newer backup format, or is damaged and should contain `1`",
+                    "names a newer backup format, or is damaged and should contain `1` or `2`",
                 ));
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -112,8 +118,18 @@ impl Repository {
         Ok(Self {
             path: path.to_owned(),
             store: LocalStore::open(&path.join("packs"), &path.join("index"), options, space)?,
-            _lock: lock,
+            marker: lock,
         })
+    }
+
+    /// Keeps releases without modules from opening the backup. Writes in place, because the file holds the lock.
+    pub(crate) fn require_module_support(&self) -> Result<()> {
+        let written = self
+            .marker
+            .write_all_at(format!("{MODULE_FORMAT}\n").as_bytes(), 0);
+        written
+            .and_then(|()| self.marker.sync_data())
+            .map_err(BackupError::io(&self.path))
     }
 
     /// Numbers of all snapshots, oldest first.

@@ -13,7 +13,7 @@ const MAX_PAGE_ROOTS: usize = 1024;
 pub struct Root {
     /// The root block.
     pub cid: Cid,
-    /// Names the content in damage reports, for example `photos/cat.jpg`.
+    /// Names the content in damage reports, for example `photos/cat.jpg`. A module's roots start with `module:`.
     pub name: String,
     /// True for an IPFS pin that the cluster deliberately holds only in part.
     pub partial: bool,

@@ -24,6 +24,7 @@ pub(crate) fn admits(append: &Append, space: &Space) -> bool {
             | Body::IpfsUnpinned(_)
             | Body::IpfsUnpublished(_) => Some(DELETE_BYTES),
             Body::Ext(ext) if ext.owner == PRUNE_OWNER => Some(bytes.max(PRUNE_BYTES)),
+            Body::Ext(ext) if ext.envelope().is_some_and(|envelope| envelope.deletes) => Some(DELETE_BYTES),
             _ => None,
         });
     append.blocks.is_empty() && required.is_some_and(|bytes| space.has(bytes))

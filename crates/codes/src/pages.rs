@@ -150,6 +150,11 @@ pages! {
         "The node's clock is outside the supported range, or differs from a quorum of members or from the time in \
          the request. Nothing was changed.",
         "Set the node's clock (`timedatectl set-ntp true`), then run `stead clock`.";
+    MODULE_STATE = 68: "A node cannot process a module's state",
+        "The node lacks the module or one of its event kinds, or the module failed on an event. The log is intact. \
+         The node cannot tell which blocks the module needs, so it refuses GC and backups. If a bucket uses erasure \
+         coding or fewer than 3 replicas, it also pauses its own replica repair and rebalancing.",
+        "Restart the node with a program that includes a current version of the module; it need not be enabled.";
     MODULE_DISABLED = 69: "The module is not running",
         "The request needs a module that is disabled on this node, or that failed to start.",
         "Start the node with `--enable NAME`, or add the name to `modules.enable`. `stead doctor` reports start failures.";

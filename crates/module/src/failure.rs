@@ -87,6 +87,12 @@ impl From<wire::Problem> for Failure {
     }
 }
 
+impl From<stead_objects::ObjectError> for Failure {
+    fn from(error: stead_objects::ObjectError) -> Self {
+        Self::new(error.code(), error.to_string())
+    }
+}
+
 impl From<BackupError> for Failure {
     fn from(error: BackupError) -> Self {
         match error {

@@ -12,6 +12,7 @@ pub mod health;
 mod host;
 mod manifest;
 mod registry;
+pub mod state;
 pub mod text;
 
 pub use async_trait::async_trait;
@@ -20,7 +21,9 @@ pub use failure::Failure;
 pub use host::{Core, Host};
 pub use manifest::{Manifest, Port};
 pub use registry::Registry;
+pub use stead_auth as auth;
 pub use stead_codes as codes;
+pub use stead_net as net;
 
 /// A capability that a node can run.
 #[async_trait]

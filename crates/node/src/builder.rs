@@ -143,6 +143,8 @@ impl Builder {
                 Failure::usage(format!("unknown module {unknown:?}")).next(format!("choose from: {known}"))
             );
         }
-        Ok(Registry::new(manifests))
+        let registry = Registry::new(manifests);
+        crate::module_state::schemas(&registry)?;
+        Ok(registry)
     }
 }

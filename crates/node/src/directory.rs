@@ -21,8 +21,8 @@ use stead_module::Failure;
 use stead_module::codes;
 use stead_runtime::Rng;
 
-/// The newest format of the directory that this release knows, and the one that it writes.
-pub const FORMAT: u32 = 1;
+/// The newest format of the directory that this release knows. Format 2 is format 1 with module state.
+pub const FORMAT: u32 = 2;
 
 const FORMAT_FILE: &str = "format";
 const LOCK_FILE: &str = "lock";
@@ -97,8 +97,7 @@ impl Directory {
             None => {
                 fs::set_permissions(path, fs::Permissions::from_mode(0o700))
                     .map_err(|e| unusable(path, &e))?;
-                write_private(&path.join(FORMAT_FILE), format!("{FORMAT}\n").as_bytes())
-                    .map_err(|e| unusable(path, &e))?;
+                write_private(&path.join(FORMAT_FILE), b"1\n").map_err(|e| unusable(path, &e))?;
                 true
             }
         };
@@ -384,6 +383,17 @@ fn hold(path: &Path, file: &mut File) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Raises a locked directory to format 2. Older releases must refuse it: they would ignore the preconditions of module
+/// events and collect their blocks.
+pub(crate) fn require_module_support(path: &Path) -> Result<(), Failure> {
+    if read_format(path)? >= Some(2) {
+        return Ok(());
+    }
+    let file = path.join(FORMAT_FILE);
+    write_private(&file, b"2\n")
+        .map_err(|error| Failure::io(format_args!("cannot write {}", file.display()), &error))
+}
+
 /// The directory's format; `None` where it has none yet.
 fn read_format(path: &Path) -> Result<Option<u32>, Failure> {
     let at = path.join(FORMAT_FILE);
@@ -489,7 +499,7 @@ mod tests {
         );
         drop(held);
 
-        fs::write(path.join(FORMAT_FILE), "2\n").unwrap();
+        fs::write(path.join(FORMAT_FILE), "3\n").unwrap();
         assert!(refused(Directory::open(&path)).is(codes::NEWER_FORMAT));
         fs::write(path.join(FORMAT_FILE), "x\n").unwrap();
         assert!(refused(Directory::create_or_open(&path)).is(codes::FORMAT_FILE));

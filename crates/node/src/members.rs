@@ -198,6 +198,7 @@ pub(super) async fn join(
     (listen, relay, name, facts): (SocketAddr, Option<Relay>, &str, &Facts),
     joining: &Joining,
     witness: bool,
+    features: std::collections::BTreeSet<String>,
     (rng, tasks): (&Rng, &Tasks),
 ) -> Result<(Membership, Door, Ticket), Failure> {
     if directory.has_history() {
@@ -221,7 +222,8 @@ pub(super) async fn join(
         lot: rng.below(u64::MAX),
     };
     let ticket = joining.target.find(listen.ip()).await?;
-    let joined = stead_cluster::join(&ticket, options, &*joining.on_code, (rng, tasks)).await;
+    let joined =
+        stead_cluster::join_with_features(&ticket, options, features, &*joining.on_code, (rng, tasks)).await;
     let Joined {
         number,
         door,

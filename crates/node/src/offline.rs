@@ -13,7 +13,6 @@ use crate::settings::Settings;
 use std::path::Path;
 use std::sync::Arc;
 use stead_block::LocalStore;
-use stead_event::Tenant;
 use stead_gateway::context::{Limits, Parts};
 use stead_gateway::{Metrics, ReadContext, SecretBox};
 use stead_gateway_api::{Api, Components};
@@ -28,11 +27,13 @@ pub(super) async fn parts(
     data: &Path,
     settings: &Settings,
     ambient: &Ambient,
+    registry: &stead_module::Registry,
 ) -> Result<(LocalStore, Views, Tail), Failure> {
     binding::check(data, &settings.storage.blocks)?;
     let store = super::opening::open_store(data, settings, ambient, true).await?;
     let (at, cache) = (data.to_owned(), settings.storage.cache_mib << 20);
-    let (views, tail) = blocking(move || Views::offline(&at, cache))
+    let schemas = crate::module_state::schemas(registry)?;
+    let (views, tail) = blocking(move || Views::offline_with(&at, cache, schemas))
         .await
         .map_err(|e| Failure::new(codes::START, format!("the views cannot be read: {e}")))?;
     Ok((store, views, tail))
@@ -46,10 +47,10 @@ pub async fn open(directory: Directory, registry: stead_module::Registry) -> Res
     let ambient = Ambient::new(&data, settings);
     let key = directory.node_key(&ambient.rng)?;
     let secrets = SecretBox::new(directory.storage_key(&ambient.rng)?);
-    let (store, views, tail) = parts(&data, settings, &ambient).await?;
+    let (store, views, tail) = parts(&data, settings, &ambient, &registry).await?;
     ambient.cluster_clock.recover(&tail).await;
     let read = ReadContext::new(Parts {
-        tenant: Tenant::main(),
+        tenant: stead_view::DATA_TENANT.clone(),
         node: node_id(&key),
         views,
         tail,

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use stead_block::{BlockError, LocalOptions, LocalStore};
 use stead_cluster::{ClusterError, ClusterOptions, RaftLog, Together};
 use stead_log::SegmentError;
-use stead_module::codes;
 use stead_module::failure::{self, Failure};
+use stead_module::state::Schema;
+use stead_module::{Registry, codes};
 use stead_runtime::{blocking, free_bytes};
 use stead_view::{Engine, EngineOptions, ViewError};
 
@@ -54,6 +55,7 @@ pub(super) async fn open_engine(
     ambient: &Ambient,
     node: &stead_event::NodeId,
     store: LocalStore,
+    registry: &Registry,
 ) -> Result<Opened, Failure> {
     let options = EngineOptions {
         data: data.to_owned(),
@@ -63,9 +65,16 @@ pub(super) async fn open_engine(
         space: ambient.space.clone(),
         tasks: ambient.tasks.clone(),
     };
-    blocking(move || Engine::open(options, store))
+    let schemas = crate::module_state::schemas(registry)?;
+    let opened = blocking(move || Engine::open_with(options, store, schemas))
         .await
-        .map_err(|error| engine_failure(data, &error))
+        .map_err(|error| engine_failure(data, &error))?;
+    // Once the node has reported its event kinds, other members may write them while it is offline.
+    let in_log = opened.1.module_status().is_ok_and(|modules| !modules.is_empty());
+    if in_log || registry.declared::<Schema>().next().is_some() {
+        crate::directory::require_module_support(data)?;
+    }
+    Ok(opened)
 }
 
 /// The error for a log or views that cannot be opened.

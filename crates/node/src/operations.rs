@@ -263,7 +263,8 @@ impl Operations for NodeOperations {
             Some(_) => self.read.views.rebuild(told).await?,
             None => {
                 let (data, mut told) = (self.data.clone(), told);
-                blocking(move || stead_view::views::rebuild_offline(&data, &mut told)).await?
+                let schemas = crate::module_state::schemas(&self.registry)?;
+                blocking(move || stead_view::rebuild_offline_with(&data, &schemas, &mut told)).await?
             }
         };
         Ok(wire::Rebuilt {

@@ -14,13 +14,14 @@ use crate::directory::{Directory, node_id};
 use report::Tally;
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
-use stead_block::{DirectoryState, LocalStore};
+use stead_block::{BlockError, DirectoryState, LocalStore, ipld};
 use stead_cluster::last_known;
-use stead_event::{Cid, Event, NodeId, Tenant};
+use stead_event::{Cid, Event, NodeId, Tenant, cids};
 use stead_log::Tail;
-use stead_module::Failure;
 use stead_module::codes;
+use stead_module::{Failure, Registry};
 use stead_runtime::blocking;
+use stead_view::names::ReferenceKind;
 use stead_view::{Names, VersionEntry, VersionQuery, Views};
 
 /// Versions that are looked at in one go.
@@ -51,6 +52,7 @@ pub fn decide(held: &Directory) -> Result<(), Failure> {
 /// Looks for what would be lost. `progress` is told (versions looked at, versions in all).
 pub async fn losses(
     held: &Directory,
+    registry: &Registry,
     progress: impl FnMut(u64, u64) + Send + 'static,
 ) -> Result<Losses, Failure> {
     let data = held.path().to_owned();
@@ -58,7 +60,7 @@ pub async fn losses(
     let settings = live.begun();
     let ambient = Ambient::new(&data, settings);
     let own = node_id(&held.node_key(&ambient.rng)?);
-    let (store, views, tail) = offline::parts(&data, settings, &ambient).await?;
+    let (store, views, tail) = offline::parts(&data, settings, &ambient, registry).await?;
     let looked = blocking(move || look(&data, &own, (&store, &views, &tail), progress)).await;
     looked.map_err(|why| {
         Failure::new(
@@ -87,7 +89,10 @@ fn look(
     let away = store.directories().into_iter();
     let away = away.filter(|dir| matches!(dir.state, DirectoryState::Away | DirectoryState::Failed));
     losses.disks_away = away.map(|dir| dir.path.display().to_string()).collect();
-    let tally = missing(&views.names()?, store, &known.ahead.blocks, progress)?;
+    let names = views.names()?;
+    let mut tally = missing(&names, store, &known.ahead.blocks, progress)?;
+    add_module_rows(&names, store, &known.ahead.blocks, &mut tally)?;
+    losses.unchecked = names.unknown_roots()?;
     tally.tell(&mut losses);
     Ok(losses)
 }
@@ -134,4 +139,41 @@ fn missing(
         }
     }
     Ok(tally)
+}
+
+/// Adds the rows of modules whose blocks are not all on this node. Their sizes are unknown.
+fn add_module_rows(
+    names: &Names,
+    store: &LocalStore,
+    in_wal: &HashSet<Cid>,
+    tally: &mut Tally,
+) -> Result<(), Why> {
+    for reference in names.all_references() {
+        let reference = reference?;
+        if reference.kind == ReferenceKind::Module && !has_tree(store, in_wal, reference.root)? {
+            tally.add(LostName {
+                bucket: reference.bucket,
+                key: reference.key,
+                version: None,
+                bytes: 0,
+            });
+        }
+    }
+    Ok(())
+}
+
+fn has_tree(store: &LocalStore, in_wal: &HashSet<Cid>, root: Cid) -> Result<bool, Why> {
+    let (mut pending, mut expanded) = (vec![root], HashSet::new());
+    while let Some(cid) = pending.pop() {
+        if (cid.codec() == cids::RAW && store.contains(&cid)) || !expanded.insert(cid) {
+            continue;
+        }
+        match store.read_here(&cid) {
+            Ok(bytes) => pending.extend(ipld::links(&cid, &bytes)?),
+            Err(_) if in_wal.contains(&cid) => {}
+            Err(BlockError::NotFound(_) | BlockError::Damaged { .. }) => return Ok(false),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(true)
 }

@@ -3,8 +3,8 @@
 //! A backup has no node key, membership or consensus state, and the original's disks, addresses and webhooks are not
 //! applied. The new node therefore cannot reach the original cluster or be mistaken for one of its members.
 
-use super::Ambient;
 use super::opening::{open_engine, open_store};
+use super::{Ambient, Builder};
 use crate::config::{self, Live};
 use crate::directory::binding::{self, Binding};
 use crate::directory::{self, Directory, ROOT_FILE, SECRET_KEY, node_id};
@@ -12,11 +12,11 @@ use crate::settings::{self, Settings};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
-use stead_backup::{Missing, Progress, Repository, Snapshot, Totals};
+use stead_backup::{Missing, Repository, Snapshot, Totals};
 use stead_log::SegmentOptions;
-use stead_module::Failure;
 use stead_module::codes;
 use stead_module::text::count;
+use stead_module::{Failure, Registry};
 use tokio::task::block_in_place;
 use toml_edit::{DocumentMut, Item};
 
@@ -49,13 +49,36 @@ pub fn node_files(data: &Path) -> Result<BTreeMap<String, String>, Failure> {
     Ok(files)
 }
 
+impl Builder {
+    /// Restores a snapshot (by default the latest) into the data directory, which must not hold a node yet.
+    /// [`Self::start`] then runs it as a new single-node cluster. Requires a multi-threaded Tokio runtime.
+    pub async fn restore(&self, backup: impl AsRef<Path>, snapshot: Option<u64>) -> Result<Totals, Failure> {
+        crate::startup::require_multi_thread()?;
+        let registry = self.registry()?;
+        let (repository, snapshot) = block_in_place(|| open(backup.as_ref(), snapshot, &self.data))?;
+        let (copied, _) = run(&repository, &snapshot, &self.data, &registry, false, &|_| {}).await?;
+        Ok(copied)
+    }
+}
+
+/// Opens a backup and one of its snapshots (by default the latest) for a restore into `data`.
+pub fn open(backup: &Path, number: Option<u64>, data: &Path) -> Result<(Repository, Snapshot), Failure> {
+    let repository = Repository::open_read_only(backup)?;
+    crate::backup::check_separate(data, backup)?;
+    let snapshot = repository.snapshot(number.map_or_else(|| repository.latest(), Ok)?)?;
+    Ok((repository, snapshot))
+}
+
 /// Restores `snapshot` into `data`. No node starts on the directory until this has succeeded.
+///
+/// The snapshot lists its own roots, so the data of modules that `registry` lacks is restored too.
 pub async fn run(
     repository: &Repository,
     snapshot: &Snapshot,
     data: &Path,
+    registry: &Registry,
     allow_incomplete: bool,
-    progress: Progress<'_>,
+    progress: &(dyn Fn(Totals) + Sync),
 ) -> Result<(Totals, Missing), Failure> {
     if !allow_incomplete {
         require_complete(&repository.find_missing(snapshot)?)?;
@@ -97,7 +120,7 @@ pub async fn run(
     }
     // Building the views proves that this release understands the log.
     let node = node_id(&directory.node_key(&ambient.rng)?);
-    open_engine(data, settings, &ambient, &node, store).await?;
+    open_engine(data, settings, &ambient, &node, store, registry).await?;
     directory.finish_restore()?;
     Ok((copied, missing))
 }

@@ -10,7 +10,8 @@ use crate::operations::{NodeOperations, Running};
 use crate::shutdown::{Guard, Resources};
 use crate::{Ambient, Builder, CORE, Node, Root};
 use crate::{
-    background, ballast, clock, health, name, power, probe, quarantine, reach, reclaim, root, wal, wants,
+    background, ballast, clock, health, module_state, name, power, probe, quarantine, reach, reclaim, root,
+    wal, wants,
 };
 use ed25519_dalek::SigningKey;
 use futures::future::BoxFuture;
@@ -20,7 +21,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_block::BlockStore;
 use stead_cluster::{Door, FOUNDER, Facts, RaftLog, Relay, Ticket, Together};
-use stead_event::Tenant;
 use stead_gateway::context::{Limits, Parts};
 use stead_gateway::transfer::Budget;
 use stead_gateway::{Listener, Metrics, ReadContext, SecretBox, WriteContext};
@@ -55,12 +55,7 @@ struct Mesh {
 /// Boxed, so that programs that embed a node do not compile this future again.
 pub(crate) fn start(builder: Builder) -> BoxFuture<'static, Result<Node, Failure>> {
     Box::pin(async move {
-        if !Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
-        {
-            return Err(
-                Failure::usage("a node requires a multi-threaded Tokio runtime").next("use #[tokio::main]")
-            );
-        }
+        require_multi_thread()?;
         let (startup, binding) = Startup::open(builder).await?;
         let socket = startup.bind_socket().await?;
         let mut mesh = startup.join().await?;
@@ -80,6 +75,15 @@ pub(crate) fn start(builder: Builder) -> BoxFuture<'static, Result<Node, Failure
             }
         }
     })
+}
+
+pub(crate) fn require_multi_thread() -> Result<(), Failure> {
+    if !Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread) {
+        return Err(
+            Failure::usage("a node requires a multi-threaded Tokio runtime").next("use #[tokio::main]")
+        );
+    }
+    Ok(())
 }
 
 impl Startup {
@@ -173,6 +177,7 @@ impl Startup {
                     own,
                     joining,
                     self.builder.witness,
+                    module_state::features(&self.registry),
                     with,
                 )
                 .await?;
@@ -208,7 +213,8 @@ impl Startup {
             None => open_store(data, settings, ambient, false).await?,
         };
         binding.advance(true)?;
-        let (engine, views, tail) = open_engine(data, settings, ambient, &node, store.clone()).await?;
+        let (engine, views, tail) =
+            open_engine(data, settings, ambient, &node, store.clone(), &self.registry).await?;
         let membership = mesh.membership.as_ref();
         let together = Together {
             secret: self.key.to_bytes(),
@@ -240,7 +246,7 @@ impl Startup {
         });
         ambient.cluster_clock.recover(&tail).await;
         let read = ReadContext::new(Parts {
-            tenant: Tenant::main(),
+            tenant: stead_view::DATA_TENANT.clone(),
             node,
             views,
             tail,
@@ -289,6 +295,7 @@ impl Startup {
         socket: Option<Listener>,
     ) -> Result<(Arc<Core>, Arc<NodeOperations>, Root), Failure> {
         let (data, live, ambient) = (self.data(), &self.live, &self.ambient);
+        module_state::attach(&self.registry, &raft, &context.views);
         let root = self.bootstrap(&raft, &context, mesh).await?;
         let core = Arc::new(Core {
             data: data.to_owned(),

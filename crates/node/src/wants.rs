@@ -41,9 +41,15 @@ impl BucketWants {
             return Ok(classes);
         }
         let names = self.views.names().map_err(text)?;
-        let reached = || names.reachable_by_bucket(None).map_err(text);
+        let reduces = wanted
+            .values()
+            .any(|keep| *keep != Keep::Copies(keep.copies()) || keep.copies() < USUAL_COPIES);
+        // A module may share a block with such a bucket, and then needs the replicas that the bucket would drop.
+        if reduces && let Some(reason) = names.unknown_roots().map_err(text)? {
+            return Err(reason);
+        }
         let mut roots = Vec::new();
-        for item in reached()? {
+        for item in names.known_roots(None) {
             let (bucket, cid) = item.map_err(text)?;
             let Some(keep) = bucket.and_then(|bucket| wanted.get(&bucket)) else {
                 continue;
@@ -63,11 +69,8 @@ impl BucketWants {
             rest.iter().for_each(|leaf| classes.note(leaf, copies));
         }
         // What something else reaches as well has as many copies as that wants.
-        if wanted
-            .values()
-            .any(|keep| *keep != Keep::Copies(keep.copies()) || keep.copies() < USUAL_COPIES)
-        {
-            for item in reached()? {
+        if reduces {
+            for item in names.known_roots(None) {
                 let (bucket, cid) = item.map_err(text)?;
                 if bucket.is_none_or(|bucket| !wanted.contains_key(&bucket)) {
                     self.each_leaf(cid, &mut |leaf| match classes.is_piece(leaf) {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use stead_event::{Cid, Position, Tenant};
 use stead_gateway::{Caller, ObjectError, blocking, codes};
 use stead_view::Names;
-use stead_view::names::{ReferenceCursor, ReferenceKind};
+use stead_view::names::ReferenceCursor;
 
 const NDJSON: &str = "application/x-ndjson";
 /// References or log lines read at a time.
@@ -70,6 +70,13 @@ async fn state(
     let views = &shared.context().views;
     // One read transaction provides both the heads and the roots.
     let names = Arc::new(views.names()?);
+    if let Some(reason) = names.unknown_roots()? {
+        return Err(ApiError::new(
+            StatusCode::CONFLICT,
+            codes::MODULE_STATE,
+            format!("backup refused: {reason}"),
+        ));
+    }
     let mut heads = Vec::new();
     for (tenant, head) in names.heads()? {
         // Lines become readable just after their transaction commits.
@@ -92,14 +99,10 @@ fn roots(names: &Names, cursor: &ReferenceCursor) -> Result<(Vec<u8>, Option<Ref
     let (references, next) = names.references(cursor, PAGE)?;
     let mut lines = Vec::new();
     for reference in references {
-        let mut name = format!("{}/{}", reference.bucket, reference.key);
-        if reference.kind != ReferenceKind::Object {
-            name += &format!(" ({})", reference.kind.name());
-        }
         let cids = [reference.root].into_iter().chain(reference.stripes);
         lines.extend(cids.map(|cid| BackupLine::Root {
             cid: cid.to_string(),
-            name: name.clone(),
+            name: reference.label(),
             partial: reference.partial,
         }));
     }

@@ -21,7 +21,8 @@ pub(super) async fn run(global: &Global, sure: bool, dry_run: bool) -> Result<u8
     let held = recovery::hold(&data)?;
     let bar = progress::count("looking", 0, global.json);
     let told = bar.clone();
-    let looked = recovery::losses(&held, move |done, total| {
+    let registry = crate::modules::registry()?;
+    let looked = recovery::losses(&held, &registry, move |done, total| {
         told.set_length(total);
         told.set_position(done);
     });
@@ -113,6 +114,12 @@ fn told(losses: &Losses) -> Vec<String> {
              knows: all are kept, and count from the next start"
         )),
     }
+    lines.extend(
+        losses
+            .unchecked
+            .iter()
+            .map(|reason| format!("not checked: {reason}")),
+    );
     for disk in &losses.disks_away {
         lines.push(format!(
             "the disk of {disk} is away: what is on it counts as not here"

@@ -2,11 +2,11 @@
 
 use crate::due::until;
 use crate::operations::NodeOperations;
-use crate::{overview, reclaim, root};
+use crate::{module_state, overview, reclaim, root};
 use std::time::Duration;
 use stead_block::{BlockError, CollectOptions};
 use stead_client::wire;
-use stead_event::{Tenant, Timestamp};
+use stead_event::Timestamp;
 use stead_gateway::WriteContext;
 use stead_gateway_api::ApiError;
 use stead_runtime::blocking;
@@ -29,6 +29,7 @@ pub(crate) async fn run(node: &NodeOperations, options: wire::Collect) -> Result
         ApiError::from(stead_gateway::ObjectError::from(error))
             .next("nothing was deleted: try again when `stead node list` shows most nodes as up")
     })?;
+    module_state::require_roots(&node.read.views.names()?, "GC")?;
     if uploading > grace {
         tracing::info!(
             ?uploading,
@@ -110,7 +111,7 @@ async fn prune(node: &NodeOperations, write: &WriteContext, before: Timestamp) -
     }
     drop(names);
     let body = stead_view::names::prune_body(before);
-    root::append(write, Tenant::main(), Vec::new(), body)
+    root::append(write, write.tenant.clone(), Vec::new(), body)
         .await
         .map_err(|e| ApiError::from(stead_gateway::ObjectError::from(e)))?;
     Ok(true)

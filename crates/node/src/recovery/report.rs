@@ -15,6 +15,9 @@ pub struct Losses {
     pub recovers: bool,
     /// Why nothing of what follows is known; `null` where it is.
     pub unknown: Option<String>,
+    /// Why the data of a module was not checked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unchecked: Option<String>,
     /// The other members, as far as this node knows.
     pub others: Vec<Other>,
     /// Where the log of each tenant ends here.

@@ -15,7 +15,7 @@ use stead_event::{Event, Position, Principal, Timestamp};
 pub trait EventKind: Serialize + DeserializeOwned + 'static {
     /// The name in the log, unique within the module.
     const KIND: &'static str;
-    /// Whether the event deletes its subject, whose revision then returns to 0.
+    /// Whether the event deletes its subject, whose revision then returns to 0. Such events may use the disk reserve.
     const DELETES: bool = false;
 }
 

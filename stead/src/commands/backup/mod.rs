@@ -20,6 +20,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use stead_backup::{Repository, Totals, Verification};
 use stead_client::wire;
+use stead_node::backup::{check_separate, require_complete};
 use stead_node::restore;
 use tokio::task::block_in_place;
 
@@ -70,13 +71,9 @@ async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
         );
     }
     let created = created?;
+    let complete = require_complete(&created);
     Report::new(&created.snapshot, created.missing).print_copied("created", created.copied, global);
-    if !last.complete {
-        let message = "the snapshot is incomplete: the cluster could not read the objects listed above";
-        return Err(Failure::new(codes::BACKUP_DAMAGED, message)
-            .next("bring offline nodes and disks back, run `stead scrub`, and repeat the backup"));
-    }
-    Ok(())
+    complete
 }
 
 fn verify(global: &Global, dir: &Path, only: Option<u64>) -> Result<(), Failure> {
@@ -119,11 +116,17 @@ async fn restore(
     allow_incomplete: bool,
 ) -> Result<(), Failure> {
     let data = local_directory(global)?;
-    let repository = Repository::open_read_only(dir)?;
-    check_separate(&data, dir)?;
-    let snapshot = repository.snapshot(number.map_or_else(|| repository.latest(), Ok)?)?;
+    let (repository, snapshot) = restore::open(dir, number, &data)?;
     let progress = spinner("restoring", global);
-    let (copied, missing) = restore::run(&repository, &snapshot, &data, allow_incomplete, &progress).await?;
+    let (copied, missing) = restore::run(
+        &repository,
+        &snapshot,
+        &data,
+        &crate::modules::registry()?,
+        allow_incomplete,
+        &progress,
+    )
+    .await?;
     drop(progress);
     Report::new(&snapshot, missing).print_copied("restored", copied, global);
     if !global.json {
@@ -163,21 +166,6 @@ fn prune(global: &Global, dir: &Path, keep: NonZeroUsize) -> Result<(), Failure>
             "removed {removed}, freed {}",
             size(pruned.freed_bytes)
         ));
-    }
-    Ok(())
-}
-
-/// Refuses a `target`, which need not exist yet, inside the directory that it is copied from.
-fn check_separate(target: &Path, source: &Path) -> Result<(), Failure> {
-    let absolute = std::path::absolute(target).unwrap_or_default();
-    let existing = absolute.ancestors().find_map(|path| path.canonicalize().ok());
-    if existing
-        .zip(source.canonicalize().ok())
-        .is_some_and(|(target, source)| target.starts_with(source))
-    {
-        let message = format!("{} is inside {}", target.display(), source.display());
-        return Err(Failure::new(codes::BACKUP_REFUSED, message)
-            .next("keep the backup and the data directory apart, preferably on different disks"));
     }
     Ok(())
 }

@@ -1,0 +1,93 @@
+//! Replicated state for modules.
+//!
+//! A module declares a [`Schema`] of event kinds, each with a pure fold into [`Table`]s. It changes its state with a
+//! [`Transaction`] and reads it with [`State::read`]. Links in table rows are the module's GC roots.
+//!
+//! Every event has a *subject*, such as a key or a volume name. The core tracks each subject's *revision*, the position
+//! of its last event. To enforce a rule, check it against a [`Reader`] and [expect](Transaction::expect) the revisions
+//! that the decision depends on.
+
+mod blocks;
+mod transaction;
+
+pub use blocks::Blob;
+pub use stead_block::Block;
+pub use stead_event::{Cid, Position};
+pub use stead_log::Precondition;
+pub use stead_view::modules::{EventKind, Reader, Recorded, Schema, StateError, Table, Writer};
+pub use transaction::Transaction;
+
+use crate::{Failure, Host, Manifest, codes};
+use stead_auth::Caller;
+use stead_event::Tenant;
+use stead_objects::ObjectError;
+
+/// The feature of members that evaluate the expected revisions in module events.
+#[doc(hidden)]
+pub const FEATURE: &str = "module-events";
+
+/// The feature of members that can fold an event kind.
+#[doc(hidden)]
+pub fn feature(module: &str, kind: &str) -> String {
+    format!("{module}/{kind}")
+}
+
+impl Manifest {
+    /// Declares the module's state. The node folds it whether or not the module is enabled.
+    #[must_use]
+    pub fn state(self, schema: Schema) -> Self {
+        self.declare(schema)
+    }
+}
+
+impl Host {
+    /// The state that [`Manifest::state`] declared.
+    pub fn state(&self) -> State {
+        State { host: self.clone() }
+    }
+}
+
+/// Reads and changes one module's state. The module's service must authorize each caller first. Cheap to clone.
+#[derive(Clone)]
+pub struct State {
+    host: Host,
+}
+
+impl State {
+    /// The tables of the caller's tenant, including every write that any node has acknowledged. Requires a quorum.
+    pub async fn read(&self, caller: &Caller) -> Result<Reader, StateError> {
+        self.host.context().log().caught_up().await?;
+        self.read_local(caller)
+    }
+
+    /// Like [`Self::read`], but contacts no other node and may be stale.
+    pub fn read_local(&self, caller: &Caller) -> Result<Reader, StateError> {
+        self.host
+            .context()
+            .views
+            .module(self.host.name(), self.tenant(caller))
+    }
+
+    /// Starts an atomic change to the state of the caller's tenant.
+    pub fn transaction(&self, caller: &Caller) -> Transaction {
+        Transaction::new(self.clone(), caller.clone())
+    }
+
+    fn tenant<'a>(&'a self, caller: &'a Caller) -> &'a Tenant {
+        caller.identity.tenant().unwrap_or(&self.host.context().tenant)
+    }
+}
+
+impl From<StateError> for Failure {
+    fn from(error: StateError) -> Self {
+        let message = error.to_string();
+        let code = match error {
+            StateError::Conflict => codes::PRECONDITION,
+            StateError::Invalid(_) => codes::INVALID,
+            StateError::Log(error) => ObjectError::from(error).code(),
+            StateError::Block(error) => ObjectError::from(*error).code(),
+            _ => codes::MODULE_STATE,
+        };
+        Self::new(code, message)
+    }
+}

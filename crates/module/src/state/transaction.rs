@@ -1,0 +1,196 @@
+//! Validates a module's events and appends them atomically.
+
+use super::blocks::Staged;
+use super::{EventKind, FEATURE, Schema, State, StateError, feature};
+use ipld_core::ipld::Ipld;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use stead_auth::Caller;
+use stead_event::Position;
+use stead_event::body::Envelope;
+use stead_log::{Append, Draft, LogError, Precondition};
+use stead_runtime::TaskKind;
+
+const MAX_SUBJECT_BYTES: usize = 1024;
+const MAX_EVENTS: usize = 1000;
+/// Limit on the events and expected revisions of one transaction, as JSON.
+const MAX_BYTES: usize = 256 << 10;
+/// Keeps every event well within the recursion limits of the log and Raft decoders.
+const MAX_DEPTH: usize = 16;
+/// Members report their features a few seconds after they start.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+const REPORT_POLL: Duration = Duration::from_millis(100);
+
+/// Events, blocks and preconditions that commit together or not at all.
+///
+/// Limits: 1,000 events and 256 KiB of JSON per transaction, 1,024 bytes per subject, and 16 levels of nesting per
+/// payload. Events are permanent plain text, so store bulk or private data in blocks.
+#[must_use = "nothing is written until the transaction commits"]
+pub struct Transaction {
+    pub(super) state: State,
+    pub(super) blocks: Staged,
+    caller: Caller,
+    events: Vec<Envelope>,
+    expect: BTreeSet<(String, Position)>,
+    require: Vec<Precondition>,
+}
+
+impl Transaction {
+    pub(super) fn new(state: State, caller: Caller) -> Self {
+        Self {
+            state,
+            caller,
+            blocks: Staged::default(),
+            events: Vec::new(),
+            expect: BTreeSet::new(),
+            require: Vec::new(),
+        }
+    }
+
+    /// Requires a subject to have this revision before the transaction. 0 means that it does not exist.
+    pub fn expect(&mut self, subject: &str, revision: Position) {
+        self.expect.insert((subject.to_owned(), revision));
+    }
+
+    /// Requires a core precondition, such as a held lock or the leader's term.
+    pub fn require(&mut self, precondition: Precondition) {
+        self.require.push(precondition);
+    }
+
+    /// Adds an event. It may link only to blocks that this transaction has stored or [reused](Self::reuse).
+    pub fn append<E: EventKind>(&mut self, subject: &str, event: &E) -> Result<(), StateError> {
+        let host = &self.state.host;
+        let mut schemas = host.registry().declared::<Schema>();
+        if !schemas.any(|(name, schema)| name == host.name() && schema.kinds().any(|kind| kind == E::KIND)) {
+            return Err(StateError::Invalid(format!(
+                "module {} does not declare the event kind {}",
+                host.name(),
+                E::KIND
+            )));
+        }
+        let data = ipld_core::serde::to_ipld(event).map_err(StateError::invalid)?;
+        check_limit("bytes in a subject", subject.len(), MAX_SUBJECT_BYTES)?;
+        check_limit("events in a transaction", self.events.len() + 1, MAX_EVENTS)?;
+        check_limit("levels of nesting in an event", depth(&data), MAX_DEPTH)?;
+        // A payload that does not decode would fail the fold on every member.
+        ipld_core::serde::from_ipld::<E>(data.clone()).map_err(StateError::invalid)?;
+        let mut links = Vec::new();
+        data.references(&mut links);
+        self.blocks.require_protected(&links)?;
+        self.events.push(Envelope {
+            data,
+            deletes: E::DELETES,
+            expect: Vec::new(),
+            kind: E::KIND.to_owned(),
+            subject: subject.to_owned(),
+            via: self.caller.via.clone(),
+        });
+        Ok(())
+    }
+
+    /// Returns the position of the last event once the change is durable on a quorum and visible on this node.
+    ///
+    /// After [`StateError::Log`], [`StateError::Unavailable`] or cancellation, the change may still have committed.
+    pub async fn commit(mut self) -> Result<Position, StateError> {
+        if self.blocks.interrupted {
+            return Err(StateError::invalid(
+                "a block write of this transaction failed or was cancelled",
+            ));
+        }
+        wait_for_support(&self.state, self.required_features()?).await?;
+        let append = self.take_append()?;
+        let pin = match self.blocks.writer {
+            Some(writer) => Some(writer.finish().await?),
+            None => None,
+        };
+        let context = self.state.host.context();
+        let log = context.log().clone();
+        // A separate task keeps the blocks pinned until the outcome is known, even if the caller is cancelled.
+        let task = context
+            .tasks
+            .spawn(TaskKind::Connection, "module-commit", async move {
+                let _pin = pin;
+                log.append(append).await
+            });
+        let appended = task
+            .await
+            .map_err(|error| LogError::Unavailable(error.to_string()))??;
+        context.metrics.appended(appended.last + 1 - appended.first);
+        // Reports a fold that failed on these events.
+        self.state.read_local(&self.caller)?;
+        Ok(appended.last)
+    }
+
+    /// Kinds that the log already contains need no new report, so a member that drops a module does not block writes.
+    fn required_features(&self) -> Result<BTreeSet<String>, StateError> {
+        let tables = self.state.read_local(&self.caller)?;
+        let new = self.events.iter().filter(|event| !tables.has_kind(&event.kind));
+        let features = new.map(|event| feature(self.state.host.name(), &event.kind));
+        Ok(features.chain([FEATURE.to_owned()]).collect())
+    }
+
+    fn take_append(&mut self) -> Result<Append, StateError> {
+        let first = self
+            .events
+            .first_mut()
+            .ok_or_else(|| StateError::invalid("the transaction has no events"))?;
+        first.expect.extend(std::mem::take(&mut self.expect));
+        let json = serde_json::to_vec(&self.events).map_err(StateError::invalid)?;
+        check_limit("bytes of events in a transaction", json.len(), MAX_BYTES)?;
+        let (host, mut events) = (&self.state.host, Vec::new());
+        for envelope in self.events.drain(..) {
+            events.push(Draft {
+                actor: self.caller.identity.principal.clone(),
+                at: host.context().now(),
+                body: envelope
+                    .into_ext(host.name())
+                    .map_err(StateError::invalid)?
+                    .into(),
+                cause: None,
+                id: host.context().event_id(),
+            });
+        }
+        let append = Append {
+            node: None,
+            tenant: self.state.tenant(&self.caller).clone(),
+            require: std::mem::take(&mut self.require),
+            events,
+            blocks: std::mem::take(&mut self.blocks.inline),
+        };
+        append.check().map_err(StateError::invalid)?;
+        Ok(append)
+    }
+}
+
+async fn wait_for_support(state: &State, features: BTreeSet<String>) -> Result<(), StateError> {
+    let started = state.host.context().clock.instant();
+    for feature in features {
+        while let Some((id, name)) = state.host.cluster().members_lacking(&feature).pop() {
+            if started.elapsed() >= REPORT_TIMEOUT {
+                return Err(StateError::Unsupported(format!(
+                    "node {name} ({}) has not reported support for {feature}",
+                    id.short()
+                )));
+            }
+            tokio::time::sleep(REPORT_POLL).await;
+        }
+    }
+    Ok(())
+}
+
+fn check_limit(unit: &str, actual: usize, limit: usize) -> Result<(), StateError> {
+    match actual <= limit {
+        true => Ok(()),
+        false => Err(StateError::Invalid(format!(
+            "{actual} {unit} exceed the limit of {limit}"
+        ))),
+    }
+}
+
+fn depth(data: &Ipld) -> usize {
+    match data {
+        Ipld::List(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+        Ipld::Map(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
+        _ => 0,
+    }
+}

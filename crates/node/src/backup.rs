@@ -1,0 +1,167 @@
+//! Backups of a running node from within its process.
+// Backup errors carry a CID, which makes them large.
+#![allow(clippy::result_large_err)]
+
+use crate::operations::NodeOperations;
+use crate::{Node, key_files, last_backup, module_state, restore};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use stead_backup::{BackupError, Repository, Root, Source};
+use stead_block::BlockError;
+use stead_client::wire::LastBackup;
+use stead_event::{ChainHead, Cid, Position, Tenant};
+use stead_module::text::count;
+use stead_module::{Failure, codes};
+use stead_objects::{ObjectError, WriteContext};
+use stead_runtime::blocking;
+use stead_view::names::Reference;
+use tokio::runtime::Handle;
+
+pub use stead_backup::{Created, Totals};
+
+impl Node {
+    /// Adds a snapshot of the whole cluster to the backup in `dir`, like `stead backup create`.
+    ///
+    /// # Errors
+    /// If there is no quorum, if this program lacks a module that has state, or if the snapshot is incomplete.
+    pub async fn backup(&self, dir: impl Into<PathBuf>) -> Result<Created, Failure> {
+        let (node, dir) = (self.state.clone(), dir.into());
+        let mut source = LocalSource {
+            context: self.context().clone(),
+            runtime: Handle::current(),
+            roots: Box::new(std::iter::empty()),
+        };
+        blocking(move || {
+            check_separate(&dir, &node.data)?;
+            let (repository, at) = (Repository::open_or_init(&dir)?, node.read.now());
+            let created = create(&node, &repository, &mut source);
+            if let Err(error) = last_backup::record(
+                &node,
+                LastBackup {
+                    at,
+                    complete: created.is_ok(),
+                },
+            ) {
+                tracing::warn!(%error, "cannot record the outcome of the backup");
+            }
+            created
+        })
+        .await
+    }
+}
+
+fn create(
+    node: &NodeOperations,
+    repository: &Repository,
+    source: &mut LocalSource,
+) -> Result<Created, Failure> {
+    // A lagging node would otherwise appear older than the previous snapshot.
+    source.catch_up()?;
+    key_files::check_shared(node)?;
+    let files = restore::node_files(&node.data)?;
+    let created = repository.create(source, files, node.read.now(), &|_| {})?;
+    require_complete(&created)?;
+    Ok(created)
+}
+
+/// Fails if the cluster could not read all data for a new snapshot.
+pub fn require_complete(created: &Created) -> Result<(), Failure> {
+    let Some(first) = created.missing.names.first() else {
+        return Ok(());
+    };
+    let objects = count(created.missing.names.len() as u64, "object");
+    let message =
+        format!("the snapshot is incomplete: the cluster could not read {objects}, including {first:?}");
+    Err(Failure::new(codes::BACKUP_DAMAGED, message)
+        .next("bring offline nodes and disks back, run `stead scrub`, and repeat the backup"))
+}
+
+/// Refuses a `target`, which need not exist yet, inside the directory that it is copied from.
+pub fn check_separate(target: &Path, source: &Path) -> Result<(), Failure> {
+    let absolute = std::path::absolute(target).unwrap_or_default();
+    let existing = absolute.ancestors().find_map(|path| path.canonicalize().ok());
+    if existing
+        .zip(source.canonicalize().ok())
+        .is_some_and(|(target, source)| target.starts_with(source))
+    {
+        let message = format!("{} is inside {}", target.display(), source.display());
+        return Err(Failure::new(codes::BACKUP_REFUSED, message)
+            .next("keep the backup and the data directory apart, preferably on different disks"));
+    }
+    Ok(())
+}
+
+struct LocalSource {
+    context: WriteContext,
+    runtime: Handle,
+    roots: Box<dyn Iterator<Item = Result<Root, BackupError>> + Send>,
+}
+
+impl LocalSource {
+    fn catch_up(&self) -> Result<(), BackupError> {
+        self.runtime
+            .block_on(self.context.caught_up())
+            .map_err(source_error)
+    }
+}
+
+impl Source for LocalSource {
+    fn begin(&mut self) -> Result<BTreeMap<Tenant, ChainHead>, BackupError> {
+        self.catch_up()?;
+        // One read transaction provides both the heads and the roots.
+        let names = self.context.views.names().map_err(source_error)?;
+        module_state::require_roots(&names, "backup")
+            .map_err(|failure| BackupError::Source(failure.into()))?;
+        let heads = names.heads().map_err(source_error)?;
+        for (tenant, head) in &heads {
+            // Lines become readable just after their transaction commits.
+            self.runtime.block_on(self.context.views.at(tenant, head.seq));
+        }
+        self.roots = Box::new(names.all_references().flat_map(|reference| match reference {
+            Ok(reference) => roots(&reference).map(Ok).collect(),
+            Err(error) => vec![Err(source_error(error))],
+        }));
+        Ok(heads.into_iter().filter(|(_, head)| head.seq > 0).collect())
+    }
+
+    fn next_root(&mut self) -> Result<Option<Root>, BackupError> {
+        let root = self.roots.next();
+        if root.is_none() {
+            // Ends the read transaction before the blocks are copied.
+            self.roots = Box::new(std::iter::empty());
+        }
+        root.transpose()
+    }
+
+    fn lines(&mut self, tenant: &Tenant, from: Position, limit: usize) -> Result<Vec<Bytes>, BackupError> {
+        let lines = self
+            .context
+            .tail
+            .read(tenant, from, limit)
+            .map_err(|error| BackupError::Source(error.into()))?;
+        Ok(lines.into_iter().map(|line| line.bytes).collect())
+    }
+
+    fn blocks(&mut self, cids: &[Cid]) -> Result<Vec<Option<Bytes>>, BackupError> {
+        let read = |cid| match self.context.store.read(cid) {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(BlockError::NotFound(_) | BlockError::Damaged { .. } | BlockError::Io { .. }) => Ok(None),
+            Err(error) => Err(source_error(error)),
+        };
+        cids.iter().map(read).collect()
+    }
+}
+
+fn roots(reference: &Reference) -> impl Iterator<Item = Root> {
+    let cids = [reference.root].into_iter().chain(reference.stripes);
+    cids.map(|cid| Root {
+        cid,
+        name: reference.label(),
+        partial: reference.partial,
+    })
+}
+
+fn source_error(error: impl Into<ObjectError>) -> BackupError {
+    BackupError::Source(Failure::from(error.into()).into())
+}
