@@ -1,10 +1,8 @@
 //! The modules of the `stead` program.
 
 mod api;
-mod bitswap;
 mod ipfs;
 mod locks;
-mod s3;
 mod web;
 
 use std::path::Path;
@@ -21,8 +19,8 @@ pub fn node(data: &Path) -> Builder {
     Node::builder(data)
         .module(locks::LocksModule)
         .module(ipfs::IpfsModule)
-        .module(bitswap::BitswapModule)
-        .module(s3::S3Module)
+        .module(stead_gateway_bitswap::BitswapModule)
+        .module(stead_gateway_s3::S3Module)
         .module(api::ApiModule)
         .module(web::WebModule)
 }

@@ -12,6 +12,7 @@ pub mod health;
 mod host;
 mod manifest;
 mod registry;
+pub mod settings;
 pub mod state;
 pub mod text;
 

@@ -59,7 +59,7 @@ fn create(
     // A lagging node would otherwise appear older than the previous snapshot.
     source.catch_up()?;
     key_files::check_shared(node)?;
-    let files = restore::node_files(&node.data)?;
+    let files = restore::node_files(&node.data, &node.registry)?;
     let created = repository.create(source, files, node.read.now(), &|_| {})?;
     require_complete(&created)?;
     Ok(created)

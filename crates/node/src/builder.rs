@@ -23,6 +23,7 @@ pub struct Builder {
     pub(crate) name: Option<String>,
     pub(crate) joining: Option<Joining>,
     pub(crate) witness: bool,
+    pub(crate) settings: Vec<String>,
     pub(crate) backend: Option<Arc<dyn Backend>>,
 }
 
@@ -37,6 +38,7 @@ impl Builder {
             name: None,
             joining: None,
             witness: false,
+            settings: Vec::new(),
             backend: None,
         }
     }
@@ -50,6 +52,14 @@ impl Builder {
     /// Runs an optional module, in addition to those in the `modules.enable` setting.
     pub fn enable(mut self, name: impl Into<String>) -> Self {
         self.enabled.insert(name.into());
+        self
+    }
+
+    /// Adds local settings as TOML text. They override `stead.toml` and earlier calls, and are validated at the start.
+    ///
+    /// They are not saved, so backups, restores and offline commands do not see them.
+    pub fn settings(mut self, toml: impl Into<String>) -> Self {
+        self.settings.push(toml.into());
         self
     }
 

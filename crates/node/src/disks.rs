@@ -33,9 +33,9 @@ pub(super) fn list(store: &BlockStore) -> Vec<wire::Disk> {
 }
 
 /// Makes a stopped node the owner of its external directories, and returns them.
-pub async fn claim(data: &Path) -> Result<Vec<PathBuf>, Failure> {
+pub async fn claim(data: &Path, registry: &stead_module::Registry) -> Result<Vec<PathBuf>, Failure> {
     let _directory = Directory::open(data)?;
-    let live = Live::load(data)?;
+    let live = Live::load(data, registry)?;
     let settings = live.begun();
     let mut binding = Binding::take_over(data, &settings.storage.blocks)?;
     // The block store refuses the disks of unrelated nodes.

@@ -4,7 +4,6 @@ use super::health;
 use super::key_files;
 use super::members::voting;
 use super::operations::NodeOperations;
-use crate::settings::Settings;
 use rustix::process::{Resource, getrlimit};
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
@@ -98,7 +97,7 @@ pub(super) fn private_files(node: &NodeOperations) -> Check {
 }
 
 pub(super) fn settings(node: &NodeOperations) -> Check {
-    match Settings::own(&node.data) {
+    match node.live.schema().read_file(&node.data) {
         Ok(_) => ok("settings", "stead.toml is valid or not there"),
         Err(failure) => fail("settings", failure.message, failure.next),
     }

@@ -42,7 +42,7 @@ pub(super) async fn parts(
 /// Opens the API over a directory that this process holds. The lock is held as long as the process lives.
 pub async fn open(directory: Directory, registry: stead_module::Registry) -> Result<Api, Failure> {
     let data = directory.path().to_owned();
-    let live = Live::load(&data)?;
+    let live = Live::load(&data, &registry)?;
     let settings = live.begun();
     let ambient = Ambient::new(&data, settings);
     let key = directory.node_key(&ambient.rng)?;

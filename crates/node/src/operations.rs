@@ -414,7 +414,14 @@ impl Operations for NodeOperations {
         wanted: wire::SetConfig,
         caller: Caller,
     ) -> Result<wire::ConfigChanged, ApiError> {
-        crate::config::change::set(&self.running()?.write, wanted, caller).await
+        crate::config::change::set(
+            self.live.schema(),
+            &self.running()?.raft,
+            &self.running()?.write,
+            wanted,
+            caller,
+        )
+        .await
     }
 
     fn facts(&self) -> wire::NodeFacts {

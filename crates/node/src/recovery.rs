@@ -56,7 +56,7 @@ pub async fn losses(
     progress: impl FnMut(u64, u64) + Send + 'static,
 ) -> Result<Losses, Failure> {
     let data = held.path().to_owned();
-    let live = Live::load(&data)?;
+    let live = Live::load(&data, registry)?;
     let settings = live.begun();
     let ambient = Ambient::new(&data, settings);
     let own = node_id(&held.node_key(&ambient.rng)?);

@@ -5,7 +5,7 @@
 
 use super::opening::{open_engine, open_store};
 use super::{Ambient, Builder};
-use crate::config::{self, Live};
+use crate::config::{self, Live, Schema};
 use crate::directory::binding::{self, Binding};
 use crate::directory::{self, Directory, ROOT_FILE, SECRET_KEY, node_id};
 use crate::settings::{self, Settings};
@@ -29,7 +29,7 @@ const FILES: [(&str, &str); 4] = [
 ];
 
 /// Reads the key and settings files for a backup.
-pub fn node_files(data: &Path) -> Result<BTreeMap<String, String>, Failure> {
+pub fn node_files(data: &Path, registry: &Registry) -> Result<BTreeMap<String, String>, Failure> {
     let mut files = BTreeMap::new();
     for (name, _) in FILES {
         let path = data.join(name);
@@ -45,7 +45,7 @@ pub fn node_files(data: &Path) -> Result<BTreeMap<String, String>, Failure> {
         }
     }
     // A snapshot with invalid settings would verify, but not restore. The node checks the keys.
-    Settings::own(data)?;
+    Schema::new(registry)?.read_file(data)?;
     Ok(files)
 }
 
@@ -83,9 +83,11 @@ pub async fn run(
     if !allow_incomplete {
         require_complete(&repository.find_missing(snapshot)?)?;
     }
-    let (prepared, prepared_text) = Settings::own(data)?;
+    let schema = Schema::new(registry)?;
+    let (prepared, prepared_text) = schema.read_file(data)?;
+    let prepared = Settings::read(&prepared).map_err(|why| Failure::new(codes::SETTINGS, why))?;
     let original = snapshot.files.get(settings::FILE).map_or("", String::as_str);
-    let settings = merge_settings(&prepared_text, original).map_err(|error| {
+    let settings = merge_settings(&schema, &prepared_text, original).map_err(|error| {
         Failure::new(
             codes::SETTINGS,
             format!("cannot merge the settings: {}", error.message()),
@@ -105,7 +107,7 @@ pub async fn run(
             .map_err(|error| Failure::io(format_args!("cannot write {}", path.display()), &error))?;
     }
 
-    let live = Live::load(data)?;
+    let live = Live::load(data, registry)?;
     let settings = live.begun();
     let ambient = Ambient::new(data, settings);
     let store = open_store(data, settings, &ambient, false).await?;
@@ -138,7 +140,7 @@ fn require_complete(missing: &Missing) -> Result<(), Failure> {
 }
 
 /// Adds the original's machine-independent settings, such as history retention, to those that the operator prepared.
-fn merge_settings(prepared: &str, original: &str) -> Result<String, toml_edit::TomlError> {
+fn merge_settings(schema: &Schema, prepared: &str, original: &str) -> Result<String, toml_edit::TomlError> {
     let (mut merged, original): (DocumentMut, DocumentMut) = (prepared.parse()?, original.parse()?);
     let mut add = |table: &str, key: &str, value: Item| {
         if let Some(table) = merged
@@ -150,10 +152,15 @@ fn merge_settings(prepared: &str, original: &str) -> Result<String, toml_edit::T
         }
     };
     // The original's Bitswap peers may be its own nodes.
-    add("ipfs", "bitswap", toml_edit::value(false));
+    if schema.get("ipfs.bitswap").is_some() {
+        add("ipfs", "bitswap", toml_edit::value(false));
+        // `modules.enable` in the shared document can still start Bitswap.
+        add("ipfs", "bitswap_peers", toml_edit::value(toml_edit::Array::new()));
+    }
+    // The original's `modules.enable` may name modules that this program lacks.
     for (table, item) in original.iter() {
         for (key, value) in item.as_table_like().iter().flat_map(|table| table.iter()) {
-            if table != "mesh" && config::is_shared(&format!("{table}.{key}")) {
+            if !["mesh", "modules"].contains(&table) && schema.is_shared(&format!("{table}.{key}")) {
                 add(table, key, value.clone());
             }
         }

@@ -95,7 +95,8 @@ impl Startup {
         let existing = directory::is_stead(data)?
             .then(|| Directory::create_or_open(data))
             .transpose()?;
-        let live = Live::load(data)?;
+        let live = Live::load_with(data, &registry, &builder.settings)?;
+        live.register(&registry, builder.addresses.base);
         let modules = Supervisor::bind(&builder, &registry, live.clone()).await?;
         crate::backend::validate(&builder, live.begun())?;
         let directory = existing.map_or_else(|| Directory::create_or_open(data), Ok)?;

@@ -10,12 +10,14 @@
 mod fetch;
 pub mod ledger;
 pub mod message;
+mod module;
 mod node;
 mod peer;
 mod streams;
 mod wire;
 
 pub use fetch::{Bitswap, FetchError, check_listen, check_peer};
+pub use module::BitswapModule;
 
 use async_trait::async_trait;
 use bytes::Bytes;

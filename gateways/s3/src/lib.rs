@@ -30,6 +30,7 @@ mod host;
 pub mod lifecycle;
 mod lock;
 pub mod logging;
+mod module;
 mod normalize;
 pub mod notify;
 mod ops;
@@ -42,6 +43,7 @@ mod redispatch;
 mod rfc2047;
 mod route;
 mod service;
+mod settings;
 mod signed_date;
 mod sse;
 mod tags;
@@ -50,6 +52,7 @@ mod token;
 mod website;
 mod xml;
 
+pub use module::S3Module;
 pub use service::Service;
 
 use std::sync::Arc;

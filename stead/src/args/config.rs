@@ -16,6 +16,9 @@ Examples:
 
 A node's own stead.toml wins over what all nodes share.")]
     Show(ConfigShow),
+    /// Describe every setting, as a Markdown table or JSON
+    #[command(after_help = "Examples:\n  stead config reference\n  stead config reference --json")]
+    Reference,
     /// Change the shared document in an editor
     #[command(after_help = "\
 Example:

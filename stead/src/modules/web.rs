@@ -10,8 +10,15 @@ use stead_gateway_api::{Api, ApiError, Vouched};
 use stead_gateway_web::{Answer, Backend, SignIn, Web, WebGateway, WebOptions, Who, boxed};
 use stead_module::codes;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
-use stead_node::config::Live;
 use stead_node::operations::{ConsoleLinks, NodeOperations};
+
+stead_module::settings! {
+    struct Settings in "web" {
+        /// Host names that browsers may use for the console, besides `localhost` and IP addresses. Other names are
+        /// rejected, because an attacker's domain could resolve to this node (DNS rebinding).
+        shared hosts: Vec<String> = Vec::new(), format("list of host names");
+    }
+}
 
 /// The web console.
 pub struct WebModule;
@@ -22,17 +29,24 @@ impl Module for WebModule {
         Manifest::new("web", "Web console")
             .always_on()
             .listen("http", 7302)
+            .settings::<Settings>()
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let context = host.context().read_only();
         let sign_in = SignIn::new(context.clone());
         let options = WebOptions {
-            hosts: host.require::<Live>()?.begun().web.hosts.clone(),
+            hosts: host.settings::<Settings>()?.hosts,
             owner_key: host.root_access_key().to_owned(),
         };
         let api = ThroughApi(Api::clone(&*host.require()?));
-        let web = Web::new(context.clone(), Arc::new(api), sign_in.clone(), options);
+        let web = Web::with_modules(
+            context.clone(),
+            Arc::new(api),
+            sign_in.clone(),
+            options,
+            host.registry().clone(),
+        );
         let gateway = WebGateway::new(web, host.runtime(), host.listen_options().drain);
         host.serve("web", Arc::new(gateway).serve(host.listener()?));
         let node = host.require::<NodeOperations>()?;

@@ -1,27 +1,31 @@
-//! Setting another document of shared settings.
+//! Replaces the shared document.
 
-use crate::config::{changes, check};
+use super::{Schema, legacy};
 use http::StatusCode;
 use stead_client::wire;
+use stead_cluster::RaftLog;
 use stead_gateway::{Caller, ObjectError, Objects, WriteContext};
 use stead_gateway_api::ApiError;
 use stead_module::codes;
+use stead_module::settings::{Scope, Values};
 
-/// Words of a message at most, in bytes.
+/// Maximum length of a change message.
 const MESSAGE_BYTES: usize = 1024;
 
 fn refused(why: String) -> ApiError {
     ApiError::new(StatusCode::BAD_REQUEST, codes::CONFIG, why)
-        .next("docs/settings.md has every setting; `stead config show` those that count")
+        .next("`stead config reference` describes every setting")
 }
 
-/// Checks a document, says what it changes, and sets it where something does.
+/// Validates a document, commits it if it differs, and returns the changes.
 pub(crate) async fn set(
+    schema: &Schema,
+    raft: &RaftLog,
     write: &WriteContext,
     wanted: wire::SetConfig,
     caller: Caller,
 ) -> Result<wire::ConfigChanged, ApiError> {
-    let new = check(&wanted.document).map_err(refused)?;
+    let new = schema.parse(&wanted.document, Scope::Shared).map_err(refused)?;
     if wanted.message.len() > MESSAGE_BYTES || wanted.message.chars().any(char::is_control) {
         return Err(refused(format!(
             "a message is one line of {MESSAGE_BYTES} bytes at most"
@@ -33,8 +37,22 @@ pub(crate) async fn set(
         return Err(ObjectError::ConfigChanged(wanted.revision).into());
     }
     // One that this release does not understand counts as none.
-    let old = check(&document).unwrap_or_default();
-    let changes = changes(&old, &new);
+    let old = schema.parse(&document, Scope::Shared).unwrap_or_default();
+    let changes = changes(schema, &old.values, &new.reject_unknown(&old).map_err(refused)?);
+    if let Some(name) = legacy::unsupported(schema, &wanted.document) {
+        let outdated: Vec<_> = raft
+            .members_lacking(legacy::FEATURE)
+            .into_iter()
+            .map(|(id, name)| format!("{name} ({})", id.short()))
+            .collect();
+        if !outdated.is_empty() {
+            let why = format!(
+                "{name} cannot be shared until these members are upgraded: {}",
+                outdated.join(", ")
+            );
+            return Err(refused(why).next("upgrade them, or set it in the stead.toml of each upgraded node"));
+        }
+    }
     let revision = match wanted.dry_run || wanted.document == document {
         true => revision,
         false => {
@@ -45,4 +63,19 @@ pub(crate) async fn set(
         }
     };
     Ok(wire::ConfigChanged { revision, changes })
+}
+
+/// The effect of a new document on a node without local settings.
+fn changes(schema: &Schema, old: &Values, new: &Values) -> Vec<wire::SettingChange> {
+    let changed = schema
+        .settings()
+        .filter(|setting| old.of(setting) != new.of(setting));
+    changed
+        .map(|setting| wire::SettingChange {
+            name: setting.name.clone(),
+            from: old.of(setting).clone(),
+            to: new.of(setting).clone(),
+            restart: setting.scope != Scope::Live,
+        })
+        .collect()
 }

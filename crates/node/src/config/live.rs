@@ -1,91 +1,132 @@
-//! The settings of a running node: they follow the document that all nodes share.
+//! The settings of a running node, which follow the shared document.
 
-use super::document::check;
-use super::known::{is_live, is_shared, leaves, shown};
-use super::layers::{Copy, Layers, copy, keep};
+use super::Schema;
+use super::layers::{Layers, Revision, overlay};
 use crate::settings::Settings;
 use parking_lot::Mutex;
-use serde_json::Value;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use stead_client::wire::{self, Origin, SettingChange};
+use stead_client::wire::{self, Origin};
 use stead_cluster::LevelOptions;
 use stead_event::Tenant;
-use stead_module::Failure;
+use stead_module::settings::{Effective, Scope, Setting, Values};
+use stead_module::{Failure, Registry, codes, health};
 use stead_runtime::{Adjustable, Changes, blocking};
 use stead_view::Views;
 
-/// How often it is looked whether another document was set.
+/// Poll interval for a new shared document.
 const TICK: Duration = Duration::from_millis(500);
 
-/// Where a part of the node listens.
+/// The address that a listener is bound to.
 pub struct Listening {
-    /// The setting of it.
+    /// The name of its setting.
     pub setting: String,
-    /// What is in force; port 0 where one is picked later.
+    /// The address. The port is 0 if it is picked later.
     pub at: SocketAddr,
-    /// Whether the command line says so, whatever the settings say.
+    /// Whether the command line overrides the setting.
     pub said: bool,
 }
 
 /// Settings that change while the node runs.
 pub struct Live {
     data: PathBuf,
-    /// The text of the node's own file when it was started.
-    own: String,
-    /// The document that it was started with.
-    document: Copy,
-    /// What it was started with.
-    begun: Settings,
+    schema: Schema,
+    /// The node's own settings.
+    own: Values,
+    /// The shared document at startup.
+    document: Revision,
+    initial: Arc<Layers>,
     now: Adjustable<Arc<Layers>>,
+    /// The current values of live settings, and the initial values of all others.
+    effective: Adjustable<Arc<Values>>,
     level: Adjustable<LevelOptions>,
     listening: Mutex<Vec<Listening>>,
 }
 
 impl Live {
-    /// What a node starts with: its own file over the document that it saw last.
-    pub fn load(data: &Path) -> Result<Arc<Self>, Failure> {
-        let (settings, own) = Settings::own(data)?;
-        let document = copy(data);
-        let layers = Layers::of(&document.document, &own).unwrap_or_else(|why| {
-            tracing::error!(
-                why,
-                "the shared settings do not fit this node's own; it goes by its own file"
-            );
-            Layers::alone(settings, &own)
-        });
+    /// Reads `stead.toml` and the cached shared document.
+    pub fn load(data: &Path, registry: &Registry) -> Result<Arc<Self>, Failure> {
+        Self::load_with(data, registry, &[])
+    }
+
+    /// [`Self::load`], with TOML documents that override the file.
+    pub(crate) fn load_with(
+        data: &Path,
+        registry: &Registry,
+        overrides: &[String],
+    ) -> Result<Arc<Self>, Failure> {
+        let invalid = |why| Failure::new(codes::SETTINGS, format!("the settings are not valid: {why}"));
+        let schema = Schema::new(registry)?;
+        let (mut own, _) = schema.read_file(data)?;
+        for text in overrides {
+            own = overlay(own, &schema.parse_local(text).map_err(invalid)?);
+        }
+        let local = Layers::merge(&schema, "", &own).map_err(invalid)?;
+        let document = Revision::load(data);
+        let layers = Arc::new(
+            Layers::merge(&schema, &document.document, &own).unwrap_or_else(|why| {
+                tracing::error!(why, "the shared settings cannot be used; using stead.toml only");
+                local
+            }),
+        );
         Ok(Arc::new(Self {
             data: data.to_owned(),
+            schema,
             own,
             document,
-            begun: layers.settings.clone(),
+            initial: layers.clone(),
+            effective: Adjustable::new(Arc::new(layers.values.clone())),
             level: Adjustable::new(layers.settings.copies.options()),
-            now: Adjustable::new(Arc::new(layers)),
+            now: Adjustable::new(layers),
             listening: Mutex::default(),
         }))
     }
 
-    /// The settings that the node was started with.
-    pub fn begun(&self) -> &Settings {
-        &self.begun
+    /// Makes the settings available to modules, and adds the health check for ignored settings.
+    pub(crate) fn register(&self, registry: &Registry, listen_base: Option<SocketAddr>) {
+        let (values, now) = (self.effective.clone(), self.now.clone());
+        registry.provide(crate::CORE, Arc::new(Effective { values, listen_base }));
+        registry.add_check(crate::CORE, move || {
+            let names = now.get().ignored.join(", ");
+            if names.is_empty() {
+                return Vec::new();
+            }
+            let message = format!("this node ignores unknown shared settings: {names}");
+            let next = "upgrade this node, or remove them with `stead config unset NAME`";
+            vec![(codes::SETTINGS, health::warn("shared settings", message, next))]
+        });
     }
 
-    /// The settings as they are to be now. What needs a restart may be otherwise until then.
+    /// The declared settings.
+    pub fn schema(&self) -> &Schema {
+        &self.schema
+    }
+
+    /// The core's settings at startup.
+    pub fn begun(&self) -> &Settings {
+        &self.initial.settings
+    }
+
+    /// The core's current settings, including changes that wait for a restart.
     pub fn now(&self) -> Settings {
         self.now.get().settings.clone()
     }
 
-    /// Whether somebody set it, for this node or for all.
+    /// The values that modules see.
+    pub fn effective(&self) -> Arc<Values> {
+        self.effective.get()
+    }
+
+    /// Whether a setting is set, locally or in the shared document.
     pub fn is_set(&self, name: &str) -> bool {
-        self.now.get().origin(name) != Origin::Default
+        self.now.get().values.0.contains_key(name)
     }
 
     /// The current value of a setting, by its full name.
     pub fn value<T: serde::de::DeserializeOwned>(&self, name: &str) -> Option<T> {
-        let (_, value) = leaves(&self.now()).into_iter().find(|(known, _)| known == name)?;
-        serde_json::from_value(value).ok()
+        T::deserialize(self.now.get().values.of(self.schema.get(name)?)).ok()
     }
 
     /// Records the address that a listener is bound to.
@@ -95,72 +136,56 @@ impl Live {
         listening.push(listener);
     }
 
-    /// How copies are levelled now.
+    /// The current options of the repair worker.
     pub fn level(&self) -> Adjustable<LevelOptions> {
         self.level.clone()
     }
 
-    /// For waiting until something is another.
+    /// Subscribes to changes.
     pub fn changes(&self) -> Changes<Arc<Layers>> {
         self.now.changes()
     }
 
-    /// Takes another document over; answers whether it could be kept for the next start as well.
-    fn take(&self, copy: &Copy) -> bool {
-        let layers = check(&copy.document).and_then(|_| Layers::of(&copy.document, &self.own));
-        match layers {
-            Ok(layers) => {
-                self.level.set(layers.settings.copies.options());
-                self.now.set(Arc::new(layers));
-            }
-            Err(why) => tracing::error!(
-                revision = copy.revision,
-                why,
-                "the shared settings cannot be used by this release; those before go on to count"
-            ),
-        }
-        match keep(&self.data, copy) {
-            Ok(()) => true,
-            Err(error) => {
-                tracing::warn!(%error, "the shared settings could not be kept for the next start");
-                false
-            }
-        }
+    /// Applies a shared document, or changes nothing.
+    pub(super) fn apply(&self, document: &str) -> Result<(), String> {
+        let layers = Layers::merge(&self.schema, document, &self.own)?;
+        let effective = self.schema.settings().filter_map(|setting| {
+            let source = if setting.scope == Scope::Live {
+                &layers
+            } else {
+                &*self.initial
+            };
+            Some((setting.name.clone(), source.values.0.get(&setting.name)?.clone()))
+        });
+        let effective = Values(effective.collect());
+        self.schema.validate(&effective)?;
+        self.effective.set(Arc::new(effective));
+        self.level.set(layers.settings.copies.options());
+        self.now.set(Arc::new(layers));
+        Ok(())
     }
 
-    /// What this node runs with, and what is different until it is started anew. Only the mesh is opened later than all
-    /// else: `mesh` is its port, once it has one.
+    /// Applies a revision, and returns whether it was saved for the next start.
+    fn take(&self, new: &Revision) -> bool {
+        if let Err(why) = self.apply(&new.document) {
+            tracing::error!(
+                revision = new.revision,
+                why,
+                "the shared settings cannot be used; keeping the previous values"
+            );
+        }
+        new.save(&self.data)
+            .inspect_err(|error| tracing::warn!(%error, "cannot save the shared settings"))
+            .is_ok()
+    }
+
+    /// All settings with their values and origins. `mesh` is the mesh port, which is bound later than the others.
     pub fn show(&self, revision: u64, document: String, mesh: Option<u16>) -> wire::Config {
         let layers = self.now.get();
-        let running: Vec<(String, Value)> = leaves(&self.begun);
-        let settings: Vec<wire::Setting> = leaves(&layers.settings)
-            .into_iter()
-            .map(|(name, value)| {
-                let begun = running
-                    .iter()
-                    .find(|(known, _)| *known == name)
-                    .map(|(_, value)| value);
-                let waits = begun.filter(|begun| !is_live(&name) && **begun != value);
-                let listening = self.listening.lock();
-                let in_force = listening.iter().find(|part| part.setting == name);
-                wire::Setting {
-                    running: waits.map(|begun| shown(&name, begun.clone())),
-                    origin: match in_force {
-                        Some(part) if part.said => Origin::Start,
-                        _ => layers.origin(&name),
-                    },
-                    shared: is_shared(&name),
-                    live: is_live(&name),
-                    value: match in_force {
-                        Some(Listening { at, .. }) if at.port() == 0 => {
-                            SocketAddr::new(at.ip(), mesh.unwrap_or(0)).to_string().into()
-                        }
-                        Some(part) => part.at.to_string().into(),
-                        None => shown(&name, value),
-                    },
-                    name,
-                }
-            })
+        let settings: Vec<_> = self
+            .schema
+            .settings()
+            .map(|setting| self.describe(setting, &layers.values, mesh))
             .collect();
         let waiting = settings.iter().filter(|setting| setting.running.is_some());
         wire::Config {
@@ -170,29 +195,40 @@ impl Live {
             settings,
         }
     }
-}
 
-/// What another document changes for a node that has no file of its own.
-pub(crate) fn changes(from: &Settings, to: &Settings) -> Vec<SettingChange> {
-    let before = leaves(from);
-    let differs = leaves(to).into_iter().filter_map(|(name, to)| {
-        let from = before.iter().find(|(known, _)| *known == name)?.1.clone();
-        (from != to).then(|| SettingChange {
-            restart: !is_live(&name),
+    fn describe(&self, setting: &Setting, values: &Values, mesh: Option<u16>) -> wire::Setting {
+        let (name, live) = (setting.name.clone(), setting.scope == Scope::Live);
+        let (value, initial) = (values.of(setting), self.initial.values.of(setting));
+        let listening = self.listening.lock();
+        let bound = listening.iter().find(|listener| listener.setting == name);
+        wire::Setting {
+            running: (!live && initial != value).then(|| setting.redact(initial)),
+            origin: match bound {
+                Some(listener) if listener.said => Origin::Start,
+                _ if self.own.0.contains_key(&name) => Origin::Node,
+                _ if values.0.contains_key(&name) => Origin::Cluster,
+                _ => Origin::Default,
+            },
+            shared: setting.scope != Scope::Local,
+            live,
+            value: match bound {
+                Some(Listening { at, .. }) if at.port() == 0 => {
+                    SocketAddr::new(at.ip(), mesh.unwrap_or(0)).to_string().into()
+                }
+                Some(listener) => listener.at.to_string().into(),
+                None => setting.redact(value),
+            },
             name,
-            from,
-            to,
-        })
-    });
-    differs.collect()
+        }
+    }
 }
 
-/// Takes documents over as they are set, until nobody needs the settings any more.
+/// Applies each new shared document, until shutdown.
 pub async fn follow(live: Weak<Live>, views: Views, mut stop: stead_runtime::Shutdown) {
     let Some(mut kept) = live.upgrade().map(|live| live.document.clone()) else {
         return;
     };
-    // Where the log was when the view was asked last: as long as it is there, nothing is new.
+    // The log position at the last read of the view.
     let mut asked = None;
     let mut stopping = false;
     loop {
@@ -214,11 +250,11 @@ pub async fn follow(live: Weak<Live>, views: Views, mut stop: stead_runtime::Shu
     }
 }
 
-/// Takes the document over that counts now, if that is not the one that is kept. Answers whether it is kept.
-async fn catch_up(live: Arc<Live>, views: &Views, kept: &mut Copy) -> bool {
+/// Applies the current document if it differs from `kept`. Returns false if that must be retried.
+async fn catch_up(live: Arc<Live>, views: &Views, kept: &mut Revision) -> bool {
     let views = views.clone();
     let now = match blocking(move || views.config().and_then(|config| config.now())).await {
-        Ok(Some(record)) => Copy {
+        Ok(Some(record)) => Revision {
             revision: record.revision,
             document: record.document,
         },
@@ -238,39 +274,4 @@ async fn catch_up(live: Arc<Live>, views: &Views, kept: &mut Copy) -> bool {
         *kept = now;
     }
     taken
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn where_the_node_listens_is_shown_as_it_is_in_force() {
-        let data = tempfile::tempdir().unwrap();
-        let live = Live::load(data.path()).unwrap();
-        let part = |setting, at: &str, said| Listening {
-            setting,
-            at: at.parse().unwrap(),
-            said,
-        };
-        live.listens(part("s3.listen".into(), "10.0.0.1:7400", true));
-        live.listens(part("mesh.listen".into(), "0.0.0.0:0", false));
-        let config = live.show(0, String::new(), Some(7405));
-        let shown = |name: &str| {
-            let setting = config.settings.iter().find(|setting| setting.name == name);
-            setting
-                .map(|setting| (setting.value.clone(), setting.origin))
-                .unwrap()
-        };
-        assert_eq!(shown("s3.listen"), (Value::from("10.0.0.1:7400"), Origin::Start));
-        assert_eq!(
-            shown("mesh.listen"),
-            (Value::from("0.0.0.0:7405"), Origin::Default)
-        );
-        assert_eq!(
-            shown("api.listen"),
-            (Value::from("127.0.0.1:7301"), Origin::Default)
-        );
-        assert!(config.waiting.is_empty());
-    }
 }

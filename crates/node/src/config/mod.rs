@@ -1,21 +1,22 @@
-//! Settings in layers: what all nodes share, and each node's own over it.
+//! Parses settings and layers them: a node's own values override the shared document, which overrides the defaults.
 //!
-//! Owns: which settings may be shared and which of them count at once ([`known`]), whether a document may be set
-//! ([`document`]), what the layers come to ([`layers`]), and the settings of a running node, which change while it runs
-//! ([`live`]).
-//! Promises: a document that is refused changes nothing; a node whose copy of the document is not readable starts with
-//! its own file.
+//! A rejected document changes nothing. A node that cannot read its copy of the document starts with its own file.
 
 pub(crate) mod change;
 mod document;
-mod known;
 mod layers;
+mod legacy;
 mod live;
-
-pub use document::{DOCUMENT_BYTES, check};
+mod reference;
+mod schema;
 #[cfg(test)]
-pub(crate) use known::leaves;
-pub use known::{is_shared, text};
+mod tests;
+
+pub use document::DOCUMENT_BYTES;
 pub(crate) use layers::COPY;
-pub(crate) use live::changes;
 pub use live::{Listening, Live, follow};
+pub use reference::text;
+pub use schema::Schema;
+
+/// The one setting whose layers add up.
+const ENABLE: &str = "modules.enable";

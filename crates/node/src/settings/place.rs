@@ -11,19 +11,31 @@ const NAME: usize = 64;
 /// Bytes of what may be several: a machine with two supplies is behind two breakers at once.
 const NAMES: usize = 256;
 
-/// `[node]`: what can fail with the node. What is not said is unknown, and never counts as different from another
-/// unknown.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Place {
-    /// The building.
-    pub site: Option<String>,
-    /// The rack or shelf.
-    pub rack: Option<String>,
-    /// The breaker that feeds it.
-    pub circuit: Option<String>,
-    /// The network switch that it is plugged into.
-    pub switch: Option<String>,
+stead_module::settings! {
+    /// This node's failure domains.
+    pub struct Place in "node" {
+        /// The building that this node is in. Replicas are spread across sites, racks, circuits and switches
+        /// ([cluster.md](cluster.md)). An unset value is unknown, and never counts as a different failure domain.
+        local site: Option<String> = None, format("1 to 64 bytes");
+        /// The rack or shelf that holds this node.
+        local rack: Option<String> = None, format("1 to 64 bytes");
+        /// The circuit breaker that supplies this node.
+        local circuit: Option<String> = None, format("1 to 64 bytes");
+        /// The network switch that this node is connected to.
+        local switch: Option<String> = None, format("1 to 64 bytes");
+    }
+    check Self::validate;
+}
+
+stead_module::settings! {
+    /// The failure domains of all members.
+    pub struct Places in "" {
+        /// Failure domains by node name. Each table has `node` and any of `site`, `rack`, `circuit` and `switch`.
+        /// A node's own `[node]` values take precedence, key by key. `stead plan apply lab.toml` writes these tables
+        /// ([planner.md](planner.md#the-cluster-goes-by-the-file)).
+        live place: Vec<Placed> = Vec::new(), format("`[[place]]` tables");
+    }
+    check Placed::validate;
 }
 
 /// `[[place]]`: the same of the node of a name, told to all nodes by `stead plan apply`.
@@ -51,7 +63,7 @@ fn fits(name: &str, most: usize) -> bool {
 }
 
 impl Place {
-    pub(super) fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), String> {
         let said = [
             ("site", &self.site),
             ("rack", &self.rack),
@@ -81,7 +93,7 @@ impl Placed {
     }
 
     /// Checks all that are shared.
-    pub(super) fn validate(places: &[Self]) -> Result<(), String> {
+    fn validate(Places { place: places }: &Places) -> Result<(), String> {
         for (at, place) in places.iter().enumerate() {
             let node = &place.node;
             if !fits(node, NAMES) {
@@ -110,7 +122,7 @@ impl Settings {
     /// What can fail with the node of this name, of which these are the settings.
     pub fn domains(&self, name: &str) -> Domains {
         let own = self.node.clone();
-        let shared = self.place.iter().find(|place| place.node == name);
+        let shared = self.places.place.iter().find(|place| place.node == name);
         let shared = shared.cloned().unwrap_or_default();
         Domains {
             site: own.site.or(shared.site),

@@ -22,75 +22,50 @@ pub enum Sleep {
     Idle,
 }
 
-/// `[power]`
-#[derive(Clone, PartialEq, Deserialize, Serialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Power {
-    /// What is asked: `shelly URL`, `tasmota URL`, `nut HOST`, `rapl`, `hwmon`, `ipmi`.
-    pub sources: Vec<String>,
-    /// Pause between two rounds, in seconds.
-    pub every_seconds: u64,
-    /// What the breaker behind all sources is rated for, in watts; 0 is no breaker.
-    pub breaker_watts: u64,
-    /// The UPS that feeds this node: `NAME@HOST`.
-    pub ups: Option<String>,
-    /// The nodes that it feeds, least worth first; only this one where none are named.
-    pub ups_nodes: Vec<String>,
-    /// On battery below this charge, nodes stop; in percent.
-    pub stop_below_percent: u64,
-    /// On battery below this runtime, nodes stop; in seconds.
-    pub stop_below_seconds: u64,
-    /// How long a stop of one node takes, in seconds.
-    pub stop_seconds: u64,
-    /// How long a UPS that was on battery may be unknown before nodes stop, in seconds.
-    pub unknown_grace_seconds: u64,
-    /// The hardware address that wakes this machine, where its own cards' do not; `none` where nothing does.
-    pub wake_mac: Option<String>,
-    /// Where magic packets for others go besides the networks that this machine is in.
-    pub wake_to: Vec<SocketAddr>,
-    /// How long after waking nodes the next ones are woken, in seconds.
-    pub start_seconds: u64,
-    /// The most that this machine draws while it starts, in watts; 0 is what the catalogue says.
-    pub start_watts: u64,
-    /// The most that it draws when it runs, in watts; 0 is what the catalogue says.
-    pub run_watts: u64,
-    /// When this node sleeps.
-    pub sleep: Sleep,
-    /// How long nobody has used it by then, in minutes.
-    pub sleep_after_minutes: u64,
-    /// What puts the machine to sleep, for a shell.
-    pub sleep_command: String,
-}
-
-/// Sources may hold passwords.
-impl std::fmt::Debug for Power {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Power({} sources)", self.sources.len())
+stead_module::settings! {
+    /// Power meters, UPS shutdown, Wake-on-LAN and sleep.
+    pub struct Power in "power" {
+        /// Power meters to poll: `shelly URL`, `tasmota URL`, `nut HOST[:PORT]`, `rapl`, `hwmon` or `ipmi`
+        /// ([power.md](power.md)). Credentials are part of the address.
+        local sources: Vec<String> = Vec::new(), format("list of up to 64 sources"), secret();
+        /// Poll interval. Nothing is polled unless a source or a UPS is set.
+        shared every_seconds: u64 = 10, range(1, 3600);
+        /// Rating (volts times amperes) of the circuit breaker that supplies all sources. The node warns when the load
+        /// nears the breaker's continuous limit. 0 means no breaker.
+        local breaker_watts: u64 = 0, range(0, 100_000);
+        /// The UPS that supplies this node, and its NUT server. The node stops when the UPS runs low.
+        local ups: Option<String> = None, format("`NAME@HOST[:PORT]`"), secret();
+        /// The nodes on this UPS, by name or by at least eight characters of their id, least important first. They
+        /// stop in this order, except that a voter stops last. Use the same list on each. Empty means only this node.
+        local ups_nodes: Vec<String> = Vec::new(), format("list of nodes");
+        /// On battery, nodes stop below this charge.
+        shared stop_below_percent: u64 = 30, range(0, 100);
+        /// On battery, nodes stop below this remaining runtime.
+        shared stop_below_seconds: u64 = 300, range(0, 86_400);
+        /// Time allowed for one node to stop before the next begins.
+        shared stop_seconds: u64 = 30, range(1, 3600);
+        /// Time that the state of a UPS last seen on battery may be unknown before nodes stop. Losing contact with a
+        /// UPS on mains power never stops a node.
+        shared unknown_grace_seconds: u64 = 120, range(0, 86_400);
+        /// The MAC address that wakes this machine, if not that of one of its wired interfaces. The string `"none"`
+        /// means that it cannot be woken ([power.md](power.md#waking-machines)).
+        local wake_mac: Option<String> = None, format("MAC address or `\"none\"`");
+        /// Destinations for Wake-on-LAN packets in addition to the local networks, such as `["10.0.1.255:9"]`.
+        local wake_to: Vec<SocketAddr> = Vec::new(), format("list of up to 16 addresses with ports");
+        /// Delay between waking two groups of nodes, so that the first group's power draw can settle.
+        shared start_seconds: u64 = 30, range(1, 3600);
+        /// This machine's measured peak draw while it boots. 0 uses the planner's catalogue value for its model.
+        local start_watts: u64 = 0, range(0, 100_000);
+        /// This machine's peak draw while it runs. 0 uses the planner's catalogue value for its model.
+        local run_watts: u64 = 0, range(0, 100_000);
+        /// Whether the machine suspends when the node is idle ([power.md](power.md#sleeping)).
+        local sleep: Sleep = Sleep::Never, format("`never` or `idle`");
+        /// Time without reads or writes by clients, or reads by other members, before the machine suspends.
+        local sleep_after_minutes: u64 = 30, range(0, 10_080);
+        /// The command that suspends the machine.
+        local sleep_command: String = "systemctl suspend".into(), format("`sh` command");
     }
-}
-
-impl Default for Power {
-    fn default() -> Self {
-        Self {
-            sources: Vec::new(),
-            every_seconds: 10,
-            breaker_watts: 0,
-            ups: None,
-            ups_nodes: Vec::new(),
-            stop_below_percent: 30,
-            stop_below_seconds: 300,
-            stop_seconds: 30,
-            unknown_grace_seconds: 120,
-            wake_mac: None,
-            wake_to: Vec::new(),
-            start_seconds: 30,
-            start_watts: 0,
-            run_watts: 0,
-            sleep: Sleep::Never,
-            sleep_after_minutes: 30,
-            sleep_command: "systemctl suspend".into(),
-        }
-    }
+    check Self::validate;
 }
 
 /// The UPS that feeds a node.
@@ -103,23 +78,7 @@ pub struct FedBy {
 }
 
 impl Power {
-    pub(super) fn validate(&self) -> Result<(), String> {
-        let within = |name: &str, value: u64, low: u64, high: u64| {
-            let right = (low..=high).contains(&value);
-            right
-                .then_some(())
-                .ok_or_else(|| format!("power.{name} is {value}, and must be from {low} to {high}"))
-        };
-        within("every_seconds", self.every_seconds, 1, 3600)?;
-        within("breaker_watts", self.breaker_watts, 0, 100_000)?;
-        within("stop_below_percent", self.stop_below_percent, 0, 100)?;
-        within("stop_below_seconds", self.stop_below_seconds, 0, 86_400)?;
-        within("stop_seconds", self.stop_seconds, 1, 3600)?;
-        within("unknown_grace_seconds", self.unknown_grace_seconds, 0, 86_400)?;
-        within("start_seconds", self.start_seconds, 1, 3600)?;
-        within("start_watts", self.start_watts, 0, 100_000)?;
-        within("run_watts", self.run_watts, 0, 100_000)?;
-        within("sleep_after_minutes", self.sleep_after_minutes, 0, 10_080)?;
+    fn validate(&self) -> Result<(), String> {
         self.card().map_err(|error| format!("power.wake_mac: {error}"))?;
         if self.wake_to.len() > MAX_PLACES {
             return Err(format!("power.wake_to has more than {MAX_PLACES} places"));

@@ -1,22 +1,22 @@
 //! `[proxy]`: reverse proxies in front of this node.
 
 use http::Uri;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use stead_gateway::listen::TrustedProxies;
 
-/// `[proxy]`
-#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Proxy {
-    /// Addresses and CIDR networks whose `X-Forwarded-*` headers are accepted.
-    pub trusted: Vec<String>,
-    /// Public URL of the S3 gateway, for share links.
-    pub s3_url: Option<String>,
-    /// Public URL of the console, for sign-in links.
-    pub web_url: Option<String>,
-    /// Public URL of the IPFS gateway, for links in the console.
-    pub ipfs_url: Option<String>,
+stead_module::settings! {
+    /// Reverse proxies.
+    pub struct Proxy in "proxy" {
+        /// Reverse proxies whose `X-Forwarded-*` headers are accepted ([proxy.md](proxy.md)).
+        local trusted: Vec<String> = Vec::new(), format("list of addresses and CIDR networks");
+        /// Public URL of the S3 gateway, for share links.
+        local s3_url: Option<String> = None, format("`http[s]://HOST[:PORT]`");
+        /// Public URL of the console, for sign-in links.
+        local web_url: Option<String> = None, format("`http[s]://HOST[:PORT]`");
+        /// Public URL of the IPFS gateway, for links in the console.
+        local ipfs_url: Option<String> = None, format("`http[s]://HOST[:PORT]`");
+    }
+    check Self::validate;
 }
 
 impl Proxy {
@@ -33,7 +33,7 @@ impl Proxy {
         listening.clone().into_iter().chain(public).collect()
     }
 
-    pub(super) fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), String> {
         if let Some((name, _)) = self.urls().find(|(_, url)| origin(url).is_none()) {
             return Err(format!(
                 "proxy.{name}_url must be https://HOST[:PORT] or http://HOST[:PORT], without a path"

@@ -54,7 +54,7 @@ async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
             "warning: the backup is on the same file system as the node; is the backup disk mounted?",
         );
     }
-    let created = restore::node_files(&data).and_then(|files| {
+    let created = restore::node_files(&data, &crate::modules::registry()?).and_then(|files| {
         let mut source = NodeSource::new(&client);
         Ok(block_in_place(|| {
             repository.create(&mut source, files, at, &spinner("copying", global))

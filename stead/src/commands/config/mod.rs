@@ -1,6 +1,8 @@
 //! `config`: settings that all nodes share.
 
 mod edit;
+#[cfg(test)]
+mod schema_tests;
 mod show;
 
 use super::input;
@@ -13,19 +15,21 @@ use http::Method;
 use similar::TextDiff;
 use std::path::Path;
 use stead_client::wire;
-use stead_node::config::DOCUMENT_BYTES;
+use stead_node::config::{DOCUMENT_BYTES, Schema};
 use stead_node::settings::Placed;
 use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, Value};
 
 pub(super) async fn run(global: &Global, command: ConfigCommand) -> Result<u8, Failure> {
-    let client = find(global, Needs::Node).await?;
+    let client = find(global, Needs::Node);
     match command {
-        ConfigCommand::Show(args) => show::show(global, &client, &args).await,
-        ConfigCommand::History => show::history(global, &client).await,
-        ConfigCommand::Edit(args) => edit::edit(global, &client, &args.message).await,
-        ConfigCommand::Apply(args) => apply(global, &client, &args).await,
-        ConfigCommand::Set(args) => set(global, &client, &args).await,
+        ConfigCommand::Reference => reference(global),
+        ConfigCommand::Show(args) => show::show(global, &client.await?, &args).await,
+        ConfigCommand::History => show::history(global, &client.await?).await,
+        ConfigCommand::Edit(args) => edit::edit(global, &client.await?, &args.message).await,
+        ConfigCommand::Apply(args) => apply(global, &client.await?, &args).await,
+        ConfigCommand::Set(args) => set(global, &client.await?, &args).await,
         ConfigCommand::Unset(args) => {
+            let client = client.await?;
             let (now, mut document) = editable(&client).await?;
             if !remove(&mut document, &args.name) {
                 let why = format!("the shared document does not set {}", args.name);
@@ -33,14 +37,28 @@ pub(super) async fn run(global: &Global, command: ConfigCommand) -> Result<u8, F
             }
             change(global, &client, wanted(&now, document.to_string(), &args.message)).await
         }
-        ConfigCommand::Diff(args) => diff(global, &client, &args).await,
+        ConfigCommand::Diff(args) => diff(global, &client.await?, &args).await,
         ConfigCommand::Rollback(args) => {
+            let client = client.await?;
             let now = current(&client).await?;
             let old = revision(&client, args.revision).await?;
             let message = format!("back to revision {}", args.revision);
             change(global, &client, wanted(&now, old.document, &message)).await
         }
     }
+}
+
+fn schema() -> Result<Schema, Failure> {
+    Schema::new(&crate::modules::registry()?)
+}
+
+fn reference(global: &Global) -> Result<u8, Failure> {
+    let schema = schema()?;
+    match global.json {
+        true => output::json(&schema.settings().collect::<Vec<_>>()),
+        false => output::print(&schema.reference()),
+    }
+    Ok(failure::OK)
 }
 
 /// The settings as they are now.
@@ -226,7 +244,7 @@ async fn diff(global: &Global, client: &Client, args: &ConfigDiff) -> Result<u8,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use stead_node::config::check;
+    use stead_node::settings::Settings;
 
     #[test]
     fn places_take_the_place_of_those_before_and_leave_all_else() {
@@ -241,9 +259,9 @@ mod tests {
         place(&mut document, &places);
         let text = document.to_string();
         assert!(text.starts_with("# a week\n[gc]\nretention_days = 7\n"), "{text}");
-        let settings = check(&text).unwrap();
+        let settings = Settings::parse(&text).unwrap();
         assert_eq!(
-            (settings.copies.every_seconds, settings.place.as_slice()),
+            (settings.copies.every_seconds, settings.places.place.as_slice()),
             (9, &places[..])
         );
         // The same again is the same document, so that nothing is set anew.
@@ -251,6 +269,12 @@ mod tests {
         place(&mut again, &places);
         assert_eq!(again.to_string(), text);
         assert!(!remove(&mut again, "gc") && remove(&mut again, "place") && !remove(&mut again, "place"));
-        assert!(check(&again.to_string()).unwrap().place.is_empty());
+        assert!(
+            Settings::parse(&again.to_string())
+                .unwrap()
+                .places
+                .place
+                .is_empty()
+        );
     }
 }

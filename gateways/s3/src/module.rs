@@ -1,17 +1,16 @@
 //! The S3 gateway, with lifecycle rules, notifications and access logs.
 
+use crate::lifecycle::{Day, Lifecycle};
+use crate::logging::AccessLogs;
+use crate::notify::{State, Webhooks};
+use crate::settings::{S3Settings, WebhookSettings};
+use crate::{S3, S3Options};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_gateway::{Gateway, Objects};
-use stead_gateway_s3::lifecycle::{Day, Lifecycle};
-use stead_gateway_s3::logging::AccessLogs;
-use stead_gateway_s3::notify::{State, Webhooks};
-use stead_gateway_s3::{S3, S3Options};
 use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check};
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
-use stead_node::config::Live;
-use stead_node::settings::Webhook;
 
 /// The S3 gateway, with lifecycle rules, notifications and access logs.
 pub struct S3Module;
@@ -22,15 +21,17 @@ impl Module for S3Module {
         Manifest::new("s3", "S3 object storage")
             .always_on()
             .listen("http", 7300)
+            .settings::<S3Settings>()
+            .settings::<WebhookSettings>()
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        let (context, settings) = (host.context(), host.require::<Live>()?.begun().clone());
-        let webhooks = Webhooks::new(settings.webhook.iter().map(Webhook::declared).collect());
+        let (context, settings) = (host.context(), host.settings::<S3Settings>()?);
+        let webhooks = Webhooks::new(host.settings::<WebhookSettings>()?.webhooks());
         let options = S3Options {
             webhooks: webhooks.clone(),
-            domains: settings.s3.domains,
-            lifecycle_day: Day::of_seconds(settings.s3.lifecycle_day_seconds),
+            domains: settings.domains,
+            lifecycle_day: Day::of_seconds(settings.lifecycle_day_seconds),
             ..S3Options::default()
         };
         host.spawn(
@@ -41,7 +42,7 @@ impl Module for S3Module {
         host.health_check(move || webhooks.states().into_iter().map(check_webhook).collect());
         options
             .access_logs
-            .spawn(context, Duration::from_secs(settings.s3.access_log_seconds));
+            .spawn(context, Duration::from_secs(settings.access_log_seconds));
         host.provide(Arc::new(options.access_logs.clone()));
         let gateway = S3::new(context.clone(), options, host.listen_options());
         host.serve("s3", Arc::new(gateway).serve(host.listener()?));

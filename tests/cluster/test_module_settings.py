@@ -1,0 +1,54 @@
+"""`modules.enable` starts and stops Bitswap on a running node."""
+
+import pathlib
+import socket
+
+from nodes import wait_for
+
+
+def bitswap(node):
+    return node.json("status")["endpoints"].get("bitswap")
+
+
+def enable(node):
+    node.run("config", "set", "modules.enable", '["bitswap"]')
+    wait_for(lambda: bitswap(node), 20, "Bitswap did not start")
+    return bitswap(node)
+
+
+def is_free(port, kind):
+    with socket.socket(type=kind) as probe:
+        try:
+            probe.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
+
+
+def test_bitswap_releases_its_ports_and_restarts(cluster):
+    node = cluster.found()
+    assert bitswap(node) is None
+    address = enable(node)
+    port = int(address.split("/")[4])
+    assert port != 7304
+    node.stop()
+
+    listen = [f"/ip4/127.0.0.1/tcp/{port}", f"/ip4/127.0.0.1/udp/{port}/quic-v1"]
+    pathlib.Path(node.data, "stead.toml").write_text(f"ipfs.bitswap_listen = {listen}\n")
+    assert node.start().ready["endpoints"]["bitswap"] == address
+
+    def free():
+        return [is_free(port, kind) for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM)]
+
+    for _ in range(2):
+        assert not any(free())
+        node.run("config", "unset", "modules.enable")
+        wait_for(lambda: all(free()) and not bitswap(node), 20, "Bitswap did not stop")
+        assert enable(node) == address
+
+
+def test_an_unknown_module_is_rejected(cluster):
+    node = cluster.found()
+    refused = node.run("config", "set", "modules.enable", '["bitswop"]', check=False)
+    assert "STEAD-0076" in refused.stderr and "bitswap" in refused.stderr
+    assert node.json("config", "show")["revision"] == 0
