@@ -91,7 +91,7 @@ async fn in_directory(global: &Global, path: &Path, needs: Needs) -> Result<Clie
         }
     })?;
     let registry = crate::modules::registry()?;
-    let api = offline::open(held, registry).await?;
+    let api = Api::open(offline::open(held, registry).await?)?;
     let local = stead_client::Client::new(Arc::new(Local(Box::new(api))));
     Ok(Client::new(local, identity))
 }

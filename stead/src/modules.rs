@@ -1,6 +1,5 @@
 //! The modules of the `stead` program.
 
-mod api;
 mod ipfs;
 mod locks;
 mod web;
@@ -21,6 +20,7 @@ pub fn node(data: &Path) -> Builder {
         .module(ipfs::IpfsModule)
         .module(stead_gateway_bitswap::BitswapModule)
         .module(stead_gateway_s3::S3Module)
-        .module(api::ApiModule)
+        .module(stead_planner::PlannerModule)
+        .module(stead_gateway_api::ApiModule)
         .module(web::WebModule)
 }

@@ -26,6 +26,7 @@ mod error;
 mod extract;
 mod openapi;
 pub mod paging;
+pub mod queries;
 pub mod steps;
 mod table;
 

@@ -3,7 +3,7 @@
 use super::members::{api_error, find};
 use std::net::{IpAddr, SocketAddr};
 use stead_cluster::{ClusterError, RaftLog};
-use stead_gateway_api::ApiError;
+use stead_module::api::ApiError;
 
 /// Looks for a member at these addresses; its key decides whether it is there.
 pub(super) async fn look_for(raft: &RaftLog, node: &str, addresses: &[String]) -> Result<(), ApiError> {

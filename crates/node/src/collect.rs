@@ -18,7 +18,7 @@ use std::path::Path;
 use std::time::Duration;
 use stead_client::wire;
 use stead_event::Timestamp;
-use stead_gateway_api::ApiError;
+use stead_module::api::ApiError;
 use stead_runtime::blocking;
 
 /// The file's name in the data directory.

@@ -9,8 +9,8 @@ use http::StatusCode;
 use std::path::{Path, PathBuf};
 use stead_block::{BlockError, BlockStore, DirectoryState};
 use stead_client::wire::{self, DiskState};
-use stead_gateway_api::{ApiError, Progress};
 use stead_module::Failure;
+use stead_module::api::{ApiError, Progress};
 use stead_module::codes;
 use stead_runtime::blocking;
 

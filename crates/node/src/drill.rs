@@ -5,7 +5,7 @@ use std::sync::Arc;
 use stead_client::wire::{self, ClusterNode, NodeLoss};
 use stead_cluster::{ClusterError, RaftLog};
 use stead_event::NodeId;
-use stead_gateway_api::ApiError;
+use stead_module::api::ApiError;
 
 /// Finds what is meant, forecasts what its failure does now, and cuts it off unless something is forecast to stop.
 pub(super) async fn begin(

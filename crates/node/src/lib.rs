@@ -3,7 +3,9 @@
 //! Start with [`Node::builder`]. The library never exits the process, handles signals or prints.
 
 mod address;
+mod admin;
 mod ambient;
+mod api;
 mod backend;
 mod background;
 pub mod backup;
@@ -35,7 +37,6 @@ pub mod offline;
 mod opening;
 pub mod operations;
 mod overview;
-pub mod planner;
 mod power;
 mod probe;
 mod quarantine;
@@ -58,6 +59,7 @@ pub use builder::Builder;
 pub use join_target::JoinTarget;
 pub use node::Node;
 pub use root::Root;
+pub use stead_client::wire;
 pub use stead_module as module;
 pub use stead_module::Failure;
 

@@ -18,8 +18,8 @@ use stead_cluster::{
     Survival, Ticket,
 };
 use stead_event::NodeId;
-use stead_gateway_api::ApiError;
 use stead_module::Failure;
+use stead_module::api::ApiError;
 use stead_module::codes;
 use stead_plan::DomainKind;
 use stead_plan::rules;

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use stead_block::LocalStore;
 use stead_gateway::context::{Limits, Parts};
 use stead_gateway::{Metrics, ReadContext, SecretBox};
-use stead_gateway_api::{Api, Components};
 use stead_log::Tail;
 use stead_module::Failure;
+use stead_module::api::ApiContext;
 use stead_module::codes;
 use stead_runtime::blocking;
 use stead_view::Views;
@@ -39,8 +39,8 @@ pub(super) async fn parts(
     Ok((store, views, tail))
 }
 
-/// Opens the API over a directory that this process holds. The lock is held as long as the process lives.
-pub async fn open(directory: Directory, registry: stead_module::Registry) -> Result<Api, Failure> {
+/// Opens a stopped directory for the API. The directory stays locked until the context is dropped.
+pub async fn open(directory: Directory, registry: stead_module::Registry) -> Result<ApiContext, Failure> {
     let data = directory.path().to_owned();
     let live = Live::load(&data, &registry)?;
     let settings = live.begun();
@@ -64,12 +64,7 @@ pub async fn open(directory: Directory, registry: stead_module::Registry) -> Res
         limits: Limits::default(),
     });
     let operations = Arc::new(
-        NodeOperations::new(&data, &ambient, read.clone(), live.clone(), registry, None)
-            .holding(directory, key),
+        NodeOperations::new(&data, &ambient, read, live.clone(), registry, None).holding(directory, key),
     );
-    Ok(Api::new(Components {
-        read,
-        write: None,
-        operations,
-    }))
+    Ok(crate::api::context(operations))
 }

@@ -10,7 +10,7 @@ use stead_block::CollectOptions;
 use stead_block::local::WriteGuard;
 use stead_client::wire;
 use stead_cluster::NodeStatus;
-use stead_gateway_api::ApiError;
+use stead_module::api::ApiError;
 
 /// Compacting large disks takes hours. An offline member fails much sooner, with its connection.
 const TIMEOUT: Duration = Duration::from_secs(24 * 3600);

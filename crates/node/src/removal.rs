@@ -4,7 +4,7 @@ use super::members::{api_error, find};
 use std::time::Duration;
 use stead_cluster::{ClusterError, NodeStatus, RaftLog, Survival};
 use stead_event::NodeId;
-use stead_gateway_api::ApiError;
+use stead_module::api::ApiError;
 use stead_plan::DomainKind;
 use tokio::time::Instant;
 

@@ -18,7 +18,7 @@ use stead_block::{ScrubOptions, ScrubReport};
 use stead_client::wire;
 use stead_event::{NodeId, Timestamp};
 use stead_gateway::ObjectError;
-use stead_gateway_api::{ApiError, Progress};
+use stead_module::api::{ApiError, Progress};
 use stead_runtime::{Tasks, blocking};
 
 /// How often it is looked whether a run is due: the machine may have slept, and its clock been set.

@@ -328,6 +328,7 @@ impl Startup {
         let state = Arc::new(state.rooted(&root.credential.access_key));
         let registry = self.registry.clone();
         registry.provide(CORE, state.clone());
+        registry.provide(CORE, Arc::new(crate::api::context(state.clone())));
         registry.provide(CORE, live.clone());
 
         health::serve_peers(&state);

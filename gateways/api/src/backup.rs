@@ -2,7 +2,7 @@
 //! to the node's socket, whose owner can read the data directory anyway.
 
 use crate::gateway::Shared;
-use crate::openapi::{Endpoint, get, put};
+use crate::routes::Route;
 use crate::wire::{BackupLine, LastBackup};
 use crate::{ApiError, body};
 use axum::Extension;
@@ -17,6 +17,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use stead_event::{Cid, Position, Tenant};
 use stead_gateway::{Caller, ObjectError, blocking, codes};
+use stead_module::api::{get, put};
 use stead_view::Names;
 use stead_view::names::ReferenceCursor;
 
@@ -24,8 +25,8 @@ const NDJSON: &str = "application/x-ndjson";
 /// References or log lines read at a time.
 const PAGE: usize = 1024;
 
-pub(crate) fn endpoints() -> Vec<Endpoint> {
-    vec![
+pub(crate) fn routes() -> Vec<Route> {
+    let routes = [
         get(
             "/api/v1/backup/state",
             "backup",
@@ -36,7 +37,9 @@ pub(crate) fn endpoints() -> Vec<Endpoint> {
         get("/api/v1/backup/log", "backup", "Log lines, byte for byte", log)
             .query::<Lines>()
             .bytes(NDJSON),
+        // Blocks never change, and a long backup must survive an election.
         get("/api/v1/backup/block", "backup", "A block from any node", block)
+            .allow_stale()
             .query::<Block>()
             .bytes("application/octet-stream"),
         put(
@@ -46,8 +49,9 @@ pub(crate) fn endpoints() -> Vec<Endpoint> {
             record,
         )
         .takes::<LastBackup>()
-        .nothing(204),
-    ]
+        .status(204),
+    ];
+    routes.map(|route| route.label("Backup")).into()
 }
 
 fn authorize(caller: &Caller) -> Result<(), ApiError> {
@@ -66,7 +70,7 @@ async fn state(
     Extension(caller): Extension<Caller>,
 ) -> Result<Response, ApiError> {
     authorize(&caller)?;
-    shared.operations.check_backup_keys()?;
+    shared.node().check_backup_keys()?;
     let views = &shared.context().views;
     // One read transaction provides both the heads and the roots.
     let names = Arc::new(views.names()?);
@@ -172,6 +176,6 @@ async fn record(
 ) -> Result<StatusCode, ApiError> {
     authorize(&caller)?;
     let outcome = body::json(&headers, body).await?;
-    blocking(move || shared.operations.record_backup(outcome)).await?;
+    blocking(move || shared.node().record_backup(outcome)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -12,9 +12,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
 use stead_event::body::Versioning;
+use stead_gateway::Caller;
 use stead_gateway::access::Action;
-use stead_gateway::objects::{Keep, Quorum, keep_wanted, quorum_wanted};
-use stead_gateway::{Caller, Identity};
+use stead_gateway::objects::{Keep, Quorum};
+use stead_module::api::Paging;
+use stead_module::api::queries::visible_buckets;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Create {
@@ -23,65 +25,13 @@ pub(crate) struct Create {
     versioned: bool,
 }
 
-/// Which page of a list.
-#[derive(Deserialize, JsonSchema)]
-pub(crate) struct Paging {
-    /// `next` of the page before.
-    pub(crate) cursor: Option<String>,
-    /// Items at most: 1 to 1,000, 100 where absent.
-    pub(crate) limit: Option<usize>,
-}
-
-/// Buckets that `who` may see, by name.
-pub(crate) fn visible(shared: &Shared, who: &Identity, most: usize) -> Result<Vec<wire::Bucket>, ApiError> {
-    let names = shared.context().views.names()?;
-    let published = shared.context().views.published()?.active()?;
-    let access = shared.context().access();
-    let mut buckets = Vec::new();
-    for (name, record) in names.buckets()? {
-        let seen = who.is_administrator() || access.lists(who, &name, record.owner_id.as_deref())?;
-        if !seen || buckets.len() == most {
-            continue;
-        }
-        let counts = names.counts(&name)?;
-        let keep = keep_wanted(&names, &name)?;
-        let copies = keep.and_then(|keep| match keep {
-            Keep::Copies(copies) => Some(copies),
-            Keep::Stripes(_) => None,
-        });
-        let quorum = quorum_wanted(&names, &name)?;
-        let writes = (quorum != Quorum::default()).then(|| quorum.to_string());
-        let erasure = keep.filter(|_| copies.is_none()).map(|keep| keep.to_string());
-        let rules = access.bucket(&name)?;
-        let public_s3 = rules.as_ref().is_some_and(|rules| rules.is_effectively_public());
-        let public_ipfs = published.iter().any(|publication| publication.bucket == name)
-            && rules.is_some_and(|rules| !rules.blocks_publishing());
-        buckets.push(wire::Bucket {
-            name,
-            created: record.created,
-            versioning: record.versioning,
-            objects: counts.objects,
-            bytes: counts.bytes,
-            versions: counts.versions,
-            version_bytes: counts.version_bytes,
-            owner: record.owner.0,
-            public_ipfs,
-            public_s3,
-            copies,
-            erasure,
-            writes,
-        });
-    }
-    Ok(buckets)
-}
-
 /// `GET /api/v1/buckets`: those that the caller may see.
 pub(crate) async fn list(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
     Query(paging): Query<Paging>,
 ) -> Result<Json<wire::Page<wire::Bucket>>, ApiError> {
-    let all = visible(&shared, &caller.identity, usize::MAX)?;
+    let all = visible_buckets(shared.context(), &caller.identity, usize::MAX)?;
     let after = paging::place(paging.cursor.as_deref())?;
     Ok(Json(page(
         all,
@@ -133,7 +83,7 @@ pub(crate) async fn copies(
     let keep = keep.map(|text| text.parse::<Keep>()).transpose();
     let keep = keep.map_err(|error| ApiError::invalid(error.to_string()))?;
     if let Some(Keep::Stripes(scheme)) = keep {
-        let nodes = shared.operations.cluster().await?.nodes;
+        let nodes = shared.node().cluster().await?.nodes;
         let holding = nodes
             .iter()
             .filter(|node| !node.witness && !node.draining)

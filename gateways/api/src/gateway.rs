@@ -1,41 +1,30 @@
-//! The gateway: identifies the caller, routes, answers; over a listener or called in the same process.
+//! Serves the API on a listener or in the same process, and records request ids and metrics.
 
 use crate::body::ApiBody;
 use crate::events::Hubs;
-use crate::operations::Operations;
-use crate::permit::May;
+use crate::router::Router;
 use crate::series::Figures;
-use crate::{ApiError, REQUEST_HEADER, auth, permit, routes};
+use crate::{ApiError, REQUEST_HEADER, auth, routes};
 use async_trait::async_trait;
-use axum::Router;
 use axum::body::Body;
-use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use http::{HeaderValue, Request, StatusCode, header};
+use futures::future::BoxFuture;
+use http::{HeaderValue, Request, header};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::Tenant;
 use stead_gateway::listen::{self, ListenOptions, Peer, Runtime, Service};
 use stead_gateway::metrics::Answered;
 use stead_gateway::objects::{Objects, Reader};
-use stead_gateway::sigv4::SigningKeys;
-use stead_gateway::{Gateway, Listener, ReadContext, TaskKind, WriteContext, codes};
+use stead_gateway::{Gateway, Listener, ReadContext, TaskKind};
+use stead_module::Failure;
+use stead_module::api::{ApiContext, NodeInfo, RouteTable};
 
-/// What the API is built of.
-pub struct Components {
-    /// Reads.
-    pub read: ReadContext,
-    /// Writes; `None` where a directory is read without a node.
-    pub write: Option<WriteContext>,
-    /// The node's own work.
-    pub operations: Arc<dyn Operations>,
-}
-
-/// What handlers work with.
+/// The state of the gateway's own handlers.
 pub(crate) struct Shared {
+    pub(crate) api: ApiContext,
     pub(crate) reader: Reader,
-    writer: Option<Objects>,
-    pub(crate) operations: Arc<dyn Operations>,
+    writer: Result<Objects, ApiError>,
     pub(crate) figures: Figures,
     pub(crate) hubs: Hubs,
 }
@@ -49,85 +38,71 @@ impl Shared {
         &self.context().tenant
     }
 
-    /// The writing side; an error where no node runs.
+    pub(crate) fn node(&self) -> &dyn NodeInfo {
+        &**self.api.node()
+    }
+
+    /// The object service. Fails offline.
     pub(crate) fn objects(&self) -> Result<&Objects, ApiError> {
-        self.writer.as_ref().ok_or_else(|| {
-            ApiError::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                codes::NOT_RUNNING,
-                "no node runs on this directory, so nothing can be changed in it",
-            )
-            .next("start it with `stead up`, then repeat the command")
-        })
+        self.writer.as_ref().map_err(Clone::clone)
     }
 }
 
-/// The endpoints. Cheap to clone.
+/// All routes of a node. Cheap to clone.
 #[derive(Clone)]
 pub struct Api(Arc<Inner>);
 
 struct Inner {
     router: Router,
     context: ReadContext,
-    /// The writing side, where a node runs: it knows whether this node is up to date.
-    write: Option<WriteContext>,
-    keys: SigningKeys,
 }
 
 impl Api {
-    /// Of its components.
-    pub fn new(components: Components) -> Self {
-        let context = components.read.clone();
-        let write = components.write.clone();
-        let state = Shared {
-            reader: Reader::new(components.read),
-            writer: components.write.map(Objects::new),
-            operations: components.operations,
+    /// Combines the routes of this gateway, the node and its modules. Fails if two routes conflict.
+    pub fn open(api: ApiContext) -> Result<Self, Failure> {
+        let (context, node) = (api.read().clone(), api.node().clone());
+        let shared = Arc::new(Shared {
+            reader: Reader::new(context.clone()),
+            writer: api.write().cloned().map(Objects::new),
             figures: Figures::default(),
             hubs: Hubs::default(),
-        };
-        if state.writer.is_some() {
-            let sampling = state
-                .figures
-                .clone()
-                .sample(context.clone(), state.operations.clone());
+            api: api.clone(),
+        });
+        let own = routes::all().map(|route| route.with_state(shared.clone()));
+        let table = RouteTable::new(own.chain(node.clone().routes()).collect(), api.registry())?;
+        if shared.writer.is_ok() {
+            let sampling = shared.figures.clone().sample(context.clone(), node);
             context.tasks.spawn(TaskKind::Background, "series", sampling);
         }
-        let router = routes::router(Arc::new(state));
-        Self(Arc::new(Inner {
-            router,
-            context,
-            write,
-            keys: SigningKeys::default(),
-        }))
+        let router = Router::new(table, api);
+        Ok(Self(Arc::new(Inner { router, context })))
     }
 
-    /// Answers a request from `peer`. Another part of this process that has identified the caller itself
-    /// puts an `Arc<Identity>` into the request's extensions.
+    /// Handles a request from `peer`. Code in this process that has already authenticated the caller puts a
+    /// [`Vouched`](crate::Vouched) into the request's extensions.
     pub async fn answer<B>(&self, peer: Peer, request: Request<B>) -> http::Response<ApiBody>
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
     {
+        self.handle_boxed(peer, request.map(Body::new)).await
+    }
+
+    /// Boxed, so that callers do not compile the future again.
+    fn handle_boxed(&self, peer: Peer, request: Request<Body>) -> BoxFuture<'_, http::Response<ApiBody>> {
+        Box::pin(self.handle(peer, request))
+    }
+
+    async fn handle(&self, peer: Peer, request: Request<Body>) -> http::Response<ApiBody> {
         let inner = &self.0;
         let began = inner.context.clock.instant();
         let id = hex::encode(inner.context.rng.bytes::<8>());
         let (parts, body) = request.into_parts();
-        let operation = routes::operation(&parts.method, parts.uri.path());
         let secret_url = auth::token_in_url(&parts);
-        let current = self.current(parts.uri.path()).await;
-        let admitted = current.and_then(|()| self.admit(peer, parts, &id));
-        let may = admitted
-            .as_ref()
-            .ok()
-            .and_then(|parts| parts.extensions.get::<May>().cloned());
-        let mut response = match admitted {
-            Ok(parts) => route(inner.router.clone(), Request::from_parts(parts, Body::new(body))).await,
-            Err(error) => error.into_response(),
-        };
-        if let Some(may) = may {
-            response = may.guard_response(response);
-        }
+        let (operation, mut response) = inner
+            .router
+            .call(peer, &id, Request::from_parts(parts, body))
+            .await;
         if let Ok(value) = HeaderValue::from_str(&id) {
             response.headers_mut().insert(REQUEST_HEADER, value);
         }
@@ -153,42 +128,6 @@ impl Api {
             "answered"
         );
         response.map(ApiBody::new)
-    }
-
-    /// Waits until this node has applied what any node has acknowledged, for a request about data.
-    async fn current(&self, path: &str) -> Result<(), ApiError> {
-        match &self.0.write {
-            Some(write) if routes::is_about_data(path) => Ok(write.caught_up().await?),
-            _ => Ok(()),
-        }
-    }
-
-    /// Puts the caller into the request, unless the endpoint is open to all.
-    fn admit(
-        &self,
-        peer: Peer,
-        mut parts: http::request::Parts,
-        id: &str,
-    ) -> Result<http::request::Parts, ApiError> {
-        if !routes::is_open(parts.uri.path()) {
-            let (caller, until) = auth::caller(peer, &parts, &self.0.context, &self.0.keys, id)?;
-            let may = May::new(&self.0.context, &caller, until, &parts);
-            permit::permit(&may, &parts)?;
-            parts.extensions.insert(may);
-            parts.extensions.insert(caller);
-            if let Some(until) = until {
-                parts.extensions.insert(until);
-            }
-        }
-        Ok(parts)
-    }
-}
-
-async fn route(mut router: Router, request: Request<Body>) -> Response {
-    // A router is always ready, so it need not be polled first.
-    match tower_service::Service::call(&mut router, request).await {
-        Ok(response) => response,
-        Err(never) => match never {},
     }
 }
 
@@ -231,20 +170,4 @@ impl Gateway for ApiGateway {
         };
         listen::serve(listener, self.api.clone(), options, self.runtime.clone()).await;
     }
-}
-
-/// What no endpoint has the path of.
-pub(crate) async fn not_found(request: Request<Body>) -> ApiError {
-    let path = request.uri().path();
-    ApiError::invalid(format!("there is no endpoint {path}"))
-        .status(StatusCode::NOT_FOUND)
-        .next("see /api/v1/openapi.json for those there are")
-}
-
-/// An endpoint asked with a method that it does not have.
-pub(crate) async fn wrong_method(request: Request<Body>) -> ApiError {
-    let message = format!("{} does not take {}", request.uri().path(), request.method());
-    ApiError::invalid(message)
-        .status(StatusCode::METHOD_NOT_ALLOWED)
-        .next("see /api/v1/openapi.json for the methods that it takes")
 }

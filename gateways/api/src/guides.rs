@@ -33,8 +33,8 @@ pub(crate) async fn one(
     let mut live = None;
     // How the node is may know who may ask for its status.
     if name == stead_guide::OUTAGE && may.oversee().is_ok() {
-        let status = shared.operations.status().await?;
-        let now = stead_guide::live(&status, &shared.operations.warnings().await);
+        let status = shared.node().status().await?;
+        let now = stead_guide::live(&status, &shared.node().warnings().await);
         blocks = stead_guide::with_present_first(blocks, &now);
         live = Some(now);
     }

@@ -1,6 +1,5 @@
 //! Access keys.
 
-use crate::buckets::Paging;
 use crate::gateway::Shared;
 use crate::paging::{self, page};
 use crate::{ApiError, body, wire};
@@ -12,6 +11,7 @@ use std::sync::Arc;
 use stead_gateway::Caller;
 use stead_gateway::access::{ADMINISTRATOR, Users};
 use stead_gateway::objects::KeyRequest;
+use stead_module::api::Paging;
 use stead_view::KeyRecord;
 
 /// `GET /api/v1/keys`

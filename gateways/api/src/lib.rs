@@ -1,20 +1,15 @@
-//! Stead's own HTTP API: what the command line and programs ask a node beyond a storage protocol.
+//! Stead's HTTP API, used by the command line, the console and other programs.
 //!
-//! Owns: the endpoints under `/api/v1`, `/healthz`, `/readyz` and `/metrics`, their JSON ([`wire`]) and who may call them.
-//! Promises: over the Unix socket of the data directory (which only the owner can open) no signature is
-//! needed; over TCP every request but those that tell nothing of anybody's data is signed (SigV4, service
-//! `stead`) or carries a token, and the key's scope holds. Every error is a problem document (RFC 9457) with
-//! a stable code, every list comes in pages, and `/api/v1/openapi.json` describes what the router has.
-//! Never: keeps state of its own, or does by itself what [`Operations`] or `stead_gateway::objects` do.
+//! [`ApiModule`] serves this crate's routes (objects, keys, the log, probes) together with those that the node and its
+//! modules declare through [`stead_module::api`]. Requests on the control socket need no credentials. Over TCP, all but
+//! public routes need a SigV4 signature (service `stead`) or a token. Errors are problem documents (RFC 9457).
 
+mod adapter;
 mod auth;
 mod backup;
 mod body;
 mod buckets;
-mod clock;
-mod cluster;
 mod config;
-mod console;
 mod events;
 mod explain;
 mod filter;
@@ -26,30 +21,32 @@ mod listing;
 mod locks;
 mod log;
 mod meta;
+mod module;
 mod objects;
-mod openapi;
 pub mod operations;
 mod overview;
 mod permit;
-mod plan;
 mod presign;
+mod probes;
 mod proof;
 mod provenance;
 mod restore;
+mod router;
 mod routes;
 mod series;
 mod time;
 mod tokens;
-mod upkeep;
 mod uploads;
 mod zip;
 
 /// The JSON of requests and answers.
 pub use stead_client::wire;
 
+pub use adapter::Components;
 pub use auth::Vouched;
 pub use body::ApiBody;
-pub use gateway::{Api, ApiGateway, Components};
+pub use gateway::{Api, ApiGateway};
+pub use module::ApiModule;
 pub use operations::{Operations, Progress};
 pub use stead_module::api::ApiError;
 

@@ -1,6 +1,5 @@
 //! Named locks for programs.
 
-use crate::buckets::Paging;
 use crate::gateway::Shared;
 use crate::paging::{self, page};
 use crate::permit::May;
@@ -16,6 +15,7 @@ use std::time::Duration;
 use stead_event::Position;
 use stead_gateway::locks::{Fence, LockRequest, LockService, may_see};
 use stead_gateway::{Caller, ObjectError, Objects};
+use stead_module::api::Paging;
 use stead_view::LockRecord;
 
 /// The lease of one that names none, in seconds.

@@ -1,10 +1,10 @@
-//! The log: read, follow, verify, sign.
+//! The log: read and follow.
 
 use crate::events::Subscriber;
 use crate::filter::Filter;
 use crate::gateway::Shared;
 use crate::permit::May;
-use crate::{ApiError, body, paging, steps, wire};
+use crate::{ApiError, paging, wire};
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Query, State};
@@ -19,6 +19,7 @@ use stead_event::event::line_cid;
 use stead_event::{Event, Position, Tenant};
 use stead_gateway::access::Action;
 use stead_gateway::{ReadContext, codes};
+use stead_module::api::queries::resolve_tenant;
 
 /// Lines read at once.
 const BATCH: usize = 512;
@@ -150,27 +151,6 @@ pub(crate) fn damaged(what: impl std::fmt::Display) -> ApiError {
         .next("run `stead log verify`; restore the segment that it names from a copy, then check the disk")
 }
 
-/// The tenant that is meant. A name that has no log is refused: what is mistyped must not look empty.
-pub(crate) fn meant(shared: &Shared, tenant: Option<Tenant>) -> Result<Tenant, ApiError> {
-    let Some(tenant) = tenant else {
-        return Ok(shared.tenant().clone());
-    };
-    known(shared, &tenant)?;
-    Ok(tenant)
-}
-
-fn known(shared: &Shared, tenant: &Tenant) -> Result<(), ApiError> {
-    let logs = shared.context().views.tenants();
-    // These two are always there, if only without events yet.
-    if logs.contains(tenant) || tenant == shared.tenant() || *tenant == Tenant::system() {
-        return Ok(());
-    }
-    let names: Vec<_> = logs.iter().map(Tenant::as_str).collect();
-    let message = format!("there is no tenant {tenant}");
-    Err(ApiError::new(StatusCode::NOT_FOUND, codes::INVALID, message)
-        .next(format!("name one that has a log: {}", names.join(", "))))
-}
-
 /// A field as it is written in a canonical line.
 pub(crate) fn field(name: &str, value: &str) -> Vec<u8> {
     let value = serde_json::Value::String(value.to_owned());
@@ -197,7 +177,7 @@ pub(crate) async fn read(
     Query(range): Query<Range>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let tenant = meant(&shared, range.tenant)?;
+    let tenant = resolve_tenant(shared.context(), range.tenant)?;
     let (since, until) = (range.since.as_deref(), range.until.as_deref());
     let filter =
         Filter::new(range.stream, range.kind.as_deref(), range.actor, since, until)?.visible_to(&may);
@@ -294,7 +274,7 @@ pub(crate) async fn live(
     Query(live): Query<Live>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let tenant = meant(&shared, live.tenant)?;
+    let tenant = resolve_tenant(shared.context(), live.tenant)?;
     let filter = Filter::new(live.stream, live.kind.as_deref(), live.actor, None, None)?.visible_to(&may);
     let first = allowed(&shared, &may, &tenant, &filter)?.max(1);
     let seen = headers
@@ -325,46 +305,4 @@ pub(crate) fn event_at(context: &ReadContext, tenant: &Tenant, seq: Position) ->
         .first()
         .ok_or_else(|| damaged(format_args!("the log has no position {seq}")))?;
     Event::from_line(&line.bytes).map_err(|e| damaged(format_args!("position {seq}: {e}")))
-}
-
-#[derive(Deserialize, JsonSchema)]
-pub(crate) struct Whose {
-    /// Whose log; the data's, or (to verify) all, where absent.
-    #[schemars(with = "Option<String>")]
-    pub(crate) tenant: Option<Tenant>,
-}
-
-/// `POST /api/v1/log/checkpoint?tenant=`: a signed checkpoint, as text.
-pub(crate) async fn checkpoint(
-    State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
-    Query(whose): Query<Whose>,
-) -> Result<Response, ApiError> {
-    may.oversee()?;
-    let tenant = meant(&shared, whose.tenant)?;
-    let text = shared.operations.checkpoint(&tenant).await?;
-    Ok(format!("{text}\n").into_response())
-}
-
-/// `POST /api/v1/log/verify?tenant=`, with the text of a checkpoint as body or none.
-pub(crate) async fn verify(
-    State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
-    Query(whose): Query<Whose>,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Response, ApiError> {
-    may.oversee()?;
-    if let Some(tenant) = &whose.tenant {
-        known(&shared, tenant)?;
-    }
-    let text = body::whole(&headers, body).await?;
-    let text = String::from_utf8(text.to_vec()).map_err(|_| {
-        ApiError::invalid("the checkpoint is not text").next("send what `stead log checkpoint` printed")
-    })?;
-    let against = Some(text).filter(|text| !text.trim().is_empty());
-    let operations = shared.operations.clone();
-    Ok(steps::respond(move |progress| async move {
-        operations.verify(whose.tenant, against, progress).await
-    }))
 }

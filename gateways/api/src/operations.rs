@@ -1,5 +1,6 @@
-//! What the API asks of the node beyond objects and views: the work that only the composition root can do,
-//! because it touches rooms that a gateway may not know.
+//! The node interface of [`Api::new`](crate::Api::new). It is frozen, and Stead itself does not use it.
+//!
+//! Declare new routes with [`stead_module::api`].
 
 use crate::ApiError;
 use crate::wire;
@@ -9,7 +10,7 @@ use stead_gateway::Identity;
 
 pub use stead_module::api::Progress;
 
-/// The node's own work, done by the binary.
+/// The administrative operations of a node that is not built with `stead-node`.
 #[async_trait]
 pub trait Operations: Send + Sync + 'static {
     /// How the node is.

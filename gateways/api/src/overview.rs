@@ -3,13 +3,14 @@
 use crate::gateway::Shared;
 use crate::permit::May;
 use crate::series::FIGURES;
-use crate::{ApiError, buckets, wire};
+use crate::{ApiError, wire};
 use axum::extract::{Query, State};
 use axum::{Extension, Json};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
 use stead_gateway::Caller;
+use stead_module::api::queries::visible_buckets;
 
 /// Buckets in an overview at most.
 const BUCKETS: usize = 1000;
@@ -22,19 +23,19 @@ pub(crate) async fn overview(
 ) -> Result<Json<wire::Overview>, ApiError> {
     let context = shared.context();
     let (warnings, power) = if may.oversee().is_ok() {
-        (shared.operations.warnings().await, shared.operations.power())
+        (shared.node().warnings().await, shared.node().power())
     } else {
         (Vec::new(), None)
     };
     let (free, total) = context.store.room();
     Ok(Json(wire::Overview {
-        node: shared.operations.facts(),
+        node: shared.node().facts(),
         space: wire::Space {
             total,
             free,
             used: context.store.stat().disk_bytes,
         },
-        buckets: buckets::visible(&shared, &caller.identity, BUCKETS)?,
+        buckets: visible_buckets(shared.context(), &caller.identity, BUCKETS)?,
         position: context.views.position(shared.tenant()),
         health: may.oversee().is_ok().then(|| wire::Health::of(&warnings)),
         warnings,

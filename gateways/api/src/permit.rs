@@ -2,8 +2,7 @@
 //!
 //! Whoever opened the socket may everything; an administrator's key everything that no policy forbids. The
 //! past of a bucket is its owner's, and begins with the bucket: what was under its name before is not shown.
-//! Where the path does not tell what an endpoint is about, its handler asks [`May`]. An endpoint that is not
-//! named here is for the administrator.
+//! Where the path does not tell what an endpoint is about, its handler asks [`May`].
 
 mod history;
 mod streams;
@@ -12,8 +11,6 @@ pub(crate) use streams::ReadCheck;
 
 use crate::ApiError;
 use crate::auth::Until;
-use crate::listing::truth;
-use http::Method;
 use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use std::sync::{Arc, OnceLock};
@@ -24,82 +21,6 @@ use stead_gateway::identity::Conditions;
 use stead_gateway::objects::{Reader, Snapshot};
 use stead_gateway::{Caller, Identity, ObjectError, ReadContext};
 use stead_view::ObjectRecord;
-
-/// What an endpoint takes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Rule {
-    /// A signature.
-    Signed,
-    /// What its handler asks [`May`]: the body tells what it is about.
-    Handler,
-    /// Permission for this action.
-    Is(Action),
-    /// To own the bucket, and that no policy forbids this action.
-    Past(Action),
-    /// To look at the whole node.
-    Oversee,
-    /// To be the administrator.
-    Administrator,
-}
-
-/// Refuses what the caller may not ask.
-pub(crate) fn permit(may: &May, request: &Parts) -> Result<(), ApiError> {
-    let path = request.uri.path().strip_prefix("/api/v1/").unwrap_or_default();
-    let query = request.uri.query().unwrap_or_default();
-    let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
-    let mut segments = path.splitn(3, '/');
-    let first = segments.next().unwrap_or_default();
-    let bucket = segments.next().map(decode).filter(|bucket| !bucket.is_empty());
-    let key = segments.next().map(decode).filter(|key| !key.is_empty());
-    match (rule(first, &request.method, key.is_some(), query), &bucket) {
-        (Rule::Signed | Rule::Handler, _) => Ok(()),
-        (Rule::Is(action), Some(bucket)) => {
-            let version = value(query, "version");
-            match &key {
-                Some(key) => may.object(action, bucket, key, version.as_deref()),
-                None => may.bucket(action, bucket),
-            }
-        }
-        (Rule::Past(action), Some(bucket)) => may.past(action, bucket, key.as_deref()),
-        (Rule::Oversee, _) => may.oversee(),
-        _ => Ok(may.who.check_administrator()?),
-    }
-}
-
-fn rule(first: &str, method: &Method, of_object: bool, query: &str) -> Rule {
-    let reads = matches!(*method, Method::GET | Method::HEAD);
-    let has = |name| value(query, name).is_some();
-    match (first, method) {
-        ("tokens", _) => Rule::Signed,
-        ("overview" | "at" | "ipfs" | "buckets", _) if reads => match (first, of_object) {
-            ("ipfs", _) | (_, false) => Rule::Signed,
-            _ => Rule::Administrator,
-        },
-        ("buckets", &Method::PUT) if of_object => Rule::Administrator,
-        ("buckets", &Method::PUT) => Rule::Is(Action::CreateBucket),
-        ("buckets", &Method::DELETE) => Rule::Is(Action::DeleteBucket),
-        ("timeline", _) => Rule::Past(Action::ListBucketVersions),
-        ("meta" | "history", _) if of_object => Rule::Past(Action::GetObjectVersion),
-        ("history", _) => Rule::Past(Action::ListBucketVersions),
-        ("objects", _) if reads && of_object && has("at") => Rule::Past(Action::GetObjectVersion),
-        ("objects", _) if reads && has("at") => Rule::Past(Action::ListBucketVersions),
-        ("objects", _) if reads && of_object => Rule::Is(Action::GetObject),
-        ("objects", _) if reads && value(query, "versions").is_some_and(|flag| truth(&flag)) => {
-            Rule::Is(Action::ListBucketVersions)
-        }
-        ("objects", _) if reads => Rule::Is(Action::ListBucket),
-        ("objects", &Method::PUT) => Rule::Is(Action::PutObject),
-        ("objects", &Method::DELETE) => Rule::Is(Action::DeleteObject),
-        ("copy" | "undelete" | "presign" | "zip" | "uploads" | "ipfs" | "console", _) => Rule::Handler,
-        ("log" | "events" | "why", _) => Rule::Handler,
-        ("locks" | "guides", _) if reads => Rule::Signed,
-        ("locks", &(Method::POST | Method::PUT | Method::DELETE)) => Rule::Handler,
-        // Asks changes nothing, but takes the node's time, and may be about the cluster.
-        ("plan", &Method::GET | &Method::HEAD | &Method::POST) => Rule::Oversee,
-        ("status" | "series" | "doctor" | "upkeep" | "cluster", _) if reads => Rule::Oversee,
-        _ => Rule::Administrator,
-    }
-}
 
 /// The caller of a request, asked whether it may do something. In the extensions of every request that is
 /// not open to all.
@@ -230,7 +151,7 @@ impl May {
 }
 
 /// The first value of a name in a query.
-fn value(query: &str, name: &str) -> Option<String> {
+pub(crate) fn value(query: &str, name: &str) -> Option<String> {
     let mut pairs = query
         .split('&')
         .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
@@ -288,24 +209,5 @@ impl Values for Known {
             _ => return self.who.get(key),
         };
         found.map(|value| vec![value])
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_not_named_is_not_for_everybody() {
-        let of = |first, method: Method, object, query| rule(first, &method, object, query);
-        assert_eq!(of("objects", Method::GET, true, ""), Rule::Is(Action::GetObject));
-        let past = Rule::Past(Action::GetObjectVersion);
-        assert_eq!(of("objects", Method::GET, true, "at=3"), past);
-        let past = Rule::Past(Action::ListBucketVersions);
-        assert_eq!(of("objects", Method::GET, false, "%61t=3"), past);
-        assert_eq!(of("objects", Method::POST, true, ""), Rule::Administrator);
-        for first in ["keys", "gc", "scrub", "disks", "view", "novelty", ""] {
-            assert_eq!(of(first, Method::GET, false, ""), Rule::Administrator, "{first}");
-        }
     }
 }

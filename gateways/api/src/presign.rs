@@ -69,7 +69,7 @@ pub(crate) async fn presign(
     let endpoint = match &wanted.endpoint {
         Some(endpoint) => endpoint.clone(),
         None => shared
-            .operations
+            .node()
             .facts()
             .endpoints
             .get("s3")

@@ -2,7 +2,7 @@
 
 use crate::filter::Filter;
 use crate::gateway::Shared;
-use crate::log::{Lines, Raw, Whose, damaged, meant};
+use crate::log::{Lines, Raw, damaged};
 use crate::permit::May;
 use crate::{ApiError, wire};
 use axum::extract::{Path, Query, State};
@@ -13,15 +13,16 @@ use stead_event::event::line_cid;
 use stead_event::{Cid, Event, Position, cids};
 use stead_gateway::access::Action;
 use stead_gateway::codes;
+use stead_module::api::queries::{TenantQuery, resolve_tenant};
 
 /// `GET /api/v1/log/{position}?tenant=`
 pub(crate) async fn proven(
     State(shared): State<Arc<Shared>>,
     Extension(may): Extension<May>,
     Path(position): Path<Position>,
-    Query(whose): Query<Whose>,
+    Query(query): Query<TenantQuery>,
 ) -> Result<Json<wire::Proven>, ApiError> {
-    let tenant = meant(&shared, whose.tenant)?;
+    let tenant = resolve_tenant(shared.context(), query.tenant)?;
     let lines = Lines::new(shared.context(), &tenant, Filter::default());
     let head = shared.context().tail.head(&tenant);
     if position == 0 || position > head.seq {
@@ -48,7 +49,7 @@ pub(crate) async fn proven(
         Some(next) => Some(read(next)?.prev == Some(cid)),
         None => None,
     };
-    let place = shared.operations.place(&tenant, position);
+    let place = shared.node().locate(&tenant, position);
     let proof = wire::Proof {
         sha256: hex::encode(cids::digest(&cid).unwrap_or_default()),
         previous: previous.map(text),

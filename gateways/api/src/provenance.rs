@@ -363,6 +363,6 @@ fn fact(shared: &Shared, line: &Raw) -> Result<wire::Fact, ApiError> {
         prev,
         event,
         version: None,
-        place: shared.operations.place(shared.tenant(), line.seq),
+        place: shared.node().locate(shared.tenant(), line.seq),
     })
 }

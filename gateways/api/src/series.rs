@@ -3,13 +3,13 @@
 //! Promises: bounded memory (8,640 steps of a dozen numbers, under a megabyte), and nothing is written.
 //! Never: the truth about anything but this process since it started.
 
-use crate::operations::Operations;
 use crate::wire;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use stead_gateway::ReadContext;
 use stead_gateway::metrics::{self, Totals};
+use stead_module::api::NodeInfo;
 
 /// Seconds between two points.
 const STEP_S: u64 = 10;
@@ -98,7 +98,7 @@ impl Figures {
     }
 
     /// Samples until shutdown.
-    pub(crate) async fn sample(self, context: ReadContext, operations: Arc<dyn Operations>) {
+    pub(crate) async fn sample(self, context: ReadContext, node: Arc<dyn NodeInfo>) {
         let mut stop = context.tasks.shutdown_signal();
         let mut looks = tokio::time::interval(LOOK);
         looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -117,10 +117,10 @@ impl Figures {
                 }
             }
             if now.0.duration_since(last.0).as_secs() >= STEP_S {
-                let scrubbed = operations.upkeep().await.scrub;
+                let scrubbed = node.upkeep().await.scrub;
                 let told = [
                     scrubbed.map(|scrub| scrub.result.blocks as f64),
-                    operations.power().and_then(|power| power.watts),
+                    node.power().and_then(|power| power.watts),
                 ];
                 let values = values(&context, last, now, told);
                 last = now;

@@ -45,7 +45,7 @@ pub(crate) fn keyed(shared: &Shared, caller: &Caller) -> Result<Arc<Identity>, A
     if !caller.identity.is_local() {
         return Ok(caller.identity.clone());
     }
-    let Some(root) = shared.operations.root_key() else {
+    let Some(root) = shared.node().root_key() else {
         let message = "this node has no root access key that this could be bound to";
         return Err(ApiError::new(StatusCode::CONFLICT, codes::UNKNOWN_KEY, message)
             .next("ask with an access key: `stead key create NAME` makes one"));

@@ -1,6 +1,7 @@
 //! The OpenAPI description of a route, and the document that lists all routes.
 
 use super::endpoint::{Access, Endpoint, Spec};
+use super::wire;
 use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value, json};
@@ -102,10 +103,7 @@ impl<S> Endpoint<S> {
 
     /// Documents a [progress stream](super::steps) that ends with a `T`.
     pub fn steps<T: JsonSchema>(mut self) -> Self {
-        self.spec.operation.response = Some((
-            "application/x-ndjson",
-            Some(describe::<stead_client::wire::Step<T>>),
-        ));
+        self.spec.operation.response = Some(("application/x-ndjson", Some(describe::<wire::Step<T>>)));
         self
     }
 
@@ -213,19 +211,40 @@ fn media(schema: Option<Describe>, generator: &mut SchemaGenerator) -> Value {
     }
 }
 
+/// Instances of a generic type are numbered in order of first use (`Page`, `Page2`, ...). Generated clients depend on
+/// these names, so the released ones come first, whichever modules a node has.
+const RELEASED_SCHEMAS: &[Describe] = &[
+    describe::<wire::Page<wire::Bucket>>,
+    describe::<wire::Page<wire::State>>,
+    describe::<wire::Page<wire::Line>>,
+    describe::<wire::Page<wire::Key>>,
+    describe::<wire::Page<wire::Lock>>,
+    describe::<wire::Page<wire::ConfigRevision>>,
+    describe::<wire::Step<wire::Verified>>,
+    describe::<wire::Step<wire::IpfsImported>>,
+    describe::<wire::Step<wire::Scrubbed>>,
+    describe::<wire::Step<wire::Collected>>,
+    describe::<wire::Step<wire::ClusterCollected>>,
+    describe::<wire::Step<wire::EmptiedDisk>>,
+    describe::<wire::Step<wire::Rebuilt>>,
+];
+
 /// The whole document.
 pub(super) fn document<'a>(routes: impl Iterator<Item = &'a Spec>) -> Value {
     let mut settings = SchemaSettings::draft2020_12();
     settings.definitions_path = "/components/schemas".into();
     settings.meta_schema = None;
     let mut generator = settings.into_generator();
+    for describe in RELEASED_SCHEMAS {
+        describe(&mut generator);
+    }
     let mut paths = Map::new();
     for endpoint in routes {
         let operation = endpoint.operation(&mut generator);
         paths.entry(endpoint.template()).or_insert_with(|| json!({}))
             [endpoint.method.as_str().to_lowercase()] = operation;
     }
-    let problem = generator.subschema_for::<stead_client::wire::Problem>();
+    let problem = generator.subschema_for::<wire::Problem>();
     let schemas = generator.take_definitions(true);
     json!({
         "openapi": "3.1.0",

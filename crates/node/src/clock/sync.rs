@@ -12,7 +12,7 @@ use stead_client::wire::{self, ClockSource};
 use stead_cluster::RaftLog;
 use stead_event::{NodeId, Timestamp};
 use stead_gateway::WriteContext;
-use stead_gateway_api::ApiError;
+use stead_module::api::ApiError;
 use stead_module::codes;
 
 /// Interval between checks for a jump of the system clock.

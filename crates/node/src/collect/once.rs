@@ -8,7 +8,7 @@ use stead_block::{BlockError, CollectOptions};
 use stead_client::wire;
 use stead_event::Timestamp;
 use stead_gateway::WriteContext;
-use stead_gateway_api::ApiError;
+use stead_module::api::ApiError;
 use stead_runtime::blocking;
 use stead_view::published::Index;
 

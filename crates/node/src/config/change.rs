@@ -5,7 +5,7 @@ use http::StatusCode;
 use stead_client::wire;
 use stead_cluster::RaftLog;
 use stead_gateway::{Caller, ObjectError, Objects, WriteContext};
-use stead_gateway_api::ApiError;
+use stead_module::api::ApiError;
 use stead_module::codes;
 use stead_module::settings::{Scope, Values};
 

@@ -4,11 +4,11 @@ use super::NodeOperations;
 use crate::{disks, health, members};
 use std::collections::BTreeMap;
 use stead_client::wire;
-use stead_gateway_api::{ApiError, Operations};
+use stead_module::api::{ApiError, NodeInfo};
 use stead_runtime::{TaskKind, free_bytes};
 
 impl NodeOperations {
-    pub(super) async fn status_now(&self) -> Result<wire::Status, ApiError> {
+    pub(crate) async fn status_now(&self) -> Result<wire::Status, ApiError> {
         let cluster = async {
             match &self.running {
                 Some(running) => members::cluster(&running.raft, &self.read.node).await,

@@ -3,11 +3,32 @@
 use super::NodeOperations;
 use stead_client::wire;
 use stead_event::{ChainHead, Position, Tenant};
-use stead_gateway_api::{ApiError, Progress};
 use stead_log::{Checkpoint, CheckpointError};
+use stead_module::api::{ApiError, Progress};
 use stead_runtime::blocking;
 
 impl NodeOperations {
+    /// Verifies one tenant's log or all logs, optionally against a signed checkpoint.
+    pub(crate) async fn verify(
+        &self,
+        tenant: Option<Tenant>,
+        against: Option<String>,
+        progress: Progress,
+    ) -> Result<wire::Verified, ApiError> {
+        let tenants = tenant.map_or_else(|| self.read.views.tenants(), |tenant| vec![tenant]);
+        let mut logs = Vec::new();
+        for tenant in tenants {
+            logs.push(self.verify_log(tenant, progress.clone()).await?);
+        }
+        let checkpoint = match against {
+            Some(text) => Some(self.check(text, progress).await?),
+            None => None,
+        };
+        let ok = logs.iter().all(|log| log.damage.is_none())
+            && checkpoint.as_ref().is_none_or(|verdict| verdict.ok);
+        Ok(wire::Verified { ok, logs, checkpoint })
+    }
+
     /// Checks one tenant's chain; damage is part of the answer, not an error.
     pub(crate) async fn verify_log(
         &self,
@@ -57,11 +78,7 @@ impl NodeOperations {
 
     /// Whether the log still has the line that a checkpoint signed, and a whole chain below it: that the
     /// line is there says nothing of those before it unless each names the next.
-    pub(super) async fn check(
-        &self,
-        text: String,
-        progress: Progress,
-    ) -> Result<wire::CheckpointVerdict, ApiError> {
+    async fn check(&self, text: String, progress: Progress) -> Result<wire::CheckpointVerdict, ApiError> {
         let checkpoint = Checkpoint::from_line(&text).map_err(|e| {
             ApiError::invalid(format!("the file does not hold a checkpoint: {e}"))
                 .next("give a file that `stead log checkpoint` wrote, unchanged")

@@ -6,7 +6,7 @@ use http::StatusCode;
 use std::collections::BTreeMap;
 use stead_client::wire;
 use stead_cluster::{NodeStatus, RaftLog};
-use stead_gateway_api::ApiError;
+use stead_module::api::ApiError;
 use stead_module::codes;
 
 fn refused(status: StatusCode, what: String) -> ApiError {

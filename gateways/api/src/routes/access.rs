@@ -1,11 +1,11 @@
-//! Who may come in, who holds what, and what everybody may have.
+//! Routes for access keys, tokens, locks and IPFS publishing.
 
-use crate::buckets::Paging;
-use crate::openapi::{Endpoint, delete, get, post, put};
-use crate::{console, ipfs, keys, locks, tokens, wire};
+use super::Route;
+use crate::{ipfs, keys, locks, tokens, wire};
+use stead_module::api::{Access, Paging, delete, get, post, put};
 
-pub(super) fn access() -> Vec<Endpoint> {
-    vec![
+pub(super) fn keys() -> Vec<Route> {
+    let routes = [
         get("/api/v1/keys", "access", "Access keys", keys::list)
             .query::<Paging>()
             .json::<wire::Page<wire::Key>>(),
@@ -23,27 +23,31 @@ pub(super) fn access() -> Vec<Endpoint> {
             "Revokes an access key",
             keys::revoke,
         )
-        .nothing(204),
-        post(
-            "/api/v1/console/link",
-            "access",
-            "A link that signs one browser in, once",
-            console::link,
-        )
-        .created::<wire::ConsoleLink>(),
+        .status(204),
         post(
             "/api/v1/tokens",
             "access",
             "Makes a short-lived token",
             tokens::create,
         )
+        .access(Access::Authenticated)
         .takes::<wire::CreateToken>()
         .created::<wire::NewToken>(),
-    ]
+        post(
+            "/api/v1/presign",
+            "objects",
+            "A URL that works without a key",
+            crate::presign::presign,
+        )
+        .access(Access::Authenticated)
+        .takes::<wire::Presign>()
+        .json::<wire::Presigned>(),
+    ];
+    routes.map(|route| route.label("Key")).into()
 }
 
-pub(super) fn locking() -> Vec<Endpoint> {
-    vec![
+pub(super) fn locks() -> Vec<Route> {
+    let routes = [
         get("/api/v1/locks", "locks", "Locks that are held", locks::list)
             .query::<Paging>()
             .json::<wire::Page<wire::Lock>>(),
@@ -71,12 +75,13 @@ pub(super) fn locking() -> Vec<Endpoint> {
             locks::release,
         )
         .query::<locks::End>()
-        .nothing(204),
-    ]
+        .status(204),
+    ];
+    routes.map(|route| route.access(Access::Authenticated)).into()
 }
 
-pub(super) fn public() -> Vec<Endpoint> {
-    vec![
+pub(super) fn ipfs() -> Vec<Route> {
+    let routes = [
         get("/api/v1/ipfs", "ipfs", "What is public to IPFS", ipfs::list).json::<wire::Ipfs>(),
         post(
             "/api/v1/ipfs/publish",
@@ -117,5 +122,8 @@ pub(super) fn public() -> Vec<Endpoint> {
         get("/api/v1/ipfs/export", "ipfs", "A DAG as a CAR", ipfs::export)
             .query::<ipfs::Export>()
             .bytes("application/vnd.ipld.car"),
-    ]
+    ];
+    routes
+        .map(|route| route.access(Access::Authenticated).label("Ipfs"))
+        .into()
 }

@@ -1,18 +1,19 @@
-//! Buckets, objects, and how they come in.
+//! Routes for buckets, objects and multipart uploads.
 
-use crate::buckets::Paging;
+use super::{Route, guards};
 use crate::objects::Which;
-use crate::openapi::{Endpoint, delete, get, post, put};
-use crate::{buckets, listing, meta, objects, presign, restore, time, uploads, wire, zip};
+use crate::{buckets, listing, objects, restore, time, uploads, wire, zip};
+use stead_module::api::{Access, Paging, delete, get, post, put};
 
-pub(super) fn data() -> Vec<Endpoint> {
-    vec![
+pub(super) fn buckets() -> Vec<Route> {
+    let routes = [
         get(
             "/api/v1/buckets",
             "buckets",
             "The buckets that the caller may see",
             buckets::list,
         )
+        .access(Access::Authenticated)
         .query::<Paging>()
         .json::<wire::Page<wire::Bucket>>(),
         put(
@@ -21,15 +22,19 @@ pub(super) fn data() -> Vec<Endpoint> {
             "Makes a bucket",
             buckets::create,
         )
+        .access(Access::Authenticated)
+        .guard(guards::create_bucket)
         .query::<buckets::Create>()
-        .nothing(201),
+        .status(201),
         delete(
             "/api/v1/buckets/{bucket}",
             "buckets",
             "Removes an empty bucket",
             buckets::delete,
         )
-        .nothing(204),
+        .access(Access::Authenticated)
+        .guard(guards::delete_bucket)
+        .status(204),
         put(
             "/api/v1/buckets/{bucket}/copies",
             "buckets",
@@ -37,7 +42,7 @@ pub(super) fn data() -> Vec<Endpoint> {
             buckets::copies,
         )
         .takes::<wire::BucketCopies>()
-        .nothing(204),
+        .status(204),
         put(
             "/api/v1/buckets/{bucket}/writes",
             "buckets",
@@ -45,20 +50,30 @@ pub(super) fn data() -> Vec<Endpoint> {
             buckets::writes,
         )
         .takes::<wire::BucketWrites>()
-        .nothing(204),
+        .status(204),
         get(
             "/api/v1/timeline/{bucket}",
             "buckets",
             "Between which moments a bucket can be looked at",
             time::timeline,
         )
+        .access(Access::Authenticated)
+        .guard(guards::history)
         .json::<wire::Timeline>(),
+    ];
+    routes.map(|route| route.label("Bucket")).into()
+}
+
+pub(super) fn objects() -> Vec<Route> {
+    let routes = [
         get(
             "/api/v1/objects/{bucket}",
             "objects",
             "Lists objects or versions",
             listing::list,
         )
+        .guard(guards::read)
+        .label("ListObjects")
         .query::<listing::List>()
         .json::<wire::Listing>(),
         get(
@@ -67,6 +82,8 @@ pub(super) fn data() -> Vec<Endpoint> {
             "The bytes of an object; `Range` is honoured",
             objects::get,
         )
+        .guard(guards::read)
+        .label("GetObject")
         .query::<Which>()
         .bytes("application/octet-stream"),
         put(
@@ -75,6 +92,8 @@ pub(super) fn data() -> Vec<Endpoint> {
             "Stores an object",
             objects::put,
         )
+        .guard(guards::put_object)
+        .label("PutObject")
         .takes_bytes()
         .json::<wire::Stored>(),
         delete(
@@ -83,22 +102,17 @@ pub(super) fn data() -> Vec<Endpoint> {
             "Deletes an object, or one version of it for good",
             objects::delete,
         )
+        .guard(guards::delete_object)
+        .label("DeleteObject")
         .query::<Which>()
         .json::<wire::Deleted>(),
-        get(
-            "/api/v1/meta/{bucket}/{*key}",
-            "objects",
-            "Everything known about an object",
-            meta::meta,
-        )
-        .query::<meta::Asked>()
-        .json::<wire::Meta>(),
         post(
             "/api/v1/copy",
             "objects",
             "Copies an object, also from the past",
             objects::copy,
         )
+        .label("CopyObject")
         .takes::<wire::Copy>()
         .json::<wire::Stored>(),
         post(
@@ -107,27 +121,29 @@ pub(super) fn data() -> Vec<Endpoint> {
             "Brings a deleted object back",
             restore::undelete,
         )
+        .label("CopyObject")
         .takes::<wire::Undelete>()
         .json::<wire::Undeleted>(),
-        post(
-            "/api/v1/presign",
-            "objects",
-            "A URL that works without a key",
-            presign::presign,
-        )
-        .takes::<wire::Presign>()
-        .json::<wire::Presigned>(),
+    ];
+    routes.map(|route| route.access(Access::Authenticated)).into()
+}
+
+pub(super) fn archives() -> Vec<Route> {
+    let routes = [
         get("/api/v1/zip", "objects", "Many objects as one zip", zip::get)
             .query::<zip::Asked>()
             .bytes("application/zip"),
         post("/api/v1/zip", "objects", "Many objects as one zip", zip::post)
             .takes::<wire::Zip>()
             .bytes("application/zip"),
-    ]
+    ];
+    routes
+        .map(|route| route.access(Access::Authenticated).label("Zip"))
+        .into()
 }
 
-pub(super) fn uploading() -> Vec<Endpoint> {
-    vec![
+pub(super) fn uploads() -> Vec<Route> {
+    let routes = [
         post(
             "/api/v1/uploads",
             "uploads",
@@ -160,7 +176,7 @@ pub(super) fn uploading() -> Vec<Endpoint> {
             uploads::abort,
         )
         .query::<uploads::Target>()
-        .nothing(204),
+        .status(204),
         put(
             "/api/v1/uploads/{upload}/{number}",
             "uploads",
@@ -170,5 +186,8 @@ pub(super) fn uploading() -> Vec<Endpoint> {
         .query::<uploads::Target>()
         .takes_bytes()
         .json::<wire::Part>(),
-    ]
+    ];
+    routes
+        .map(|route| route.access(Access::Authenticated).label("Upload"))
+        .into()
 }

@@ -1,16 +1,19 @@
-//! What happened, and when.
+//! Routes that read the log and the history of objects.
 
-use crate::openapi::{Endpoint, get, post};
-use crate::{log, proof, provenance, time, wire};
+use super::{Route, guards};
+use crate::{log, meta, proof, provenance, time, wire};
+use stead_module::api::queries::TenantQuery;
+use stead_module::api::{Access, get};
 
-pub(super) fn the_log() -> Vec<Endpoint> {
-    vec![
+pub(super) fn log() -> Vec<Route> {
+    let routes = [
         get(
             "/api/v1/log",
             "log",
             "Lines of the log; as they are stored with `Accept: application/x-ndjson`",
             log::read,
         )
+        .label("Log")
         .query::<log::Range>()
         .json::<wire::Page<wire::Line>>(),
         get(
@@ -19,39 +22,45 @@ pub(super) fn the_log() -> Vec<Endpoint> {
             "A line, and what proves its place",
             proof::proven,
         )
-        .query::<log::Whose>()
+        .label("Log")
+        .query::<TenantQuery>()
         .json::<wire::Proven>(),
+        get("/api/v1/at", "log", "The position of a moment", time::at)
+            .label("Log")
+            .query::<time::When>()
+            .json::<wire::At>(),
         get(
             "/api/v1/events",
             "log",
             "The log as server-sent events, live; `Last-Event-ID` resumes",
             log::live,
         )
+        .allow_stale()
+        .label("Events")
         .query::<log::Live>()
         .events::<wire::Told>(),
-        post(
-            "/api/v1/log/checkpoint",
-            "log",
-            "Signs where the log ends",
-            log::checkpoint,
+    ];
+    routes.map(|route| route.access(Access::Authenticated)).into()
+}
+
+pub(super) fn history() -> Vec<Route> {
+    let routes = [
+        get(
+            "/api/v1/meta/{bucket}/{*key}",
+            "objects",
+            "Everything known about an object",
+            meta::meta,
         )
-        .query::<log::Whose>()
-        .text(),
-        post(
-            "/api/v1/log/verify",
-            "log",
-            "Checks the chain, against a checkpoint where one is sent",
-            log::verify,
-        )
-        .query::<log::Whose>()
-        .takes_text()
-        .steps::<wire::Verified>(),
+        .guard(guards::history)
+        .query::<meta::Asked>()
+        .json::<wire::Meta>(),
         get(
             "/api/v1/history/{bucket}",
             "log",
             "What happened to a bucket itself",
             provenance::bucket_history,
         )
+        .guard(guards::history)
         .query::<provenance::Depth>()
         .json::<wire::History>(),
         get(
@@ -60,6 +69,7 @@ pub(super) fn the_log() -> Vec<Endpoint> {
             "Every state of a key, oldest first",
             provenance::history,
         )
+        .guard(guards::history)
         .query::<provenance::Depth>()
         .json::<wire::History>(),
         get(
@@ -70,8 +80,8 @@ pub(super) fn the_log() -> Vec<Endpoint> {
         )
         .query::<provenance::About>()
         .json::<wire::Why>(),
-        get("/api/v1/at", "log", "The position of a moment", time::at)
-            .query::<time::When>()
-            .json::<wire::At>(),
-    ]
+    ];
+    routes
+        .map(|route| route.access(Access::Authenticated).label("History"))
+        .into()
 }

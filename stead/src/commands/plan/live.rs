@@ -4,7 +4,6 @@ use crate::args::Global;
 use crate::client::{Needs, Url, find};
 use crate::failure::Failure;
 use stead_client::wire;
-use stead_node::planner;
 use stead_plan::live::Live;
 
 /// How the cluster is now, by the node that is asked.
@@ -12,5 +11,5 @@ pub(crate) async fn state(global: &Global) -> Result<Live, Failure> {
     let client = find(global, Needs::Node).await?;
     let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
     let buckets: wire::Page<wire::Bucket> = client.all(Url::new("/api/v1/buckets")).await?;
-    Ok(planner::state(&cluster, &buckets.items))
+    Ok(stead_planner::state(&cluster, &buckets.items))
 }

@@ -3,13 +3,7 @@
 //! Owns: the way from texts and from what the cluster says of itself to `stead_plan`, and from its answers to the wire.
 //! Keeps nothing, and reads no file.
 
-mod live;
-
-pub use live::state;
-
-use http::StatusCode;
-use stead_client::wire;
-use stead_gateway_api::ApiError;
+use stead_module::api::{ApiError, StatusCode, wire};
 use stead_module::codes;
 use stead_plan::Budget;
 use stead_plan::draw::{Picture, Side, Theme, network, power, racks};

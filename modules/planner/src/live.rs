@@ -1,7 +1,7 @@
 //! The running cluster as the planner sees it.
 
 use std::collections::BTreeMap;
-use stead_client::wire;
+use stead_module::api::wire;
 use stead_plan::live::{Live, Member};
 use stead_plan::policy::Policy;
 

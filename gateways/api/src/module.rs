@@ -1,12 +1,12 @@
 //! The HTTP API, on a TCP port and on the control socket.
 
+use crate::{Api, ApiGateway};
 use std::sync::Arc;
-use stead_gateway::Gateway;
-use stead_gateway_api::{Api, ApiGateway, Components};
+use stead_module::api::ApiContext;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
-use stead_node::operations::NodeOperations;
+use stead_net::Gateway;
 
-/// The HTTP API, on a TCP port and on the control socket.
+/// Serves the routes of the node and of all its modules. Register it to manage a node with the `stead` command.
 pub struct ApiModule;
 
 #[async_trait]
@@ -19,11 +19,7 @@ impl Module for ApiModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        let api = Api::new(Components {
-            read: host.context().read_only().clone(),
-            write: Some(host.context().clone()),
-            operations: host.require::<NodeOperations>()?,
-        });
+        let api = Api::open(ApiContext::clone(&*host.require()?))?;
         host.provide(Arc::new(api.clone()));
         let gateway = Arc::new(ApiGateway::new(api, host.runtime(), host.listen_options().drain));
         host.serve("api", gateway.clone().serve(host.listener()?));

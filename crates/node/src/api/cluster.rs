@@ -1,0 +1,204 @@
+//! Routes for membership, failure drills and cluster shutdown.
+
+use super::{NodeRef, Route};
+use crate::operations::NodeOperations;
+use crate::operations::Running;
+use crate::{address, drill, members, removal};
+use stead_event::NodeId;
+use stead_module::api::{
+    Access, ApiError, Json, JsonBody, NodeInfo, Path, Query, StatusCode, delete, get, post, put, wire,
+};
+use stead_module::codes;
+
+pub(super) fn routes() -> Vec<Route> {
+    let routes = [
+        get(
+            "/api/v1/cluster",
+            "cluster",
+            "Members, roles, fault tolerance and join requests",
+            show,
+        )
+        .access(Access::Monitor)
+        .json::<wire::Cluster>(),
+        get(
+            "/api/v1/cluster/machines",
+            "cluster",
+            "Each member's location and hardware",
+            machines,
+        )
+        .access(Access::Monitor)
+        .json::<Vec<wire::NodeMachine>>(),
+        post(
+            "/api/v1/cluster/stop",
+            "cluster",
+            "Stops all nodes, the leader last",
+            stop,
+        )
+        .json::<wire::Stopped>(),
+        post(
+            "/api/v1/cluster/drill",
+            "cluster",
+            "Starts a failure drill, if the cluster is forecast to survive it",
+            begin_drill,
+        )
+        .takes::<wire::BeginDrill>()
+        .json::<wire::Drill>(),
+        delete("/api/v1/cluster/drill", "cluster", "Ends every drill", end_drill).json::<wire::Stopped>(),
+    ];
+    routes.map(|route| route.allow_stale().label("Cluster")).into()
+}
+
+pub(super) fn member_routes() -> Vec<Route> {
+    let routes = [
+        post(
+            "/api/v1/cluster/ticket",
+            "cluster",
+            "Creates a join ticket",
+            ticket,
+        )
+        .created::<wire::Ticket>(),
+        post(
+            "/api/v1/cluster/approve",
+            "cluster",
+            "Approves a join request",
+            approve,
+        )
+        .takes::<wire::Approve>()
+        .json::<wire::NodeName>(),
+        put(
+            "/api/v1/cluster/nodes/{node}/drain",
+            "cluster",
+            "Drains a node, or cancels the drain",
+            drain,
+        )
+        .takes::<wire::Drain>()
+        .status(204),
+        put(
+            "/api/v1/cluster/nodes/{node}/address",
+            "cluster",
+            "Connects to a member at a new address",
+            set_address,
+        )
+        .takes::<wire::NodeAddress>()
+        .status(204),
+        delete(
+            "/api/v1/cluster/nodes/{node}",
+            "cluster",
+            "Removes a member, unless data would be lost",
+            remove,
+        )
+        .query::<wire::RemoveAsked>()
+        .status(204),
+    ];
+    routes.map(|route| route.allow_stale().label("Cluster")).into()
+}
+
+impl NodeOperations {
+    /// Creates a join ticket.
+    pub(crate) async fn ticket(&self) -> Result<String, ApiError> {
+        let running = self.running()?;
+        let ticket = running.raft.ticket().await.map_err(members::api_error)?;
+        self.remember_mesh(running)?;
+        Ok(ticket.to_string())
+    }
+
+    /// Approves a join request, and returns the new member's id.
+    pub(crate) async fn approve(&self, code: &str) -> Result<String, ApiError> {
+        let running = self.running()?;
+        let node = running.raft.approve(code).await.map_err(members::api_error)?;
+        self.remember_mesh(running)?;
+        Ok(node.to_string())
+    }
+
+    /// Records that this node is in a cluster, and its mesh port.
+    fn remember_mesh(&self, running: &Running) -> Result<(), ApiError> {
+        let Some(port) = running.raft.mesh_port() else {
+            return Ok(());
+        };
+        members::founded(&self.data, port)
+            .map_err(|failure| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, codes::FILE, failure.message))
+    }
+}
+
+async fn show(node: NodeRef) -> Result<Json<wire::Cluster>, ApiError> {
+    node.cluster().await.map(Json)
+}
+
+async fn machines(node: NodeRef) -> Result<Json<Vec<wire::NodeMachine>>, ApiError> {
+    Ok(Json(crate::power::machines(&node.running()?.raft).await))
+}
+
+async fn stop(node: NodeRef) -> Result<Json<wire::Stopped>, ApiError> {
+    let raft = &node.running()?.raft;
+    // Read the member states first, while there is still a leader.
+    let nodes = raft.nodes().await;
+    let sleeps = |id: &NodeId| nodes.iter().any(|node| node.asleep && node.node == *id);
+    let (asleep, unreachable): (Vec<_>, Vec<_>) = raft.stop_all().await.into_iter().partition(sleeps);
+    let names = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
+    Ok(Json(wire::Stopped {
+        deaf: names(unreachable),
+        asleep: names(asleep),
+    }))
+}
+
+async fn begin_drill(
+    node: NodeRef,
+    JsonBody(request): JsonBody<wire::BeginDrill>,
+) -> Result<Json<wire::Drill>, ApiError> {
+    drill::begin(&node.running()?.raft, &node.read.node, &request)
+        .await
+        .map(Json)
+}
+
+async fn end_drill(node: NodeRef) -> Result<Json<wire::Stopped>, ApiError> {
+    let unreachable = node.running()?.raft.end_drill().await;
+    Ok(Json(wire::Stopped {
+        deaf: unreachable.iter().map(ToString::to_string).collect(),
+        ..wire::Stopped::default()
+    }))
+}
+
+async fn ticket(node: NodeRef) -> Result<(StatusCode, Json<wire::Ticket>), ApiError> {
+    let ticket = node.ticket().await?;
+    Ok((StatusCode::CREATED, Json(wire::Ticket { ticket })))
+}
+
+async fn approve(
+    node: NodeRef,
+    JsonBody(request): JsonBody<wire::Approve>,
+) -> Result<Json<wire::NodeName>, ApiError> {
+    let node = node.approve(&request.code).await?;
+    Ok(Json(wire::NodeName { node }))
+}
+
+async fn drain(
+    node: NodeRef,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<wire::Drain>,
+) -> Result<StatusCode, ApiError> {
+    let raft = &node.running()?.raft;
+    let nodes = raft.nodes().await;
+    let member = members::find(&nodes, &name).map_err(members::api_error)?;
+    raft.drain(&member.node, request.drain)
+        .await
+        .map_err(members::api_error)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn set_address(
+    node: NodeRef,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<wire::NodeAddress>,
+) -> Result<StatusCode, ApiError> {
+    address::look_for(&node.running()?.raft, &name, &request.addresses).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn remove(
+    node: NodeRef,
+    Path(name): Path<String>,
+    Query(query): Query<wire::RemoveAsked>,
+) -> Result<StatusCode, ApiError> {
+    removal::remove(&node.running()?.raft, &name, query.force).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,124 @@
+//! Routes for status, health checks, scrub, garbage collection and view rebuilds.
+
+use super::{NodeRef, Route};
+use crate::operations::NodeOperations;
+use crate::{collect, disks, doctor, overview, reclaim, scrub};
+use stead_module::api::queries::ScrubQuery;
+use stead_module::api::{
+    Access, ApiError, Json, JsonBody, Progress, Query, Response, get, post, steps, wire,
+};
+use stead_runtime::blocking;
+
+pub(super) fn report_routes() -> Vec<Route> {
+    let routes = [
+        get("/api/v1/status", "node", "The node's status", status)
+            .label("Status")
+            .json::<wire::Status>(),
+        get("/api/v1/doctor", "upkeep", "Runs all health checks", doctor)
+            .label("Upkeep")
+            .json::<wire::Doctor>(),
+        get(
+            "/api/v1/upkeep",
+            "upkeep",
+            "The latest maintenance results",
+            upkeep,
+        )
+        .label("Upkeep")
+        .json::<wire::Upkeep>(),
+    ];
+    routes
+        .map(|route| route.access(Access::Monitor).allow_stale())
+        .into()
+}
+
+pub(super) fn routes() -> Vec<Route> {
+    let routes = [
+        post("/api/v1/scrub", "upkeep", "Verifies every block", scrub)
+            .query::<ScrubQuery>()
+            .steps::<wire::Scrubbed>(),
+        post("/api/v1/gc", "upkeep", "Runs garbage collection", collect)
+            .takes::<wire::Collect>()
+            .steps::<wire::Collected>(),
+        post(
+            "/api/v1/gc/cluster",
+            "upkeep",
+            "Runs garbage collection on every member",
+            collect_cluster,
+        )
+        .takes::<wire::Collect>()
+        .steps::<wire::ClusterCollected>(),
+        post(
+            "/api/v1/disks/empty",
+            "upkeep",
+            "Moves all blocks off a disk",
+            empty_disk,
+        )
+        .allow_stale()
+        .takes::<wire::EmptyDisk>()
+        .steps::<wire::EmptiedDisk>(),
+        post(
+            "/api/v1/view/rebuild",
+            "upkeep",
+            "Rebuilds the views from the log",
+            rebuild,
+        )
+        .steps::<wire::Rebuilt>(),
+    ];
+    routes.map(|route| route.label("Upkeep")).into()
+}
+
+impl NodeOperations {
+    /// Rebuilds the views from the log, and compares them with the previous ones.
+    pub(crate) async fn rebuild(&self, progress: Progress) -> Result<wire::Rebuilt, ApiError> {
+        let notify = move |done, total| progress(wire::Progress { done, total });
+        let report = match &self.running {
+            Some(_) => self.read.views.rebuild(notify).await?,
+            None => {
+                let (data, mut notify) = (self.data.clone(), notify);
+                let schemas = crate::module_state::schemas(&self.registry)?;
+                blocking(move || stead_view::rebuild_offline_with(&data, &schemas, &mut notify)).await?
+            }
+        };
+        Ok(wire::Rebuilt {
+            equal: report.equal,
+            events: report.events,
+            tables: report.tables,
+            different: report.different,
+        })
+    }
+}
+
+async fn status(node: NodeRef) -> Result<Json<wire::Status>, ApiError> {
+    node.status_now().await.map(Json)
+}
+
+async fn doctor(node: NodeRef) -> Json<wire::Doctor> {
+    Json(doctor::examine(&node).await)
+}
+
+async fn upkeep(node: NodeRef) -> Json<wire::Upkeep> {
+    Json(overview::upkeep(&node))
+}
+
+async fn scrub(node: NodeRef, Query(query): Query<ScrubQuery>) -> Response {
+    steps::respond(|progress| async move { scrub::by_hand(&node, query.bytes_per_second, progress).await })
+}
+
+async fn collect(node: NodeRef, JsonBody(request): JsonBody<wire::Collect>) -> Response {
+    steps::respond(|_| async move { collect::run(&node, request).await })
+}
+
+async fn collect_cluster(node: NodeRef, JsonBody(request): JsonBody<wire::Collect>) -> Response {
+    steps::respond(|_| async move { reclaim::on_all_nodes(&node, request).await })
+}
+
+async fn empty_disk(node: NodeRef, JsonBody(request): JsonBody<wire::EmptyDisk>) -> Response {
+    steps::respond(|progress| async move {
+        node.running()?;
+        disks::empty(&node.read.store, &request.path, progress).await
+    })
+}
+
+async fn rebuild(node: NodeRef) -> Response {
+    steps::respond(|progress| async move { node.rebuild(progress).await })
+}

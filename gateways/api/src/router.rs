@@ -1,0 +1,162 @@
+//! Finds a request's route, waits for an up-to-date view, and authenticates the caller.
+
+use crate::permit::May;
+use crate::{ApiError, auth};
+use axum::Extension;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodFilter, MethodRouter};
+use bytes::Bytes;
+use http::StatusCode;
+use std::sync::{Arc, OnceLock};
+use stead_auth::sigv4::SigningKeys;
+use stead_module::api::{Access, ApiContext, Endpoint, RouteTable, get};
+use stead_net::Peer;
+
+/// The OpenAPI document, generated on first use. It is in the extensions of every request.
+pub(crate) struct Document {
+    table: RouteTable,
+    json: OnceLock<Bytes>,
+}
+
+impl Document {
+    pub(crate) fn json(&self) -> Bytes {
+        self.json
+            .get_or_init(|| self.table.openapi().to_string().into())
+            .clone()
+    }
+}
+
+struct Dispatcher {
+    api: ApiContext,
+    keys: SigningKeys,
+    document: Arc<Document>,
+}
+
+/// Passed to the dispatcher in the request's extensions.
+#[derive(Clone)]
+struct Origin {
+    peer: Peer,
+    request_id: String,
+}
+
+/// Passed back in the response's extensions.
+#[derive(Clone, Copy)]
+struct Label(&'static str);
+
+pub(crate) struct Router(axum::Router);
+
+impl Router {
+    pub(crate) fn new(table: RouteTable, api: ApiContext) -> Self {
+        // One closure type serves all routes, so axum's generic code is compiled once.
+        let handler = |route: Endpoint| {
+            let route = Arc::new(route);
+            move |State(dispatcher): State<Arc<Dispatcher>>, Extension(origin), request| {
+                dispatcher.dispatch(route, origin, request)
+            }
+        };
+        let mut router = axum::Router::new().fallback(handler(get("", "", "", not_found).allow_stale()));
+        for (path, routes) in table.by_path() {
+            let mut fallback = get(path, "", "", wrong_method).allow_stale();
+            if routes.iter().all(|route| route.access_rule() == Access::Public) {
+                fallback = fallback.access(Access::Public);
+            }
+            let mut methods = MethodRouter::new().fallback(handler(fallback));
+            for route in routes {
+                let filter =
+                    MethodFilter::try_from(route.method().clone()).expect("routes use standard methods");
+                methods = methods.on(filter, handler(route.clone()));
+            }
+            router = router.route(path, methods);
+        }
+        let document = Arc::new(Document {
+            table,
+            json: OnceLock::new(),
+        });
+        Self(router.with_state(Arc::new(Dispatcher {
+            api,
+            keys: SigningKeys::default(),
+            document,
+        })))
+    }
+
+    /// Returns the route's metrics label and its response.
+    pub(crate) async fn call(
+        &self,
+        peer: Peer,
+        request_id: &str,
+        mut request: Request,
+    ) -> (&'static str, Response) {
+        request.extensions_mut().insert(Origin {
+            peer,
+            request_id: request_id.to_owned(),
+        });
+        // A router is always ready, so it need not be polled first.
+        let Ok(mut response) = tower_service::Service::call(&mut self.0.clone(), request).await;
+        let label = response
+            .extensions_mut()
+            .remove()
+            .map_or("Other", |Label(label)| label);
+        // Applied after axum has derived Content-Length from the original body.
+        if let Some(may) = response.extensions_mut().remove::<May>() {
+            response = may.guard_response(response);
+        }
+        (label, response)
+    }
+}
+
+impl Dispatcher {
+    async fn dispatch(self: Arc<Self>, route: Arc<Endpoint>, origin: Origin, request: Request) -> Response {
+        let mut response = self.run(&route, &origin, request).await.into_response();
+        response.extensions_mut().insert(Label(route.metrics_label()));
+        response
+    }
+
+    async fn run(
+        &self,
+        route: &Endpoint,
+        origin: &Origin,
+        mut request: Request,
+    ) -> Result<Response, ApiError> {
+        // Before authentication, so that a key that was just created or revoked on another node is seen.
+        if route.needs_current_view()
+            && let Ok(write) = self.api.write()
+        {
+            write.caught_up().await?;
+        }
+        request.extensions_mut().insert(self.document.clone());
+        if route.access_rule() == Access::Public {
+            return route.call(request, self.api.clone()).await;
+        }
+        let (mut parts, body) = request.into_parts();
+        let context = self.api.read();
+        let (caller, expiry) = auth::caller(origin.peer, &parts, context, &self.keys, &origin.request_id)?;
+        let may = May::new(context, &caller, expiry, &parts);
+        parts.extensions.insert(may.clone());
+        parts.extensions.insert(caller);
+        if let Some(expiry) = expiry {
+            parts.extensions.insert(expiry);
+        }
+        let mut response = route
+            .call(Request::from_parts(parts, body), self.api.clone())
+            .await?;
+        response.extensions_mut().insert(may);
+        Ok(response)
+    }
+}
+
+async fn not_found(request: Request) -> ApiError {
+    ApiError::invalid(format!("there is no endpoint {}", request.uri().path()))
+        .status(StatusCode::NOT_FOUND)
+        .next("see /api/v1/openapi.json for the list of endpoints")
+}
+
+async fn wrong_method(request: Request) -> ApiError {
+    ApiError::invalid(format!(
+        "{} does not take {}",
+        request.uri().path(),
+        request.method()
+    ))
+    .status(StatusCode::METHOD_NOT_ALLOWED)
+    .next("see /api/v1/openapi.json for the methods that it takes")
+}
