@@ -106,7 +106,7 @@ impl ClusterClock {
     }
 
     fn rebuild_state(&self, tail: &Tail) {
-        let mut timestamps = recent_timestamps(tail, &Tenant::main(), PAGE);
+        let mut timestamps = recent_timestamps(tail, &stead_view::DATA_TENANT, PAGE);
         if timestamps.is_empty() {
             timestamps = recent_timestamps(tail, &Tenant::system(), PAGE);
         }
@@ -120,7 +120,9 @@ impl ClusterClock {
 
     /// After a crash, the last event may be newer than the file.
     fn recover_unsaved_time(&self, tail: &Tail) {
-        let last = recent_timestamps(tail, &Tenant::main(), 1).pop().unwrap_or(0);
+        let last = recent_timestamps(tail, &stead_view::DATA_TENANT, 1)
+            .pop()
+            .unwrap_or(0);
         self.update(|inner, _| match last - inner.state.time {
             // The step that made this event appear to be in the future has been reverted.
             _ if inner.state.was_set_back() => {}
@@ -166,7 +168,7 @@ impl ClusterClock {
         if in_future && now.synchronized && write.leads() {
             // Prunes nothing; the fold moves the limit back to the time of this event.
             let body = stead_view::names::prune_body(Timestamp::default());
-            root::append(write, Tenant::main(), Vec::new(), body).await?;
+            root::append(write, write.tenant.clone(), Vec::new(), body).await?;
         }
         Ok(())
     }

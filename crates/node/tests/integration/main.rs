@@ -1,0 +1,4 @@
+//! The integration tests of the node library.
+#![allow(clippy::unwrap_used)]
+
+mod state;
