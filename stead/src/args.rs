@@ -14,7 +14,6 @@ mod ipfs;
 mod lock;
 mod log;
 mod plan;
-mod power;
 mod upkeep;
 
 pub use backup::BackupCommand;
@@ -32,7 +31,6 @@ pub use plan::{
     PlanApply, PlanCheck, PlanCommand, PlanDesign, PlanDiff, PlanDraw, PlanExport, PlanImport, PlanInit,
     PlanLose, PlanParts, PlanPicture, PlanReport, PlanTheme, PlanWhatIf,
 };
-pub use power::{PowerCommand, PowerRead, PowerStart};
 pub use upkeep::{
     Approve, ClusterCommand, Completions, Explain, Gc, Join, KeyCommand, Man, NEARBY, NodeCommand, Scrub, Up,
     ViewCommand,
@@ -193,12 +191,6 @@ pub enum Command {
         after_help = "Examples:\n  stead console\n  xdg-open \"$(stead console --json | jq -r .url)\"\n\nThe link works once, within ten minutes, for whoever has it."
     )]
     Console,
-    /// Read meters and UPSes; wake nodes in order
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  stead power read --nut 10.0.0.4\n  stead power start --dry-run"
-    )]
-    Power(PowerCommand),
     /// Measure this machine
     #[command(
         subcommand,

@@ -26,7 +26,6 @@ mod lock;
 mod log;
 mod ls;
 mod plan;
-mod power;
 mod reclaim;
 mod recover;
 mod rm;
@@ -36,7 +35,6 @@ mod status;
 mod up;
 mod upkeep;
 mod versions;
-mod wake;
 
 use crate::args::{BenchCommand, Command, Global, LogSubcommand, Up, parser};
 use crate::failure::Failure;
@@ -86,7 +84,6 @@ pub async fn run(modules: &Registry, global: &Global, matches: &ArgMatches) -> R
         Command::Console => console::run(global).await,
         Command::Config(command) => config::run(global, command).await,
         Command::Disk(command) => disk::disk(global, command).await,
-        Command::Power(command) => power::run(global, command).await,
         Command::Bench(BenchCommand::Host(args)) => bench::host(global, &args).await,
         Command::Guide(args) => guide::run(global, &args).await,
         Command::Explain(args) => explain::run(global, &args),

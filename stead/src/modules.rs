@@ -2,7 +2,6 @@
 
 mod ipfs;
 mod locks;
-mod web;
 
 use std::path::Path;
 use stead_module::{Failure, Registry};
@@ -16,11 +15,12 @@ pub fn registry() -> Result<Registry, Failure> {
 /// A node with all modules. A module is listed after those whose services it requires.
 pub fn node(data: &Path) -> Builder {
     Node::builder(data)
+        .module(stead_module_power::PowerModule)
         .module(locks::LocksModule)
         .module(ipfs::IpfsModule)
         .module(stead_gateway_bitswap::BitswapModule)
         .module(stead_gateway_s3::S3Module)
         .module(stead_planner::PlannerModule)
         .module(stead_gateway_api::ApiModule)
-        .module(web::WebModule)
+        .module(stead_gateway_web::WebModule)
 }

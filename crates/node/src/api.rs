@@ -2,15 +2,13 @@
 
 mod cluster;
 mod config;
-mod console;
 mod log;
 mod maintenance;
-mod power;
 
 use crate::operations::NodeOperations;
 use crate::{members, overview};
 use async_trait::async_trait;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use stead_event::{Position, Tenant};
 use stead_module::api::{ApiContext, ApiError, Endpoint, NodeInfo, State, StatusCode, wire};
 use stead_module::codes;
@@ -38,11 +36,9 @@ impl NodeInfo for NodeOperations {
             cluster::routes(),
             cluster::member_routes(),
             config::routes(),
-            console::routes(),
             log::routes(),
             maintenance::report_routes(),
             maintenance::routes(),
-            power::routes(),
         ];
         groups
             .into_iter()
@@ -73,7 +69,9 @@ impl NodeInfo for NodeOperations {
     }
 
     fn power(&self) -> Option<wire::Power> {
-        self.power.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.registry
+            .service::<stead_module::machine::PowerReadings>()?
+            .get()
     }
 
     fn root_key(&self) -> Option<String> {

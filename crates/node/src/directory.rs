@@ -10,6 +10,8 @@ pub mod binding;
 mod restoring;
 mod salvage;
 
+pub use stead_module::files::write_private;
+
 use ed25519_dalek::SigningKey;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
@@ -439,23 +441,6 @@ fn check_empty(path: &Path) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-/// Writes a file that only its owner reads, whole or not at all.
-/// Writes a file that its owner alone may read; durable when it returns, and never half there.
-pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let half = path.with_extension("tmp");
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&half)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(&half, path)?;
-    path.parent()
-        .map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ pub(super) use monitor::spawn;
 pub(super) use references::check as check_references;
 
 use super::operations::NodeOperations;
-use super::{doctor, last_backup, overview, power, quarantine, wal};
+use super::{doctor, last_backup, overview, quarantine, wal};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_client::wire::{Check, Verdict, Warning};
@@ -117,9 +117,5 @@ fn local_checks(node: &NodeOperations) -> Vec<(Code, Check)> {
         ));
     }
     checks.extend(node.registry.checks());
-    for warning in power::warnings(node) {
-        let code = codes::find(&warning.code).map_or(codes::POWER, |page| page.code);
-        checks.push((code, doctor::warn("power", warning.what, warning.next)));
-    }
     checks
 }

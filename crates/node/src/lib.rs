@@ -37,7 +37,6 @@ pub mod offline;
 mod opening;
 pub mod operations;
 mod overview;
-mod power;
 mod probe;
 mod quarantine;
 mod reach;
@@ -48,7 +47,6 @@ pub mod restore;
 mod root;
 mod scrub;
 mod seal;
-pub mod selector;
 pub mod settings;
 mod shutdown;
 mod startup;
@@ -62,6 +60,7 @@ pub use root::Root;
 pub use stead_client::wire;
 pub use stead_module as module;
 pub use stead_module::Failure;
+pub use stead_module::selector;
 
 use ambient::Ambient;
 

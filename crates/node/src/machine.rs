@@ -2,6 +2,10 @@
 //!
 //! Owns: reading `/sys` and `/proc`. Promises: what cannot be read is left out; nothing is written, nothing is run.
 
+mod peers;
+
+pub(crate) use peers::{members, serve_peers};
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use stead_client::wire::{Machine, MachineCard, MachineDisk};

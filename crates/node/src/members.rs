@@ -1,8 +1,8 @@
 //! This node among others: what it remembers of being a member, joining, and what the API says of the cluster.
 
 use super::join_target::{JoinTarget, all_like};
+use crate::config::Live;
 use crate::directory::{Directory, RootCredential, write_private};
-use crate::settings::Settings;
 use crate::{inventory, machine};
 use ed25519_dalek::SigningKey;
 use http::StatusCode;
@@ -19,19 +19,18 @@ use stead_cluster::{
 };
 use stead_event::NodeId;
 use stead_module::Failure;
+use stead_module::Registry;
 use stead_module::api::ApiError;
 use stead_module::codes;
+use stead_module::machine::WakeFacts;
 use stead_plan::DomainKind;
 use stead_plan::rules;
 use stead_plan::survive::Loss;
 use stead_plan::votes::quorum;
-use stead_power::wake::CardAddress;
 use stead_runtime::{Rng, Tasks};
 
 /// The file's name in the data directory.
 const FILE: &str = "cluster.json";
-/// Network cards that are told at most: the others write them down with every entry.
-const CARDS: usize = 4;
 
 /// What a member remembers, in `<data>/cluster.json`. Who the others are says the log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -140,7 +139,8 @@ pub(super) fn shared(storage_key: &[u8; 32], root: &RootCredential) -> Vec<u8> {
 }
 
 /// What this node says of itself: where it sits, and how much it holds.
-pub(super) fn facts(data: &Path, settings: &Settings, name: &str) -> Facts {
+pub(super) fn facts(data: &Path, live: &Live, registry: &Registry, name: &str) -> Facts {
+    let settings = live.begun();
     let capacity = match settings.storage.capacity_gib {
         // In whole GiB, so that it stays the same.
         0 => LocalStore::capacity(&data.join("blocks"), &settings.storage.blocks) >> 30 << 30,
@@ -149,40 +149,28 @@ pub(super) fn facts(data: &Path, settings: &Settings, name: &str) -> Facts {
     Facts {
         domains: settings.domains(name),
         capacity,
-        start: start(settings),
+        start: wake_facts(live, registry),
     }
 }
 
-/// What others have to know to start this machine while it is off: how it is woken, and what it draws.
-fn start(settings: &Settings) -> Start {
-    let power = &settings.power;
+/// The detected MAC addresses and the catalogue's power figures, as adjusted by the module that publishes them.
+fn wake_facts(live: &Live, registry: &Registry) -> Start {
+    let Some((_, WakeFacts(adjust))) = registry.declared().next() else {
+        return Start::default();
+    };
     let machine = machine::read(Path::new("/"));
-    let by_catalogue = match (power.start_watts, power.run_watts) {
-        (1.., 1..) => None,
-        _ => inventory::watts(&machine),
+    let (start, run) = inventory::watts(&machine).unwrap_or_default();
+    let detected = Start {
+        cards: machine
+            .cards
+            .into_iter()
+            .filter_map(|card| card.address)
+            .collect(),
+        start_watts: start.ceil() as u32,
+        run_watts: run.ceil() as u32,
+        breaker_watts: 0,
     };
-    let (starts, runs) = by_catalogue.unwrap_or_default();
-    // As watts go: a machine's are far below what fits.
-    let watts = |said: u64, found: f64| {
-        if said > 0 {
-            said as u32
-        } else {
-            found.ceil() as u32
-        }
-    };
-    let is_card = |address: &String| address.parse::<CardAddress>().is_ok();
-    let cards = machine.cards.into_iter().filter_map(|card| card.address);
-    Start {
-        cards: match power.card() {
-            Ok(Some(own)) => own.iter().map(ToString::to_string).collect(),
-            _ => cards.filter(is_card).take(CARDS).collect(),
-        },
-        start_watts: watts(power.start_watts, starts),
-        run_watts: watts(power.run_watts, runs),
-        breaker_watts: power
-            .breaker()
-            .map_or(0, |breaker| breaker.continuous_watts() as u32),
-    }
+    adjust(&live.effective(), detected)
 }
 
 /// What people call this machine.

@@ -1,7 +1,9 @@
 //! Connects the state that modules declare to the views, cluster membership and health checks.
 
 use crate::CORE;
+use crate::config::{Live, legacy};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use stead_cluster::RaftLog;
 use stead_module::state::{FEATURE, Schema, feature};
 use stead_module::{Failure, Registry, codes, health};
@@ -21,11 +23,13 @@ pub(crate) fn schemas(registry: &Registry) -> Result<Modules, Failure> {
 pub(crate) fn features(registry: &Registry) -> BTreeSet<String> {
     let schemas = registry.declared::<Schema>();
     let kinds = schemas.flat_map(|(name, schema)| schema.kinds().map(move |kind| feature(name, kind)));
-    kinds.chain([FEATURE, "settings.v2"].map(str::to_owned)).collect()
+    kinds
+        .chain([FEATURE, legacy::FEATURE].map(str::to_owned))
+        .collect()
 }
 
 /// Reports this node's features, refuses joining nodes that cannot fold the log, and adds the health check.
-pub(crate) fn attach(registry: &Registry, raft: &RaftLog, views: &Views) {
+pub(crate) fn attach(registry: &Registry, raft: &RaftLog, views: &Views, live: Arc<Live>) {
     let (own, log) = (features(registry), views.clone());
     raft.report_features(own.clone());
     raft.require_features(Box::new(move || {
@@ -35,7 +39,9 @@ pub(crate) fn attach(registry: &Registry, raft: &RaftLog, views: &Views) {
         let kinds = modules
             .iter()
             .flat_map(|status| status.kinds.iter().map(|kind| feature(&status.module, kind)));
-        kinds.collect()
+        kinds
+            .chain(legacy::required_feature(live.schema(), &log))
+            .collect()
     }));
     let views = views.clone();
     registry.add_check(CORE, move || {

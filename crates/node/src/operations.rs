@@ -4,7 +4,6 @@ mod status;
 mod verify;
 
 use super::clock::ClusterClock;
-use super::power::{LastPower, Waker};
 use super::scrub;
 use crate::config::Live;
 use crate::directory::Directory;
@@ -16,12 +15,9 @@ use std::time::{Duration, Instant};
 use stead_client::wire;
 use stead_cluster::RaftLog;
 use stead_event::Timestamp;
-use stead_gateway::{Identity, ReadContext, WriteContext};
+use stead_gateway::{ReadContext, WriteContext};
 use stead_module::api::ApiError;
 use stead_module::{Host, Registry};
-
-/// Creates sign-in links. The console module provides it.
-pub type ConsoleLinks = Box<dyn Fn(&Identity) -> Result<wire::ConsoleLink, ApiError> + Send + Sync>;
 
 /// What only a running node has.
 pub struct Running {
@@ -57,10 +53,6 @@ pub struct NodeOperations {
     pub(super) findings: super::health::Findings,
     /// Cached size of the history.
     history_size: super::history_size::HistorySize,
-    /// What meters and UPSes said last.
-    pub(super) power: LastPower,
-    /// Wakes other nodes, where this one runs.
-    pub(super) waker: Option<Arc<Waker>>,
 }
 
 impl NodeOperations {
@@ -73,16 +65,11 @@ impl NodeOperations {
         running: Option<Running>,
     ) -> Self {
         let (began, started) = (read.clock.instant(), read.now());
-        let power = LastPower::default();
         let scrubs = scrub::Scrubs::load(data, started);
         let found = wire::Upkeep {
             scrub: scrubs.last(),
             ..wire::Upkeep::default()
         };
-        let waker = running.as_ref().map(|running| {
-            let raft = running.raft.clone();
-            Waker::new(raft, live.clone(), read.clone(), power.clone())
-        });
         Self {
             data: data.to_owned(),
             findings: super::health::Findings::load(data, running.is_some()),
@@ -98,8 +85,6 @@ impl NodeOperations {
             history_size: Default::default(),
             found: Mutex::new(found),
             scrubs,
-            power,
-            waker,
         }
     }
 
@@ -145,10 +130,6 @@ impl NodeOperations {
     /// What needs a running node, where there is none.
     pub(super) fn needs_node(&self) -> ApiError {
         ApiError::not_running(&self.data)
-    }
-
-    pub(super) fn waker(&self) -> Result<&Arc<Waker>, ApiError> {
-        self.waker.as_ref().ok_or_else(|| self.needs_node())
     }
 
     /// What a running node has, for what cannot be done without one.

@@ -2,13 +2,11 @@
 
 mod cluster;
 mod place;
-mod power;
 mod proxy;
 mod storage;
 
 pub use cluster::{Copies, Mesh};
 pub use place::{Place, Placed, Places};
-pub use power::{FedBy, Power, Sleep};
 pub use proxy::Proxy;
 pub use storage::{Gc, Scrub, Storage};
 
@@ -50,7 +48,6 @@ sections! {
     storage: Storage,
     scrub: Scrub,
     gc: Gc,
-    power: Power,
     drain: Drain,
 }
 

@@ -10,7 +10,7 @@ use crate::operations::{NodeOperations, Running};
 use crate::shutdown::{Guard, Resources};
 use crate::{Ambient, Builder, CORE, Node, Root};
 use crate::{
-    background, ballast, clock, health, module_state, name, power, probe, quarantine, reach, reclaim, root,
+    background, ballast, clock, health, machine, module_state, name, probe, quarantine, reach, reclaim, root,
     wal, wants,
 };
 use ed25519_dalek::SigningKey;
@@ -24,6 +24,7 @@ use stead_cluster::{Door, FOUNDER, Facts, RaftLog, Relay, Ticket, Together};
 use stead_gateway::context::{Limits, Parts};
 use stead_gateway::transfer::Budget;
 use stead_gateway::{Listener, Metrics, ReadContext, SecretBox, WriteContext};
+use stead_module::machine::SleepInhibitor;
 use stead_module::{Core, Failure, Registry, codes};
 use stead_runtime::Adjustable;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -107,7 +108,7 @@ impl Startup {
         let name = name::resolve(data, builder.name.clone());
         ballast::give_up(data, &ambient.space);
         let startup = Self {
-            facts: Adjustable::new(members::facts(data, live.begun(), &name)),
+            facts: Adjustable::new(members::facts(data, &live, &registry, &name)),
             key: directory.node_key(&ambient.rng)?,
             modules: Arc::new(modules),
             directory: Arc::new(directory),
@@ -296,7 +297,7 @@ impl Startup {
         socket: Option<Listener>,
     ) -> Result<(Arc<Core>, Arc<NodeOperations>, Root), Failure> {
         let (data, live, ambient) = (self.data(), &self.live, &self.ambient);
-        module_state::attach(&self.registry, &raft, &context.views);
+        module_state::attach(&self.registry, &raft, &context.views, self.live.clone());
         let root = self.bootstrap(&raft, &context, mesh).await?;
         let core = Arc::new(Core {
             data: data.to_owned(),
@@ -334,13 +335,14 @@ impl Startup {
         health::serve_peers(&state);
         reclaim::serve_peers(&state);
         clock::serve_peers(&state);
+        machine::serve_peers(&registry);
         raft.on_errand(Box::new(move |request| registry.dispatch(&request)));
         clock::start(ambient, &raft, &context).await;
         probe::set_probe(&context, &raft);
 
-        raft.on_call(power::call(&raft));
-        power::serve_peers(&state);
-        power::spawn(ambient, live.begun(), state.clone());
+        let (scrubs, read) = (state.scrubs.clone(), state.read.clone());
+        let scrubbing = SleepInhibitor(Box::new(move || scrubs.are_on_or_due(read.now())));
+        self.registry.provide(CORE, Arc::new(scrubbing));
 
         // Reserve the ballast before the first write can fill the disk.
         ballast::look_after(data, &ambient.space).await;

@@ -1,10 +1,13 @@
 //! The HTTP API, on a TCP port and on the control socket.
 
-use crate::{Api, ApiGateway};
+use crate::{Api, ApiGateway, Vouched};
+use http::Request;
 use std::sync::Arc;
-use stead_module::api::ApiContext;
+use stead_auth::Identity;
+use stead_module::api::{ApiContext, Body, InProcessApi, Response};
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
 use stead_net::Gateway;
+use stead_net::listen::{self, Peer};
 
 /// Serves the routes of the node and of all its modules. Register it to manage a node with the `stead` command.
 pub struct ApiModule;
@@ -21,11 +24,25 @@ impl Module for ApiModule {
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let api = Api::open(ApiContext::clone(&*host.require()?))?;
         host.provide(Arc::new(api.clone()));
+        host.provide::<Box<dyn InProcessApi>>(Arc::new(Box::new(api.clone())));
         let gateway = Arc::new(ApiGateway::new(api, host.runtime(), host.listen_options().drain));
         host.serve("api", gateway.clone().serve(host.listener()?));
         if let Some(socket) = host.control_socket() {
             host.serve("socket", gateway.serve(socket));
         }
         Ok(())
+    }
+}
+
+#[async_trait]
+impl InProcessApi for Api {
+    async fn call(
+        &self,
+        identity: Arc<Identity>,
+        peer: Peer,
+        mut request: Request<listen::Body>,
+    ) -> Response {
+        request.extensions_mut().insert(Vouched(identity));
+        self.answer(peer, request).await.map(Body::new)
     }
 }

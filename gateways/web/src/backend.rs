@@ -1,4 +1,4 @@
-//! The seam to the HTTP API. Gateways do not know each other, so the binary puts one behind the other.
+//! The console's interface to the HTTP API.
 
 use async_trait::async_trait;
 use bytes::Bytes;

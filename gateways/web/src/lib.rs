@@ -15,9 +15,11 @@ mod follow;
 mod gateway;
 mod guard;
 pub mod headers;
+mod module;
 mod service;
 mod signin;
 
 pub use backend::{Answer, Backend, Failure, boxed};
 pub use gateway::{Web, WebGateway, WebOptions};
+pub use module::{WebModule, sign_in_link};
 pub use signin::{Link, SignIn, Who};

@@ -101,7 +101,9 @@ pub(super) async fn node(global: &Global, command: NodeCommand) -> Result<u8, Fa
         NodeCommand::List => list(global).await,
         NodeCommand::Drain { node, undo, no_wait } => drain(global, &node, undo, !no_wait).await,
         NodeCommand::Address { node, addresses } => address(global, node, addresses).await,
-        NodeCommand::Wake { node, no_wait } => super::wake::node(global, &node, !no_wait).await,
+        NodeCommand::Wake { node, no_wait } => {
+            stead_module_power::cli::wake_node(global, &node, !no_wait).await
+        }
         NodeCommand::Remove { node, force } => remove(global, &node, force).await,
     }
 }

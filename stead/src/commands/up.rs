@@ -97,8 +97,10 @@ fn builder(global: &Global, args: &Up) -> Result<Builder, Failure> {
 }
 
 fn console_link(node: &Node) -> String {
-    let links = node.service::<stead_node::operations::ConsoleLinks>();
-    let link = links.and_then(|links| links(&stead_gateway::Identity::local("owner")).ok());
+    let context = node.service::<stead_module::api::ApiContext>();
+    let link = context.and_then(|context| {
+        stead_gateway_web::sign_in_link(&context, &stead_gateway::Identity::local("owner")).ok()
+    });
     link.map(|link| link.url).unwrap_or_default()
 }
 

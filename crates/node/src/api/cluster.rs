@@ -125,7 +125,7 @@ async fn show(node: NodeRef) -> Result<Json<wire::Cluster>, ApiError> {
 }
 
 async fn machines(node: NodeRef) -> Result<Json<Vec<wire::NodeMachine>>, ApiError> {
-    Ok(Json(crate::power::machines(&node.running()?.raft).await))
+    Ok(Json(crate::machine::members(&node.running()?.host).await))
 }
 
 async fn stop(node: NodeRef) -> Result<Json<wire::Stopped>, ApiError> {

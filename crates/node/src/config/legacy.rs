@@ -4,7 +4,7 @@ use super::Schema;
 use super::document::in_table;
 
 /// The feature of members that skip unknown keys.
-pub(super) const FEATURE: &str = "settings.v2";
+pub(crate) const FEATURE: &str = "settings.v2";
 
 /// The keys that the release accepts in a shared document. Never add to this list.
 const KEYS: &str = "copies.every_seconds copies.mib_per_second copies.out_after_seconds copies.surplus_after_seconds \
@@ -28,6 +28,12 @@ pub(super) fn unsupported(schema: &Schema, document: &str) -> Option<String> {
         .into_iter()
         .map(|entry| entry.name)
         .find(|name| !known(name))
+}
+
+/// The feature that a joining node needs for the current shared document, if any.
+pub(crate) fn required_feature(schema: &Schema, views: &stead_view::Views) -> Option<String> {
+    let current = views.config().and_then(|config| config.now()).ok()??;
+    unsupported(schema, &current.document).map(|_| FEATURE.to_owned())
 }
 
 #[cfg(test)]

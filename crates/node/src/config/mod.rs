@@ -5,7 +5,7 @@
 pub(crate) mod change;
 mod document;
 mod layers;
-mod legacy;
+pub(crate) mod legacy;
 mod live;
 mod reference;
 mod schema;

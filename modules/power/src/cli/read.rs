@@ -1,19 +1,13 @@
-//! `power`: meters and UPSes, asked from here; and starting nodes. Only the latter needs a node.
+//! `power read`: polls meters and UPSes directly, without a node.
 
-use crate::args::{Global, PowerCommand, PowerRead};
-use crate::codes;
-use crate::failure::{self, Failure};
-use crate::output::{self, Align, Table};
+use super::args::PowerRead;
 use serde::Serialize;
+use stead_cli::Global;
+use stead_cli::output::{self, Align, Table};
+use stead_module::codes;
+use stead_module::failure::{self, Failure};
 use stead_power::{PowerError, Reading, Source, Supply, Ups};
 use stead_runtime::Clock;
-
-pub(super) async fn run(global: &Global, command: PowerCommand) -> Result<u8, Failure> {
-    match command {
-        PowerCommand::Read(args) => read(global, &args).await,
-        PowerCommand::Start(args) => super::wake::start(global, &args).await,
-    }
-}
 
 /// What was read.
 #[derive(Debug, Default, Serialize)]
@@ -62,7 +56,7 @@ impl Power {
     }
 }
 
-async fn read(global: &Global, args: &PowerRead) -> Result<u8, Failure> {
+pub(super) async fn read(global: &Global, args: &PowerRead) -> Result<u8, Failure> {
     let clock = Clock::system();
     let mut power = Power::default();
     for mut source in sources(args)? {

@@ -1,14 +1,12 @@
-//! What meters and UPSes said, in the words of the log, the metrics and the API.
+//! Converts readings to log messages, metrics, API types and health checks.
 
-use crate::operations::NodeOperations;
-use crate::overview;
-use std::sync::PoisonError;
 use stead_client::wire;
-use stead_gateway::metrics::UpsFigures;
+use stead_metrics::UpsFigures;
 use stead_module::codes::{self, Code};
+use stead_module::health::{self, Check};
 use stead_power::{Load, PowerError, Reading, Supply, Ups, Verdict};
 
-pub(super) fn said(ups: &str, verdict: &Verdict) {
+pub(super) fn log_verdict(ups: &str, verdict: &Verdict) {
     match verdict {
         Verdict::Fine => tracing::info!(ups, "the UPS is on mains"),
         Verdict::OnBattery => tracing::warn!(ups, "the UPS is on battery"),
@@ -68,17 +66,14 @@ pub(super) fn word(load: Load) -> &'static str {
     }
 }
 
-/// What of power a person should look at.
-pub(crate) fn warnings(node: &NodeOperations) -> Vec<wire::Warning> {
-    let last = node.power.lock().unwrap_or_else(PoisonError::into_inner);
-    let Some(power) = &*last else {
+/// Warnings about failed sources, the UPS and the breaker, whose rating is `rated` watts.
+pub(crate) fn checks(power: Option<wire::Power>, rated: u64) -> Vec<(Code, Check)> {
+    let Some(power) = power else {
         return Vec::new();
     };
     let mut warnings = Vec::new();
-    let mut warn = |code: Code, what: String| {
-        let page = codes::find(&code.to_string());
-        let next = page.map_or(String::new(), |page| page.next.to_owned());
-        warnings.push(overview::warning(code, what, next));
+    let mut warn = |code: Code, message: String| {
+        warnings.push((code, health::warn("power", message, codes::next_step(code))));
     };
     for failed in &power.failed {
         warn(codes::POWER, format!("{}: {}", failed.source, failed.why));
@@ -106,7 +101,6 @@ pub(crate) fn warnings(node: &NodeOperations) -> Vec<wire::Warning> {
     match (power.breaker.as_deref(), power.watts) {
         (None | Some("fine"), _) | (_, None) => {}
         (Some(_), Some(watts)) => {
-            let rated = node.live.begun().power.breaker_watts;
             warn(
                 codes::BREAKER,
                 format!("{watts:.0} W are drawn behind a breaker of {rated} W"),

@@ -1,13 +1,14 @@
 //! `node wake` and `power start`: switching machines on from afar, and waiting until their nodes are back.
 
-use super::progress;
-use crate::args::{Global, PowerStart};
-use crate::client::{Client, Needs, Url, find};
-use crate::codes;
-use crate::failure::{self, Failure};
-use crate::output::{self, Align, Table};
+use super::args::PowerStart;
 use std::time::Duration;
+use stead_cli::Global;
+use stead_cli::client::{Client, Needs, Url, find};
+use stead_cli::output::{self, Align, Table};
+use stead_cli::progress;
 use stead_client::wire;
+use stead_module::codes;
+use stead_module::failure::{self, Failure};
 use tokio::time::Instant;
 
 /// How often it is asked who is back.
@@ -18,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(600);
 const AGAIN: Duration = Duration::from_secs(60);
 
 /// `node wake`
-pub(super) async fn node(global: &Global, name: &str, wait: bool) -> Result<u8, Failure> {
+pub async fn node(global: &Global, name: &str, wait: bool) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let url = || Url::new("/api/v1/cluster/nodes").segment(name).segment("wake");
     let nothing = serde_json::json!({});

@@ -3,14 +3,13 @@
 //! Promises: it sleeps only after whoever leads has let it, which is when nothing that is promised needs it, and not while
 //! its blocks are read back or are due to be. Never: wakes it; a magic packet does.
 
-use crate::Ambient;
-use crate::operations::NodeOperations;
-use crate::settings::{Settings, Sleep};
-use std::sync::Arc;
+use crate::settings::{Power, Sleep};
 use std::time::Duration;
 use stead_cluster::RaftLog;
-use stead_gateway::ReadContext;
-use stead_runtime::TaskKind;
+use stead_module::Host;
+use stead_module::machine::SleepInhibitor;
+use stead_objects::ReadContext;
+use stead_runtime::scaled;
 use tokio::process::Command;
 
 /// How often it is looked whether the node is used.
@@ -24,37 +23,31 @@ const FALLS: Duration = Duration::from_secs(60);
 /// A second that took so long was slept through, in microseconds.
 const SLEPT_MICROS: i64 = 6_000_000;
 
-/// Begins to look, where the settings want it.
-pub(super) fn spawn(ambient: &Ambient, settings: &Settings, operations: &Arc<NodeOperations>) {
-    let power = &settings.power;
-    let (Sleep::Idle, Some(running)) = (power.sleep, &operations.running) else {
+/// Starts the idle watcher, if sleep is enabled.
+pub(super) fn spawn(host: &Host, settings: &Power) {
+    if settings.sleep == Sleep::Never {
         return;
-    };
-    let after = Duration::from_secs(power.sleep_after_minutes * 60);
-    let (raft, read, command) = (
-        running.raft.clone(),
-        operations.read.clone(),
-        power.sleep_command.clone(),
-    );
-    let scrubs = operations.scrubs.clone();
-    let mut stop = ambient.tasks.shutdown_signal();
-    ambient.tasks.spawn(TaskKind::Background, "sleep", async move {
+    }
+    let after = Duration::from_secs(settings.sleep_after_minutes * 60);
+    let (raft, read) = (host.cluster().clone(), host.context().read_only().clone());
+    let (registry, command) = (host.registry().clone(), settings.sleep_command.clone());
+    host.spawn("sleep", async move {
         let mut since = read.clock.instant();
         let mut before = Use::of(&raft, &read);
         let mut refused = None;
         loop {
-            tokio::select! {
-                () = tokio::time::sleep(LOOK) => {}
-                () = stop.wait() => return,
-            }
+            tokio::time::sleep(scaled(LOOK)).await;
             let now = Use::of(&raft, &read);
-            // The blocks have to be read back at some time, and only a machine that is awake can do it.
-            if now.is_more_than(&before) || scrubs.are_on_or_due(read.now()) {
+            let inhibited = registry
+                .services::<SleepInhibitor>()
+                .iter()
+                .any(|inhibitor| inhibitor.0());
+            if now.is_more_than(&before) || inhibited {
                 since = read.clock.instant();
             }
             before = now;
             let now = read.clock.instant();
-            let was_refused = refused.is_some_and(|at| now.duration_since(at) < AGAIN);
+            let was_refused = refused.is_some_and(|at| now.duration_since(at) < scaled(AGAIN));
             if now.duration_since(since) < after || was_refused {
                 continue;
             }

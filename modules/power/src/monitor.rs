@@ -1,73 +1,57 @@
-//! Power of a running node: asks its meters and UPSes, tells what they said, stops the node when the UPS that feeds it
-//! fails, and has those woken that stopped when the mains are back.
+//! Polls meters and UPSes, publishes the readings, and stops this node when its UPS runs low.
 //!
-//! Promises: every node behind a UPS watches it by itself and computes the same order, so that nobody has to reach
-//! anybody while switches lose their power too. When mains are back before a node's turn, it goes on.
-//! Never: stops another node, or a machine; that is for the machine's own `upsmon`.
+//! The stop is cancelled if mains power returns first. Powering off the machine is left to `upsmon`.
 
-mod ask;
-mod kept;
-mod order;
-mod outage;
-mod sleep;
-mod tell;
-mod wake;
-mod waker;
-
-pub(super) use ask::{drawn, machines, wake_node};
-pub(super) use tell::warnings;
-pub(super) use wake::{call, serve_peers};
-pub(super) use waker::{LastPower, Waker};
-
-use super::Ambient;
-use super::operations::NodeOperations;
-use crate::settings::{FedBy, Settings};
+use crate::outage::Outage;
+use crate::report::{failure, figures, log_verdict, reading, supply, word};
+use crate::settings::{FedBy, Power};
+use crate::{Waker, meter_file, stop_order};
 use futures::future::join_all;
-use outage::Outage;
-use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use stead_client::wire;
-use stead_gateway::metrics::PowerRound;
-use stead_power::shutdown::{self, Failing};
+use stead_metrics::PowerRound;
+use stead_module::machine::PowerReadings;
+use stead_module::{Failure, Host, codes};
 use stead_power::{Look, Meter, PowerError, Reading, Source, Supply, Ups, Verdict, Watch};
 use stead_runtime::{TaskKind, blocking};
-use tell::{failure, figures, reading, said, supply, word};
 
-/// How long the members are asked for before a node plans for itself alone.
-const MEMBERS: Duration = Duration::from_secs(5);
+/// Interval between saves of the meter, long enough to spare an SD card.
+const SAVE_INTERVAL: Duration = Duration::from_secs(900);
 
-/// How often the meter is written down. An SD card takes that for decades.
-const KEEP_EVERY: Duration = Duration::from_secs(900);
-
-/// Begins to ask, where anything is configured.
-pub(super) fn spawn(ambient: &Ambient, settings: &Settings, operations: Arc<NodeOperations>) {
-    sleep::spawn(ambient, settings, &operations);
-    let (sources, fed_by) = match settings.power.build() {
-        Ok(built) => built,
-        // The settings were checked when they were read.
-        Err(why) => return tracing::warn!(why, "power is not watched"),
-    };
+/// Starts polling, if any source is configured.
+pub(super) fn spawn(
+    host: &Host,
+    settings: &Power,
+    waker: Arc<Waker>,
+    readings: PowerReadings,
+) -> Result<(), Failure> {
+    let (sources, fed_by) = settings
+        .build()
+        .map_err(|why| Failure::new(codes::SETTINGS, why))?;
     if sources.is_empty() {
-        return;
+        return Ok(());
     }
-    let begun = ambient.clock.instant();
-    let mut meter = Meter::new(settings.power.breaker());
-    kept::read(&operations.data, &mut meter);
+    let begun = host.context().clock.instant();
+    let mut meter = Meter::new(settings.breaker());
+    meter_file::read(host.data(), &mut meter);
     let mut watcher = Watcher {
         sources,
-        fed_by: fed_by.map(|fed_by| (fed_by, Watch::new(settings.power.limits()))),
+        fed_by: fed_by.map(|fed_by| (fed_by, Watch::new(settings.limits()))),
         meter,
-        kept: begun,
+        saved_at: begun,
         verdict: None,
         due: None,
         begun,
-        outage: Outage::read(&operations.data, ambient.clock.now_micros()),
-        operations,
+        outage: Outage::read(host.data(), host.context().clock.now_micros()),
+        host: host.clone(),
+        settings: settings.clone(),
+        waker,
+        readings,
     };
-    let every = Duration::from_secs(settings.power.every_seconds);
-    let mut stop = ambient.tasks.shutdown_signal();
-    ambient.tasks.spawn(TaskKind::Background, "power", async move {
+    let every = Duration::from_secs(settings.every_seconds);
+    let mut stop = host.tasks().shutdown_signal();
+    host.tasks().spawn(TaskKind::Background, "power", async move {
         loop {
             let pause = tokio::select! {
                 pause = watcher.round(every) => pause,
@@ -78,26 +62,30 @@ pub(super) fn spawn(ambient: &Ambient, settings: &Settings, operations: Arc<Node
                 () = stop.wait() => break,
             }
         }
-        watcher.keep().await;
+        watcher.save().await;
     });
+    Ok(())
 }
 
 struct Watcher {
     sources: Vec<Source>,
     fed_by: Option<(FedBy, Watch)>,
     meter: Meter,
-    /// When the meter was last written down.
-    kept: Instant,
+    /// When the meter was last saved.
+    saved_at: Instant,
     /// The last one, so that only changes are logged.
     verdict: Option<Verdict>,
     /// When this node is to stop.
     due: Option<Instant>,
     begun: Instant,
     outage: Outage,
-    operations: Arc<NodeOperations>,
+    host: Host,
+    settings: Power,
+    waker: Arc<Waker>,
+    readings: PowerReadings,
 }
 
-/// What a round found.
+/// The results of one poll.
 #[derive(Default)]
 struct Round {
     readings: Vec<Reading>,
@@ -106,9 +94,9 @@ struct Round {
 }
 
 impl Watcher {
-    /// Asks everything once; answers how long to wait for the next time.
+    /// Polls all sources, and returns the delay until the next poll.
     async fn round(&mut self, every: Duration) -> Duration {
-        let clock = self.operations.read.clock.clone();
+        let clock = self.host.context().clock.clone();
         let asked = self.sources.iter_mut().map(|source| {
             let clock = &clock;
             async move { (source.name(), source.look(clock).await) }
@@ -128,16 +116,14 @@ impl Watcher {
         }
         self.watch(&round).await;
         self.publish(&round);
-        if clock.instant().duration_since(self.kept) > KEEP_EVERY {
-            self.keep().await;
+        if clock.instant().duration_since(self.saved_at) > SAVE_INTERVAL {
+            self.save().await;
         }
         let now = clock.instant();
         match self.due {
             Some(due) if due <= now => {
                 tracing::error!("the UPS fails, and it is this node's turn: it stops");
-                if let Some(running) = &self.operations.running {
-                    running.host.request_stop();
-                }
+                self.host.request_stop();
                 every
             }
             Some(due) => every.min(due - now),
@@ -145,18 +131,18 @@ impl Watcher {
         }
     }
 
-    /// Writes the meter down.
-    async fn keep(&mut self) {
-        self.kept = self.operations.read.clock.instant();
-        let (data, saved) = (self.operations.data.clone(), self.meter.saved());
-        if let Err(error) = blocking(move || kept::write(&data, &saved)).await {
+    /// Saves the meter.
+    async fn save(&mut self) {
+        self.saved_at = self.host.context().clock.instant();
+        let (data, saved) = (self.host.data().to_owned(), self.meter.saved());
+        if let Err(error) = blocking(move || meter_file::write(&data, &saved)).await {
             tracing::warn!(%error, "the month's energy was not written down");
         }
     }
 
-    /// Judges the UPS that feeds this node.
+    /// Schedules or cancels this node's stop, based on its UPS.
     async fn watch(&mut self, round: &Round) {
-        let now = self.operations.read.clock.instant();
+        let now = self.host.context().clock.instant();
         let Some((fed_by, watch)) = &mut self.fed_by else {
             return;
         };
@@ -174,12 +160,12 @@ impl Watcher {
             _ => Some(0.0),
         };
         if self.verdict.as_ref() != Some(&verdict) {
-            said(&fed_by.name, &verdict);
+            log_verdict(&fed_by.name, &verdict);
         }
         match &verdict {
             Verdict::Stop(_) if self.due.is_none() => {
-                let (begins, stopping) = self.turn(runtime).await;
-                let at = self.operations.read.clock.now_micros();
+                let (begins, stopping) = stop_order::plan(&self.host, &self.settings, runtime).await;
+                let at = self.host.context().clock.now_micros();
                 self.outage.begins(stopping, at);
                 tracing::warn!(
                     in_seconds = begins.as_secs(),
@@ -197,78 +183,23 @@ impl Watcher {
         self.after_outage(charged, now).await;
     }
 
-    /// Has the others woken, once the mains are back and the battery bears another clean stop.
+    /// Wakes the other nodes once mains power is back and the battery can cover another clean stop.
     async fn after_outage(&mut self, charge_percent: Option<f64>, now: Instant) {
-        let operations = &self.operations;
-        let (Some(running), Some(waker)) = (&operations.running, &operations.waker) else {
-            return;
-        };
-        let settings = &operations.live.begun().power;
+        let (settings, waker) = (&self.settings, &self.waker);
         let enough = charge_percent.is_none_or(|charge| charge >= settings.stop_below_percent as f64);
         if self.verdict != Some(Verdict::Fine) || !enough {
             return self.outage.goes_on(waker);
         }
-        let own = operations.read.node.to_string();
+        let own = self.host.context().node.to_string();
         let stop = Duration::from_secs(settings.stop_seconds);
-        self.outage.is_over(&own, &running.raft, waker, (now, stop)).await;
+        self.outage
+            .is_over(&own, self.host.cluster(), waker, (now, stop))
+            .await;
     }
 
-    /// How long from now this node's turn is, by the order that every node behind the UPS computes; and who stops.
-    async fn turn(&self, runtime_seconds: Option<f64>) -> (Duration, BTreeSet<String>) {
-        let operations = &self.operations;
-        let settings = &operations.live.begun().power;
-        let own = operations.read.node.to_string();
-        let alone = (Duration::ZERO, BTreeSet::from([own.clone()]));
-        let Some(running) = &operations.running else {
-            return alone;
-        };
-        let Ok(members) = tokio::time::timeout(MEMBERS, running.raft.nodes()).await else {
-            return alone;
-        };
-        // Not who is away just now: it may have begun to stop a little earlier, for the same reason. Nor who sleeps: it is
-        // woken when the first of the others stops, and then stops as well.
-        let off = members.iter().filter(|status| status.out);
-        let off: BTreeSet<String> = off.map(|status| status.node.to_string()).collect();
-        let member = |status: stead_cluster::NodeStatus| {
-            let worth = order::worth(settings, &status);
-            let name = status.node.to_string();
-            shutdown::Node {
-                votes: status.voter,
-                ups: (worth.is_some() || name == own).then(|| "this".to_owned()),
-                value: worth.unwrap_or(0),
-                stop_seconds: u32::try_from(settings.stop_seconds).unwrap_or(u32::MAX),
-                name,
-            }
-        };
-        let nodes: Vec<_> = members.into_iter().map(member).collect();
-        let failing = Failing {
-            ups: "this".to_owned(),
-            runtime_seconds: runtime_seconds.map(|seconds| seconds as u32),
-        };
-        let plan = match shutdown::stop_plan(&nodes, &[failing]) {
-            Ok(plan) => plan,
-            Err(why) => {
-                tracing::warn!(%why, "no order of stopping can be made: this node stops at once");
-                return alone;
-            }
-        };
-        if plan.short_by_seconds > 0 {
-            let short = plan.short_by_seconds;
-            tracing::warn!(short, "the battery may not last until every node has stopped");
-        }
-        let step = plan.steps.iter().find(|step| step.nodes.contains(&own));
-        let begins = Duration::from_secs(step.map_or(0, |step| step.begins_seconds).into());
-        // Who was off before does not stop, and is not woken for it.
-        let stopping = plan.steps.iter().flat_map(|step| &step.nodes);
-        (
-            begins,
-            stopping.filter(|name| !off.contains(*name)).cloned().collect(),
-        )
-    }
-
-    /// Tells the metrics and the API.
+    /// Updates the metrics and the readings that the API serves.
     fn publish(&self, round: &Round) {
-        let read = &self.operations.read;
+        let read = self.host.context();
         let now = read.clock.now_micros();
         let watts =
             |reading: &Reading| Some((reading.source.clone(), reading.device.clone(), reading.watts?));
@@ -295,12 +226,7 @@ impl Watcher {
             breaker: self.meter.load(now).map(|load| word(load).to_owned()),
             stops_in_seconds: left,
         };
-        let mut last = self
-            .operations
-            .power
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        *last = Some(power);
+        self.readings.set(power);
     }
 
     fn ups(&self, source: &str, ups: &Ups) -> wire::PowerUps {

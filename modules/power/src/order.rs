@@ -120,9 +120,8 @@ pub(super) fn plan(settings: &Power, nodes: &[NodeStatus], groups: Vec<Group>) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::members::example;
     use stead_cluster::{Facts, Start};
-    use stead_plan::Domains;
+    use stead_placement::Domains;
 
     fn node(name: &str, voter: bool, circuit: &str, card: Option<&str>) -> NodeStatus {
         NodeStatus {
@@ -143,7 +142,15 @@ mod tests {
                 },
                 ..Facts::default()
             },
-            ..example(name)
+            number: 1,
+            label: name.to_owned(),
+            addresses: Vec::new(),
+            leader: false,
+            witness: false,
+            draining: false,
+            out: false,
+            asleep: false,
+            described_at: (1, 1),
         }
     }
 

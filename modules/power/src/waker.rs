@@ -4,23 +4,21 @@
 //! decides that somebody is to be woken; a person does, or [`super::outage`].
 
 use super::order::{called, cards, groups, plan};
-use super::wake::wake_from_all;
-use crate::config::Live;
+use super::rpc::wake_from_all;
+use crate::settings::Power;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use stead_client::wire;
-use stead_cluster::{NodeStatus, RaftLog};
-use stead_gateway::ReadContext;
+use stead_cluster::NodeStatus;
+use stead_module::Host;
+use stead_module::machine::PowerReadings;
 use stead_power::restart::StartStep;
 use stead_power::turns::{Turn, Turns};
 use stead_runtime::TaskKind;
 
 /// How often it is looked who has come.
 const TICK: Duration = Duration::from_secs(2);
-
-/// What meters and UPSes said last.
-pub(crate) type LastPower = Arc<Mutex<Option<wire::Power>>>;
 
 /// What is under way.
 #[derive(Debug, Default)]
@@ -35,20 +33,18 @@ struct State {
 
 /// Wakes nodes.
 pub(crate) struct Waker {
-    raft: Arc<RaftLog>,
-    live: Arc<Live>,
-    read: ReadContext,
-    power: LastPower,
+    pub host: Host,
+    settings: Power,
+    readings: PowerReadings,
     state: Mutex<State>,
 }
 
 impl Waker {
-    pub fn new(raft: Arc<RaftLog>, live: Arc<Live>, read: ReadContext, power: LastPower) -> Arc<Self> {
+    pub fn new(host: Host, settings: Power, readings: PowerReadings) -> Arc<Self> {
         Arc::new(Self {
-            raft,
-            live,
-            read,
-            power,
+            host,
+            settings,
+            readings,
             state: Mutex::default(),
         })
     }
@@ -59,16 +55,17 @@ impl Waker {
 
     /// What is measured behind the breaker of this node, and what that is called.
     fn measured(&self, nodes: &[NodeStatus]) -> Option<(Option<String>, f64)> {
-        let own = nodes.iter().find(|status| status.node == self.read.node)?;
-        let last = self.power.lock().unwrap_or_else(PoisonError::into_inner);
-        let watts = last.as_ref()?.watts?;
+        let own = nodes
+            .iter()
+            .find(|status| status.node == self.host.context().node)?;
+        let watts = self.readings.get()?.watts?;
         Some((own.facts.domains.circuit.clone(), watts))
     }
 
     /// The order of those that are away; or of all, as if all were.
     pub async fn plan(&self, all: bool) -> wire::StartPlan {
-        let settings = &self.live.begun().power;
-        let (nodes, answer) = tokio::join!(self.raft.nodes(), self.raft.answering());
+        let settings = &self.settings;
+        let (nodes, answer) = tokio::join!(self.host.cluster().nodes(), self.host.cluster().answering());
         let groups = match all {
             true => groups(settings, &nodes, &BTreeSet::new(), None),
             false => groups(settings, &nodes, &answer, self.measured(&nodes)),
@@ -87,7 +84,7 @@ impl Waker {
         if plan.steps.is_empty() {
             return plan;
         }
-        let members = self.raft.nodes().await.into_iter();
+        let members = self.host.cluster().nodes().await.into_iter();
         self.begin(members.map(|node| node.node.to_string()).collect(), true);
         wire::StartPlan {
             waking: true,
@@ -107,7 +104,7 @@ impl Waker {
                 state.missing.clear();
                 let waker = self.clone();
                 let task = async move { waker.run().await };
-                self.read.tasks.spawn(TaskKind::Background, "waking", task);
+                self.host.tasks().spawn(TaskKind::Background, "waking", task);
             }
         }
     }
@@ -123,8 +120,8 @@ impl Waker {
     }
 
     async fn run(&self) {
-        let mut stop = self.read.tasks.shutdown_signal();
-        let begun = self.read.clock.instant();
+        let mut stop = self.host.tasks().shutdown_signal();
+        let begun = self.host.context().clock.instant();
         let mut turns = BTreeMap::new();
         loop {
             let wanted = self.state().wanted.clone().unwrap_or_default();
@@ -159,8 +156,8 @@ impl Waker {
         wanted: &BTreeSet<String>,
         begun: Instant,
     ) -> Option<Vec<String>> {
-        let settings = &self.live.begun().power;
-        let (nodes, answer) = tokio::join!(self.raft.nodes(), self.raft.answering());
+        let settings = &self.settings;
+        let (nodes, answer) = tokio::join!(self.host.cluster().nodes(), self.host.cluster().answering());
         let settle = Duration::from_secs(settings.start_seconds);
         let (mut missing, mut over) = (Vec::new(), true);
         for mut group in groups(settings, &nodes, &answer, self.measured(&nodes)) {
@@ -168,7 +165,7 @@ impl Waker {
                 .away
                 .retain(|node| wanted.contains(&node.name) && !cards(&nodes, &node.name).is_empty());
             // Not before: to find out who is there takes seconds while others are off, and a breaker needs its pause between packets.
-            let now = self.read.clock.instant().duration_since(begun);
+            let now = self.host.context().clock.instant().duration_since(begun);
             let own = turns.entry(group.name).or_insert_with(|| Turns::new(settle));
             match own.next(&group.away, group.circuit, now) {
                 Ok(Turn::Wake(step)) => {
@@ -186,7 +183,7 @@ impl Waker {
     async fn wake(&self, nodes: &[NodeStatus], step: &StartStep) {
         for name in &step.nodes {
             let label = called(nodes, name);
-            match wake_from_all(&self.raft, cards(nodes, name)).await {
+            match wake_from_all(&self.host, cards(nodes, name)).await {
                 Ok(_) => tracing::info!(node = label, watts = step.watts, "this node is woken"),
                 Err(why) => tracing::warn!(node = label, why, "this node cannot be woken"),
             }

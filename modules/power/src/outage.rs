@@ -4,13 +4,13 @@
 //! stop, so whichever is up first knows whom to wake. Never: wakes a node that did not stop for the UPS.
 
 use super::waker::Waker;
-use crate::directory::write_private;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use stead_cluster::RaftLog;
+use stead_module::files::write_private;
 use stead_power::turns::sees_to_it;
 
 /// The file's name in the data directory.

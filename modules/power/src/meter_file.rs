@@ -2,9 +2,9 @@
 //!
 //! Never: keeps a node from starting. A file that is not understood is left out, and written anew.
 
-use crate::directory::write_private;
 use std::io;
 use std::path::Path;
+use stead_module::files::write_private;
 use stead_power::Meter;
 use stead_power::meter::Saved;
 

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::time::Duration;
+use stead_cluster::Start;
+use stead_module::settings::{Section, Values};
 use stead_power::wake::CardAddress;
 use stead_power::{Breaker, Limits, Nut, Source};
 
@@ -10,6 +12,8 @@ use stead_power::{Breaker, Limits, Nut, Source};
 const MAX_SOURCES: usize = 64;
 /// Places that magic packets are sent to besides this machine's networks.
 const MAX_PLACES: usize = 16;
+/// Maximum number of published MAC addresses. Every membership entry repeats them.
+const MAX_CARDS: usize = 4;
 
 /// When a node sleeps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -146,6 +150,34 @@ impl Power {
         (self.breaker_watts > 0).then_some(Breaker {
             rated_watts: self.breaker_watts as f64,
         })
+    }
+}
+
+/// Overrides the detected values with the configured ones.
+pub(crate) fn wake_facts(values: &Values, detected: Start) -> Start {
+    // The node has already validated the values, including the range of the watts.
+    let power = Power::read(values).unwrap_or_default();
+    let watts = |configured: u64, detected| {
+        if configured > 0 {
+            configured as u32
+        } else {
+            detected
+        }
+    };
+    let valid = detected
+        .cards
+        .into_iter()
+        .filter(|card| card.parse::<CardAddress>().is_ok());
+    Start {
+        cards: match power.card() {
+            Ok(Some(card)) => card.iter().map(ToString::to_string).collect(),
+            _ => valid.take(MAX_CARDS).collect(),
+        },
+        start_watts: watts(power.start_watts, detected.start_watts),
+        run_watts: watts(power.run_watts, detected.run_watts),
+        breaker_watts: power
+            .breaker()
+            .map_or(0, |breaker| breaker.continuous_watts() as u32),
     }
 }
 

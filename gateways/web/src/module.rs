@@ -1,0 +1,119 @@
+//! The web console.
+
+use crate::{Answer, Backend, SignIn, Web, WebGateway, WebOptions, Who, boxed};
+use http::{Request, Response, StatusCode};
+use std::sync::Arc;
+use stead_auth::{Caller, Identity};
+use stead_event::Timestamp;
+use stead_module::api::{
+    Access, ApiContext, ApiError, Extension, InProcessApi, Json, TokenExpiry, post, wire,
+};
+use stead_module::{Failure, Host, Manifest, Module, async_trait, codes};
+use stead_net::Gateway;
+use stead_net::listen::{Body, Peer};
+use stead_objects::ObjectError;
+
+stead_module::settings! {
+    struct Settings in "web" {
+        /// Host names that browsers may use for the console, besides `localhost` and IP addresses. Other names are
+        /// rejected, because an attacker's domain could resolve to this node (DNS rebinding).
+        shared hosts: Vec<String> = Vec::new(), format("list of host names");
+    }
+}
+
+/// The web console. Register it after the API module.
+pub struct WebModule;
+
+#[async_trait]
+impl Module for WebModule {
+    fn manifest(&self) -> Manifest {
+        let link = post(
+            "/api/v1/console/link",
+            "access",
+            "Creates a one-time sign-in link",
+            link,
+        )
+        .access(Access::Authenticated)
+        .allow_stale()
+        .label("Key")
+        .created::<wire::ConsoleLink>();
+        Manifest::new("web", "Web console")
+            .always_on()
+            .listen("http", 7302)
+            .routes([link])
+            .settings::<Settings>()
+    }
+
+    async fn start(&self, host: &Host) -> Result<(), Failure> {
+        let context = host.context().read_only();
+        let sign_in = SignIn::new(context.clone());
+        let options = WebOptions {
+            hosts: host.settings::<Settings>()?.hosts,
+            owner_key: host.root_access_key().to_owned(),
+        };
+        let api = ApiBackend(host.require()?);
+        let web = Web::with_modules(
+            context.clone(),
+            Arc::new(api),
+            sign_in.clone(),
+            options,
+            host.registry().clone(),
+        );
+        let gateway = WebGateway::new(web, host.runtime(), host.listen_options().drain);
+        host.serve("web", Arc::new(gateway).serve(host.listener()?));
+        host.provide(Arc::new(sign_in));
+        Ok(())
+    }
+}
+
+/// Passes the requests of signed-in users to the API.
+struct ApiBackend(Arc<Box<dyn InProcessApi>>);
+
+#[async_trait]
+impl Backend for ApiBackend {
+    async fn call(&self, identity: Arc<Identity>, peer: Peer, request: Request<Body>) -> Response<Answer> {
+        self.0.call(identity, peer, request).await.map(boxed)
+    }
+}
+
+async fn link(
+    context: ApiContext,
+    caller: Caller,
+    token: Option<Extension<TokenExpiry>>,
+) -> Result<(StatusCode, Json<wire::ConsoleLink>), ApiError> {
+    if token.is_some() {
+        // The session would have the key's full rights, and would outlast the token.
+        return Err(ObjectError::Denied {
+            who: caller.identity.principal.0.clone(),
+            what: "use a token to sign in to".into(),
+            on: "the console".into(),
+        }
+        .into());
+    }
+    Ok((
+        StatusCode::CREATED,
+        Json(sign_in_link(&context, &caller.identity)?),
+    ))
+}
+
+/// Creates a one-time link that signs a browser in as `identity`.
+pub fn sign_in_link(context: &ApiContext, identity: &Identity) -> Result<wire::ConsoleLink, ApiError> {
+    let sign_in = context.service::<SignIn>()?;
+    let Some(url) = context.node().facts().endpoints.remove("web") else {
+        return Err(ApiError::new(
+            StatusCode::NOT_FOUND,
+            codes::START,
+            "this node has no web console",
+        ));
+    };
+    let link = sign_in.link(match identity.access_key.as_str() {
+        // Callers on the control socket have no key.
+        "" => Who::Owner,
+        key => Who::Key(key.to_owned()),
+    });
+    Ok(wire::ConsoleLink {
+        // Browsers do not send the fragment, so the token stays out of request logs.
+        url: format!("{url}/signin#{}", link.token),
+        expires: Timestamp::from_micros(link.expires_micros),
+    })
+}

@@ -1,0 +1,89 @@
+//! Peer requests. Their JSON form must stay compatible between releases.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_client::wire::WakeCaller;
+use stead_event::NodeId;
+use stead_module::Host;
+use stead_module::machine::PowerReadings;
+use stead_power::wake::{CardAddress, wake};
+
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Serialize, Deserialize)]
+enum Request {
+    /// Send Wake-on-LAN packets for these MAC addresses.
+    Wake(Vec<String>),
+    /// Return the latest [`Usage`], if any.
+    Power,
+}
+
+/// A member's latest measurement.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Usage {
+    pub watts: Option<f64>,
+    pub month_watt_hours: f64,
+}
+
+/// Handles members' requests, and lets the cluster wake sleeping members.
+pub(crate) fn serve(waker: &Arc<crate::Waker>, wake_to: Vec<SocketAddr>, readings: PowerReadings) {
+    let host = &waker.host;
+    host.on_rpc(move |request: Request| {
+        let (wake_to, readings) = (wake_to.clone(), readings.clone());
+        async move {
+            let response = match request {
+                Request::Wake(cards) => serde_json::to_value(send(&cards, &wake_to).await?),
+                Request::Power => serde_json::to_value(readings.get().map(|power| Usage {
+                    watts: power.watts,
+                    month_watt_hours: power.month_watt_hours,
+                })),
+            };
+            response.map_err(|error| error.to_string())
+        }
+    });
+    // The host owns the cluster, so a strong reference would be a cycle.
+    let waker = Arc::downgrade(waker);
+    host.cluster().on_call(Box::new(move |cards| {
+        let waker = waker.upgrade();
+        Box::pin(async move {
+            if let Some(waker) = waker
+                && let Err(why) = wake_from_all(&waker.host, &cards).await
+            {
+                tracing::warn!(why, "cannot wake sleeping nodes");
+            }
+        })
+    }));
+}
+
+async fn send(cards: &[String], wake_to: &[SocketAddr]) -> Result<Vec<String>, String> {
+    let cards: Result<Vec<CardAddress>, String> = cards.iter().map(|card| card.parse()).collect();
+    let destinations = wake(&cards?, wake_to).await.map_err(|error| error.to_string())?;
+    Ok(destinations.iter().map(ToString::to_string).collect())
+}
+
+/// Asks all online members to send Wake-on-LAN packets. Fails if none did.
+pub(crate) async fn wake_from_all(host: &Host, cards: &[String]) -> Result<Vec<WakeCaller>, String> {
+    let (mut senders, mut errors) = (Vec::new(), Vec::new());
+    for (node, response) in host.broadcast(&Request::Wake(cards.to_vec()), TIMEOUT).await {
+        match response {
+            Ok(to) => senders.push(WakeCaller { node: node.0, to }),
+            Err(why) => errors.push(format!("{}: {why}", node.short())),
+        }
+    }
+    match senders.is_empty() {
+        true => Err(errors.join("; ")),
+        false => Ok(senders),
+    }
+}
+
+/// The measurements of the online members that have a meter.
+pub(crate) async fn usage(host: &Host) -> BTreeMap<NodeId, Usage> {
+    let responses = host.broadcast::<Option<Usage>>(&Request::Power, TIMEOUT).await;
+    responses
+        .into_iter()
+        .filter_map(|(node, response)| Some((node, response.ok()??)))
+        .collect()
+}
