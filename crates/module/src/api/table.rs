@@ -62,3 +62,29 @@ fn invalid(route: &Endpoint, cause: &str) -> Failure {
     )
     .next("change the route's path, or remove the module")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{get, put};
+
+    #[test]
+    fn the_document_lists_exactly_the_routes() {
+        let routes = vec![
+            get("/a/{*key}", "", "", || async {}),
+            put("/a/{*key}", "", "", || async {}),
+            get("/b", "", "", || async {}),
+        ];
+        let document = RouteTable::new(routes, &Registry::default()).unwrap().openapi();
+        let mut listed = Vec::new();
+        for (path, item) in document["paths"].as_object().unwrap() {
+            listed.extend(
+                item.as_object()
+                    .unwrap()
+                    .keys()
+                    .map(|method| format!("{method} {path}")),
+            );
+        }
+        assert_eq!(listed, ["get /a/{key}", "put /a/{key}", "get /b"]);
+    }
+}
