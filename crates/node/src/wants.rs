@@ -142,3 +142,51 @@ impl Wants for BucketWants {
         Self::classes(self)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Node, root};
+    use stead_event::Body;
+    use stead_event::body::{BucketConfigured, BucketCreated, Ext, Via};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn unknown_roots_block_only_policies_that_drop_replicas() {
+        let dir = tempfile::tempdir().unwrap();
+        let node = Node::builder(dir.path()).start().await.unwrap();
+        let context = node.context();
+        let policy = BucketWants::new(context.views.clone(), context.store.clone());
+        let classes_after = async |body: Body| {
+            root::append(context, context.tenant.clone(), Vec::new(), body)
+                .await
+                .unwrap();
+            policy.classes().map(drop)
+        };
+        let replicas = |count: u8| BucketConfigured {
+            bucket: "photos".into(),
+            name: "copies".into(),
+            document: Some(count.to_string()),
+            via: Via::default(),
+        };
+        let created = BucketCreated {
+            bucket: "photos".into(),
+            owner: None,
+            via: Via::default(),
+        };
+        let foreign = Ext {
+            body: true.into(),
+            owner: "notes".into(),
+            version: 1,
+        };
+        classes_after(created.into()).await.unwrap();
+        classes_after(replicas(1).into()).await.unwrap();
+        assert!(
+            classes_after(foreign.into())
+                .await
+                .unwrap_err()
+                .contains("module notes")
+        );
+        classes_after(replicas(4).into()).await.unwrap();
+        node.stop().await.unwrap();
+    }
+}

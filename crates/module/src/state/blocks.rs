@@ -92,7 +92,8 @@ impl Transaction {
     }
 
     /// Allows links to existing blocks, which the rows of `subject` must reach at `revision`. The commit fails if the
-    /// subject has changed, because GC may then have freed the blocks.
+    /// subject has changed, because GC may then have freed the blocks. This is safe only if no event of another subject
+    /// can remove those rows.
     pub fn reuse(&mut self, subject: &str, revision: Position, blocks: impl IntoIterator<Item = Cid>) {
         self.expect(subject, revision);
         self.blocks.protected.extend(blocks);

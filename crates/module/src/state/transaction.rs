@@ -68,7 +68,9 @@ impl Transaction {
                 E::KIND
             )));
         }
-        let data = ipld_core::serde::to_ipld(event).map_err(StateError::invalid)?;
+        // Unlike `to_ipld`, the CBOR encoder accepts unit values such as a JSON null.
+        let encoded = serde_ipld_dagcbor::to_vec(event).map_err(StateError::invalid)?;
+        let data: Ipld = serde_ipld_dagcbor::from_slice(&encoded).map_err(StateError::invalid)?;
         check_limit("bytes in a subject", subject.len(), MAX_SUBJECT_BYTES)?;
         check_limit("events in a transaction", self.events.len() + 1, MAX_EVENTS)?;
         check_limit("levels of nesting in an event", depth(&data), MAX_DEPTH)?;

@@ -3,9 +3,9 @@
 use crate::support::{Client, Process, eventually, gc, join, samples, with_kv, without_kv};
 use std::cell::Cell;
 use stead_example_kv::KvModule;
-use stead_node::Node;
 use stead_node::module::codes;
 use stead_node::module::state::Block;
+use stead_node::{Builder, Node, recovery};
 use tempfile::tempdir;
 
 /// Whether the node stores the first block of each non-empty sample.
@@ -197,4 +197,36 @@ async fn a_disabled_module_keeps_its_data_and_any_program_restores_it() {
         Client::of(&node).await.verify("x").await;
         node.stop().await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_recovery_report_names_lost_values() {
+    let [a, b] = [(); 2].map(|()| tempdir().unwrap());
+    let first = with_kv(a.path()).start().await.unwrap();
+    let second = join(with_kv(b.path()), &first).await.unwrap();
+    Client::of(&second).await.fill("x").await;
+    second.stop().await.unwrap();
+    first.stop().await.unwrap();
+    let directory = recovery::hold(b.path()).unwrap();
+    let report = async |program: Builder| {
+        recovery::losses(&directory, &program.registry().unwrap(), |_, _| {})
+            .await
+            .unwrap()
+    };
+    assert_eq!(report(with_kv(b.path())).await.lost.objects, 0);
+    assert!(
+        report(without_kv(b.path()))
+            .await
+            .unchecked
+            .unwrap()
+            .contains("module kv")
+    );
+    for pack in std::fs::read_dir(b.path().join("blocks")).unwrap() {
+        std::fs::remove_file(pack.unwrap().path()).unwrap();
+    }
+    let lost = report(with_kv(b.path())).await.names;
+    assert!(
+        lost.iter().any(|name| name.key == "main/values/x-70000"),
+        "{lost:?}"
+    );
 }

@@ -2,5 +2,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod cluster;
+mod format;
 mod protocol;
 mod support;
