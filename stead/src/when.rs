@@ -49,18 +49,12 @@ pub fn duration(text: &str) -> Result<Duration, Failure> {
     })
 }
 
+/// Accepts a number and one unit. humantime's other forms are refused: it reads `5M` as five months.
 fn span(text: &str) -> Option<Duration> {
-    let unit = text.chars().last()?;
-    let number: u64 = text.strip_suffix(unit)?.parse().ok()?;
-    let secs = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3600,
-        'd' => 86_400,
-        'w' => 7 * 86_400,
-        _ => return None,
-    };
-    Some(Duration::from_secs(number.checked_mul(secs)?))
+    text.strip_suffix(['s', 'm', 'h', 'd', 'w'])?
+        .parse::<u64>()
+        .ok()?;
+    humantime::parse_duration(text.trim_start_matches('+')).ok()
 }
 
 #[cfg(test)]
@@ -81,6 +75,12 @@ mod tests {
         assert_eq!(of("2026-11-20T10:00:00+01:00"), "2026-11-20T09:00:00.000000Z");
         assert!(parse("yesterday", now).is_err());
         assert_eq!(duration("1w").unwrap(), Duration::from_secs(604_800));
+        for (text, secs) in [("0s", 0), ("+90m", 5400), ("02d", 172_800)] {
+            assert_eq!(span(text), Some(Duration::from_secs(secs)));
+        }
+        for text in ["5M", "5ms", "-1s", "18446744073709551615w"] {
+            assert_eq!(span(text), None);
+        }
         assert!(duration("5").is_err() && duration("d").is_err() && duration("").is_err());
     }
 }

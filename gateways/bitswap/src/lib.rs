@@ -13,6 +13,7 @@ pub mod message;
 mod module;
 mod node;
 mod peer;
+mod proto;
 mod streams;
 mod wire;
 

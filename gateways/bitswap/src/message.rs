@@ -1,11 +1,13 @@
 //! Messages of Bitswap 1.2 and 1.1: wants, blocks, and who has what.
 //!
-//! Format: <https://specs.ipfs.tech/bitswap-protocol/>. Written by hand because it is small; fields that are
-//! not known are passed over, as protobuf wants it, and so is an entry whose CID is none.
+//! Format: <https://specs.ipfs.tech/bitswap-protocol/>. Unknown fields and entries with an invalid CID are ignored.
 
+use crate::proto;
 use bytes::Bytes;
+use prost::Message as _;
+use prost::encoding::{decode_varint, encode_varint};
+use stead_block::unixfs::pb_message::fields_up_to;
 use stead_event::{Cid, cids};
-use stead_gateway::ipfs::unixfs::pb_message::{Field, fields_up_to, put_bytes, put_number, put_varint};
 
 /// Entries, blocks and presences of one message at most, each.
 pub const ENTRIES_MAX: usize = 4096;
@@ -106,158 +108,101 @@ impl Message {
         self.wants.is_empty() && self.blocks.is_empty() && self.presences.is_empty() && !self.full
     }
 
-    /// Its bytes, without the length before it.
+    /// Encodes the message without a length prefix.
     pub fn encode(&self) -> Vec<u8> {
-        let data: usize = self.blocks.iter().map(|block| block.data.len() + 32).sum();
-        let mut out = Vec::with_capacity(data + 64 * (self.wants.len() + self.presences.len()) + 8);
-        let mut part = Vec::new();
-        if !self.wants.is_empty() || self.full {
-            let mut list = Vec::with_capacity(self.wants.len() * 56);
-            for entry in &self.wants {
-                part.clear();
-                put_entry(&mut part, entry);
-                put_bytes(&mut list, 1, &part);
-            }
-            put_flag(&mut list, 2, self.full);
-            put_bytes(&mut out, 1, &list);
-        }
-        for block in &self.blocks {
-            let mut prefix = Vec::with_capacity(8);
-            block
-                .prefix
-                .iter()
-                .for_each(|part| put_varint(&mut prefix, *part));
-            // Not by way of `part`: a block would be copied once more.
-            let before = 2 + prefix.len() + 1 + varint_len(block.data.len());
-            put_varint(&mut out, 3 << 3 | 2);
-            put_varint(&mut out, (before + block.data.len()) as u64);
-            put_bytes(&mut out, 1, &prefix);
-            put_bytes(&mut out, 2, &block.data);
-        }
-        for presence in &self.presences {
-            part.clear();
-            put_bytes(&mut part, 1, &presence.cid.to_bytes());
-            put_flag(&mut part, 2, !presence.have);
-            put_bytes(&mut out, 4, &part);
-        }
-        out
+        let entries = self.wants.iter().map(|entry| proto::Entry {
+            cid: entry.cid.to_bytes().into(),
+            priority: entry.priority,
+            cancel: entry.cancel,
+            want_have: entry.want == Want::Have,
+            send_dont_have: entry.say_absent,
+        });
+        let presences = self.presences.iter().map(|presence| proto::Presence {
+            cid: presence.cid.to_bytes().into(),
+            dont_have: !presence.have,
+        });
+        let message = proto::Message {
+            wantlist: (self.full || !self.wants.is_empty()).then(|| proto::Wantlist {
+                entries: entries.collect(),
+                full: self.full,
+            }),
+            legacy_blocks: Vec::new(),
+            blocks: self.blocks.iter().map(encode_block).collect(),
+            presences: presences.collect(),
+        };
+        message.encode_to_vec()
     }
 
-    /// Reads a message; `None` where the bytes are none.
+    /// Decodes a message without copying its blocks. Returns `None` if it is malformed or exceeds a limit.
     pub fn decode(bytes: &Bytes) -> Option<Self> {
-        let mut message = Self::default();
-        for field in fields_up_to(bytes, FIELDS_MAX)? {
-            match field {
-                Field::Bytes(1, list) => message.read_wants(list)?,
-                // Version 1.0 gave blocks without a prefix: dag-pb and sha2-256, as version 0 CIDs are.
-                Field::Bytes(2, data) => message.blocks.push(Block {
-                    prefix: [0, cids::DAG_PB, cids::SHA2_256, 32],
-                    data: bytes.slice_ref(data),
-                }),
-                Field::Bytes(3, block) => message.blocks.push(read_block(bytes, block)?),
-                Field::Bytes(4, presence) => message.presences.extend(read_presence(presence)?),
-                _ => {}
-            }
-        }
+        check_field_count(bytes)?;
+        let decoded = proto::Message::decode(bytes.clone()).ok()?;
+        let wantlist = decoded.wantlist.unwrap_or_default();
+        let prefix = [0, cids::DAG_PB, cids::SHA2_256, 32];
+        let legacy = decoded
+            .legacy_blocks
+            .into_iter()
+            .map(|data| Some(Block { prefix, data }));
+        let blocks = legacy.chain(decoded.blocks.into_iter().map(decode_block));
+        let message = Self {
+            full: wantlist.full,
+            wants: wantlist.entries.iter().filter_map(decode_entry).collect(),
+            blocks: blocks.collect::<Option<_>>()?,
+            presences: decoded.presences.iter().filter_map(decode_presence).collect(),
+        };
         let longest = message.blocks.len().max(message.presences.len());
         (longest.max(message.wants.len()) <= ENTRIES_MAX).then_some(message)
     }
+}
 
-    fn read_wants(&mut self, list: &[u8]) -> Option<()> {
-        for field in fields_up_to(list, FIELDS_MAX)? {
-            match field {
-                Field::Bytes(1, entry) => self.wants.extend(read_entry(entry)?),
-                Field::Number(2, full) => self.full = full != 0,
-                _ => {}
-            }
-        }
-        Some(())
+/// Bounds repeated fields before prost allocates them: two input bytes can take 64 bytes of memory.
+fn check_field_count(bytes: &[u8]) -> Option<()> {
+    // Protobuf merges repeated wantlists, so they share one limit.
+    let mut remaining = FIELDS_MAX;
+    for wantlist in fields_up_to(bytes, FIELDS_MAX)?
+        .iter()
+        .filter_map(|field| field.bytes(1))
+    {
+        remaining -= fields_up_to(wantlist, remaining)?.len();
+    }
+    Some(())
+}
+
+fn encode_block(block: &Block) -> proto::Block {
+    let mut prefix = Vec::new();
+    for part in block.prefix {
+        encode_varint(part, &mut prefix);
+    }
+    proto::Block {
+        prefix: prefix.into(),
+        data: block.data.clone(),
     }
 }
 
-fn varint_len(value: usize) -> usize {
-    (usize::BITS - value.max(1).leading_zeros()).div_ceil(7) as usize
-}
-
-fn put_flag(out: &mut Vec<u8>, field: u64, flag: bool) {
-    if flag {
-        put_number(out, field, 1);
-    }
-}
-
-fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
-    put_bytes(out, 1, &entry.cid.to_bytes());
-    // A negative number is written as 64 bits of two's complement.
-    put_number(out, 2, i64::from(entry.priority) as u64);
-    put_flag(out, 3, entry.cancel);
-    put_flag(out, 4, entry.want == Want::Have);
-    put_flag(out, 5, entry.say_absent);
-}
-
-/// `Some(None)` where the entry is not one that can be answered.
-fn read_entry(bytes: &[u8]) -> Option<Option<Entry>> {
-    let (mut cid, mut priority, mut cancel, mut want, mut say_absent) = (None, 0, false, Want::Block, false);
-    for field in fields_up_to(bytes, 64)? {
-        match field {
-            Field::Bytes(1, bytes) => cid = Cid::try_from(bytes).ok(),
-            Field::Number(2, value) => priority = value as i32,
-            Field::Number(3, value) => cancel = value != 0,
-            Field::Number(4, 0) => want = Want::Block,
-            Field::Number(4, _) => want = Want::Have,
-            Field::Number(5, value) => say_absent = value != 0,
-            _ => {}
-        }
-    }
-    Some(cid.map(|cid| Entry {
-        cid,
-        priority,
-        cancel,
-        want,
-        say_absent,
-    }))
-}
-
-fn read_block(all: &Bytes, bytes: &[u8]) -> Option<Block> {
-    let (mut prefix, mut data) = (None, Bytes::new());
-    for field in fields_up_to(bytes, 64)? {
-        match field {
-            Field::Bytes(1, bytes) => prefix = Some(read_prefix(bytes)?),
-            Field::Bytes(2, bytes) => data = all.slice_ref(bytes),
-            _ => {}
-        }
-    }
-    prefix.map(|prefix| Block { prefix, data })
-}
-
-fn read_prefix(mut bytes: &[u8]) -> Option<[u64; 4]> {
+fn decode_block(mut block: proto::Block) -> Option<Block> {
     let mut prefix = [0; 4];
     for part in &mut prefix {
-        *part = read_varint(&mut bytes)?;
+        *part = decode_varint(&mut block.prefix).ok()?;
     }
-    bytes.is_empty().then_some(prefix)
+    block.prefix.is_empty().then_some(Block {
+        prefix,
+        data: block.data,
+    })
 }
 
-fn read_varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut value = 0u64;
-    for shift in (0..63).step_by(7) {
-        let (&byte, rest) = bytes.split_first()?;
-        *bytes = rest;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
+fn decode_entry(entry: &proto::Entry) -> Option<Entry> {
+    Some(Entry {
+        cid: Cid::try_from(&entry.cid[..]).ok()?,
+        priority: entry.priority,
+        cancel: entry.cancel,
+        want: if entry.want_have { Want::Have } else { Want::Block },
+        say_absent: entry.send_dont_have,
+    })
 }
 
-fn read_presence(bytes: &[u8]) -> Option<Option<Presence>> {
-    let (mut cid, mut have) = (None, true);
-    for field in fields_up_to(bytes, 64)? {
-        match field {
-            Field::Bytes(1, bytes) => cid = Cid::try_from(bytes).ok(),
-            Field::Number(2, value) => have = value == 0,
-            _ => {}
-        }
-    }
-    Some(cid.map(|cid| Presence { cid, have }))
+fn decode_presence(presence: &proto::Presence) -> Option<Presence> {
+    Some(Presence {
+        cid: Cid::try_from(&presence.cid[..]).ok()?,
+        have: !presence.dont_have,
+    })
 }

@@ -64,7 +64,7 @@ pub(crate) async fn read_message(stream: &mut (impl AsyncRead + Unpin), length: 
 pub(crate) async fn write(stream: &mut (impl AsyncWrite + Unpin), message: &Message) -> Result<()> {
     let bytes = message.encode();
     let mut length = Vec::with_capacity(4);
-    stead_gateway::ipfs::unixfs::pb_message::put_varint(&mut length, bytes.len() as u64);
+    prost::encode_length_delimiter(bytes.len(), &mut length)?;
     stream.write_all(&length).await?;
     stream.write_all(&bytes).await?;
     stream.flush().await

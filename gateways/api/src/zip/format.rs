@@ -1,196 +1,126 @@
-//! The bytes of a zip (PKWARE's APPNOTE 6.3.9): stored entries with a data descriptor, Zip64 where numbers
-//! need it, names in UTF-8.
+//! Zip records for uncompressed entries, written by `rawzip`, with ZIP64 where needed.
+//!
+//! Object data bypasses the writer, which only counts placeholder bytes. Blocks are therefore sent without a copy, and
+//! the same code computes `Content-Length` before any object is read.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rawzip::extra_fields::ExtraFieldId;
+use rawzip::time::UtcDateTime;
+use rawzip::{DataDescriptorOutput, Header, ZipArchiveWriter, ZipEntryWriter};
+use std::io::{self, Write};
+use std::sync::{Arc, LazyLock};
 use stead_event::Timestamp;
 
-/// A number that does not fit its 32-bit field stands in the Zip64 extra field.
-const BIG: u64 = u32::MAX as u64;
-/// The checksum comes behind the bytes; the name is UTF-8.
-const FLAGS: u16 = (1 << 3) | (1 << 11);
-const PLAIN: u16 = 20;
-const ZIP64: u16 = 45;
-const UNIX: u16 = 3 << 8;
-/// A regular file, mode 0644.
-const MODE: u32 = 0o100_644 << 16;
+const INFALLIBLE: &str = "the output is in memory and names are shorter than 64 KiB";
+static PLACEHOLDER: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; 1 << 20]);
 
-/// An entry.
+/// The metadata of one file.
 #[derive(Clone)]
 pub(super) struct Entry {
     name: String,
     size: u64,
-    date: u16,
-    time: u16,
-    offset: u64,
+    modified: Timestamp,
 }
 
 impl Entry {
     pub(super) fn new(name: String, size: u64, modified: Timestamp) -> Self {
-        let at = modified.to_datetime();
-        let years = at.year() - 1980;
-        // Earlier and later than the format knows is its beginning.
-        let years = u16::try_from(years).ok().filter(|years| *years < 128);
-        let (date, time) = match years {
-            Some(years) => (
-                (years << 9) | (u16::from(u8::from(at.month())) << 5) | u16::from(at.day()),
-                (u16::from(at.hour()) << 11) | (u16::from(at.minute()) << 5) | (u16::from(at.second()) / 2),
-            ),
-            None => ((1 << 5) | 1, 0),
-        };
-        Self {
-            name,
-            size,
-            date,
-            time,
-            offset: 0,
-        }
+        Self { name, size, modified }
     }
 
-    fn big(&self) -> bool {
-        self.size >= BIG
-    }
-
-    fn local(&self) -> Bytes {
-        let mut text = BytesMut::with_capacity(64 + self.name.len());
-        text.put_u32_le(0x0403_4b50);
-        text.put_u16_le(if self.big() { ZIP64 } else { PLAIN });
-        self.common(&mut text, 0);
-        text.put_u16_le(if self.big() { 20 } else { 0 });
-        text.put_slice(self.name.as_bytes());
-        if self.big() {
-            text.put_u16_le(1);
-            text.put_u16_le(16);
-            text.put_u64_le(self.size);
-            text.put_u64_le(self.size);
+    fn start<'a, W: Write>(&self, archive: &'a mut ZipArchiveWriter<W>) -> ZipEntryWriter<'a, W> {
+        let mut file = archive
+            .new_file(self.name.as_str())
+            .unix_permissions(0o100_644)
+            .last_modified(UtcDateTime::from_unix(self.modified.as_secs()));
+        if self.size >= u64::from(u32::MAX) {
+            let sizes = self.size.to_le_bytes().repeat(2);
+            file = file
+                .extra_field(ExtraFieldId::ZIP64, &sizes, Header::LOCAL)
+                .expect(INFALLIBLE);
         }
-        text.freeze()
-    }
-
-    /// From the flags to the length of the name.
-    fn common(&self, text: &mut BytesMut, crc: u32) {
-        let size = self.size.min(BIG) as u32;
-        text.put_u16_le(FLAGS);
-        text.put_u16_le(0); // stored
-        text.put_u16_le(self.time);
-        text.put_u16_le(self.date);
-        text.put_u32_le(crc);
-        text.put_u32_le(size);
-        text.put_u32_le(size);
-        text.put_u16_le(self.name.len() as u16);
-    }
-
-    fn descriptor(&self, crc: u32) -> Bytes {
-        let mut text = BytesMut::with_capacity(24);
-        text.put_u32_le(0x0807_4b50);
-        text.put_u32_le(crc);
-        for _ in 0..2 {
-            if self.big() {
-                text.put_u64_le(self.size);
-            } else {
-                text.put_u32_le(self.size as u32);
-            }
-        }
-        text.freeze()
-    }
-
-    fn central(&self, text: &mut BytesMut, crc: u32) {
-        let mut extra = BytesMut::new();
-        if self.big() {
-            extra.put_u64_le(self.size);
-            extra.put_u64_le(self.size);
-        }
-        if self.offset >= BIG {
-            extra.put_u64_le(self.offset);
-        }
-        let needs = if extra.is_empty() { PLAIN } else { ZIP64 };
-        text.put_u32_le(0x0201_4b50);
-        text.put_u16_le(UNIX | ZIP64);
-        text.put_u16_le(needs);
-        self.common(text, crc);
-        text.put_u16_le(if extra.is_empty() {
-            0
-        } else {
-            extra.len() as u16 + 4
-        });
-        text.put_u16_le(0); // no comment
-        text.put_u16_le(0); // the only disk
-        text.put_u16_le(0); // not known to be text
-        text.put_u32_le(MODE);
-        text.put_u32_le(self.offset.min(BIG) as u32);
-        text.put_slice(self.name.as_bytes());
-        if !extra.is_empty() {
-            text.put_u16_le(1);
-            text.put_u16_le(extra.len() as u16);
-            text.put_slice(&extra);
-        }
+        file.start().expect(INFALLIBLE).0
     }
 }
 
-/// The directory at the end, and how far the bytes before it are.
-#[derive(Default)]
+/// Discards all writes except those made during [`Self::capture`].
+#[derive(Clone, Default)]
+struct Output(Arc<Mutex<Option<Vec<u8>>>>);
+
+impl Output {
+    fn capture<T>(&self, write: impl FnOnce() -> Result<T, rawzip::Error>) -> Bytes {
+        *self.0.lock() = Some(Vec::new());
+        write().expect(INFALLIBLE);
+        self.0.lock().take().unwrap_or_default().into()
+    }
+}
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if let Some(buffer) = &mut *self.0.lock() {
+            buffer.extend_from_slice(bytes);
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The central directory of an archive in progress.
 pub(super) struct Directory {
-    central: BytesMut,
-    entries: u64,
-    offset: u64,
+    archive: ZipArchiveWriter<Output>,
+    output: Output,
+}
+
+impl Default for Directory {
+    fn default() -> Self {
+        let output = Output::default();
+        Self {
+            archive: ZipArchiveWriter::new(output.clone()),
+            output,
+        }
+    }
 }
 
 impl Directory {
-    /// What comes before an entry's bytes.
+    /// Returns the local header, which precedes the entry's data.
     pub(super) fn begin(&mut self, entry: &Entry) -> Bytes {
-        entry.local()
+        let mut header = Vec::new();
+        entry.start(&mut ZipArchiveWriter::new(&mut header));
+        // rawzip leaves both sizes zero. Readers that cannot seek use them to find the end of uncompressed data.
+        let size = u32::try_from(entry.size).unwrap_or(u32::MAX);
+        header[18..26].copy_from_slice(&size.to_le_bytes().repeat(2));
+        header.into()
     }
 
-    /// What comes behind an entry's bytes.
+    /// Records the entry and returns the descriptor that follows its data.
     pub(super) fn finish(&mut self, entry: Entry, crc: u32) -> Bytes {
-        let entry = Entry {
-            offset: self.offset,
-            ..entry
-        };
-        let descriptor = entry.descriptor(crc);
-        self.offset += entry.local().len() as u64 + entry.size + descriptor.len() as u64;
-        entry.central(&mut self.central, crc);
-        self.entries += 1;
-        descriptor
+        let mut file = entry.start(&mut self.archive);
+        while file.compressed_bytes() < entry.size {
+            let count = (entry.size - file.compressed_bytes()).min(PLACEHOLDER.len() as u64);
+            file.write_all(&PLACEHOLDER[..count as usize]).expect(INFALLIBLE);
+        }
+        self.output
+            .capture(|| file.finish(DataDescriptorOutput::new(crc, entry.size)))
     }
 
-    /// What comes last.
+    /// Returns the central directory and the end records.
     pub(super) fn end(&mut self) -> Bytes {
-        let mut text = std::mem::take(&mut self.central);
-        let (size, start, entries) = (text.len() as u64, self.offset, self.entries);
-        if size >= BIG || start >= BIG || entries >= u64::from(u16::MAX) {
-            text.put_u32_le(0x0606_4b50);
-            text.put_u64_le(44);
-            text.put_u16_le(UNIX | ZIP64);
-            text.put_u16_le(ZIP64);
-            text.put_u64_le(0); // the only disk
-            for number in [entries, entries, size, start] {
-                text.put_u64_le(number);
-            }
-            text.put_u32_le(0x0706_4b50);
-            text.put_u32_le(0);
-            text.put_u64_le(start + size);
-            text.put_u32_le(1);
-        }
-        text.put_u32_le(0x0605_4b50);
-        text.put_u32_le(0); // the only disk
-        let count = entries.min(u64::from(u16::MAX)) as u16;
-        text.put_u16_le(count);
-        text.put_u16_le(count);
-        text.put_u32_le(size.min(BIG) as u32);
-        text.put_u32_le(start.min(BIG) as u32);
-        text.put_u16_le(0); // no comment
-        text.freeze()
+        let Self { archive, output } = std::mem::take(self);
+        output.capture(|| archive.finish())
     }
 }
 
-/// How long the whole will be, in bytes.
+/// The size in bytes of an archive with these names and file sizes.
 pub(super) fn length<'a>(entries: impl Iterator<Item = (&'a str, u64)>) -> u64 {
     let mut directory = Directory::default();
     for (name, size) in entries {
         let entry = Entry::new(name.to_owned(), size, Timestamp::from_micros(0));
         directory.finish(entry, 0);
     }
-    directory.offset + directory.end().len() as u64
+    directory.archive.stream_offset() + directory.end().len() as u64
 }
 
 #[cfg(test)]

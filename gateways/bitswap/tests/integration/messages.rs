@@ -108,3 +108,14 @@ fn a_prefix_that_is_not_the_cids_makes_another_cid() {
     other.prefix[2] = 0x13;
     assert_eq!(other.cid(), None);
 }
+
+#[test]
+fn entry_limits_apply_to_the_whole_message() {
+    let decodes = |part: &[u8], count| Message::decode(&part.repeat(count).into()).is_some();
+    let empty_block = [0x12, 0];
+    assert!(decodes(&empty_block, 4096));
+    assert!(!decodes(&empty_block, 4097));
+    let wantlist_of_two = [0x0a, 4, 0x0a, 0, 0x0a, 0];
+    assert!(decodes(&wantlist_of_two, 6144));
+    assert!(!decodes(&wantlist_of_two, 6145));
+}
