@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use stead_gateway::sigv4::Rechunker;
+use stead_sigv4::Rechunker;
 
 fuzz_target!(|data: &[u8]| {
     let Some((size, body)) = data.split_first() else {

@@ -3,7 +3,7 @@
 
 use http::{HeaderMap, HeaderValue};
 use libfuzzer_sys::fuzz_target;
-use stead_gateway::listen::{Peer, TrustedProxies};
+use stead_net::listen::{Peer, TrustedProxies};
 
 const NAMES: [&str; 5] = [
     "x-forwarded-for",

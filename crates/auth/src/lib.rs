@@ -8,9 +8,9 @@ mod error;
 pub mod identity;
 pub mod secrets;
 pub mod sigv2;
-pub mod sigv4;
 pub mod tokens;
 
 pub use error::{BodyError, IpfsError, ObjectError};
 pub use identity::{Caller, Credentials, Identity};
 pub use secrets::SecretBox;
+pub use stead_sigv4 as sigv4;

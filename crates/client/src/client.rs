@@ -48,7 +48,7 @@ impl Client {
 
     /// The node at `HOST:PORT`, asked with a key, if it answers.
     pub async fn at_address(authority: &str, key: Key) -> std::io::Result<Self> {
-        Self::at(Address::Tcp(authority.to_owned(), key)).await
+        Self::at(Address::Tcp(authority.to_owned(), key.signer())).await
     }
 
     async fn at(address: Address) -> std::io::Result<Self> {

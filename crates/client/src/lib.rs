@@ -3,7 +3,7 @@
 //! Owns: [`wire`] (what goes over the wire, shared by the server, the command line and other programs),
 //! [`Client`] (over a node's socket, or over TCP with a key), URLs without escaping mistakes, answers line by
 //! line.
-//! Never: knows a server's rooms; only `stead-event`, and `stead-runtime` for time and tasks.
+//! Never: depends on the storage engine.
 
 mod client;
 mod connect;

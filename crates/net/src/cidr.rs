@@ -1,21 +1,11 @@
 //! Networks, for `IpAddress`.
 
+use ipnet::IpNet;
 use std::net::IpAddr;
 
-/// A network: an address and how many of its leading bits count. IPv4 lies within IPv6 as mapped addresses do.
+/// A CIDR network. IPv4-mapped IPv6 addresses count as IPv4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Network {
-    bits: u128,
-    length: u32,
-    v4: bool,
-}
-
-fn bits(address: IpAddr) -> (u128, bool) {
-    match address.to_canonical() {
-        IpAddr::V4(address) => (u128::from(u32::from(address)) << 96, true),
-        IpAddr::V6(address) => (u128::from(address), false),
-    }
-}
+pub struct Network(IpNet);
 
 impl Network {
     /// `192.0.2.0/24`, `2001:db8::/32`, or one address.
@@ -24,27 +14,24 @@ impl Network {
             Some((address, length)) => (address, Some(length)),
             None => (text, None),
         };
-        let (bits, v4) = bits(address.parse().ok()?);
-        let most = if v4 { 32 } else { 128 };
-        let length = match length {
-            Some(length) if length.bytes().all(|b| b.is_ascii_digit()) => length.parse().ok()?,
-            Some(_) => return None,
-            None => most,
-        };
-        (length <= most).then_some(Self { bits, length, v4 })
+        // `IpNet::from_str` differs on leading zeros and mapped addresses, which would change stored policies.
+        let address = address.parse::<IpAddr>().ok()?.to_canonical();
+        match length {
+            Some(length) if length.starts_with('+') => None,
+            Some(length) => IpNet::new(address, length.parse().ok()?).ok().map(Self),
+            None => Some(Self(address.into())),
+        }
     }
 
     /// Whether an address lies in it.
     pub fn has(&self, address: IpAddr) -> bool {
-        let (bits, v4) = bits(address);
-        let mask = u128::MAX.checked_shl(128 - self.length).unwrap_or(0);
-        v4 == self.v4 && bits & mask == self.bits & mask
+        self.0.contains(&address.to_canonical())
     }
 
     /// Whether it is so wide that a policy that lets it in lets everybody in: wider than /8 (IPv4) or /32
     /// (IPv6).
     pub fn is_wide(&self) -> bool {
-        self.length < if self.v4 { 8 } else { 32 }
+        self.0.prefix_len() < if self.0.addr().is_ipv4() { 8 } else { 32 }
     }
 }
 

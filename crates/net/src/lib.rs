@@ -1,6 +1,8 @@
 //! Listeners and server loops for HTTP and plain TCP, with connection limits and graceful shutdown.
+//! [`client`] sends outgoing HTTP requests.
 
 pub mod cidr;
+pub mod client;
 pub mod listen;
 pub mod protocol;
 

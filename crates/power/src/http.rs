@@ -6,14 +6,12 @@ use crate::error::{Why, quote};
 use crate::source::{MAX_REPLY_BYTES, patiently};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Empty};
-use hyper::client::conn::http1::handshake;
-use hyper::{Request, StatusCode, header};
-use hyper_util::rt::TokioIo;
+use bytes::Bytes;
+use http::{Request, StatusCode, header};
 use std::fmt;
 use std::str::FromStr;
-use tokio::net::TcpStream;
+use stead_net::client::{Endpoint, HttpClient, HttpError, read_body};
+use stead_runtime::Tasks;
 
 /// Where a device is: `[http://][USER:PASSWORD@]HOST[:PORT]`. Shown without its login.
 #[derive(Clone, PartialEq, Eq)]
@@ -117,9 +115,7 @@ pub(crate) async fn get(address: &Address, path: &str) -> Result<Reply, Why> {
 }
 
 async fn exchange(address: &Address, path: &str) -> Result<Reply, Why> {
-    let broken = |error: hyper::Error| Why::Unreachable(error.to_string());
-    let stream = TcpStream::connect(address.place()).await?;
-    let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(broken)?;
+    let client: HttpClient = HttpClient::new(Endpoint::tcp(&address.place()), Tasks::new());
     let mut request = Request::get(path)
         .header(header::HOST, &address.authority)
         .header(header::CONNECTION, "close");
@@ -128,37 +124,21 @@ async fn exchange(address: &Address, path: &str) -> Result<Reply, Why> {
         request = request.header(header::AUTHORIZATION, format!("Basic {basic}"));
     }
     let request = request
-        .body(Empty::<Bytes>::new())
+        .body(Bytes::new().into())
         .map_err(|error| Why::Address(error.to_string()))?;
-    let asked = async {
-        let response = sender.send_request(request).await.map_err(broken)?;
-        let status = response.status();
-        let body = collect(response.into_body()).await?;
-        Ok(Reply { status, body })
-    };
-    // The connection may end before its last bytes are taken, so its end says nothing.
-    let driven = async {
-        let _ = connection.await;
-        std::future::pending::<()>().await;
-    };
-    tokio::select! {
-        reply = asked => reply,
-        () = driven => Err(Why::Unreachable("the connection ended".into())),
-    }
+    let response = client.send(request).await.map_err(request_error)?;
+    let status = response.status();
+    let body = read_body(response, MAX_REPLY_BYTES)
+        .await
+        .map_err(request_error)?;
+    Ok(Reply { status, body })
 }
 
-async fn collect(mut body: hyper::body::Incoming) -> Result<Bytes, Why> {
-    let mut bytes = BytesMut::new();
-    while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| Why::Unreachable(error.to_string()))?;
-        if let Ok(data) = frame.into_data() {
-            if bytes.len() + data.len() > MAX_REPLY_BYTES {
-                return Err(Why::TooLong(MAX_REPLY_BYTES));
-            }
-            bytes.extend_from_slice(&data);
-        }
+fn request_error(error: HttpError) -> Why {
+    match error {
+        HttpError::TooLarge(limit) => Why::TooLong(limit),
+        error => Why::Unreachable(error.to_string()),
     }
-    Ok(bytes.freeze())
 }
 
 #[cfg(test)]

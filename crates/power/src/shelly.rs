@@ -7,7 +7,7 @@
 use crate::error::Why;
 use crate::http::{self, Address};
 use crate::source::{Found, consumption};
-use hyper::StatusCode;
+use ::http::StatusCode;
 use serde_json::Value;
 
 /// Asks as Gen2+ and, where the device knows no such path, as Gen1.

@@ -7,20 +7,18 @@ use super::car_in::check;
 use super::import::{ImportDone, ImportRequest, Taken, may_see_all};
 use super::{IpfsError, Peers};
 use crate::IpfsService;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use http::{Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Empty};
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_block::{MAX_BLOCK_BYTES, ipld};
 use stead_event::{Cid, cids};
+use stead_net::client::{Endpoint, HttpClient, read_body};
 use stead_objects::ObjectError;
-use stead_runtime::{TaskKind, Tasks, blocking};
-use tokio::net::TcpStream;
+use stead_runtime::{Tasks, blocking};
 
 /// Blocks that are asked for at the same time.
 const AT_ONCE: usize = 8;
@@ -202,35 +200,14 @@ type Why = Box<dyn std::error::Error + Send + Sync>;
 
 /// One block from one gateway.
 async fn fetch(authority: &str, cid: &Cid, tasks: &Tasks) -> Result<Bytes, Why> {
-    let place = match authority.rsplit_once(':') {
-        Some((_, port)) if port.parse::<u16>().is_ok() => authority.to_owned(),
-        _ => format!("{authority}:80"),
-    };
-    let stream = TcpStream::connect(&place).await?;
-    stream.set_nodelay(true)?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // It ends when its request does, or this is dropped.
-    tasks.spawn(TaskKind::Connection, "ipfs-fetch", async move {
-        let _ = connection.await;
-    });
+    let client: HttpClient = HttpClient::new(Endpoint::tcp(authority), tasks.clone());
     let request = Request::get(format!("/ipfs/{cid}?format=raw"))
-        .header(header::HOST, authority)
         .header(header::ACCEPT, "application/vnd.ipld.raw")
         .header(header::CONNECTION, "close")
-        .body(Empty::<Bytes>::new())?;
-    let response = sender.send_request(request).await?;
+        .body(Bytes::new().into())?;
+    let response = client.send(request).await?;
     if response.status() != StatusCode::OK {
         return Err(format!("it answered {}", response.status()).into());
     }
-    let mut body = response.into_body();
-    let mut bytes = BytesMut::new();
-    while let Some(frame) = body.frame().await {
-        if let Ok(data) = frame?.into_data() {
-            if bytes.len() + data.len() > MAX_BLOCK_BYTES {
-                return Err("it gave more than a block may have".into());
-            }
-            bytes.extend_from_slice(&data);
-        }
-    }
-    Ok(bytes.freeze())
+    Ok(read_body(response, MAX_BLOCK_BYTES).await?)
 }

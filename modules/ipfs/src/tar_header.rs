@@ -1,5 +1,7 @@
 //! Headers of TAR archives: POSIX `ustar`, with `pax` records for what does not fit into one.
 
+use tar::{Builder, EntryType, Header};
+
 /// Everything in an archive is a multiple of this.
 pub const BLOCK: usize = 512;
 /// The largest size that eleven octal digits can say.
@@ -22,31 +24,32 @@ pub enum Member<'a> {
 /// the same archive.
 pub fn header(path: &str, member: Member<'_>) -> Vec<u8> {
     let (kind, size, target, mode) = match member {
-        Member::File(size) => (b'0', size, "", 0o644),
-        Member::Directory => (b'5', 0, "", 0o755),
-        Member::Symlink(target) => (b'2', 0, target, 0o777),
+        Member::File(size) => (EntryType::Regular, size, "", 0o644),
+        Member::Directory => (EntryType::Directory, 0, "", 0o755),
+        Member::Symlink(target) => (EntryType::Symlink, 0, target, 0o777),
     };
     let mut path = path.to_owned();
     if member == Member::Directory {
         path.push('/');
     }
-    let mut records = Vec::new();
-    if !fits(&path) {
-        record(&mut records, "path", &path);
-    }
-    if !fits(target) {
-        record(&mut records, "linkpath", target);
-    }
-    if size > SIZE_MAX {
-        record(&mut records, "size", &size.to_string());
-    }
-    let mut out = Vec::with_capacity(BLOCK);
-    if !records.is_empty() {
-        plain(&mut out, "pax", b'x', records.len() as u64, "", 0o644);
-        out.extend_from_slice(&records);
-        out.resize(out.len() + padding(records.len() as u64), 0);
-    }
-    plain(&mut out, &path, kind, size, target, mode);
+    let size_text = size.to_string();
+    let records = [
+        (!fits(&path)).then_some(("path", path.as_bytes())),
+        (!fits(target)).then_some(("linkpath", target.as_bytes())),
+        (size > SIZE_MAX).then_some(("size", size_text.as_bytes())),
+    ];
+    let mut header = Header::new_ustar();
+    // `set_path` would normalize names and refuse long ones, which the pax records hold in full.
+    header.as_old_mut().name = name_field(&path);
+    header.as_old_mut().linkname = name_field(target);
+    header.set_entry_type(kind);
+    header.set_size(size.min(SIZE_MAX));
+    header.set_mode(mode);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_cksum();
+    let mut out = pax_header(records.into_iter().flatten());
+    out.extend_from_slice(header.as_bytes());
     out
 }
 
@@ -61,33 +64,19 @@ fn fits(name: &str) -> bool {
     name.len() <= NAME && name.is_ascii()
 }
 
-/// `LENGTH KEY=VALUE\n`, where the length counts itself.
-fn record(out: &mut Vec<u8>, key: &str, value: &str) {
-    let rest = key.len() + value.len() + 3;
-    let mut length = rest + 1;
-    while length != rest + length.to_string().len() {
-        length = rest + length.to_string().len();
-    }
-    out.extend_from_slice(format!("{length} {key}={value}\n").as_bytes());
+/// Truncates or pads a name to the size of its header field.
+fn name_field(name: &str) -> [u8; NAME] {
+    std::array::from_fn(|index| name.as_bytes().get(index).copied().unwrap_or(0))
 }
 
-fn plain(out: &mut Vec<u8>, path: &str, kind: u8, size: u64, target: &str, mode: u32) {
-    let mut block = [0_u8; BLOCK];
-    let mut put = |at: usize, bytes: &[u8]| block[at..at + bytes.len()].copy_from_slice(bytes);
-    // Where it does not fit, the record before says it whole.
-    put(0, &path.as_bytes()[..path.len().min(NAME)]);
-    put(100, format!("{mode:07o}").as_bytes());
-    put(108, b"0000000");
-    put(116, b"0000000");
-    put(124, format!("{:011o}", size.min(SIZE_MAX)).as_bytes());
-    put(136, b"00000000000");
-    put(148, b"        ");
-    put(156, &[kind]);
-    put(157, &target.as_bytes()[..target.len().min(NAME)]);
-    put(257, b"ustar\x0000");
-    let sum: u32 = block.iter().map(|byte| u32::from(*byte)).sum();
-    block[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
-    out.extend_from_slice(&block);
+/// Encodes a pax extended header, or nothing if there are no records.
+fn pax_header<'a>(records: impl IntoIterator<Item = (&'a str, &'a [u8])>) -> Vec<u8> {
+    let mut builder = Builder::new(Vec::new());
+    builder
+        .append_pax_extensions(records)
+        .expect("writing to memory cannot fail");
+    // `into_inner` would append the end-of-archive marker.
+    std::mem::take(builder.get_mut())
 }
 
 #[cfg(test)]
@@ -97,8 +86,8 @@ mod tests {
     #[test]
     fn lengths_count_themselves() {
         for value in [0, 1, 88, 89, 90, 91, 985, 986, 987, 988, 5000] {
-            let mut out = Vec::new();
-            record(&mut out, "path", &"x".repeat(value));
+            let mut out = pax_header([("path", "x".repeat(value).as_bytes())]).split_off(BLOCK);
+            out.retain(|byte| *byte != 0);
             let said: usize = std::str::from_utf8(&out)
                 .unwrap()
                 .split(' ')

@@ -11,9 +11,8 @@ pub mod document;
 mod pump;
 mod record;
 mod send;
-mod tls;
 
-use send::Place;
+use send::WebhookUrl;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -51,7 +50,7 @@ impl Webhook {
                 self.name
             ));
         }
-        Place::parse(&self.url)
+        WebhookUrl::parse(&self.url)
             .map(drop)
             .map_err(|why| format!("webhook {}: {why}", self.name))
     }

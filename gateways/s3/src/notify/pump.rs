@@ -1,7 +1,7 @@
 //! From the log to one webhook: reads on, posts what concerns it, and remembers how far it came.
 
 use super::document::{DOCUMENT, Notification};
-use super::send::{Place, Sender};
+use super::send::{Sender, WebhookUrl};
 use super::{State, Webhook, Webhooks, cursor, record};
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -61,13 +61,13 @@ impl Pump {
         region: String,
     ) -> Result<Self, String> {
         let context = objects.context().read_only().clone();
-        let place = Place::parse(&webhook.url)?;
+        let url = WebhookUrl::parse(&webhook.url)?;
         Ok(Self {
             webhooks,
             region,
             tenant: context.tenant.clone(),
             remembered: context.clock.instant(),
-            sender: Sender::new(place, webhook.ca, webhook.secret, webhook.allow_private, context),
+            sender: Sender::new(url, webhook.ca, webhook.secret, webhook.allow_private, context),
             name: webhook.name,
             known: (u64::MAX, HashMap::new()),
             floors: Floors::new(),

@@ -1,7 +1,6 @@
-//! TLS to a webhook: its certificate is checked against the system's authorities, or those that it names.
+//! Client TLS. Certificate verification cannot be disabled.
 //!
-//! The files are read for each connection, so that authorities which were renewed need no restart. A webhook
-//! whose certificate is not good is not spoken to; there is no way to turn that off.
+//! The CA file is read for each connection, so renewing it needs no restart.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -9,7 +8,7 @@ use rustls::{ClientConfig, RootCertStore};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_gateway::blocking;
+use stead_runtime::blocking;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
