@@ -20,7 +20,7 @@ fields! { stead_gateway::ListenOptions:
 methods! { stead_gateway::ListenOptions: new }
 methods! { stead_gateway::Listener: address bind unix }
 methods! { stead_gateway::Metrics:
-    answered appended connections lifecycle new peer_block power received refused render sent set_mesh
+    answered appended connections lifecycle new peer_block power received refused sent set_mesh
     set_probe totals webhook_at webhook_delivered webhook_retried
 }
 items! { stead_gateway::ObjectError:
@@ -32,12 +32,12 @@ items! { stead_gateway::ObjectError:
     Behind Rebuilding State LogDamaged Diverged File Damaged Ipfs Internal
 }
 methods! { stead_gateway::ObjectError: code }
+methods! { stead_gateway::Objects: export fenced new publish published_at unpin unpublish }
 methods! { stead_gateway::Objects:
     abort_upload complete_upload configure_bucket configure_lock context copy copy_listed copy_part copy_with
-    create_bucket create_bucket_with create_key delete delete_bucket delete_many expire export fenced grant
-    grant_bucket hold new publish published_at put_policy reader retain revoke_key set_config set_keep
-    set_ownership set_public_access_block set_quorum set_versioning start_upload start_upload_listed tag unpin
-    unpublish
+    create_bucket create_bucket_with create_key delete delete_bucket delete_many expire grant grant_bucket
+    hold put_policy reader retain revoke_key set_config set_keep set_ownership set_public_access_block
+    set_quorum set_versioning start_upload start_upload_listed tag
 }
 fields! { stead_gateway::Peer: remote }
 methods! { stead_gateway::Peer: is_local }
@@ -189,7 +189,7 @@ fields! { stead_gateway::locks::Fence: name token }
 methods! { stead_gateway::locks::Fence: parse }
 methods! { stead_gateway::locks::LeaseKeeper: left new run }
 fields! { stead_gateway::locks::LockRequest: name owner request ttl_s wait }
-methods! { stead_gateway::locks::LockService: acquire break_lock held lock new release renew }
+methods! { stead_gateway::locks::LockService: acquire break_lock held lock release renew }
 
 items! { stead_gateway::metrics:
     Answered CONTENT_TYPE Latency Metrics Peer PowerRound Probe Process Totals UpsFigures process
@@ -297,3 +297,8 @@ methods! { stead_gateway::sigv4::SigningKeys: new }
 items! { stead_gateway::tokens: TokenError holder issue }
 items! { stead_gateway::tokens::TokenError: Forged Expired Key Scope }
 methods! { stead_gateway::tokens::TokenError: code }
+
+// Generic methods that must accept their released argument types.
+const _: fn(&stead_gateway::Metrics, &stead_gateway::ReadContext) -> String = stead_gateway::Metrics::render;
+const _: fn(stead_gateway::Objects) -> stead_gateway::locks::LockService =
+    stead_gateway::locks::LockService::new;
