@@ -10,9 +10,8 @@ mod data;
 mod disk;
 mod drill;
 mod guide;
-mod ipfs;
-mod lock;
 mod log;
+mod module;
 mod plan;
 mod upkeep;
 
@@ -24,9 +23,8 @@ pub use data::{AtArg, BucketCommand, Cat, Cp, Ls, Rm};
 pub use disk::DiskCommand;
 pub use drill::Drill;
 pub use guide::Guide;
-pub use ipfs::IpfsCommand;
-pub use lock::{LockCommand, LockHow, LockRun};
 pub use log::{History, LogCommand, LogShow, LogSubcommand, LogVerify, Why};
+pub use module::ModuleCommand;
 pub use plan::{
     PlanApply, PlanCheck, PlanCommand, PlanDesign, PlanDiff, PlanDraw, PlanExport, PlanImport, PlanInit,
     PlanLose, PlanParts, PlanPicture, PlanReport, PlanTheme, PlanWhatIf,
@@ -117,18 +115,6 @@ pub enum Command {
         after_help = "Examples:\n  stead key create backup\n  stead key list"
     )]
     Key(KeyCommand),
-    /// Locks for programs, held by a lease
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  stead lock run backup -- restic backup /home\n  stead lock list"
-    )]
-    Lock(LockCommand),
-    /// Make buckets public to IPFS and back
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  stead ipfs publish photos\n  stead ipfs ls"
-    )]
-    Ipfs(IpfsCommand),
     /// Print a ticket, with which another machine joins this cluster
     #[command(
         after_help = "Example:\n  stead ticket\n\nThe ticket lets nobody in by itself: the new node shows a code, which `stead\napprove CODE` lets in."
@@ -174,6 +160,12 @@ pub enum Command {
         after_help = "Examples:\n  stead config show\n  stead config set gc.retention_days 7"
     )]
     Config(ConfigCommand),
+    /// List, enable and disable optional services
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  stead module list\n  stead module enable bitswap"
+    )]
+    Module(ModuleCommand),
     /// The disks that a node keeps blocks on
     #[command(
         subcommand,

@@ -20,11 +20,10 @@ mod facts;
 mod guide;
 mod history;
 mod input;
-mod ipfs;
 mod key;
-mod lock;
 mod log;
 mod ls;
+mod module;
 mod plan;
 mod reclaim;
 mod recover;
@@ -67,8 +66,6 @@ pub async fn run(modules: &Registry, global: &Global, matches: &ArgMatches) -> R
         Command::History(args) => history::history(global, &args).await,
         Command::Why(args) => history::why(global, &args).await,
         Command::Key(command) => key::run(global, command).await,
-        Command::Lock(command) => lock::run(global, command).await,
-        Command::Ipfs(command) => ipfs::run(global, command).await,
         Command::Ticket => cluster::ticket(global).await,
         Command::Approve(args) => cluster::approve(global, &args).await,
         Command::Leave { force } => cluster::leave(global, force).await,
@@ -83,6 +80,7 @@ pub async fn run(modules: &Registry, global: &Global, matches: &ArgMatches) -> R
         Command::Doctor => doctor::run(global).await,
         Command::Console => console::run(global).await,
         Command::Config(command) => config::run(global, command).await,
+        Command::Module(command) => module::run(global, command).await,
         Command::Disk(command) => disk::disk(global, command).await,
         Command::Bench(BenchCommand::Host(args)) => bench::host(global, &args).await,
         Command::Guide(args) => guide::run(global, &args).await,

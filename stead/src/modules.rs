@@ -1,8 +1,5 @@
 //! The modules of the `stead` program.
 
-mod ipfs;
-mod locks;
-
 use std::path::Path;
 use stead_module::{Failure, Registry};
 use stead_node::{Builder, Node};
@@ -16,8 +13,9 @@ pub fn registry() -> Result<Registry, Failure> {
 pub fn node(data: &Path) -> Builder {
     Node::builder(data)
         .module(stead_module_power::PowerModule)
-        .module(locks::LocksModule)
-        .module(ipfs::IpfsModule)
+        .module(stead_locks::LocksModule)
+        .module(stead_ipfs::IpfsModule)
+        .module(stead_gateway_ipfs::IpfsGatewayModule)
         .module(stead_gateway_bitswap::BitswapModule)
         .module(stead_gateway_s3::S3Module)
         .module(stead_planner::PlannerModule)

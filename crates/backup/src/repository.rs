@@ -7,7 +7,7 @@ use std::fs::{self, File, Permissions, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use stead_block::{Block, LocalOptions, LocalStore};
+use stead_block::{Block, BlockStore, LocalOptions};
 use stead_event::Cid;
 use stead_runtime::{Space, total_bytes};
 
@@ -25,7 +25,7 @@ const MAX_RESERVE_BYTES: u64 = 64 << 20;
 /// An open backup directory. Readers share it; a writer excludes all other processes.
 pub struct Repository {
     pub(crate) path: PathBuf,
-    pub(crate) store: LocalStore,
+    pub(crate) store: BlockStore,
     /// The locked format file.
     marker: File,
 }
@@ -117,7 +117,7 @@ impl Repository {
         );
         Ok(Self {
             path: path.to_owned(),
-            store: LocalStore::open(&path.join("packs"), &path.join("index"), options, space)?,
+            store: BlockStore::open(&path.join("packs"), &path.join("index"), options, space)?,
             marker: lock,
         })
     }

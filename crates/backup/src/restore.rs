@@ -3,7 +3,7 @@
 use crate::walk::{Copier, probe, read, walk};
 use crate::{Missing, Progress, Repository, Result, Snapshot, Totals};
 use std::path::Path;
-use stead_block::LocalStore;
+use stead_block::BlockStore;
 use stead_event::Cid;
 use stead_log::{LogPoint, SegmentOptions, SegmentWriter};
 
@@ -27,7 +27,7 @@ impl Repository {
     pub fn restore_blocks(
         &self,
         snapshot: &Snapshot,
-        target: &LocalStore,
+        target: &BlockStore,
         progress: Progress,
     ) -> Result<(Totals, Missing)> {
         let mut copier = Copier {

@@ -4,7 +4,7 @@ use crate::{Result, Root};
 use bytes::Bytes;
 use serde::Serialize;
 use std::collections::{BTreeSet, HashSet};
-use stead_block::{Block, BlockError, LocalStore, ipld};
+use stead_block::{Block, BlockError, BlockStore, ipld};
 use stead_event::{Cid, cids};
 
 /// Blocks requested at a time, which bounds memory.
@@ -83,7 +83,7 @@ pub(crate) fn is_leaf(cid: &Cid) -> bool {
 }
 
 /// Reads a block and checks its hash. Returns `None` if it is missing or damaged.
-pub(crate) fn read(store: &LocalStore, cid: &Cid) -> Result<Option<Bytes>> {
+pub(crate) fn read(store: &BlockStore, cid: &Cid) -> Result<Option<Bytes>> {
     let mut read = store.read_here(cid);
     if matches!(read, Err(BlockError::IndexRebuilding)) {
         // A flush waits for the rebuild.
@@ -98,7 +98,7 @@ pub(crate) fn read(store: &LocalStore, cid: &Cid) -> Result<Option<Bytes>> {
 }
 
 /// Like [`read`], but trusts the index for leaves and returns empty bytes for them.
-pub(crate) fn probe(store: &LocalStore, cid: &Cid) -> Result<Option<Bytes>> {
+pub(crate) fn probe(store: &BlockStore, cid: &Cid) -> Result<Option<Bytes>> {
     if is_leaf(cid) && store.contains(cid) {
         return Ok(Some(Bytes::new()));
     }
@@ -107,9 +107,9 @@ pub(crate) fn probe(store: &LocalStore, cid: &Cid) -> Result<Option<Bytes>> {
 
 /// Copies blocks into a store that lacks them. The caller syncs the store.
 pub(crate) struct Copier<'a> {
-    pub target: &'a LocalStore,
+    pub target: &'a BlockStore,
     /// [`read`] or [`probe`].
-    pub lookup: fn(&LocalStore, &Cid) -> Result<Option<Bytes>>,
+    pub lookup: fn(&BlockStore, &Cid) -> Result<Option<Bytes>>,
     pub copied: Totals,
     pub progress: crate::Progress<'a>,
 }

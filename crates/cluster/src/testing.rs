@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
-use stead_block::{LocalOptions, LocalStore};
+use stead_block::{BlockStore, LocalOptions};
 use stead_event::{Body, EventId, NodeId, Principal, Tenant, Timestamp, body, cids};
 use stead_log::{Append, Appended, Committed, Draft, Expect, Machine, MachineError, Marker};
 use stead_log::{Outcome, Precondition, Rejection, Tail};
@@ -200,7 +200,7 @@ pub fn options_of_several(dir: &Path, member: bool) -> ClusterOptions {
         ..LocalOptions::default()
     };
     let (packs, state) = (dir.join("blocks"), dir.join("state"));
-    let store = LocalStore::open(&packs, &state, local, alone.space.clone()).expect("opens");
+    let store = BlockStore::open(&packs, &state, local, alone.space.clone()).expect("opens");
     let together = PeerOptions {
         secret: [1; 32],
         listen: "127.0.0.1:0".parse().expect("an address"),

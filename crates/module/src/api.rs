@@ -19,6 +19,7 @@
 //! let manifest = Manifest::new("queue", "A job queue").routes([route]);
 //! ```
 
+mod authorizer;
 pub mod body;
 mod context;
 mod endpoint;
@@ -31,6 +32,7 @@ pub mod queries;
 pub mod steps;
 mod table;
 
+pub use authorizer::{Authorizer, ReadCheck};
 pub use axum::body::Body;
 pub use axum::extract::{Path, Query, State};
 pub use axum::response::{IntoResponse, Response};

@@ -1,6 +1,6 @@
 //! Administration of an embedded node, without HTTP. These methods act with the rights of the node's owner.
 
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use crate::{Node, collect, doctor, removal, scrub};
 use std::sync::Arc;
 use stead_auth::{Caller, Identity};
@@ -77,7 +77,7 @@ impl Node {
     }
 
     /// Waits until this node has applied every acknowledged write.
-    async fn up_to_date(&self) -> Result<&NodeOperations, ApiError> {
+    async fn up_to_date(&self) -> Result<&NodeState, ApiError> {
         self.context().caught_up().await?;
         Ok(&self.state)
     }

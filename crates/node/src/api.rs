@@ -5,7 +5,7 @@ mod config;
 mod log;
 mod maintenance;
 
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use crate::{members, overview};
 use async_trait::async_trait;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use stead_event::{Position, Tenant};
 use stead_module::api::{ApiContext, ApiError, Endpoint, NodeInfo, State, StatusCode, wire};
 use stead_module::codes;
 
-type Route = Endpoint<Arc<NodeOperations>>;
+type Route = Endpoint<Arc<NodeState>>;
 /// The handler argument that gives access to the node.
-type NodeRef = State<Arc<NodeOperations>>;
+type NodeRef = State<Arc<NodeState>>;
 
 /// The context in which all API handlers of this node run.
-pub(crate) fn context(node: Arc<NodeOperations>) -> ApiContext {
+pub(crate) fn context(node: Arc<NodeState>) -> ApiContext {
     let write = node.running.as_ref().map(|running| running.write.clone());
     ApiContext::new(
         node.data.clone(),
@@ -30,7 +30,7 @@ pub(crate) fn context(node: Arc<NodeOperations>) -> ApiContext {
 }
 
 #[async_trait]
-impl NodeInfo for NodeOperations {
+impl NodeInfo for NodeState {
     fn routes(self: Arc<Self>) -> Vec<Endpoint> {
         let groups = [
             cluster::routes(),

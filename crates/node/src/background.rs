@@ -2,15 +2,15 @@
 //!
 //! Never: stops the node; what fails is logged and tried again at its next time.
 
-use super::operations::NodeOperations;
+use super::state::NodeState;
 use super::{Ambient, ballast, collect, scrub, seal};
 use crate::config::{Live, follow};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_cluster::{Facts, RaftLog};
-use stead_gateway::WriteContext;
-use stead_gateway::objects::{Objects, Restriping};
+use stead_objects::WriteContext;
+use stead_objects::{Objects, Restriping};
 use stead_runtime::{Adjustable, TaskKind};
 
 /// How often it is looked whether a segment can be sealed.
@@ -22,7 +22,7 @@ const SEAL_FIRST: Duration = Duration::from_secs(2);
 const BALLAST_EVERY: Duration = Duration::from_secs(60);
 
 /// Starts it all.
-pub(super) fn spawn(ambient: &Ambient, operations: Arc<NodeOperations>) {
+pub(super) fn spawn(ambient: &Ambient, operations: Arc<NodeState>) {
     let sealing = operations.clone();
     every(ambient, "seal", (SEAL_FIRST, SEAL_EVERY), move || {
         let operations = sealing.clone();

@@ -2,7 +2,7 @@
 // Backup errors carry a CID, which makes them large.
 #![allow(clippy::result_large_err)]
 
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use crate::{Node, key_files, last_backup, module_state, restore};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -51,11 +51,7 @@ impl Node {
     }
 }
 
-fn create(
-    node: &NodeOperations,
-    repository: &Repository,
-    source: &mut LocalSource,
-) -> Result<Created, Failure> {
+fn create(node: &NodeState, repository: &Repository, source: &mut LocalSource) -> Result<Created, Failure> {
     // A lagging node would otherwise appear older than the previous snapshot.
     source.catch_up()?;
     key_files::check_shared(node)?;

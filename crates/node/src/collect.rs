@@ -9,7 +9,7 @@ mod pause;
 pub(super) use once::run;
 
 use super::due::{after, share, until};
-use super::operations::NodeOperations;
+use super::state::NodeState;
 use crate::directory::write_private;
 use pause::{Clocks, Pause, settle};
 use serde::{Deserialize, Serialize};
@@ -42,7 +42,7 @@ impl Kept {
         kept.unwrap_or(Self { since: now })
     }
 
-    async fn save(self, node: &NodeOperations) {
+    async fn save(self, node: &NodeState) {
         let data = node.data.clone();
         let saved: io::Result<()> =
             blocking(move || write_private(&data.join(FILE), &serde_json::to_vec(&self)?)).await;
@@ -58,11 +58,11 @@ pub(super) fn last_run(data: &Path) -> Timestamp {
 }
 
 /// How long it is between two collections.
-fn period(node: &NodeOperations) -> Duration {
+fn period(node: &NodeState) -> Duration {
     Duration::from_secs(node.live.now().gc.every_hours * 3600)
 }
 
-fn clocks(node: &NodeOperations) -> Clocks {
+fn clocks(node: &NodeState) -> Clocks {
     Clocks {
         up: node.uptime(),
         slept: node.read.clock.slept(),
@@ -71,7 +71,7 @@ fn clocks(node: &NodeOperations) -> Clocks {
 
 /// Collects as often as the settings say, and soon after another node has pruned history: what that one deletes should not
 /// lie about on the others, which may even send each other copies of it.
-pub(super) async fn by_itself(node: &NodeOperations) {
+pub(super) async fn by_itself(node: &NodeState) {
     let share = share(&node.read.node);
     let mut kept = Kept::load(&node.data, node.read.now());
     // The time before the first collection counts from the first start on.
@@ -119,7 +119,7 @@ pub(super) async fn by_itself(node: &NodeOperations) {
 }
 
 /// Up to when history is pruned, by whichever node.
-async fn pruned(node: &NodeOperations) -> Option<Timestamp> {
+async fn pruned(node: &NodeState) -> Option<Timestamp> {
     let views = node.read.views.clone();
     blocking(move || views.names()?.pruned_before())
         .await
@@ -135,7 +135,7 @@ fn is_further(now: Option<Timestamp>, seen: Option<Timestamp>, period: Duration)
     }
 }
 
-async fn collect(node: &NodeOperations) -> Result<(), ApiError> {
+async fn collect(node: &NodeState) -> Result<(), ApiError> {
     let done = run(node, wire::Collect::default()).await?;
     tracing::info!(
         deleted = done.deleted,

@@ -78,6 +78,6 @@ pub(super) async fn empty(
             let refused = ApiError::new(StatusCode::NOT_FOUND, codes::SETTINGS, error.to_string());
             Err(refused.next(next))
         }
-        Err(error) => Err(stead_gateway::ObjectError::from(error).into()),
+        Err(error) => Err(stead_objects::ObjectError::from(error).into()),
     }
 }

@@ -3,7 +3,7 @@
 use super::health;
 use super::key_files;
 use super::members::voting;
-use super::operations::NodeOperations;
+use super::state::NodeState;
 use rustix::process::{Resource, getrlimit};
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ const FILES: u64 = 4096;
 pub(super) use stead_module::health::{fail, ok, warn};
 
 /// The health checks with fresh findings, plus advisory checks that do not affect health.
-pub(super) async fn examine(node: &NodeOperations) -> Doctor {
+pub(super) async fn examine(node: &NodeState) -> Doctor {
     let mut checks = vec![directory(node), files()];
     checks.extend(logs(node).await);
     // The `blocks` check reports a failure of the reference check.
@@ -35,7 +35,7 @@ pub(super) async fn examine(node: &NodeOperations) -> Doctor {
     Doctor { health, checks }
 }
 
-fn directory(node: &NodeOperations) -> Check {
+fn directory(node: &NodeState) -> Check {
     let path = node.data.display();
     match std::fs::metadata(&node.data) {
         Ok(meta) if meta.mode() & 0o077 != 0 => warn(
@@ -57,7 +57,7 @@ fn directory(node: &NodeOperations) -> Check {
     }
 }
 
-pub(super) fn private_files(node: &NodeOperations) -> Check {
+pub(super) fn private_files(node: &NodeState) -> Check {
     if let Err(failure) = key_files::check_shared(node).and_then(|()| key_files::check_identity(node)) {
         return fail("keys", failure.message, failure.next);
     }
@@ -96,14 +96,14 @@ pub(super) fn private_files(node: &NodeOperations) -> Check {
     )
 }
 
-pub(super) fn settings(node: &NodeOperations) -> Check {
+pub(super) fn settings(node: &NodeState) -> Check {
     match node.live.schema().read_file(&node.data) {
         Ok(_) => ok("settings", "stead.toml is valid or not there"),
         Err(failure) => fail("settings", failure.message, failure.next),
     }
 }
 
-pub(super) fn space(node: &NodeOperations) -> Check {
+pub(super) fn space(node: &NodeState) -> Check {
     let reserve = super::opening::reserve(&node.data, node.live.begun());
     let next = "free space on the disk; `stead gc --free-now` permanently drops deleted and overwritten data";
     match free_bytes(&node.data) {
@@ -145,7 +145,7 @@ pub(super) fn files() -> Check {
     }
 }
 
-async fn logs(node: &NodeOperations) -> Vec<Check> {
+async fn logs(node: &NodeState) -> Vec<Check> {
     let mut checks = Vec::new();
     for tenant in node.read.views.tenants() {
         let name = format!("log of {tenant}");
@@ -161,7 +161,7 @@ async fn logs(node: &NodeOperations) -> Vec<Check> {
     checks
 }
 
-pub(super) fn views(node: &NodeOperations) -> Check {
+pub(super) fn views(node: &NodeState) -> Check {
     let folded = node.read.views.position(&node.read.tenant);
     let head = node.read.tail.head(&node.read.tenant).seq;
     let next = "run `stead view rebuild`";
@@ -176,7 +176,7 @@ pub(super) fn views(node: &NodeOperations) -> Check {
     }
 }
 
-fn sealed(node: &NodeOperations, references: &ReferenceReport) -> Check {
+fn sealed(node: &NodeState, references: &ReferenceReport) -> Check {
     let count = super::overview::upkeep(node).sealed_segments;
     if count == 0 || references.is_ok() && references.skipped == 0 {
         return ok(
@@ -198,7 +198,7 @@ fn sealed(node: &NodeOperations, references: &ReferenceReport) -> Check {
 }
 
 /// Whether enough voters answer, which is asked for: who led last, and who followed, go on saying so without the others.
-async fn consensus(node: &NodeOperations) -> Check {
+async fn consensus(node: &NodeState) -> Check {
     let Some(running) = &node.running else {
         return raft(node);
     };
@@ -214,7 +214,7 @@ async fn consensus(node: &NodeOperations) -> Check {
 }
 
 /// The consensus check with a timeout.
-pub(super) async fn consensus_within(node: &NodeOperations, timeout: Duration) -> Check {
+pub(super) async fn consensus_within(node: &NodeState, timeout: Duration) -> Check {
     let found = tokio::time::timeout(timeout, consensus(node)).await;
     found.unwrap_or_else(|_| {
         let message = format!("no quorum confirmed within {timeout:?}");
@@ -227,7 +227,7 @@ pub(super) async fn consensus_within(node: &NodeOperations, timeout: Duration) -
 }
 
 /// What this node knows of consensus without asking anybody.
-fn raft(node: &NodeOperations) -> Check {
+fn raft(node: &NodeState) -> Check {
     let Some(running) = &node.running else {
         return ok("consensus", "no node runs; the directory was looked at by itself");
     };

@@ -11,8 +11,8 @@ use stead_block::unixfs::{DagBuilder, LEAF_BYTES, Leaves};
 use stead_block::{Block, BlockStore};
 use stead_event::Cid;
 use stead_event::body::LogSealed;
-use stead_gateway::ReadContext;
 use stead_log::sealed_file;
+use stead_objects::ReadContext;
 
 type Why = Box<dyn std::error::Error + Send + Sync>;
 

@@ -16,7 +16,7 @@ pub(super) use findings::Findings;
 pub(super) use monitor::spawn;
 pub(super) use references::check as check_references;
 
-use super::operations::NodeOperations;
+use super::state::NodeState;
 use super::{doctor, last_backup, overview, quarantine, wal};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use stead_client::wire::{Check, Verdict, Warning};
 use stead_module::codes::{self, Code};
 
 /// A local check. It runs every few seconds and on stopped directories, so it must be cheap and must not use the network.
-type CheckFn = fn(&NodeOperations) -> Check;
+type CheckFn = fn(&NodeState) -> Check;
 
 /// The local checks, each with the error code of its warning. To add a check, add a line.
 const CHECKS: &[(Code, CheckFn)] = &[
@@ -66,7 +66,7 @@ impl Report {
         self.0.into_iter().map(|(_, check)| check)
     }
 
-    fn update_metrics(&self, node: &NodeOperations) {
+    fn update_metrics(&self, node: &NodeState) {
         let mut levels = BTreeMap::<String, u64>::new();
         for (_, check) in &self.0 {
             let level = levels.entry(check.name.clone()).or_default();
@@ -85,12 +85,12 @@ impl Report {
 }
 
 /// Runs all checks and updates the metrics.
-pub(super) async fn evaluate(node: &NodeOperations) -> Report {
+pub(super) async fn evaluate(node: &NodeState) -> Report {
     evaluate_within(node, QUORUM_TIMEOUT).await
 }
 
 /// [`evaluate`] with another timeout for the quorum check.
-pub(super) async fn evaluate_within(node: &NodeOperations, quorum_timeout: Duration) -> Report {
+pub(super) async fn evaluate_within(node: &NodeState, quorum_timeout: Duration) -> Report {
     let first_check = tokio::time::timeout(FIRST_CHECK_TIMEOUT, references::first_check(node));
     // After a timeout, the `blocks` check reports that the references are unverified.
     let (_, consensus, cluster) = tokio::join!(
@@ -105,7 +105,7 @@ pub(super) async fn evaluate_within(node: &NodeOperations, quorum_timeout: Durat
     report
 }
 
-fn local_checks(node: &NodeOperations) -> Vec<(Code, Check)> {
+fn local_checks(node: &NodeState) -> Vec<(Code, Check)> {
     let mut checks: Vec<_> = CHECKS.iter().map(|(code, check)| (*code, check(node))).collect();
     checks.extend(storage::packs(node).map(|check| (codes::BLOCK_DAMAGED, check)));
     checks.extend(storage::redundancy(node).map(|check| (codes::REDUCED_REDUNDANCY, check)));

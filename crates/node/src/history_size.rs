@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use stead_gateway::ReadContext;
+use stead_objects::ReadContext;
 use stead_runtime::blocking;
 use stead_view::ViewError;
 

@@ -1,15 +1,15 @@
 //! Checks that the key files on disk would still work after a restart or a restore.
 
-use super::operations::NodeOperations;
+use super::state::NodeState;
 use crate::directory::{NODE_KEY, SECRET_KEY, node_id, read_root};
 use ed25519_dalek::SigningKey;
-use stead_gateway::SecretBox;
-use stead_gateway::identity::CredentialError;
+use stead_auth::SecretBox;
+use stead_auth::identity::CredentialError;
 use stead_module::Failure;
 use stead_module::codes;
 
 /// Checks `secret.key` and `root.json`, which all members share.
-pub(super) fn check_shared(node: &NodeOperations) -> Result<(), Failure> {
+pub(super) fn check_shared(node: &NodeState) -> Result<(), Failure> {
     let next = "copy the file from another member or from a restored backup; if there is none, export \
                 encrypted objects with `stead cp` before you stop the node";
     let root = read_root(&node.data).map_err(|failure| failure.next(next))?;
@@ -25,7 +25,7 @@ pub(super) fn check_shared(node: &NodeOperations) -> Result<(), Failure> {
 }
 
 /// Checks `node.key`.
-pub(super) fn check_identity(node: &NodeOperations) -> Result<(), Failure> {
+pub(super) fn check_identity(node: &NodeState) -> Result<(), Failure> {
     if read(node, NODE_KEY).is_some_and(|key| node_id(&SigningKey::from_bytes(&key)) == node.read.node) {
         return Ok(());
     }
@@ -33,12 +33,12 @@ pub(super) fn check_identity(node: &NodeOperations) -> Result<(), Failure> {
         .next("put the original file back; otherwise run `stead backup create` now, then replace or restore the node"))
 }
 
-fn read(node: &NodeOperations, name: &str) -> Option<[u8; 32]> {
+fn read(node: &NodeState, name: &str) -> Option<[u8; 32]> {
     let text = std::fs::read_to_string(node.data.join(name)).ok()?;
     hex::decode(text.trim()).ok()?.try_into().ok()
 }
 
-fn mismatch(node: &NodeOperations, name: &str) -> Failure {
+fn mismatch(node: &NodeState, name: &str) -> Failure {
     let path = node.data.join(name);
     Failure::new(
         codes::KEY_FILE,

@@ -1,7 +1,7 @@
 //! Remembers the outcome of backups made through this node, for the health check and the metrics.
 
 use super::doctor;
-use super::operations::NodeOperations;
+use super::state::NodeState;
 use crate::directory::write_private;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -17,11 +17,11 @@ struct Record {
     last_success: Option<Timestamp>,
 }
 
-fn load(node: &NodeOperations) -> Option<Record> {
+fn load(node: &NodeState) -> Option<Record> {
     serde_json::from_slice(&std::fs::read(node.data.join(FILE)).ok()?).ok()
 }
 
-pub(super) fn record(node: &NodeOperations, last: LastBackup) -> io::Result<()> {
+pub(super) fn record(node: &NodeState, last: LastBackup) -> io::Result<()> {
     let last_success = last
         .complete
         .then_some(last.at)
@@ -33,7 +33,7 @@ pub(super) fn record(node: &NodeOperations, last: LastBackup) -> io::Result<()> 
 }
 
 /// Also updates the metric.
-pub(super) fn check(node: &NodeOperations) -> Check {
+pub(super) fn check(node: &NodeState) -> Check {
     let Some(Record { last, last_success }) = load(node) else {
         return doctor::ok("backup", "none recorded on this node; see `stead backup --help`");
     };

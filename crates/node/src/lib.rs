@@ -35,7 +35,6 @@ mod name;
 mod node;
 pub mod offline;
 mod opening;
-pub mod operations;
 mod overview;
 mod probe;
 mod quarantine;
@@ -50,6 +49,7 @@ mod seal;
 pub mod settings;
 mod shutdown;
 mod startup;
+mod state;
 mod wal;
 mod wants;
 
@@ -63,6 +63,10 @@ pub use stead_module::Failure;
 pub use stead_module::selector;
 
 use ambient::Ambient;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/library.md")]
+struct LibraryGuide;
 
 /// The owner of the node's own entries in the module registry.
 const CORE: &str = "core";

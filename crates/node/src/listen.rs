@@ -3,8 +3,8 @@
 use crate::config::{Listening, Live};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use stead_gateway::Listener;
 use stead_module::{Failure, Manifest, codes};
+use stead_net::Listener;
 
 /// The name of the listener for other members.
 pub(crate) const MESH: &str = "mesh";

@@ -11,7 +11,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use stead_block::LocalStore;
+use stead_block::BlockStore;
 use stead_client::wire;
 use stead_cluster::{
     ClusterError, CopyProgress, Door, FOUNDER, Facts, JoinOptions, Joined, NodeStatus, RaftLog, Relay, Start,
@@ -143,7 +143,7 @@ pub(super) fn facts(data: &Path, live: &Live, registry: &Registry, name: &str) -
     let settings = live.begun();
     let capacity = match settings.storage.capacity_gib {
         // In whole GiB, so that it stays the same.
-        0 => LocalStore::capacity(&data.join("blocks"), &settings.storage.blocks) >> 30 << 30,
+        0 => BlockStore::capacity(&data.join("blocks"), &settings.storage.blocks) >> 30 << 30,
         gib => gib << 30,
     };
     Facts {

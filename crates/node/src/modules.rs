@@ -9,10 +9,10 @@ use crate::{CORE, CORE_DRAIN};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_gateway::Listener;
 use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check};
 use stead_module::{Core, Failure, Host, Module, Registry};
+use stead_net::Listener;
 use stead_runtime::TaskKind;
 use tokio::sync::Mutex;
 
@@ -179,6 +179,7 @@ impl Slot {
             tracing::warn!(module = host.name(), "the module's stop timed out");
         }
         host.tasks().drain(TaskKind::Background, CORE_DRAIN).await;
+        host.context().metrics.unregister(host.name());
         host.registry().remove(host.name());
         self.host = None;
     }

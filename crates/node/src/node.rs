@@ -1,19 +1,19 @@
 //! The handle of a running node.
 
-use crate::operations::NodeOperations;
 use crate::shutdown::Guard;
+use crate::state::NodeState;
 use crate::{Builder, Root};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use stead_gateway::WriteContext;
 use stead_module::{Core, Failure};
+use stead_objects::WriteContext;
 
 /// A running node. Call [`Self::stop`] to shut it down; dropping it starts the shutdown in the background.
 pub struct Node {
     pub(crate) core: Arc<Core>,
-    pub(crate) state: Arc<NodeOperations>,
+    pub(crate) state: Arc<NodeState>,
     pub(crate) root: Root,
     pub(crate) guard: Guard,
 }

@@ -6,19 +6,21 @@
 //! or damaged it is folded or built in memory. Only `view rebuild` writes, because that is what it is for.
 
 use super::Ambient;
-use super::operations::NodeOperations;
+use super::state::NodeState;
 use crate::config::Live;
 use crate::directory::{Directory, binding, node_id};
 use crate::settings::Settings;
 use std::path::Path;
 use std::sync::Arc;
-use stead_block::LocalStore;
-use stead_gateway::context::{Limits, Parts};
-use stead_gateway::{Metrics, ReadContext, SecretBox};
+use stead_auth::SecretBox;
+use stead_block::BlockStore;
 use stead_log::Tail;
+use stead_metrics::Metrics;
 use stead_module::Failure;
 use stead_module::api::ApiContext;
 use stead_module::codes;
+use stead_objects::ReadContext;
+use stead_objects::context::{Limits, Parts};
 use stead_runtime::blocking;
 use stead_view::Views;
 
@@ -28,7 +30,7 @@ pub(super) async fn parts(
     settings: &Settings,
     ambient: &Ambient,
     registry: &stead_module::Registry,
-) -> Result<(LocalStore, Views, Tail), Failure> {
+) -> Result<(BlockStore, Views, Tail), Failure> {
     binding::check(data, &settings.storage.blocks)?;
     let store = super::opening::open_store(data, settings, ambient, true).await?;
     let (at, cache) = (data.to_owned(), settings.storage.cache_mib << 20);
@@ -63,8 +65,7 @@ pub async fn open(directory: Directory, registry: stead_module::Registry) -> Res
         secrets,
         limits: Limits::default(),
     });
-    let operations = Arc::new(
-        NodeOperations::new(&data, &ambient, read, live.clone(), registry, None).holding(directory, key),
-    );
+    let operations =
+        Arc::new(NodeState::new(&data, &ambient, read, live.clone(), registry, None).holding(directory, key));
     Ok(crate::api::context(operations))
 }

@@ -6,7 +6,7 @@ use super::Ambient;
 use crate::settings::Settings;
 use std::path::Path;
 use std::sync::Arc;
-use stead_block::{BlockError, LocalOptions, LocalStore};
+use stead_block::{BlockError, BlockStore, LocalOptions};
 use stead_cluster::{ClusterError, ClusterOptions, RaftLog, Together};
 use stead_log::SegmentError;
 use stead_module::failure::{self, Failure};
@@ -27,7 +27,7 @@ pub(super) async fn open_store(
     settings: &Settings,
     ambient: &Ambient,
     read_only: bool,
-) -> Result<LocalStore, Failure> {
+) -> Result<BlockStore, Failure> {
     crate::backend::require_packs(data)?;
     let (packs, state, space) = (data.join("blocks"), data.join("state"), ambient.space.clone());
     let options = LocalOptions {
@@ -37,7 +37,7 @@ pub(super) async fn open_store(
         read_only,
         ..LocalOptions::default()
     };
-    blocking(move || LocalStore::open(&packs, &state, options, space))
+    blocking(move || BlockStore::open(&packs, &state, options, space))
         .await
         .map_err(|e| match e {
             BlockError::Full => full(data),
@@ -54,7 +54,7 @@ pub(super) async fn open_engine(
     settings: &Settings,
     ambient: &Ambient,
     node: &stead_event::NodeId,
-    store: LocalStore,
+    store: BlockStore,
     registry: &Registry,
 ) -> Result<Opened, Failure> {
     let options = EngineOptions {

@@ -2,13 +2,13 @@
 //!
 //! Never: reads anything back; that is `doctor`'s and the scrub's.
 
-use super::operations::NodeOperations;
+use super::state::NodeState;
 use std::sync::{MutexGuard, PoisonError};
 use stead_client::wire;
 use stead_module::codes::Code;
 
 /// Who the node is.
-pub(super) fn facts(node: &NodeOperations) -> wire::NodeFacts {
+pub(super) fn facts(node: &NodeState) -> wire::NodeFacts {
     wire::NodeFacts {
         id: node.read.node.to_string(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
@@ -18,12 +18,12 @@ pub(super) fn facts(node: &NodeOperations) -> wire::NodeFacts {
     }
 }
 
-fn found(node: &NodeOperations) -> MutexGuard<'_, wire::Upkeep> {
+fn found(node: &NodeState) -> MutexGuard<'_, wire::Upkeep> {
     node.found.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Remembers a scrub.
-pub(super) fn scrubbed(node: &NodeOperations, result: &wire::Scrubbed) {
+pub(super) fn scrubbed(node: &NodeState, result: &wire::Scrubbed) {
     found(node).scrub = Some(wire::LastScrub {
         at: node.read.now(),
         result: result.clone(),
@@ -31,7 +31,7 @@ pub(super) fn scrubbed(node: &NodeOperations, result: &wire::Scrubbed) {
 }
 
 /// Remembers a collection.
-pub(super) fn collected(node: &NodeOperations, result: &wire::Collected) {
+pub(super) fn collected(node: &NodeState, result: &wire::Collected) {
     if !result.dry_run {
         found(node).gc = Some(wire::LastCollect {
             at: node.read.now(),
@@ -41,7 +41,7 @@ pub(super) fn collected(node: &NodeOperations, result: &wire::Collected) {
 }
 
 /// What upkeep found last.
-pub(super) fn upkeep(node: &NodeOperations) -> wire::Upkeep {
+pub(super) fn upkeep(node: &NodeState) -> wire::Upkeep {
     let segments = node.read.views.segments();
     let sealed = |tenant: &_| segments.as_ref().ok()?.sealed(tenant).ok();
     let tenants = node.read.views.tenants();

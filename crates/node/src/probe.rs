@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use stead_cluster::{RaftLog, Traffic};
 use stead_event::NodeId;
-use stead_gateway::ReadContext;
+use stead_objects::ReadContext;
 
 pub(super) fn set_probe(read: &ReadContext, raft: &Arc<RaftLog>) {
     let mesh = raft.clone();
@@ -16,7 +16,7 @@ pub(super) fn set_probe(read: &ReadContext, raft: &Arc<RaftLog>) {
             .last_log
             .unwrap_or(0)
             .saturating_sub(status.purged.unwrap_or(0));
-        stead_gateway::metrics::Probe {
+        stead_metrics::Probe {
             fsyncs: status.wal_syncs,
             term: status.term,
             wal_entries: held,
@@ -25,10 +25,10 @@ pub(super) fn set_probe(read: &ReadContext, raft: &Arc<RaftLog>) {
 }
 
 /// A way to another node, as it is counted.
-fn peer((node, name, traffic): (NodeId, String, Option<Traffic>)) -> stead_gateway::metrics::Peer {
+fn peer((node, name, traffic): (NodeId, String, Option<Traffic>)) -> stead_metrics::Peer {
     let connected = traffic.is_some();
     let traffic = traffic.unwrap_or_default();
-    stead_gateway::metrics::Peer {
+    stead_metrics::Peer {
         node: node.0,
         name,
         connected,

@@ -1,7 +1,7 @@
 //! Reports rolled-back and diverged members to the operator, as an exit status and as a health check.
 
 use super::doctor::{fail, ok};
-use super::operations::NodeOperations;
+use super::state::NodeState;
 use std::path::Path;
 use stead_client::wire::Check;
 use stead_cluster::{Quarantine, QuarantineKind};
@@ -32,7 +32,7 @@ pub(super) fn failure(data: &Path, reason: String) -> Failure {
 }
 
 /// Fails if this node or one of its peers is quarantined.
-pub(super) fn check(node: &NodeOperations) -> Check {
+pub(super) fn check(node: &NodeState) -> Check {
     const NAME: &str = "quarantine";
     if let Err(failure) = ensure_absent(&node.data) {
         return fail(NAME, failure.message, failure.next);

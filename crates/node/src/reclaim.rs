@@ -1,6 +1,6 @@
 //! Reclaiming disk space on demand: garbage collection on a full disk, and on all members at once.
 
-use super::operations::NodeOperations;
+use super::state::NodeState;
 use super::{ballast, collect};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ enum Request {
 }
 
 /// Makes working space for a collection, and protects uploads that start from now on.
-pub(super) fn prepare(node: &NodeOperations) -> WriteGuard {
+pub(super) fn prepare(node: &NodeState) -> WriteGuard {
     ballast::give_up(&node.data, &node.read.space);
     node.read.store.protect_writes()
 }
@@ -38,7 +38,7 @@ pub(super) fn compact_percent(options: &wire::Collect) -> u8 {
 }
 
 /// Handles collection requests from peers.
-pub(super) fn serve_peers(node: &Arc<NodeOperations>) {
+pub(super) fn serve_peers(node: &Arc<NodeState>) {
     let shared = node.clone();
     node.registry
         .add_rpc(crate::CORE, move |Request::Collect(options)| {
@@ -52,7 +52,7 @@ pub(super) fn serve_peers(node: &Arc<NodeOperations>) {
 
 /// Collects on every member concurrently, and reports each member's outcome.
 pub(super) async fn on_all_nodes(
-    node: &NodeOperations,
+    node: &NodeState,
     options: wire::Collect,
 ) -> Result<wire::ClusterCollected, ApiError> {
     let raft = &node.running()?.raft;

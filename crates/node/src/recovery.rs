@@ -14,7 +14,7 @@ use crate::directory::{Directory, node_id};
 use report::Tally;
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
-use stead_block::{BlockError, DirectoryState, LocalStore, ipld};
+use stead_block::{BlockError, BlockStore, DirectoryState, ipld};
 use stead_cluster::last_known;
 use stead_event::{Cid, Event, NodeId, Tenant, cids};
 use stead_log::Tail;
@@ -73,7 +73,7 @@ pub async fn losses(
 fn look(
     data: &Path,
     own: &NodeId,
-    (store, views, tail): (&LocalStore, &Views, &Tail),
+    (store, views, tail): (&BlockStore, &Views, &Tail),
     progress: impl FnMut(u64, u64),
 ) -> Result<Losses, Why> {
     let mut ends: BTreeMap<Tenant, Event> = BTreeMap::new();
@@ -100,7 +100,7 @@ fn look(
 /// Looks for versions that cannot be read from what is here. `beside` are blocks that the next start puts in place.
 fn missing(
     names: &Names,
-    store: &LocalStore,
+    store: &BlockStore,
     beside: &HashSet<Cid>,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<Tally, Why> {
@@ -144,7 +144,7 @@ fn missing(
 /// Adds the rows of modules whose blocks are not all on this node. Their sizes are unknown.
 fn add_module_rows(
     names: &Names,
-    store: &LocalStore,
+    store: &BlockStore,
     in_wal: &HashSet<Cid>,
     tally: &mut Tally,
 ) -> Result<(), Why> {
@@ -162,7 +162,7 @@ fn add_module_rows(
     Ok(())
 }
 
-fn has_tree(store: &LocalStore, in_wal: &HashSet<Cid>, root: Cid) -> Result<bool, Why> {
+fn has_tree(store: &BlockStore, in_wal: &HashSet<Cid>, root: Cid) -> Result<bool, Why> {
     let (mut pending, mut expanded) = (vec![root], HashSet::new());
     while let Some(cid) = pending.pop() {
         if (cid.codec() == cids::RAW && store.contains(&cid)) || !expanded.insert(cid) {

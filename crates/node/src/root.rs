@@ -1,13 +1,14 @@
 //! The first events of a node: that it started, and the root access key.
 
 use crate::directory::{Directory, RootCredential};
+use stead_auth::{Caller, Identity};
 use stead_event::body::{NodeStarted, Scope};
 use stead_event::{Body, Principal, Tenant, Via};
-use stead_gateway::objects::{KeyRequest, Objects};
-use stead_gateway::{Caller, Identity, WriteContext};
 use stead_log::{Append, Draft};
 use stead_module::Failure;
 use stead_module::codes;
+use stead_objects::WriteContext;
+use stead_objects::{KeyRequest, Objects};
 
 /// The name that the root access key's user has in the log.
 const NAME: &str = "root";

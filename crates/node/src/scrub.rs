@@ -5,7 +5,7 @@
 
 mod kept;
 
-use super::operations::NodeOperations;
+use super::state::NodeState;
 use super::{Ambient, due, heal, health, overview};
 use crate::settings::Scrub;
 use kept::{Kept, NAMED};
@@ -17,8 +17,8 @@ use std::time::Duration;
 use stead_block::{ScrubOptions, ScrubReport};
 use stead_client::wire;
 use stead_event::{NodeId, Timestamp};
-use stead_gateway::ObjectError;
 use stead_module::api::{ApiError, Progress};
+use stead_objects::ObjectError;
 use stead_runtime::{Tasks, blocking};
 
 /// How often it is looked whether a run is due: the machine may have slept, and its clock been set.
@@ -111,11 +111,11 @@ impl Drop for Halt {
 }
 
 /// Has runs begin by themselves until shutdown.
-pub(super) fn spawn(ambient: &Ambient, node: Arc<NodeOperations>) {
+pub(super) fn spawn(ambient: &Ambient, node: Arc<NodeState>) {
     ambient.until_stopped("scrub", async move { by_itself(&node).await });
 }
 
-async fn by_itself(node: &NodeOperations) {
+async fn by_itself(node: &NodeState) {
     // The time before the first run counts from the first start on.
     node.scrubs.save().await;
     let mut changes = node.live.changes();
@@ -154,7 +154,7 @@ async fn by_itself(node: &NodeOperations) {
 }
 
 /// Begins a run, or goes on with the one that was interrupted: pack by pack, writing down how far it is.
-async fn go_on(node: &NodeOperations, rate: u64) -> Result<wire::Scrubbed, ApiError> {
+async fn go_on(node: &NodeState, rate: u64) -> Result<wire::Scrubbed, ApiError> {
     let (_on, halt) = (node.scrubs.begin(), Halt(Tasks::new()));
     let mut part = node.scrubs.kept().part.clone().unwrap_or_default();
     recover_packs(node, &mut part.found).await;
@@ -180,7 +180,7 @@ async fn go_on(node: &NodeOperations, rate: u64) -> Result<wire::Scrubbed, ApiEr
 
 /// Reads everything at once, for somebody who waits for it.
 pub(super) async fn by_hand(
-    node: &NodeOperations,
+    node: &NodeState,
     bytes_per_second: Option<u64>,
     progress: Progress,
 ) -> Result<wire::Scrubbed, ApiError> {
@@ -205,7 +205,7 @@ pub(super) async fn by_hand(
 }
 
 /// Saves the blocks of packs that were deleted while open. Runs first, because a restart would lose them.
-async fn recover_packs(node: &NodeOperations, found: &mut wire::Scrubbed) {
+async fn recover_packs(node: &NodeState, found: &mut wire::Scrubbed) {
     let Some(packs) = node.read.store.packs().cloned() else {
         return;
     };
@@ -220,7 +220,7 @@ async fn recover_packs(node: &NodeOperations, found: &mut wire::Scrubbed) {
 }
 
 /// Replaces truncated packs and packs with damage outside any block. Returns whether it replaced one.
-async fn rewrite_packs(node: &NodeOperations, found: &mut wire::Scrubbed, nothing_lost: bool) -> bool {
+async fn rewrite_packs(node: &NodeState, found: &mut wire::Scrubbed, nothing_lost: bool) -> bool {
     let Some(packs) = node.read.store.packs().cloned() else {
         return false;
     };
@@ -246,7 +246,7 @@ fn add(found: &mut wire::Scrubbed, report: ScrubReport) {
 }
 
 /// Puts sealed segments in order once every block was read, and remembers what was found.
-async fn finish(node: &NodeOperations, mut found: wire::Scrubbed) -> Result<wire::Scrubbed, ApiError> {
+async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scrubbed, ApiError> {
     let is_whole = node.running.is_some() && found.complete;
     if is_whole {
         let (data, read) = (node.data.clone(), node.read.clone());

@@ -10,11 +10,11 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 use stead_block::unixfs::{DagBuilder, LEAF_BYTES};
-use stead_block::{Block, LocalStore, Pin};
+use stead_block::{Block, BlockStore, Pin};
 use stead_event::body::LogSealed;
 use stead_event::{ChainHead, Cid, Tenant};
-use stead_gateway::WriteContext;
 use stead_log::{Checkpoint, LogError, Precondition, SealCandidate};
+use stead_objects::WriteContext;
 use stead_runtime::blocking;
 
 /// Any of the many reasons for which a segment stays unsealed until the next round.
@@ -94,7 +94,7 @@ pub(super) struct Kept {
 }
 
 /// Stores a file's bytes as a UnixFS file.
-pub(super) fn keep(store: &LocalStore, path: &Path) -> Result<Kept, Why> {
+pub(super) fn keep(store: &BlockStore, path: &Path) -> Result<Kept, Why> {
     let mut file = File::open(path)?;
     let mut builder = DagBuilder::new();
     let mut pins = Vec::new();

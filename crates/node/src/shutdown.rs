@@ -6,7 +6,7 @@ use crate::modules::Supervisor;
 use crate::{Ambient, CORE, CORE_DRAIN, quarantine};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::LocalStore;
+use stead_block::BlockStore;
 use stead_cluster::RaftLog;
 use stead_module::{Failure, Registry, codes};
 use stead_runtime::{TaskKind, blocking};
@@ -19,7 +19,7 @@ pub(crate) struct Resources {
     pub modules: Arc<Supervisor>,
     pub registry: Registry,
     pub raft: Arc<RaftLog>,
-    pub store: LocalStore,
+    pub store: BlockStore,
     pub drain: Duration,
     pub binding: Binding,
     // Last, so that the lock is released after everything else.

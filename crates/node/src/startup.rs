@@ -6,8 +6,8 @@ use crate::directory::{self, Directory, node_id};
 use crate::members::{self, Membership};
 use crate::modules::Supervisor;
 use crate::opening::{open_engine, open_store, start_raft};
-use crate::operations::{NodeOperations, Running};
 use crate::shutdown::{Guard, Resources};
+use crate::state::{NodeState, Running};
 use crate::{Ambient, Builder, CORE, Node, Root};
 use crate::{
     background, ballast, clock, health, machine, module_state, name, probe, quarantine, reach, reclaim, root,
@@ -19,13 +19,16 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_auth::SecretBox;
 use stead_block::BlockStore;
 use stead_cluster::{Door, FOUNDER, Facts, RaftLog, Relay, Ticket, Together};
-use stead_gateway::context::{Limits, Parts};
-use stead_gateway::transfer::Budget;
-use stead_gateway::{Listener, Metrics, ReadContext, SecretBox, WriteContext};
+use stead_metrics::Metrics;
 use stead_module::machine::SleepInhibitor;
 use stead_module::{Core, Failure, Registry, codes};
+use stead_net::Listener;
+use stead_objects::context::{Limits, Parts};
+use stead_objects::transfer::Budget;
+use stead_objects::{ReadContext, WriteContext};
 use stead_runtime::Adjustable;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
@@ -295,7 +298,7 @@ impl Startup {
         context: WriteContext,
         mesh: &Mesh,
         socket: Option<Listener>,
-    ) -> Result<(Arc<Core>, Arc<NodeOperations>, Root), Failure> {
+    ) -> Result<(Arc<Core>, Arc<NodeState>, Root), Failure> {
         let (data, live, ambient) = (self.data(), &self.live, &self.ambient);
         module_state::attach(&self.registry, &raft, &context.views, self.live.clone());
         let root = self.bootstrap(&raft, &context, mesh).await?;
@@ -318,7 +321,7 @@ impl Startup {
             host: stead_module::Host::new(CORE, core.clone(), None),
         };
         let read = context.read_only().clone();
-        let state = NodeOperations::new(
+        let state = NodeState::new(
             data,
             ambient,
             read,

@@ -1,7 +1,7 @@
 //! Reports a lost write-ahead log to the operator, as a refusal to start and as a health check.
 
 use super::doctor::{fail, ok};
-use super::operations::NodeOperations;
+use super::state::NodeState;
 use super::{members, opening};
 use std::path::Path;
 use stead_client::wire::Check;
@@ -50,7 +50,7 @@ pub(super) fn start_failure(error: &ClusterError) -> Failure {
 }
 
 /// Fails if a running node has lost a file of its write-ahead log, or a stopped node could not replay it.
-pub(super) fn check(node: &NodeOperations) -> Check {
+pub(super) fn check(node: &NodeState) -> Check {
     const NAME: &str = "wal";
     let Some(running) = &node.running else {
         return match ensure_replayable(&node.data) {

@@ -4,20 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use stead_block::stripe::{Stripe, read_list};
-use stead_block::{Keep, LocalStore, ipld};
+use stead_block::{BlockStore, Keep, ipld};
 use stead_cluster::{Classes, USUAL_COPIES, Wants};
 use stead_event::{Cid, cids};
-use stead_gateway::objects::keep_wanted;
+use stead_objects::keep_wanted;
 use stead_view::{ViewError, Views};
 
 /// Buckets that want another number of copies than is usual.
 pub(super) struct BucketWants {
     views: Views,
-    store: LocalStore,
+    store: BlockStore,
 }
 
 impl BucketWants {
-    pub fn new(views: Views, store: LocalStore) -> Self {
+    pub fn new(views: Views, store: BlockStore) -> Self {
         Self { views, store }
     }
 

@@ -9,7 +9,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 use stead_auth::sigv4::{Signable, Signer, SigningKeys, parse, verify};
 use stead_auth::{Caller, Identity, SecretBox};
-use stead_block::{LocalOptions, LocalStore};
+use stead_block::{BlockStore, LocalOptions};
 use stead_event::{NodeId, Tenant, TextMap, Via};
 use stead_log::memory::MemoryLog;
 use stead_metrics::Metrics;
@@ -191,7 +191,7 @@ fn open(dir: &std::path::Path) -> Objects {
         tasks: tasks.clone(),
         ..LocalOptions::default()
     };
-    let store = LocalStore::open(&dir.join("blocks"), &dir.join("state"), options, space.clone()).unwrap();
+    let store = BlockStore::open(&dir.join("blocks"), &dir.join("state"), options, space.clone()).unwrap();
     let options = EngineOptions {
         data: dir.to_owned(),
         node: node.clone(),

@@ -8,7 +8,7 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 use stead_auth::access::Access;
 use stead_auth::{Credentials, SecretBox};
-use stead_block::LocalStore;
+use stead_block::BlockStore;
 use stead_event::{EventId, NodeId, Tenant, Timestamp};
 use stead_log::{Log, LogError, Tail};
 use stead_metrics::Metrics;
@@ -60,7 +60,7 @@ pub struct Parts {
     /// The log's read side.
     pub tail: Tail,
     /// The local blocks.
-    pub store: LocalStore,
+    pub store: BlockStore,
     /// Time.
     pub clock: Clock,
     /// Randomness.

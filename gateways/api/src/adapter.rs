@@ -95,6 +95,8 @@ impl NodeInfo for Adapter {
             .into_iter()
             .flatten()
             .map(|route| route.with_state(self.0.clone()))
+            .chain(stead_locks::routes())
+            .chain(stead_ipfs::routes())
             .collect()
     }
     async fn status(&self) -> Result<wire::Status, ApiError> {

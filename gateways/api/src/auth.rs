@@ -39,7 +39,7 @@ pub(crate) fn caller(
         (signed(request, context, keys)?, None)
     };
     Ok((
-        Caller::for_request(&identity, via, crate::permit::conditions(request)),
+        Caller::for_request(&identity, via, stead_module::api::conditions(request)),
         until,
     ))
 }

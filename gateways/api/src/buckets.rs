@@ -2,7 +2,6 @@
 
 use crate::gateway::Shared;
 use crate::paging::{self, page};
-use crate::permit::May;
 use crate::{ApiError, body, wire};
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
@@ -15,6 +14,7 @@ use stead_event::body::Versioning;
 use stead_gateway::Caller;
 use stead_gateway::access::Action;
 use stead_gateway::objects::{Keep, Quorum};
+use stead_module::api::Authorizer;
 use stead_module::api::Paging;
 use stead_module::api::queries::visible_buckets;
 
@@ -45,7 +45,7 @@ pub(crate) async fn list(
 pub(crate) async fn create(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Path(bucket): Path<String>,
     Query(query): Query<Create>,
 ) -> Result<StatusCode, ApiError> {

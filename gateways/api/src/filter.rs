@@ -1,9 +1,9 @@
 //! Which lines of the log are wanted.
 
 use crate::ApiError;
-use crate::permit::May;
 use serde::Deserialize;
 use stead_event::Timestamp;
+use stead_module::api::Authorizer;
 
 /// What is at the top of a line, and so what filters look at. Fields of the body cannot be mistaken for it.
 #[derive(Deserialize)]
@@ -31,7 +31,7 @@ pub(crate) struct Filter {
     since: Option<Timestamp>,
     until: Option<Timestamp>,
     /// The caller whose permissions filter a bucket's stream.
-    reader: Option<May>,
+    reader: Option<Authorizer>,
 }
 
 fn moment(text: Option<&str>) -> Result<Option<Timestamp>, ApiError> {
@@ -72,7 +72,7 @@ impl Filter {
     }
 
     /// Also hides, in a bucket's stream, the events of objects that the policy denies the caller.
-    pub(crate) fn visible_to(self, may: &May) -> Self {
+    pub(crate) fn visible_to(self, may: &Authorizer) -> Self {
         Self {
             reader: Some(may.clone()),
             ..self

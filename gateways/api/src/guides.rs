@@ -1,12 +1,12 @@
 //! The guides, and for the one about outages what this node sees now.
 
 use crate::gateway::Shared;
-use crate::permit::May;
 use crate::{ApiError, wire};
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use http::StatusCode;
 use std::sync::Arc;
+use stead_module::api::Authorizer;
 
 /// `GET /api/v1/guides`
 pub(crate) async fn list() -> Json<Vec<wire::GuideSummary>> {
@@ -17,7 +17,7 @@ pub(crate) async fn list() -> Json<Vec<wire::GuideSummary>> {
 /// `GET /api/v1/guides/{guide}`
 pub(crate) async fn one(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Path(name): Path<String>,
 ) -> Result<Json<wire::Guide>, ApiError> {
     let Some(guide) = stead_guide::find(&name) else {

@@ -2,7 +2,6 @@
 
 use crate::gateway::Shared;
 use crate::objects::{describe, position};
-use crate::permit::May;
 use crate::{ApiError, paging, wire};
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
@@ -11,6 +10,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use stead_gateway::objects::Reader;
 use stead_gateway::{Caller, Identity};
+use stead_module::api::Authorizer;
 use stead_view::{ListQuery, ObjectRecord, VersionQuery};
 
 #[derive(Deserialize, JsonSchema)]
@@ -34,7 +34,7 @@ pub(crate) struct List {
 pub(crate) async fn list(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Path(bucket): Path<String>,
     Query(query): Query<List>,
 ) -> Result<Json<wire::Listing>, ApiError> {

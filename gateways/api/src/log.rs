@@ -3,7 +3,6 @@
 use crate::events::Subscriber;
 use crate::filter::Filter;
 use crate::gateway::Shared;
-use crate::permit::May;
 use crate::{ApiError, paging, wire};
 use axum::Extension;
 use axum::body::Body;
@@ -19,6 +18,7 @@ use stead_event::event::line_cid;
 use stead_event::{Event, Position, Tenant};
 use stead_gateway::access::Action;
 use stead_gateway::{ReadContext, codes};
+use stead_module::api::Authorizer;
 use stead_module::api::queries::resolve_tenant;
 
 /// Lines read at once.
@@ -104,7 +104,7 @@ impl Lines {
     /// The next lines from `from` on, as they are stored: those that match, and where the next call goes on.
     pub(crate) fn batch(&self, from: Position, max: usize) -> Result<(Vec<Raw>, Position), ApiError> {
         let read = tokio::task::block_in_place(|| self.context.tail.read(&self.tenant, from, max));
-        let lines = read.map_err(|e| damaged(format_args!("log of {}: {e}", self.tenant)))?;
+        let lines = read.map_err(|e| ApiError::log_damaged(format_args!("log of {}: {e}", self.tenant)))?;
         let next = lines.last().map_or(from, |line| line.seq + 1);
         let matching = lines
             .into_iter()
@@ -144,13 +144,6 @@ impl Lines {
     }
 }
 
-/// The log is not as it was written.
-pub(crate) fn damaged(what: impl std::fmt::Display) -> ApiError {
-    let message = what.to_string();
-    ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, codes::LOG_DAMAGED, message)
-        .next("run `stead log verify`; restore the segment that it names from a copy, then check the disk")
-}
-
 /// A field as it is written in a canonical line.
 pub(crate) fn field(name: &str, value: &str) -> Vec<u8> {
     let value = serde_json::Value::String(value.to_owned());
@@ -159,7 +152,12 @@ pub(crate) fn field(name: &str, value: &str) -> Vec<u8> {
 
 /// Reading a log takes to oversee the node, or a filter for a bucket that is the caller's own. Where what the
 /// caller may see begins.
-fn allowed(shared: &Shared, may: &May, tenant: &Tenant, filter: &Filter) -> Result<Position, ApiError> {
+fn allowed(
+    shared: &Shared,
+    may: &Authorizer,
+    tenant: &Tenant,
+    filter: &Filter,
+) -> Result<Position, ApiError> {
     match filter.bucket() {
         Some(bucket) if tenant == shared.tenant() => {
             may.past(Action::ListBucketVersions, bucket, None)?;
@@ -173,7 +171,7 @@ fn allowed(shared: &Shared, may: &May, tenant: &Tenant, filter: &Filter) -> Resu
 /// JSON; as they are stored where `Accept` is `application/x-ndjson`.
 pub(crate) async fn read(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Query(range): Query<Range>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
@@ -248,7 +246,7 @@ fn line(raw: &Raw) -> Result<wire::Line, ApiError> {
         position: raw.seq,
         cid: line_cid(&raw.bytes).to_string(),
         line: serde_json::from_slice(&raw.bytes)
-            .map_err(|e| damaged(format_args!("position {}: {e}", raw.seq)))?,
+            .map_err(|e| ApiError::log_damaged(format_args!("position {}: {e}", raw.seq)))?,
     })
 }
 
@@ -270,7 +268,7 @@ fn text(lines: &[Raw], next: Position) -> Response {
 /// positions.
 pub(crate) async fn live(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Query(live): Query<Live>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
@@ -285,7 +283,7 @@ pub(crate) async fn live(
         .or(live.from)
         .map(|from| from.max(first));
     let subscriber = Subscriber::new(&shared.hubs, shared.context(), &tenant, filter.clone(), from);
-    let check = move |may: &May| allowed(&shared, may, &tenant, &filter).map(drop);
+    let check = move |may: &Authorizer| allowed(&shared, may, &tenant, &filter).map(drop);
     let mut response = may.guard_events(Body::from_stream(subscriber.stream()), check);
     let headers = response.headers_mut();
     headers.insert(
@@ -303,6 +301,6 @@ pub(crate) fn event_at(context: &ReadContext, tenant: &Tenant, seq: Position) ->
     let (found, _) = lines.batch(seq, 1)?;
     let line = found
         .first()
-        .ok_or_else(|| damaged(format_args!("the log has no position {seq}")))?;
-    Event::from_line(&line.bytes).map_err(|e| damaged(format_args!("position {seq}: {e}")))
+        .ok_or_else(|| ApiError::log_damaged(format_args!("the log has no position {seq}")))?;
+    Event::from_line(&line.bytes).map_err(|e| ApiError::log_damaged(format_args!("position {seq}: {e}")))
 }

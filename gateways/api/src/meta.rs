@@ -2,7 +2,6 @@
 
 use crate::gateway::Shared;
 use crate::objects::{describe, position};
-use crate::permit::May;
 use crate::{ApiError, paging, wire};
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
@@ -11,6 +10,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use stead_event::Position;
 use stead_gateway::ObjectError;
+use stead_module::api::Authorizer;
 use stead_view::ObjectRecord;
 
 #[derive(Deserialize, JsonSchema)]
@@ -28,7 +28,7 @@ pub(crate) struct Asked {
 /// `GET /api/v1/meta/{bucket}/{key}?version=&at=&cursor=&limit=`. Of a key that is deleted, the delete.
 pub(crate) async fn meta(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Path((bucket, key)): Path<(String, String)>,
     Query(asked): Query<Asked>,
 ) -> Result<Json<wire::Meta>, ApiError> {

@@ -1,8 +1,7 @@
 //! Objects: get, put, delete, copy.
 
 use crate::gateway::Shared;
-use crate::permit::May;
-use crate::{ApiError, body, locks, wire};
+use crate::{ApiError, body, wire};
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::response::Response;
@@ -18,6 +17,7 @@ use stead_gateway::access::{Action, Guarded};
 use stead_gateway::objects::{
     ByteRange, ChecksumSpec, CopyRequest, DeleteRequest, DeleteTarget, GetRequest, Lock, PutRequest, Verify,
 };
+use stead_module::api::Authorizer;
 use stead_view::ObjectRecord;
 
 /// Headers that are kept with an object.
@@ -93,7 +93,7 @@ pub(crate) fn describe(bucket: &str, key: &str, record: &ObjectRecord) -> wire::
 pub(crate) async fn get(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Path((bucket, key)): Path<(String, String)>,
     Query(which): Query<Which>,
     method: Method,
@@ -255,7 +255,7 @@ pub(crate) async fn put(
         expect: None,
         caller,
     };
-    let done = locks::fenced(&shared, &headers)?
+    let done = fenced(&shared, &headers)?
         .put(request, body::stream(body), claims(&headers)?)
         .await?;
     shared.context().metrics.received("api", done.size);
@@ -286,7 +286,7 @@ pub(crate) async fn delete(
         expect: None,
         bypass: false,
     };
-    let done = locks::fenced(&shared, &headers)?
+    let done = fenced(&shared, &headers)?
         .delete(DeleteRequest {
             bucket,
             target,
@@ -304,7 +304,7 @@ pub(crate) async fn delete(
 pub(crate) async fn copy(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<wire::Stored>, ApiError> {
@@ -335,7 +335,7 @@ pub(crate) async fn copy(
 fn may_copy(
     shared: &Shared,
     caller: &Caller,
-    may: &May,
+    may: &Authorizer,
     wanted: &wire::Copy,
     at: Option<Position>,
 ) -> Result<(), ApiError> {
@@ -369,4 +369,15 @@ fn may_copy(
         may.not_denied(Action::PutObjectTagging, &wanted.bucket, &wanted.key)?;
     }
     Ok(())
+}
+
+/// The object service, fenced by the lock and token in the `x-stead-lock` header.
+fn fenced(shared: &Shared, headers: &HeaderMap) -> Result<stead_gateway::Objects, ApiError> {
+    let fence = headers.get("x-stead-lock").map(|value| {
+        let text = value
+            .to_str()
+            .map_err(|_| ApiError::invalid("x-stead-lock is no text"))?;
+        Ok::<_, ApiError>(stead_objects::Fence::parse(text)?)
+    });
+    Ok(shared.objects()?.fenced(fence.transpose()?))
 }

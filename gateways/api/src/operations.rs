@@ -52,7 +52,7 @@ pub trait Operations: Send + Sync + 'static {
         Err(ApiError::invalid("this node does not support backups"))
     }
 
-    /// Remembers the outcome of a backup. May block.
+    /// Remembers the outcome of a backup. Authorizer block.
     fn record_backup(&self, _outcome: wire::LastBackup) -> Result<(), ApiError> {
         Err(ApiError::invalid("this node does not record backups"))
     }

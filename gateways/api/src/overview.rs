@@ -1,7 +1,6 @@
 //! What a person wants to see first, and the figures over time.
 
 use crate::gateway::Shared;
-use crate::permit::May;
 use crate::series::FIGURES;
 use crate::{ApiError, wire};
 use axum::extract::{Query, State};
@@ -10,6 +9,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
 use stead_gateway::Caller;
+use stead_module::api::Authorizer;
 use stead_module::api::queries::visible_buckets;
 
 /// Buckets in an overview at most.
@@ -19,7 +19,7 @@ const BUCKETS: usize = 1000;
 pub(crate) async fn overview(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
 ) -> Result<Json<wire::Overview>, ApiError> {
     let context = shared.context();
     let (warnings, power) = if may.oversee().is_ok() {
@@ -64,7 +64,7 @@ fn behind(since: Option<i64>, now_s: i64) -> i64 {
 /// `GET /api/v1/series?names=&since=`
 pub(crate) async fn series(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Query(asked): Query<Asked>,
 ) -> Result<Json<wire::SeriesSet>, ApiError> {
     may.oversee()?;

@@ -2,7 +2,6 @@
 
 use crate::auth::Until;
 use crate::gateway::Shared;
-use crate::permit::May;
 use crate::tokens::keyed;
 use crate::{ApiError, body, wire};
 use axum::body::Body;
@@ -14,6 +13,7 @@ use std::sync::Arc;
 use stead_gateway::access::Action;
 use stead_gateway::sigv4::Signer;
 use stead_gateway::{Caller, codes};
+use stead_module::api::Authorizer;
 
 /// S3's region, as this node's gateway takes it.
 const REGION: &str = "us-east-1";
@@ -34,7 +34,7 @@ const KEY: &AsciiSet = &SEGMENT.remove(b'/');
 pub(crate) async fn presign(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     until: Option<Extension<Until>>,
     headers: HeaderMap,
     body: Body,

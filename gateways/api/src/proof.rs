@@ -2,8 +2,7 @@
 
 use crate::filter::Filter;
 use crate::gateway::Shared;
-use crate::log::{Lines, Raw, damaged};
-use crate::permit::May;
+use crate::log::{Lines, Raw};
 use crate::{ApiError, wire};
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
@@ -13,12 +12,13 @@ use stead_event::event::line_cid;
 use stead_event::{Cid, Event, Position, cids};
 use stead_gateway::access::Action;
 use stead_gateway::codes;
+use stead_module::api::Authorizer;
 use stead_module::api::queries::{TenantQuery, resolve_tenant};
 
 /// `GET /api/v1/log/{position}?tenant=`
 pub(crate) async fn proven(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Path(position): Path<Position>,
     Query(query): Query<TenantQuery>,
 ) -> Result<Json<wire::Proven>, ApiError> {
@@ -34,7 +34,8 @@ pub(crate) async fn proven(
     }
     let (around, _) = lines.batch(position.saturating_sub(1).max(1), 3)?;
     let at = |seq: Position| around.iter().find(|line| line.seq == seq);
-    let line = at(position).ok_or_else(|| damaged(format_args!("the log has no position {position}")))?;
+    let line = at(position)
+        .ok_or_else(|| ApiError::log_damaged(format_args!("the log has no position {position}")))?;
     let event = read(line)?;
     match event.stream.strip_prefix("bucket/") {
         Some(bucket) if tenant == *shared.tenant() && may.oversee().is_err() => {
@@ -65,7 +66,7 @@ pub(crate) async fn proven(
         position,
         cid: text(cid),
         line: serde_json::from_slice(&line.bytes)
-            .map_err(|e| damaged(format_args!("position {position}: {e}")))?,
+            .map_err(|e| ApiError::log_damaged(format_args!("position {position}: {e}")))?,
         text: String::from_utf8_lossy(&line.bytes).into_owned(),
         prev_ok: event.prev == previous,
         proof,
@@ -73,7 +74,8 @@ pub(crate) async fn proven(
 }
 
 fn read(line: &Raw) -> Result<Event, ApiError> {
-    Event::from_line(&line.bytes).map_err(|e| damaged(format_args!("position {}: {e}", line.seq)))
+    Event::from_line(&line.bytes)
+        .map_err(|e| ApiError::log_damaged(format_args!("position {}: {e}", line.seq)))
 }
 
 fn text(cid: Cid) -> String {

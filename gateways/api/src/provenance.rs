@@ -3,9 +3,8 @@
 use crate::filter::Filter;
 use crate::gateway::Shared;
 use crate::listing::truth;
-use crate::log::{Lines, Raw, damaged, field};
+use crate::log::{Lines, Raw, field};
 use crate::objects::{Which, describe, position};
-use crate::permit::May;
 use crate::{ApiError, paging, wire};
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
@@ -20,6 +19,7 @@ use stead_event::{Body, Cid, Event, Position};
 use stead_gateway::ObjectError;
 use stead_gateway::access::Action;
 use stead_gateway::objects::check_kept;
+use stead_module::api::Authorizer;
 use stead_view::{Names, ObjectRecord};
 
 /// Lines read at once.
@@ -40,7 +40,7 @@ pub(crate) struct Depth {
 /// `GET /api/v1/history/{bucket}`: what happened to the bucket itself.
 pub(crate) async fn bucket_history(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Path(bucket): Path<String>,
     Query(depth): Query<Depth>,
 ) -> Result<Json<wire::History>, ApiError> {
@@ -70,7 +70,7 @@ pub(crate) async fn bucket_history(
 /// `GET /api/v1/history/{bucket}/{key}?full=`: every state of the key, oldest first.
 pub(crate) async fn history(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Path((bucket, key)): Path<(String, String)>,
     Query(depth): Query<Depth>,
 ) -> Result<Json<wire::History>, ApiError> {
@@ -128,7 +128,7 @@ pub(crate) struct About {
 
 pub(crate) async fn why(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Query(about): Query<About>,
 ) -> Result<Json<wire::Why>, ApiError> {
     match (about.path, about.cid) {
@@ -160,7 +160,7 @@ pub(crate) async fn why(
 
 fn why_key(
     shared: &Shared,
-    may: &May,
+    may: &Authorizer,
     bucket: &str,
     key: &str,
     which: &Which,
@@ -223,7 +223,7 @@ fn why_cid(shared: &Shared, cid: &Cid) -> Result<wire::Why, ApiError> {
         if event.prev.as_ref() == Some(cid) {
             line_at = Some(event.seq - 1);
         }
-        content(&event.body) == Some(cid)
+        event.body.content() == Some(cid)
     })?;
     if let Some(seq) = line_at {
         return Ok(wire::Why {
@@ -252,18 +252,6 @@ fn why_cid(shared: &Shared, cid: &Cid) -> Result<wire::Why, ApiError> {
         after: Vec::new(),
         also: facts,
     })
-}
-
-/// The CID of the bytes that an event brought.
-pub(crate) fn content(body: &Body) -> Option<&Cid> {
-    match body {
-        Body::ObjectPut(put) => Some(&put.cid),
-        Body::UploadPart(part) => Some(&part.cid),
-        Body::LogSealed(sealed) => Some(&sealed.cid),
-        Body::IpfsRooted(rooted) => Some(&rooted.cid),
-        Body::IpfsPinned(pinned) => Some(&pinned.cid),
-        _ => None,
-    }
 }
 
 /// The events that made these states, oldest first.
@@ -298,7 +286,12 @@ fn with_versions(
 }
 
 /// Every event about a key, from the log itself.
-fn whole_history(shared: &Shared, may: &May, bucket: &str, key: &str) -> Result<Vec<wire::Fact>, ApiError> {
+fn whole_history(
+    shared: &Shared,
+    may: &Authorizer,
+    bucket: &str,
+    key: &str,
+) -> Result<Vec<wire::Fact>, ApiError> {
     let lines = Lines::new(
         shared.context(),
         shared.tenant(),
@@ -345,13 +338,15 @@ fn fact_at(shared: &Shared, seq: Position) -> Result<wire::Fact, ApiError> {
     let (batch, _) = lines.batch(seq, 1)?;
     match batch.first() {
         Some(line) if line.seq == seq => fact(shared, line),
-        _ => Err(damaged(format_args!("the log has no position {seq}"))),
+        _ => Err(ApiError::log_damaged(format_args!(
+            "the log has no position {seq}"
+        ))),
     }
 }
 
 fn fact(shared: &Shared, line: &Raw) -> Result<wire::Fact, ApiError> {
     let event: serde_json::Value = serde_json::from_slice(&line.bytes)
-        .map_err(|e| damaged(format_args!("position {}: {e}", line.seq)))?;
+        .map_err(|e| ApiError::log_damaged(format_args!("position {}: {e}", line.seq)))?;
     let prev = event
         .pointer("/prev/~1")
         .and_then(|cid| cid.as_str())

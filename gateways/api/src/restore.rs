@@ -1,7 +1,6 @@
 //! Bringing back what was deleted.
 
 use crate::gateway::Shared;
-use crate::permit::May;
 use crate::{ApiError, body, wire};
 use axum::body::Body;
 use axum::extract::State;
@@ -11,13 +10,14 @@ use std::sync::Arc;
 use stead_gateway::access::Action;
 use stead_gateway::objects::{CopyRequest, DeleteRequest, DeleteTarget, Expect, Lock};
 use stead_gateway::{Caller, ObjectError};
+use stead_module::api::Authorizer;
 
 /// `POST /api/v1/undelete`: where versions are kept, the delete marker goes; else the last state that is
 /// still kept is stored again.
 pub(crate) async fn undelete(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<wire::Undeleted>, ApiError> {

@@ -1,6 +1,5 @@
 //! Finds a request's route, waits for an up-to-date view, and authenticates the caller.
 
-use crate::permit::May;
 use crate::{ApiError, auth};
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -10,6 +9,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use std::sync::{Arc, OnceLock};
 use stead_auth::sigv4::SigningKeys;
+use stead_module::api::Authorizer;
 use stead_module::api::{Access, ApiContext, Endpoint, RouteTable, get};
 use stead_net::Peer;
 
@@ -98,7 +98,7 @@ impl Router {
             .remove()
             .map_or("Other", |Label(label)| label);
         // Applied after axum has derived Content-Length from the original body.
-        if let Some(may) = response.extensions_mut().remove::<May>() {
+        if let Some(may) = response.extensions_mut().remove::<Authorizer>() {
             response = may.guard_response(response);
         }
         (label, response)
@@ -131,7 +131,7 @@ impl Dispatcher {
         let (mut parts, body) = request.into_parts();
         let context = self.api.read();
         let (caller, expiry) = auth::caller(origin.peer, &parts, context, &self.keys, &origin.request_id)?;
-        let may = May::new(context, &caller, expiry, &parts);
+        let may = Authorizer::new(context, &caller, expiry, &parts);
         parts.extensions.insert(may.clone());
         parts.extensions.insert(caller);
         if let Some(expiry) = expiry {

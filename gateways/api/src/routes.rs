@@ -25,8 +25,6 @@ pub(crate) fn all() -> impl Iterator<Item = Route> {
         log::log(),
         log::history(),
         access::keys(),
-        access::locks(),
-        access::ipfs(),
         crate::backup::routes(),
     ]
     .into_iter()

@@ -2,7 +2,6 @@
 
 use crate::gateway::Shared;
 use crate::log::event_at;
-use crate::permit::May;
 use crate::{ApiError, wire};
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
@@ -11,6 +10,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use stead_event::Timestamp;
 use stead_gateway::ObjectError;
+use stead_module::api::Authorizer;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct When {
@@ -34,7 +34,7 @@ pub(crate) async fn at(
 /// `GET /api/v1/timeline/{bucket}`
 pub(crate) async fn timeline(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Path(bucket): Path<String>,
 ) -> Result<Json<wire::Timeline>, ApiError> {
     let names = shared.context().views.names()?;

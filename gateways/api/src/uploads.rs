@@ -2,7 +2,6 @@
 
 use crate::gateway::Shared;
 use crate::objects::{claims, stored};
-use crate::permit::May;
 use crate::{ApiError, body, wire};
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
@@ -15,6 +14,7 @@ use stead_event::TextMap;
 use stead_gateway::Caller;
 use stead_gateway::access::Action;
 use stead_gateway::objects::{CompleteRequest, CompletedPart, Lock, PartRequest, StartRequest};
+use stead_module::api::Authorizer;
 
 /// Which object an upload is for.
 #[derive(Deserialize, JsonSchema)]
@@ -27,7 +27,7 @@ pub(crate) struct Target {
 pub(crate) async fn start(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<wire::Upload>), ApiError> {
@@ -88,7 +88,7 @@ pub(crate) async fn parts(
 pub(crate) async fn part(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Path((upload, number)): Path<(String, u32)>,
     Query(target): Query<Target>,
     headers: HeaderMap,
@@ -120,7 +120,7 @@ pub(crate) async fn part(
 pub(crate) async fn complete(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Path(upload): Path<String>,
     Query(target): Query<Target>,
     headers: HeaderMap,

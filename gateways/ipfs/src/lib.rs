@@ -14,6 +14,7 @@ mod format;
 mod gateway;
 mod listing;
 mod media;
+mod module;
 mod name;
 mod path;
 mod raw;
@@ -27,6 +28,7 @@ mod uri;
 
 pub use answer::IpfsBody;
 pub use gateway::{Ipfs, IpfsGateway};
+pub use module::IpfsGatewayModule;
 
 /// The gateway's name in metrics and settings.
 pub const NAME: &str = "ipfs";

@@ -5,7 +5,7 @@ use super::barrier::Barrier;
 use bytes::Bytes;
 use std::collections::HashSet;
 use std::sync::Arc;
-use stead_block::{BlockError, LocalStore, ipld};
+use stead_block::{BlockError, BlockStore, ipld};
 use stead_event::Cid;
 use stead_objects::{ObjectError, ReadContext};
 use stead_runtime::blocking;
@@ -71,7 +71,7 @@ impl PublishedBlocks {
     }
 
     /// Where blocks are; only for what was found to be public.
-    pub(crate) fn store(&self) -> &LocalStore {
+    pub(crate) fn store(&self) -> &BlockStore {
         &self.context.store
     }
 

@@ -1,4 +1,4 @@
-//! [`IpfsService`] is also the released `stead_gateway::Objects`. `Deref` covers method calls but not paths such as
+//! [`IpfsService`] is also the released `stead_objects::Objects`. `Deref` covers method calls but not paths such as
 //! `Objects::put(&objects, ..)`, so the released methods are forwarded here. New methods need no entry.
 
 use crate::IpfsService;

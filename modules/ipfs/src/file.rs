@@ -5,7 +5,7 @@ use crate::BlockBody;
 use bytes::Bytes;
 use std::ops::Range;
 use stead_block::unixfs::node::{Kind, PbNode, UnixFs};
-use stead_block::{LocalStore, ipld};
+use stead_block::{BlockStore, ipld};
 use stead_event::{Cid, cids};
 use stead_objects::{IpfsError, ObjectError};
 
@@ -68,7 +68,7 @@ struct Ahead {
 
 /// The bytes of a file in a range, piece by piece.
 pub struct FilePieces {
-    store: LocalStore,
+    store: BlockStore,
     range: Range<u64>,
     ahead: Vec<Ahead>,
     inline: Option<Bytes>,
@@ -76,7 +76,7 @@ pub struct FilePieces {
 
 impl FilePieces {
     /// The bytes of `range` of a file of `size` bytes. Whoever asks has seen to it that its root may be read.
-    pub fn new(store: LocalStore, root: Cid, size: u64, range: Range<u64>) -> Self {
+    pub fn new(store: BlockStore, root: Cid, size: u64, range: Range<u64>) -> Self {
         let ahead = vec![Ahead {
             cid: root,
             offset: 0,

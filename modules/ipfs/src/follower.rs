@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use stead_auth::access::PublishRules;
 use stead_block::unixfs::directory::{DirError, Directory};
-use stead_block::{Block, LocalStore, Pin};
+use stead_block::{Block, BlockStore, Pin};
 use stead_event::body::IpfsRooted;
 use stead_event::{Body, Cid, Position, Principal, Tenant};
 use stead_log::{Append, Draft};
@@ -189,7 +189,7 @@ impl Round {
 
 fn write(
     index: &Index,
-    store: &LocalStore,
+    store: &BlockStore,
     round: Round,
     now: i64,
     durably: bool,
@@ -380,14 +380,14 @@ fn subject(body: &Body) -> Option<(&str, &str)> {
 
 /// Stores new blocks, some at a time.
 struct Blocks<'a> {
-    store: &'a LocalStore,
+    store: &'a BlockStore,
     waiting: Vec<(Cid, bytes::Bytes)>,
     bytes: usize,
     pins: Vec<Pin>,
 }
 
 impl<'a> Blocks<'a> {
-    fn new(store: &'a LocalStore) -> Self {
+    fn new(store: &'a BlockStore) -> Self {
         Self {
             store,
             waiting: Vec::new(),

@@ -16,7 +16,7 @@ use stead_auth::access::Action;
 use stead_auth::{Caller, Identity};
 use stead_block::unixfs::hamt;
 use stead_block::unixfs::node::{Kind, PbNode};
-use stead_block::{LocalStore, Pin, ipld};
+use stead_block::{BlockStore, Pin, ipld};
 use stead_event::body::{IpfsPinned, IpfsUnpinned};
 use stead_event::{Cid, Position, TextMap, cids};
 use stead_log::Precondition;
@@ -71,7 +71,7 @@ struct Planned {
 
 /// New blocks, kept from the collector until something names them.
 pub(super) struct Taken<'a> {
-    store: &'a LocalStore,
+    store: &'a BlockStore,
     waiting: Vec<(Cid, Bytes)>,
     size: usize,
     pins: Vec<Pin>,
@@ -82,7 +82,7 @@ pub(super) struct Taken<'a> {
 }
 
 impl<'a> Taken<'a> {
-    pub(super) fn new(store: &'a LocalStore) -> Self {
+    pub(super) fn new(store: &'a BlockStore) -> Self {
         Self {
             store,
             waiting: Vec::new(),
@@ -317,7 +317,7 @@ pub(super) fn may_see_all(caller: &Caller) -> bool {
 /// That every block of a DAG is stored, each looked at once however often it is named. Where `mine` is given,
 /// only those count.
 fn whole(
-    store: &LocalStore,
+    store: &BlockStore,
     root: &Cid,
     partial: bool,
     mine: Option<&HashSet<Cid>>,
@@ -360,7 +360,7 @@ fn malformed(cid: &Cid) -> IpfsError {
     }
 }
 
-fn load(store: &LocalStore, cid: &Cid) -> Result<Bytes, ObjectError> {
+fn load(store: &BlockStore, cid: &Cid) -> Result<Bytes, ObjectError> {
     match ipld::inline(cid) {
         Some(bytes) => {
             check(cid, &bytes)?;
@@ -371,7 +371,7 @@ fn load(store: &LocalStore, cid: &Cid) -> Result<Bytes, ObjectError> {
 }
 
 /// The objects that a DAG becomes.
-fn plan(store: &LocalStore, root: &Cid, key: &str, planned: &mut Vec<Planned>) -> Result<(), ObjectError> {
+fn plan(store: &BlockStore, root: &Cid, key: &str, planned: &mut Vec<Planned>) -> Result<(), ObjectError> {
     let mut ahead = vec![(*root, key.to_owned(), 0)];
     let mut opened = 0;
     while let Some((cid, key, depth)) = ahead.pop() {
@@ -440,25 +440,4 @@ fn below(key: &str, name: &str, cid: &Cid) -> Result<String, IpfsError> {
     } else {
         format!("{key}/{name}")
     })
-}
-
-/// The blocks that DAGs kept in part name and do not have.
-pub fn absent(store: &LocalStore, roots: &[Cid]) -> HashSet<Cid> {
-    let mut seen: HashSet<Cid> = roots.iter().copied().collect();
-    let mut ahead = roots.to_vec();
-    let mut absent = HashSet::new();
-    while let Some(cid) = ahead.pop() {
-        let bytes = match ipld::inline(&cid) {
-            Some(bytes) => bytes,
-            None if !store.contains(&cid) => {
-                absent.insert(cid);
-                continue;
-            }
-            None if cid.codec() == cids::RAW => continue,
-            None => store.read(&cid).unwrap_or_default(),
-        };
-        let links = ipld::links(&cid, &bytes).unwrap_or_default();
-        ahead.extend(links.into_iter().filter(|link| seen.insert(*link)));
-    }
-    absent
 }

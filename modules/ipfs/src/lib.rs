@@ -7,16 +7,19 @@
 //! checked block by block.
 //! Never: speaks HTTP to readers; that is `gateways/ipfs`.
 
+mod api;
 mod barrier;
 mod blocks;
 pub mod car;
 mod car_in;
+mod cli;
 mod compat;
 mod export;
 pub mod file;
 mod follower;
 mod import;
 pub mod ipns;
+mod module;
 mod pin;
 mod publish;
 mod service;
@@ -25,13 +28,16 @@ mod tar;
 mod tar_header;
 mod walk;
 
+pub use api::routes;
 pub use blocks::PublishedBlocks;
 pub use follower::follow;
-pub use import::{ImportDone, ImportRequest, absent};
+pub use import::{ImportDone, ImportRequest};
+pub use module::IpfsModule;
 pub use publish::{PublishDone, prefix_of};
 pub use service::IpfsService;
 pub use stead_block::ipld;
 pub use stead_block::unixfs;
+pub use stead_objects::partial::absent;
 pub use stead_objects::{IpfsError, Peers};
 pub use stream::{BlockBody, Pieces};
 pub use walk::{Found, LISTING_MAX, ListedEntry, Node, Walked};

@@ -155,7 +155,7 @@ fn sources(from: &[String], peers: Option<&Arc<dyn Peers>>) -> Result<Vec<Source
 
 /// A block: the one that is stored (for whoever may see every block), or from the first source that gives it. Answers whether it is new.
 async fn block(
-    (store, trusted): (&stead_block::LocalStore, bool),
+    (store, trusted): (&stead_block::BlockStore, bool),
     sources: &[Source],
     cid: Cid,
     tasks: &Tasks,

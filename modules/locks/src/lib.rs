@@ -10,10 +10,15 @@
 //! The idea of fencing tokens: M. Burrows, "The Chubby lock service", OSDI 2006, section 2.4 (sequencers). Leases that a
 //! new leader begins anew: the same, section 2.9.
 
+mod api;
+mod cli;
 mod deadlines;
 mod keeper;
+mod module;
 
+pub use api::routes;
 pub use keeper::LeaseKeeper;
+pub use module::LocksModule;
 pub use stead_objects::Fence;
 
 use std::time::Duration;

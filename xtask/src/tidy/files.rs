@@ -1,4 +1,4 @@
-//! Rules of single files: size, module docs, nothing unfinished, listeners only in the gateway room.
+//! Rules of single files: size, module docs, nothing unfinished, listeners only in `crates/net`.
 
 use super::Findings;
 use crate::Outcome;
@@ -15,13 +15,13 @@ const ROOMS: &[&str] = &[
 
 /// What only these directories may write: words of a library that more than one room links.
 const WORDS: &[(&str, &[&str])] = &[
-    ("hyper::server", &["crates/gateway/"]),
-    ("hyper_util::server", &["crates/gateway/"]),
+    ("hyper::server", &["crates/net/"]),
+    ("hyper_util::server", &["crates/net/"]),
     (
         "TcpListener",
-        &["crates/gateway/", "crates/cluster/src/introduction.rs", "xtask/"],
+        &["crates/net/", "crates/cluster/src/introduction.rs", "xtask/"],
     ),
-    ("UnixListener", &["crates/gateway/", "xtask/"]),
+    ("UnixListener", &["crates/net/", "xtask/"]),
     ("openraft::", &["crates/cluster/"]),
     ("redb::", &["crates/block/", "crates/view/"]),
 ];
@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(errors("crates/a/src/lib.rs", &unfinished).len(), 1);
         let listener = "//! Docs.\nuse tokio::net::TcpListener;\n";
         assert_eq!(errors("gateways/a/src/lib.rs", listener).len(), 1);
-        assert!(errors("crates/gateway/src/lib.rs", listener).is_empty());
+        assert!(errors("crates/net/src/lib.rs", listener).is_empty());
         assert_eq!(errors("crates/cluster/src/join.rs", listener).len(), 1);
         let in_test = "//! Docs.\n#[cfg(test)]\nmod tests { use tokio::net::TcpListener; }\n";
         assert!(errors("gateways/a/src/lib.rs", in_test).is_empty());

@@ -5,59 +5,33 @@ use crate::{Outcome, process};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
-/// Rooms by path, and the rooms that each may import. `*` is everything.
-const LAYERS: &[(&str, &[&str])] = &[
-    ("crates/event", &[]),
-    ("crates/runtime", &[]),
-    ("crates/plan", &["crates/event"]),
-    ("crates/power", &["crates/event", "crates/runtime", "crates/plan"]),
-    ("crates/log", &["crates/event", "crates/runtime"]),
-    ("crates/block", &["crates/event", "crates/runtime"]),
-    (
+/// Crates by layer, lowest first. A crate imports only from lower layers. A trailing `/` matches a directory.
+const LAYERS: &[&[&str]] = &[
+    &[
+        "crates/event",
+        "crates/runtime",
+        "crates/placement",
+        "crates/codes",
+        "crates/checksum",
+        "patches/",
+        "xtask",
+    ],
+    &["crates/log", "crates/block", "crates/metrics", "crates/sigv4"],
+    &[
         "crates/view",
-        &["crates/event", "crates/runtime", "crates/log", "crates/block"],
-    ),
-    (
         "crates/cluster",
-        &[
-            "crates/plan",
-            "crates/event",
-            "crates/runtime",
-            "crates/log",
-            "crates/block",
-        ],
-    ),
-    (
-        "crates/gateway",
-        &[
-            "crates/event",
-            "crates/runtime",
-            "crates/log",
-            "crates/block",
-            "crates/view",
-        ],
-    ),
-    (
         "crates/backup",
-        &["crates/event", "crates/runtime", "crates/log", "crates/block"],
-    ),
-    ("crates/client", &["crates/event", "crates/runtime"]),
-    ("crates/guide", &["crates/client", "crates/plan"]),
-    (
-        "gateways/api",
-        &[
-            "crates/gateway",
-            "crates/view",
-            "crates/event",
-            "crates/client",
-            "crates/guide",
-        ],
-    ),
-    ("gateways/", &["crates/gateway", "crates/view", "crates/event"]),
-    ("patches/", &[]),
-    ("sim", &["crates/plan", "crates/runtime"]),
-    ("stead", &["*"]),
-    ("xtask", &[]),
+        "crates/net",
+        "crates/plan",
+    ],
+    &["crates/auth", "crates/client", "crates/power", "sim"],
+    &["crates/objects", "crates/guide"],
+    &["crates/module"],
+    &["crates/node", "crates/cli"],
+    &["modules/"],
+    &["crates/gateway"],
+    &["gateways/"],
+    &["stead", "examples/", "tests/"],
 ];
 
 /// Other people's crates that one room keeps to itself. `gateways/` alone would be every gateway.
@@ -67,17 +41,20 @@ const FENCES: &[(&str, &[&str])] = &[
     ("mdns-sd", &["crates/cluster"]),
     ("s3s", &["gateways/s3"]),
     ("multer", &["gateways/s3"]),
-    ("rustls", &["gateways/s3"]),
-    ("tokio-rustls", &["gateways/s3"]),
-    ("axum", &["gateways/api"]),
+    ("rustls", &["crates/net"]),
+    ("tokio-rustls", &["crates/net"]),
+    ("axum", &["crates/module", "gateways/api"]),
     ("libp2p", &["gateways/bitswap"]),
     ("redb", &["crates/block", "crates/view"]),
     ("zstd", &["crates/log"]),
-    ("clap", &["stead"]),
+    ("clap", &["stead", "crates/cli", "modules/", "gateways/"]),
     ("pulldown-cmark", &["crates/guide"]),
-    ("indicatif", &["stead"]),
-    ("prometheus-client", &["crates/gateway"]),
-    ("chacha20poly1305", &["crates/gateway"]),
+    ("indicatif", &["stead", "crates/cli"]),
+    (
+        "prometheus-client",
+        &["crates/metrics", "crates/net", "crates/objects"],
+    ),
+    ("chacha20poly1305", &["crates/auth"]),
     ("mime_guess", &["gateways/ipfs"]),
 ];
 
@@ -136,33 +113,35 @@ pub fn packages(root: &Path) -> Outcome<Vec<Package>> {
     Ok(packages)
 }
 
-fn room<'a, T>(table: &'a [(&str, T)], dir: &str) -> Option<&'a T> {
-    let matches = |path: &str| path == dir || (path.ends_with('/') && dir.starts_with(path));
-    table
+fn matches(paths: &[&str], dir: &str) -> bool {
+    paths
         .iter()
-        .find(|(path, _)| matches(path))
-        .map(|(_, value)| value)
+        .any(|path| *path == dir || (path.ends_with('/') && dir.starts_with(path)))
+}
+
+fn layer(dir: &str) -> Option<usize> {
+    LAYERS.iter().position(|paths| matches(paths, dir))
 }
 
 /// Every dependency is one that the design allows.
 pub fn check(packages: &[Package], findings: &mut Findings) {
     for package in packages {
-        let Some(allowed) = room(LAYERS, &package.dir) else {
+        let Some(own) = layer(&package.dir) else {
             findings.error(format!(
-                "{} is a new room: say in xtask/src/tidy/layers.rs what it may import",
+                "{} has no layer: add it to xtask/src/tidy/layers.rs",
                 package.dir
             ));
             continue;
         };
         for dependency in &package.dependencies {
             if let Some(dir) = &dependency.dir
-                && !allowed.iter().any(|path| *path == "*" || path == dir)
+                && layer(dir).is_none_or(|imported| imported >= own)
             {
                 findings.error(format!("{} may not import {dir}", package.dir));
             }
             let fence = FENCES.iter().find(|(name, _)| *name == dependency.name);
             if let Some((name, rooms)) = fence
-                && !rooms.contains(&package.dir.as_str())
+                && !matches(rooms, &package.dir)
             {
                 findings.error(format!(
                     "{} may not use {name}: only {} does",

@@ -142,6 +142,18 @@ kinds! {
 }
 
 impl Body {
+    /// The root of the content that the event stores, if any.
+    pub fn content(&self) -> Option<&crate::Cid> {
+        match self {
+            Self::ObjectPut(put) => Some(&put.cid),
+            Self::UploadPart(part) => Some(&part.cid),
+            Self::LogSealed(sealed) => Some(&sealed.cid),
+            Self::IpfsRooted(rooted) => Some(&rooted.cid),
+            Self::IpfsPinned(pinned) => Some(&pinned.cid),
+            _ => None,
+        }
+    }
+
     /// Whether the body can be written as a line and read back the same. Core kinds always can; what an
     /// [`Ext`] holds is its owner's, so it is tried. Asked before an append is proposed, because a committed
     /// event must not fail to be written.

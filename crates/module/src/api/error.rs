@@ -22,6 +22,14 @@ pub struct ApiError {
 }
 
 impl ApiError {
+    /// The log is damaged.
+    pub fn log_damaged(what: impl std::fmt::Display) -> Self {
+        let message = what.to_string();
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, codes::LOG_DAMAGED, message).next(
+            "run `stead log verify`; restore the segment that it names from a copy, then check the disk",
+        )
+    }
+
     /// With the code's own next step.
     pub fn new(status: StatusCode, code: Code, message: impl Into<String>) -> Self {
         Self::with_code(status, code.to_string(), message.into())

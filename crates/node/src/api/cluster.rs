@@ -1,8 +1,8 @@
 //! Routes for membership, failure drills and cluster shutdown.
 
 use super::{NodeRef, Route};
-use crate::operations::NodeOperations;
-use crate::operations::Running;
+use crate::state::NodeState;
+use crate::state::Running;
 use crate::{address, drill, members, removal};
 use stead_event::NodeId;
 use stead_module::api::{
@@ -93,7 +93,7 @@ pub(super) fn member_routes() -> Vec<Route> {
     routes.map(|route| route.allow_stale().label("Cluster")).into()
 }
 
-impl NodeOperations {
+impl NodeState {
     /// Creates a join ticket.
     pub(crate) async fn ticket(&self) -> Result<String, ApiError> {
         let running = self.running()?;

@@ -1,13 +1,17 @@
-//! Routes for the shared settings and the clock.
+//! Routes for the modules, the shared settings and the clock.
 
 use super::{NodeRef, Route};
 use crate::clock;
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use stead_module::api::{ApiError, Extension, Json, JsonBody, get, post, put, wire};
 use stead_objects::Caller;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
+        get("/api/v1/modules", "config", "The modules of this node", modules)
+            .allow_stale()
+            .label("Config")
+            .json::<wire::Page<wire::ModuleStatus>>(),
         get(
             "/api/v1/config",
             "config",
@@ -40,7 +44,24 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-impl NodeOperations {
+async fn modules(node: NodeRef) -> Json<wire::Page<wire::ModuleStatus>> {
+    let mut endpoints = node.public_endpoints();
+    let modules = node.registry.manifests().iter().map(|manifest| {
+        let mut module = wire::ModuleStatus::default();
+        module.name = manifest.name.into();
+        module.summary = manifest.summary.into();
+        module.optional = !manifest.always_on;
+        module.running = node.registry.is_running(manifest.name);
+        module.endpoint = endpoints.remove(manifest.name);
+        module
+    });
+    Json(wire::Page {
+        items: modules.collect(),
+        next: None,
+    })
+}
+
+impl NodeState {
     /// The shared settings and this node's effective values.
     pub(crate) fn config(&self) -> Result<wire::Config, ApiError> {
         let now = self.read.views.config()?.now()?;

@@ -1,7 +1,7 @@
 //! Routes that sign and verify the log.
 
 use super::{NodeRef, Route};
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use std::path::PathBuf;
 use stead_event::{Position, Tenant};
 use stead_log::Checkpoint;
@@ -59,7 +59,7 @@ async fn verify(
 }
 
 /// The segment file and line of a log position.
-pub(super) fn locate(node: &NodeOperations, tenant: &Tenant, position: Position) -> Option<wire::Place> {
+pub(super) fn locate(node: &NodeState, tenant: &Tenant, position: Position) -> Option<wire::Place> {
     let dir = node.log_dir().join(tenant.as_str());
     let mut best: Option<(u64, PathBuf)> = None;
     for entry in std::fs::read_dir(dir).ok()?.flatten() {

@@ -1,7 +1,7 @@
 //! Routes for status, health checks, scrub, garbage collection and view rebuilds.
 
 use super::{NodeRef, Route};
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use crate::{collect, disks, doctor, overview, reclaim, scrub};
 use stead_module::api::queries::ScrubQuery;
 use stead_module::api::{
@@ -67,7 +67,7 @@ pub(super) fn routes() -> Vec<Route> {
     routes.map(|route| route.label("Upkeep")).into()
 }
 
-impl NodeOperations {
+impl NodeState {
     /// Rebuilds the views from the log, and compares them with the previous ones.
     pub(crate) async fn rebuild(&self, progress: Progress) -> Result<wire::Rebuilt, ApiError> {
         let notify = move |done, total| progress(wire::Progress { done, total });

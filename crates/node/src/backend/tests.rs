@@ -5,14 +5,15 @@ use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use std::path::Path;
 use std::sync::Arc;
+use stead_auth::{Caller, Identity};
 use stead_block::{Backend, Block, MemoryBackend, Store};
 use stead_client::wire::{Collect, Verdict};
 use stead_event::{TextMap, Via};
-use stead_gateway::objects::{
+use stead_objects::Objects;
+use stead_objects::{
     BodyError, ByteRange, CompleteRequest, CompletedPart, GetRequest, Lock, PartRequest, Protect, PutRequest,
     StartRequest, Verify,
 };
-use stead_gateway::{Caller, Identity, Objects};
 use stead_runtime::Rng;
 
 const MIB: usize = 1 << 20;

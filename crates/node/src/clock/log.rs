@@ -8,8 +8,8 @@ use crate::{collect, root};
 use std::sync::Arc;
 use stead_event::body::Ext;
 use stead_event::{Body, Ipld, Tenant, Timestamp};
-use stead_gateway::{ObjectError, WriteContext};
 use stead_log::{Line, Tail};
+use stead_objects::{ObjectError, WriteContext};
 use stead_runtime::blocking;
 
 /// The owner and version of correction events.

@@ -3,7 +3,7 @@
 use super::state::{DAY, SECOND, agree};
 use super::{FILE, Inner};
 use crate::doctor::{fail, ok, warn};
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use stead_client::wire::{Check, ClockSource, ClockStatus, PeerClock};
 use stead_event::Timestamp;
 use stead_module::text::duration;
@@ -14,7 +14,7 @@ const NAME: &str = "clock";
 const SET_CLOCK: &str = "set the system clock (`timedatectl set-ntp true`)";
 
 /// The clocks as of the last poll. For a stopped node, the clocks that it would start with on its own.
-pub(crate) fn status(node: &NodeOperations) -> ClockStatus {
+pub(crate) fn status(node: &NodeState) -> ClockStatus {
     let members = node.running.as_ref().map(|running| running.raft.traffic());
     node.clock.update(|inner, system| {
         if node.running.is_none() {
@@ -41,7 +41,7 @@ pub(crate) fn status(node: &NodeOperations) -> ClockStatus {
     })
 }
 
-pub(crate) fn check(node: &NodeOperations) -> Check {
+pub(crate) fn check(node: &NodeState) -> Check {
     status(node).check
 }
 

@@ -3,7 +3,7 @@
 use super::state::{SAMPLE_AGE, SECOND, Sample, agree, is_valid_time, quorum_time};
 use super::{ClusterClock, micros};
 use crate::Ambient;
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -11,9 +11,9 @@ use std::time::Duration;
 use stead_client::wire::{self, ClockSource};
 use stead_cluster::RaftLog;
 use stead_event::{NodeId, Timestamp};
-use stead_gateway::WriteContext;
 use stead_module::api::ApiError;
 use stead_module::codes;
+use stead_objects::WriteContext;
 
 /// Interval between checks for a jump of the system clock.
 const TICK: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ enum Request {
 }
 
 /// Handles clock requests from members.
-pub(crate) fn serve_peers(node: &crate::operations::NodeOperations) {
+pub(crate) fn serve_peers(node: &crate::state::NodeState) {
     let clock = node.clock.clone();
     node.registry.add_rpc(crate::CORE, move |request: Request| {
         let clock = clock.clone();
@@ -180,10 +180,7 @@ pub(crate) async fn start(ambient: &Ambient, raft: &Arc<RaftLog>, write: &WriteC
 }
 
 /// Confirms this node's system clock on all online members. `expected` is the time that the operator checked.
-pub(crate) async fn confirm(
-    node: &NodeOperations,
-    expected: Timestamp,
-) -> Result<wire::ClockStatus, ApiError> {
+pub(crate) async fn confirm(node: &NodeState, expected: Timestamp) -> Result<wire::ClockStatus, ApiError> {
     let running = node.running()?;
     let poller = Poller {
         clock: node.clock.clone(),

@@ -1,19 +1,19 @@
 //! One collection: what nothing reaches any more is forgotten, and its blocks are freed.
 
 use crate::due::until;
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use crate::{module_state, overview, reclaim, root};
 use std::time::Duration;
 use stead_block::{BlockError, CollectOptions};
 use stead_client::wire;
 use stead_event::Timestamp;
-use stead_gateway::WriteContext;
 use stead_module::api::ApiError;
+use stead_objects::WriteContext;
 use stead_runtime::blocking;
 use stead_view::published::Index;
 
 /// Collects on a node that runs.
-pub(crate) async fn run(node: &NodeOperations, options: wire::Collect) -> Result<wire::Collected, ApiError> {
+pub(crate) async fn run(node: &NodeState, options: wire::Collect) -> Result<wire::Collected, ApiError> {
     let running = node.running()?;
     let settings = node.live.now();
     let retention = options
@@ -26,7 +26,7 @@ pub(crate) async fn run(node: &NodeOperations, options: wire::Collect) -> Result
     let new_writes = reclaim::prepare(node);
     // First of all: a node that is cut off is to change nothing.
     let uploading = running.raft.uploading().await.map_err(|error| {
-        ApiError::from(stead_gateway::ObjectError::from(error))
+        ApiError::from(stead_objects::ObjectError::from(error))
             .next("nothing was deleted: try again when `stead node list` shows most nodes as up")
     })?;
     module_state::require_roots(&node.read.views.names()?, "GC")?;
@@ -42,7 +42,7 @@ pub(crate) async fn run(node: &NodeOperations, options: wire::Collect) -> Result
     let partial = node.read.views.published()?.pins()?.into_iter();
     let partial: Vec<_> = partial.filter(|pin| pin.partial).map(|pin| pin.cid).collect();
     let of = store.clone();
-    let absent = blocking(move || stead_gateway::ipfs::absent(&of, &partial)).await;
+    let absent = blocking(move || stead_objects::partial::absent(&of, &partial)).await;
     let (grace, verify_clock) = block_grace(node, grace.max(uploading));
     let how = CollectOptions {
         grace,
@@ -62,7 +62,7 @@ pub(crate) async fn run(node: &NodeOperations, options: wire::Collect) -> Result
         store.collect(keep, how)
     })
     .await
-    .map_err(stead_gateway::ObjectError::from)?;
+    .map_err(stead_objects::ObjectError::from)?;
     let result = wire::Collected {
         dry_run: options.dry_run,
         pruned,
@@ -80,10 +80,7 @@ pub(crate) async fn run(node: &NodeOperations, options: wire::Collect) -> Result
 
 /// Converts a grace period in retention time to cluster time, which block timestamps use. The returned check
 /// fails if cluster time has since jumped forward, which would shorten the grace period.
-fn block_grace(
-    node: &NodeOperations,
-    grace: Duration,
-) -> (Duration, impl Fn() -> Result<(), BlockError> + use<>) {
+fn block_grace(node: &NodeState, grace: Duration) -> (Duration, impl Fn() -> Result<(), BlockError> + use<>) {
     let read = node.read.clone();
     let (started, cutoff, now) = (read.clock.instant(), node.clock.cutoff(grace), read.now());
     let verify = move || {
@@ -103,7 +100,7 @@ fn block_grace(
 
 /// Appends the event that forgets states superseded before `before`, if it could forget any. Answers
 /// whether it did.
-async fn prune(node: &NodeOperations, write: &WriteContext, before: Timestamp) -> Result<bool, ApiError> {
+async fn prune(node: &NodeState, write: &WriteContext, before: Timestamp) -> Result<bool, ApiError> {
     let names = node.read.views.names()?;
     let done = names.pruned_before()?.is_some_and(|done| before <= done);
     if done || names.position_at(before)? == 0 {
@@ -113,7 +110,7 @@ async fn prune(node: &NodeOperations, write: &WriteContext, before: Timestamp) -
     let body = stead_view::names::prune_body(before);
     root::append(write, write.tenant.clone(), Vec::new(), body)
         .await
-        .map_err(|e| ApiError::from(stead_gateway::ObjectError::from(e)))?;
+        .map_err(|e| ApiError::from(stead_objects::ObjectError::from(e)))?;
     Ok(true)
 }
 

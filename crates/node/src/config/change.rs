@@ -2,12 +2,13 @@
 
 use super::{Schema, legacy};
 use http::StatusCode;
+use stead_auth::Caller;
 use stead_client::wire;
 use stead_cluster::RaftLog;
-use stead_gateway::{Caller, ObjectError, Objects, WriteContext};
 use stead_module::api::ApiError;
 use stead_module::codes;
 use stead_module::settings::{Scope, Values};
+use stead_objects::{ObjectError, Objects, WriteContext};
 
 /// Maximum length of a change message.
 const MESSAGE_BYTES: usize = 1024;

@@ -3,7 +3,7 @@
 use super::storage::{BLOCKS, REDUNDANCY};
 use crate::doctor::{fail, ok, warn};
 use crate::members;
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ enum Request {
 }
 
 /// Reports this node's failed checks to its peers.
-pub(crate) fn serve_peers(node: &Arc<NodeOperations>) {
+pub(crate) fn serve_peers(node: &Arc<NodeState>) {
     let (registry, node) = (&node.registry, node.clone());
     registry.add_rpc(crate::CORE, move |Request::Health| {
         // Every node runs the cluster-wide reference check itself, so only a loss is worth forwarding.
@@ -39,7 +39,7 @@ pub(crate) fn serve_peers(node: &Arc<NodeOperations>) {
 }
 
 /// Returns no checks for a single node.
-pub(super) async fn checks(node: &NodeOperations) -> Vec<(Code, Check)> {
+pub(super) async fn checks(node: &NodeState) -> Vec<(Code, Check)> {
     let unknown = |reason: &str, next: &str| {
         let message = format!("the state of the other nodes is unknown: {reason}");
         vec![(codes::NODE_OFFLINE, warn("nodes", message, next))]
@@ -75,7 +75,7 @@ pub(super) async fn checks(node: &NodeOperations) -> Vec<(Code, Check)> {
     checks
 }
 
-fn reachability(node: &NodeOperations, members: &[NodeStatus]) -> Check {
+fn reachability(node: &NodeState, members: &[NodeStatus]) -> Check {
     let absent = members.iter().filter(|member| member.up != Some(true));
     let (asleep, offline): (Vec<_>, Vec<_>) = absent.partition(|member| member.asleep);
     let online = members.len() - asleep.len() - offline.len();

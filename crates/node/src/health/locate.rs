@@ -1,16 +1,16 @@
 //! Looks blocks up in the local index and on peers, and classifies the result.
 
-use crate::operations::{NodeOperations, Running};
+use crate::state::{NodeState, Running};
 use crate::wants::BucketWants;
 use futures::future::join_all;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::{BlockError, LocalStore};
+use stead_block::{BlockError, BlockStore};
 use stead_client::wire::Availability;
 use stead_cluster::{BlockPlacement, RaftLog, StoppedNode, Wants};
 use stead_event::{Cid, NodeId, cids};
-use stead_gateway::ObjectError;
+use stead_objects::ObjectError;
 use stead_runtime::blocking;
 
 /// How long to wait for the views to reach the leader's position.
@@ -18,7 +18,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The places that one reference check can query.
 pub(super) struct Locator {
-    pub store: LocalStore,
+    pub store: BlockStore,
     own: NodeId,
     /// `None` on a stopped directory.
     raft: Option<Arc<RaftLog>>,
@@ -35,7 +35,7 @@ pub(super) struct Locator {
 }
 
 impl Locator {
-    pub async fn new(node: &NodeOperations) -> Result<Self, ObjectError> {
+    pub async fn new(node: &NodeState) -> Result<Self, ObjectError> {
         let mut locator = Self {
             store: node.read.store.clone(),
             own: node.read.node.clone(),
@@ -76,7 +76,7 @@ impl Locator {
         }
     }
 
-    async fn read_raft_directory(&mut self, node: &NodeOperations) -> Result<(), ObjectError> {
+    async fn read_raft_directory(&mut self, node: &NodeState) -> Result<(), ObjectError> {
         let (dir, read) = (node.data.join("raft"), node.read.clone());
         let (stopped, leaves_placed) = blocking(move || {
             let mut placed = true;

@@ -5,7 +5,7 @@
 
 use super::references;
 use crate::Ambient;
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_block::PackStore;
@@ -19,7 +19,7 @@ const PAUSE_FACTOR: u32 = 20;
 /// The part of a check's duration that does not count towards the pause, because it may be spent waiting for peers.
 const WAIT_ALLOWANCE: Duration = Duration::from_secs(7);
 
-pub(crate) fn spawn(ambient: &Ambient, node: &Arc<NodeOperations>) {
+pub(crate) fn spawn(ambient: &Ambient, node: &Arc<NodeState>) {
     ambient.until_stopped("health", report_changes(node.clone()));
     ambient.until_stopped("reference-check", recheck(node.clone()));
     // The operator may have restored a damaged log while the node was stopped.
@@ -28,7 +28,7 @@ pub(crate) fn spawn(ambient: &Ambient, node: &Arc<NodeOperations>) {
 }
 
 /// Refreshes the metrics and logs each change of health.
-async fn report_changes(node: Arc<NodeOperations>) {
+async fn report_changes(node: Arc<NodeState>) {
     let mut previous = Health::Healthy;
     loop {
         let warnings = super::evaluate(&node).await.warnings();
@@ -44,7 +44,7 @@ async fn report_changes(node: Arc<NodeOperations>) {
     }
 }
 
-async fn recheck(node: Arc<NodeOperations>) {
+async fn recheck(node: Arc<NodeState>) {
     let Some(running) = &node.running else { return };
     let (mut repaired_faults, mut checked_faults, mut checked_members) = (0, 0, Vec::new());
     let mut not_before = Instant::now();

@@ -2,15 +2,15 @@
 
 use super::locate::Locator;
 use super::walk::Walker;
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_client::wire::{AffectedObject, Availability, ReferenceReport};
 use stead_cluster::USUAL_COPIES;
-use stead_gateway::ObjectError;
-use stead_gateway::objects::keep_wanted;
+use stead_objects::ObjectError;
+use stead_objects::keep_wanted;
 use stead_runtime::blocking;
 use stead_view::names::{Reference, ReferenceCursor, ReferenceKind};
 use stead_view::{ViewError, Views};
@@ -26,7 +26,7 @@ const REPLICATION_DELAY: Duration = Duration::from_secs(1);
 type Page = Vec<(Reference, usize)>;
 
 /// Checks all references and records the outcome in the node's findings.
-pub(crate) async fn check(node: &NodeOperations) -> Result<ReferenceReport, ObjectError> {
+pub(crate) async fn check(node: &NodeState) -> Result<ReferenceReport, ObjectError> {
     let _exclusive = node.findings.checking.lock().await;
     let result = scan(node).await;
     let outcome = result
@@ -38,7 +38,7 @@ pub(crate) async fn check(node: &NodeOperations) -> Result<ReferenceReport, Obje
 }
 
 /// Returns once the findings hold an outcome from this process.
-pub(super) async fn first_check(node: &NodeOperations) {
+pub(super) async fn first_check(node: &NodeState) {
     let mut latest = node.findings.latest.subscribe();
     // A stopped directory has no monitor to run the check.
     if node.running.is_none() && latest.borrow().is_none() {
@@ -47,7 +47,7 @@ pub(super) async fn first_check(node: &NodeOperations) {
     let _ = latest.wait_for(Option::is_some).await;
 }
 
-async fn scan(node: &NodeOperations) -> Result<ReferenceReport, ObjectError> {
+async fn scan(node: &NodeState) -> Result<ReferenceReport, ObjectError> {
     let mut walker = Walker::new(Locator::new(node).await?);
     let end = node.read.views.names()?.position()?;
     let replicated_at = Instant::now() + REPLICATION_DELAY;

@@ -1,7 +1,7 @@
 //! Health checks of disks, packs and referenced blocks.
 
 use crate::doctor::{fail, ok, warn};
-use crate::operations::NodeOperations;
+use crate::state::NodeState;
 use stead_block::{BlockStore, DirectoryState, PackStore};
 use stead_client::wire::{Availability, Check, DamagedBlock, ReferenceReport};
 use stead_module::text::{count, size};
@@ -15,7 +15,7 @@ const REPAIR_PACKS: &str = "check the disk and upload any lost objects again; th
                             damaged packs if there is free space. `stead gc` removes unreferenced damaged blocks";
 
 /// Whether every configured block directory is usable. The `blocks` check reports the effect on data.
-pub(super) fn disks(node: &NodeOperations) -> Check {
+pub(super) fn disks(node: &NodeState) -> Check {
     let Some(packs) = node.read.store.packs() else {
         return backend(&node.read.store);
     };
@@ -62,7 +62,7 @@ fn backend(store: &BlockStore) -> Check {
 }
 
 /// Reports open packs that were deleted or truncated, and unrepaired damage from the last scrub.
-pub(super) fn packs(node: &NodeOperations) -> Option<Check> {
+pub(super) fn packs(node: &NodeState) -> Option<Check> {
     let store = &node.read.store;
     let unlinked = store.packs().map(PackStore::unlinked_packs).unwrap_or_default();
     if let Some(first) = unlinked.first() {
@@ -103,7 +103,7 @@ pub(super) fn packs(node: &NodeOperations) -> Option<Check> {
 }
 
 /// Whether every referenced block exists.
-pub(super) fn blocks(node: &NodeOperations) -> Check {
+pub(super) fn blocks(node: &NodeState) -> Check {
     let Some(report) = node.findings.references() else {
         return match &*node.findings.latest.borrow() {
             Some(Err(error)) => {
@@ -176,7 +176,7 @@ pub(super) fn blocks(node: &NodeOperations) -> Check {
 }
 
 /// Whether all data has the replicas and shards that its policy requires, as far as the cluster's size allows.
-pub(super) fn redundancy(node: &NodeOperations) -> Option<Check> {
+pub(super) fn redundancy(node: &NodeState) -> Option<Check> {
     // Without a report, or with missing data, `blocks` describes the problem.
     let report = node.findings.references()?;
     if report.degraded == 0 {

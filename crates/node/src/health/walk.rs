@@ -4,7 +4,7 @@ use super::locate::Locator;
 use bytes::Bytes;
 use std::collections::HashSet;
 use stead_block::stripe::Stripe;
-use stead_block::{Block, BlockError, LocalStore, ipld};
+use stead_block::{Block, BlockError, BlockStore, ipld};
 use stead_client::wire::Availability::{self, Degraded, Intact, Skipped, Unverified};
 use stead_event::{Cid, cids};
 use stead_runtime::blocking;
@@ -202,7 +202,7 @@ fn stripe_state(shards: &[Availability], needed: usize) -> Availability {
 }
 
 /// Rebuilds the missing shards of a stripe from the local ones. Blocking.
-fn rebuild(store: &LocalStore, stripe: &Stripe) -> Result<(), BlockError> {
+fn rebuild(store: &BlockStore, stripe: &Stripe) -> Result<(), BlockError> {
     let read = |(number, cid): (usize, Cid)| Some((number, store.read_here(&cid).ok()?));
     let shards: Vec<_> = stripe.pieces().filter_map(read).collect();
     let mut writer = store.writer_here();

@@ -2,7 +2,7 @@
 
 use http::Uri;
 use std::collections::BTreeMap;
-use stead_gateway::listen::TrustedProxies;
+use stead_net::listen::TrustedProxies;
 
 stead_module::settings! {
     /// Reverse proxies.

@@ -1,4 +1,5 @@
 //! The integration tests of the node library.
 #![allow(clippy::unwrap_used)]
 
+mod lifecycle;
 mod state;

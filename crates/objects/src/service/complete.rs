@@ -9,7 +9,7 @@ use stead_auth::Caller;
 use stead_auth::access::Action;
 use stead_block::stripe::{self, Scheme};
 use stead_block::unixfs::{DagBuilder, Finished, Leaves};
-use stead_block::{BlockWriter, LocalStore, Pin};
+use stead_block::{BlockStore, BlockWriter, Pin};
 use stead_checksum::Sum;
 use stead_event::Cid;
 use stead_event::body::{Checksum, ObjectPut, Part};
@@ -286,7 +286,7 @@ fn check_checksum(request: &CompleteRequest, computed: Option<&Checksum>) -> Res
 /// One file of several: their leaves in order under new inner nodes, and one list of their lists of stripes. These are
 /// durable when this returns.
 async fn join(
-    store: &LocalStore,
+    store: &BlockStore,
     roots: Vec<(Cid, u64)>,
     lists: Vec<Cid>,
 ) -> Result<(Cid, Option<Cid>, Pin), ObjectError> {
@@ -304,7 +304,7 @@ async fn join(
 /// in the background.
 #[allow(clippy::result_large_err)] // the closure's error is the block store's own
 fn join_stripes(
-    store: &LocalStore,
+    store: &BlockStore,
     writer: &mut BlockWriter,
     lists: Vec<Cid>,
 ) -> Result<Option<Cid>, ObjectError> {
@@ -330,7 +330,7 @@ fn join_stripes(
 
 #[allow(clippy::result_large_err)] // the closure's error is the block store's own
 fn join_blocking(
-    store: &LocalStore,
+    store: &BlockStore,
     mut writer: BlockWriter,
     roots: Vec<(Cid, u64)>,
 ) -> Result<(Cid, BlockWriter), ObjectError> {

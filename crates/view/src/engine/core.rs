@@ -12,7 +12,7 @@ use redb::{Durability, WriteTransaction};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind};
 use std::sync::Arc;
-use stead_block::{LocalStore, Pin};
+use stead_block::{BlockStore, Pin};
 use stead_event::{Body, Cid, Tenant};
 use stead_log::{
     Append, Appended, Committed, LogPoint, Marker, Outcome, Precondition, Rejection, SegmentError,
@@ -27,7 +27,7 @@ const ROOM: u64 = 8 << 20;
 pub(crate) struct Core {
     pub(super) options: EngineOptions,
     pub(super) paths: Paths,
-    pub(super) store: LocalStore,
+    pub(super) store: BlockStore,
     pub(crate) shared: Arc<Shared>,
     pub(super) writers: BTreeMap<Tenant, SegmentWriter>,
     pub(crate) marker: Marker,

@@ -22,7 +22,7 @@ use crate::{ViewError, Views};
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
-use stead_block::LocalStore;
+use stead_block::BlockStore;
 use stead_event::{NodeId, Position, Tenant};
 use stead_log::{Committed, Machine, MachineError, Marker, NextLines, Outcome, Tail};
 use stead_runtime::{Space, Tasks};
@@ -55,14 +55,14 @@ impl Engine {
     /// # Errors
     /// Where files cannot be read or written, or where views are missing and the log that they would be
     /// folded from is damaged.
-    pub fn open(options: EngineOptions, store: LocalStore) -> Result<(Self, Views, Tail), ViewError> {
+    pub fn open(options: EngineOptions, store: BlockStore) -> Result<(Self, Views, Tail), ViewError> {
         Self::open_with(options, store, Modules::default())
     }
 
     /// Like [`Self::open`], and also folds the state of `modules`. Rebuilds the views if that state is out of date.
     pub fn open_with(
         options: EngineOptions,
-        store: LocalStore,
+        store: BlockStore,
         modules: Modules,
     ) -> Result<(Self, Views, Tail), ViewError> {
         let core = open::open(options, store, modules)?;

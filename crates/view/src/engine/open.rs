@@ -13,7 +13,7 @@ use std::fs;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use stead_block::{CheckedFile, LocalStore};
+use stead_block::{BlockStore, CheckedFile};
 use stead_event::Tenant;
 use stead_log::{LogPoint, SegmentError, SegmentOptions, SegmentWriter, Tail};
 
@@ -45,7 +45,7 @@ impl Paths {
 }
 
 /// Opens whatever of the two is good, and cuts the log to where it says.
-pub(super) fn open(options: EngineOptions, store: LocalStore, modules: Modules) -> Result<Core, ViewError> {
+pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) -> Result<Core, ViewError> {
     let paths = Paths::of(&options.data);
     for directory in [&paths.log, &paths.state] {
         fs::create_dir_all(directory).map_err(ViewError::io("create", directory))?;
@@ -107,7 +107,7 @@ fn is_short(error: &SegmentError) -> bool {
 fn core(
     options: EngineOptions,
     paths: Paths,
-    store: LocalStore,
+    store: BlockStore,
     shared: Arc<Shared>,
     progress: Progress,
     writers: BTreeMap<Tenant, SegmentWriter>,

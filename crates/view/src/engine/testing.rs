@@ -3,7 +3,7 @@
 use crate::{Engine, EngineOptions, Views};
 use bytes::Bytes;
 use std::path::Path;
-use stead_block::{LocalOptions, LocalStore};
+use stead_block::{BlockStore, LocalOptions};
 use stead_event::body::BucketCreated;
 use stead_event::{EventId, NodeId, Principal, Tenant, Timestamp, Via};
 use stead_log::{Append, Committed, Draft, Marker, Tail};
@@ -13,7 +13,7 @@ use stead_runtime::{Space, Tasks};
 pub fn open(data: &Path, node: &str) -> (Engine, Views, Tail) {
     let space = Space::new(data, 0);
     let [blocks, state] = ["blocks", "state"].map(|name| data.join(name));
-    let store = LocalStore::open(&blocks, &state, LocalOptions::default(), space.clone()).unwrap();
+    let store = BlockStore::open(&blocks, &state, LocalOptions::default(), space.clone()).unwrap();
     let options = EngineOptions {
         data: data.to_owned(),
         node: NodeId(node.repeat(32)),

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use stead_block::LocalStore;
+use stead_block::BlockStore;
 use stead_block::unixfs::directory::Directory;
 use stead_event::{Cid, Position, cids};
 
@@ -193,7 +193,7 @@ impl Index {
     }
 
     /// Writes an update, all of it or nothing; durably where asked.
-    pub fn write(&self, store: &LocalStore, update: &Update, durably: bool) -> Result<(), ViewError> {
+    pub fn write(&self, store: &BlockStore, update: &Update, durably: bool) -> Result<(), ViewError> {
         let mut before = self.applied()?;
         let pins = self.pins()?;
         let mut transaction = self.database.begin_write()?;

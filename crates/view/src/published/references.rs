@@ -8,7 +8,7 @@ use crate::error::ViewError;
 use redb::{ReadableTable, Table};
 use std::collections::{HashMap, VecDeque};
 use stead_block::unixfs::node::{Kind, PbNode};
-use stead_block::{BlockError, LocalStore, ipld};
+use stead_block::{BlockError, BlockStore, ipld};
 use stead_event::{Cid, cids};
 
 /// Raw blocks are counted in memory until there are so many; they have no children to wait for.
@@ -39,7 +39,7 @@ pub(super) struct References<'t, 'd> {
     pub(super) counts: &'t mut Table<'d, &'static [u8], u64>,
     /// Directory nodes that are not current any more, and since when (microseconds).
     pub(super) retired: &'t mut Table<'d, &'static [u8], i64>,
-    pub(super) store: &'t LocalStore,
+    pub(super) store: &'t BlockStore,
     /// Directory nodes that close are kept as retired from this moment; dropped where `None`.
     pub(super) retire: Option<i64>,
     pub(super) nodes: HashMap<Key, i64>,

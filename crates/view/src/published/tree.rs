@@ -10,7 +10,7 @@ use crate::names::{ListQuery, Names, ObjectRecord};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_block::unixfs::directory::{Change, DirError, Directory, Entry};
 use stead_block::unixfs::node::PbNode;
-use stead_block::{Block, LocalStore};
+use stead_block::{Block, BlockStore};
 use stead_event::{Cid, cids};
 
 /// Keys that a listing gives at a time.
@@ -38,7 +38,7 @@ pub struct Keys<'a> {
     /// The moment.
     pub names: &'a Names,
     /// Where blocks are.
-    pub store: &'a LocalStore,
+    pub store: &'a BlockStore,
     /// The bucket.
     pub bucket: &'a str,
     /// Empty, or ending with a slash.

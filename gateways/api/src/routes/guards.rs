@@ -2,10 +2,10 @@
 
 use crate::ApiError;
 use crate::listing::truth;
-use crate::permit::{May, value};
 use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use stead_auth::access::Action;
+use stead_module::api::{Authorizer, value};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rule {
@@ -60,7 +60,7 @@ fn read_rule(has_key: bool, query: &str) -> Rule {
 }
 
 fn check(request: &Parts, rule: fn(bool, &str) -> Rule) -> Result<(), ApiError> {
-    let may = request.extensions.get::<May>();
+    let may = request.extensions.get::<Authorizer>();
     let may = may.ok_or_else(|| ApiError::internal("the request was not authenticated"))?;
     let query = request.uri.query().unwrap_or_default();
     let path = request.uri.path().strip_prefix("/api/v1/").unwrap_or_default();

@@ -9,7 +9,6 @@ mod names;
 
 use crate::gateway::Shared;
 use crate::objects::position;
-use crate::permit::{May, ReadCheck};
 use crate::{ApiError, body, wire};
 use axum::Extension;
 use axum::body::Body;
@@ -29,6 +28,7 @@ use stead_event::{Position, Timestamp};
 use stead_gateway::access::Action;
 use stead_gateway::objects::{GetRequest, ObjectBody};
 use stead_gateway::{Caller, ObjectError};
+use stead_module::api::{Authorizer, ReadCheck};
 use stead_view::{ListQuery, ObjectRecord};
 
 /// Objects in one zip at most.
@@ -42,10 +42,10 @@ const PAGE: usize = 1000;
 #[allow(dead_code)]
 pub(crate) struct Asked {
     bucket: String,
-    /// May come more than once.
+    /// Authorizer come more than once.
     #[serde(default)]
     key: Vec<String>,
-    /// May come more than once.
+    /// Authorizer come more than once.
     #[serde(default)]
     prefix: Vec<String>,
     /// A position of the log, or a moment (RFC 3339).
@@ -56,7 +56,7 @@ pub(crate) struct Asked {
 pub(crate) async fn get(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, ApiError> {
     answer(&shared, caller, &may, asked(query.as_deref().unwrap_or_default()))
@@ -66,7 +66,7 @@ pub(crate) async fn get(
 pub(crate) async fn post(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -91,7 +91,12 @@ fn asked(query: &str) -> wire::Zip {
     wanted
 }
 
-fn answer(shared: &Arc<Shared>, caller: Caller, may: &May, wanted: wire::Zip) -> Result<Response, ApiError> {
+fn answer(
+    shared: &Arc<Shared>,
+    caller: Caller,
+    may: &Authorizer,
+    wanted: wire::Zip,
+) -> Result<Response, ApiError> {
     let (plan, at) = plan(shared, &caller, may, &wanted)?;
     let length = format::length(plan.iter().map(|item| (item.name.as_str(), item.size)));
     let making = Making {
@@ -131,7 +136,7 @@ struct Item {
 fn plan(
     shared: &Shared,
     caller: &Caller,
-    may: &May,
+    may: &Authorizer,
     wanted: &wire::Zip,
 ) -> Result<(Vec<Item>, Position), ApiError> {
     if wanted.keys.is_empty() && wanted.prefixes.is_empty() {
@@ -226,7 +231,7 @@ fn push(
 
 /// A zip on its way.
 struct Making {
-    may: May,
+    may: Authorizer,
     /// Whether the request named a position.
     past: bool,
     /// Reauthorizes the object that is being sent.

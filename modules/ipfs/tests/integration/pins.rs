@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use stead_block::{CollectOptions, LocalStore};
+use stead_block::{BlockStore, CollectOptions};
 use stead_event::{Body, cids};
 use stead_ipfs::{ImportRequest, IpfsService};
 use stead_log::memory::MemoryLog;
@@ -17,7 +17,7 @@ use stead_view::Engine;
 /// Right before a pin is in the log, everything is collected that nobody holds.
 struct Collecting {
     log: MemoryLog<Engine>,
-    store: Arc<OnceLock<LocalStore>>,
+    store: Arc<OnceLock<BlockStore>>,
 }
 
 #[async_trait]

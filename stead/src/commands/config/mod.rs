@@ -72,7 +72,7 @@ async fn revision(client: &Client, number: u64) -> Result<wire::ConfigRevision, 
     client.get(url).await
 }
 
-fn wanted(now: &wire::Config, document: String, message: &str) -> wire::SetConfig {
+pub(super) fn wanted(now: &wire::Config, document: String, message: &str) -> wire::SetConfig {
     wire::SetConfig {
         document,
         revision: now.revision,
@@ -114,7 +114,7 @@ fn place(document: &mut DocumentMut, places: &[Placed]) {
 }
 
 /// Sets a document and tells what that changes.
-async fn change(global: &Global, client: &Client, wanted: wire::SetConfig) -> Result<u8, Failure> {
+pub(super) async fn change(global: &Global, client: &Client, wanted: wire::SetConfig) -> Result<u8, Failure> {
     let dry_run = wanted.dry_run;
     let changed = share(client, &wanted).await?;
     if global.json {
@@ -152,7 +152,7 @@ async fn apply(global: &Global, client: &Client, args: &ConfigApply) -> Result<u
 }
 
 /// The shared document, to be changed without its comments being lost.
-async fn editable(client: &Client) -> Result<(wire::Config, DocumentMut), Failure> {
+pub(super) async fn editable(client: &Client) -> Result<(wire::Config, DocumentMut), Failure> {
     let now = current(client).await?;
     let parsed = now.document.parse::<DocumentMut>();
     let document =

@@ -6,7 +6,7 @@ use futures::{Stream, StreamExt};
 use std::sync::Arc;
 use stead_auth::access::ADMINISTRATOR;
 use stead_auth::{Caller, Credentials, Identity, SecretBox};
-use stead_block::{LocalOptions, LocalStore};
+use stead_block::{BlockStore, LocalOptions};
 use stead_event::body::Scope;
 use stead_event::{NodeId, Tenant, TextMap, Via};
 use stead_log::Log;
@@ -44,7 +44,7 @@ impl Node {
             tasks: tasks.clone(),
             ..LocalOptions::default()
         };
-        let store = LocalStore::open(&dir.path().join("blocks"), &state, options, space.clone()).unwrap();
+        let store = BlockStore::open(&dir.path().join("blocks"), &state, options, space.clone()).unwrap();
         let node = NodeId("0".repeat(64));
         let options = EngineOptions {
             data: dir.path().to_owned(),

@@ -1,43 +1,42 @@
-//! What a user may ask of the API: the same rules of access as in every other protocol.
+//! Authorization for API handlers that refuse early, read history or stream a response.
 //!
-//! Whoever opened the socket may everything; an administrator's key everything that no policy forbids. The
-//! past of a bucket is its owner's, and begins with the bucket: what was under its name before is not shown.
-//! Where the path does not tell what an endpoint is about, its handler asks [`May`].
+//! It uses the same decision function as the services. A bucket's history belongs to its owner and starts when the
+//! bucket was created: an earlier bucket of the same name is not shown.
 
 mod history;
 mod streams;
 
-pub(crate) use streams::ReadCheck;
+pub use streams::ReadCheck;
 
-use crate::ApiError;
-use crate::auth::Until;
+use crate::api::ApiError;
+use crate::api::TokenExpiry;
 use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use std::sync::{Arc, OnceLock};
+use stead_auth::access::policy::{Key, Values};
+use stead_auth::access::{Action, Ask, Object, Requirement};
+use stead_auth::identity::Conditions;
+use stead_auth::{Caller, Identity};
 use stead_event::Position;
-use stead_gateway::access::policy::{Key, Values};
-use stead_gateway::access::{Action, Ask, Object, Requirement};
-use stead_gateway::identity::Conditions;
-use stead_gateway::objects::{Reader, Snapshot};
-use stead_gateway::{Caller, Identity, ObjectError, ReadContext};
+use stead_objects::{ObjectError, ReadContext};
+use stead_objects::{Reader, Snapshot};
 use stead_view::ObjectRecord;
 
-/// The caller of a request, asked whether it may do something. In the extensions of every request that is
-/// not open to all.
+/// Authorizes the caller of one request. Every authenticated request carries it as an extension.
 #[derive(Clone)]
-pub(crate) struct May {
+pub struct Authorizer {
     context: ReadContext,
     who: Arc<Identity>,
     known: Arc<Known>,
-    until: Option<Until>,
+    until: Option<TokenExpiry>,
     /// The log position when the request arrived.
-    pub(crate) started: Snapshot,
+    pub started: Snapshot,
     key_start: OnceLock<Position>,
 }
 
-impl May {
+impl Authorizer {
     /// Of a request.
-    pub(crate) fn new(context: &ReadContext, caller: &Caller, until: Option<Until>, request: &Parts) -> Self {
+    pub fn new(context: &ReadContext, caller: &Caller, until: Option<TokenExpiry>, request: &Parts) -> Self {
         Self {
             until,
             started: Reader::new(context.clone()).snapshot(),
@@ -61,12 +60,12 @@ impl May {
     }
 
     /// Something with a bucket.
-    pub(crate) fn bucket(&self, action: Action, bucket: &str) -> Result<(), ApiError> {
+    pub fn bucket(&self, action: Action, bucket: &str) -> Result<(), ApiError> {
         self.permit(&self.ask(action, bucket, None))
     }
 
     /// Something with an object, or with the version of it that is named.
-    pub(crate) fn object(
+    pub fn object(
         &self,
         action: Action,
         bucket: &str,
@@ -78,7 +77,7 @@ impl May {
     }
 
     /// To read an object that was looked up already.
-    pub(crate) fn read(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<(), ApiError> {
+    pub fn read(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<(), ApiError> {
         let ask = Ask {
             object: Object::There(record),
             ..self.ask(Action::GetObject, bucket, Some(key))
@@ -87,13 +86,7 @@ impl May {
     }
 
     /// Something with an upload.
-    pub(crate) fn upload(
-        &self,
-        action: Action,
-        bucket: &str,
-        key: &str,
-        upload: &str,
-    ) -> Result<(), ApiError> {
+    pub fn upload(&self, action: Action, bucket: &str, key: &str, upload: &str) -> Result<(), ApiError> {
         let ask = Ask {
             upload: Some(upload),
             ..self.ask(action, bucket, Some(key))
@@ -102,7 +95,7 @@ impl May {
     }
 
     /// Authorizes listing a prefix, now or in the past.
-    pub(crate) fn list(&self, bucket: &str, prefix: &str, past: bool) -> Result<(), ApiError> {
+    pub fn list(&self, bucket: &str, prefix: &str, past: bool) -> Result<(), ApiError> {
         let mut may = self.clone();
         Arc::make_mut(&mut may.known).prefix = Some(prefix.to_owned());
         match past {
@@ -112,19 +105,19 @@ impl May {
     }
 
     /// That no policy forbids something which otherwise comes with what is permitted.
-    pub(crate) fn not_denied(&self, action: Action, bucket: &str, key: &str) -> Result<(), ApiError> {
+    pub fn not_denied(&self, action: Action, bucket: &str, key: &str) -> Result<(), ApiError> {
         let ask = self.ask(action, bucket, Some(key));
         Ok(self.context.access().check_not_denied(&ask)?)
     }
 
     /// To look into the past of a bucket, of which `action` reads.
-    pub(crate) fn past(&self, action: Action, bucket: &str, key: Option<&str>) -> Result<(), ApiError> {
+    pub fn past(&self, action: Action, bucket: &str, key: Option<&str>) -> Result<(), ApiError> {
         Ok(self.context.authorize_history(&self.ask(action, bucket, key))?)
     }
 
     /// Where the past of a bucket begins for the caller: what was there before under the same name was
     /// another bucket, and may have been somebody else's.
-    pub(crate) fn since(&self, bucket: &str) -> Result<Position, ApiError> {
+    pub fn since(&self, bucket: &str) -> Result<Position, ApiError> {
         if self.who.is_administrator() {
             return Ok(0);
         }
@@ -132,7 +125,7 @@ impl May {
     }
 
     /// [`Self::past`] at a moment, where one is asked for.
-    pub(crate) fn at(&self, bucket: &str, at: Option<Position>) -> Result<(), ApiError> {
+    pub fn at(&self, bucket: &str, at: Option<Position>) -> Result<(), ApiError> {
         match at {
             Some(at) if at < self.since(bucket)? => Err(ObjectError::NoSuchBucket(bucket.to_owned()).into()),
             _ => Ok(()),
@@ -140,18 +133,18 @@ impl May {
     }
 
     /// Whether the caller owns a bucket.
-    pub(crate) fn owns(&self, bucket: &str) -> bool {
+    pub fn owns(&self, bucket: &str) -> bool {
         self.context.access().check_owner(&self.who, bucket).is_ok()
     }
 
     /// To look at what is about the whole node.
-    pub(crate) fn oversee(&self) -> Result<(), ApiError> {
+    pub fn oversee(&self) -> Result<(), ApiError> {
         Ok(self.who.check_oversee()?)
     }
 }
 
 /// The first value of a name in a query.
-pub(crate) fn value(query: &str, name: &str) -> Option<String> {
+pub fn value(query: &str, name: &str) -> Option<String> {
     let mut pairs = query
         .split('&')
         .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
@@ -165,14 +158,14 @@ pub(crate) fn value(query: &str, name: &str) -> Option<String> {
 }
 
 /// The transport and condition keys of a request.
-pub(crate) fn conditions(request: &Parts) -> Conditions {
+pub fn conditions(request: &Parts) -> Conditions {
     let header = |(key, name): (&'static str, &str)| {
         let value = request.headers.get(name)?;
         Some((key, String::from_utf8_lossy(value.as_bytes()).into_owned()))
     };
     let keys = [("aws:UserAgent", "user-agent"), ("aws:Referer", "referer")];
     Conditions {
-        secure: stead_gateway::listen::is_secure(&request.headers),
+        secure: stead_net::listen::is_secure(&request.headers),
         keys: keys.into_iter().filter_map(header).collect(),
     }
 }

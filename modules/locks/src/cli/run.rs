@@ -7,16 +7,17 @@
 use super::acquire::{Held, acquire};
 use super::child::{Running, exit_code};
 use super::url;
-use crate::args::{Global, LockRun};
-use crate::client::{Client, Needs, find};
-use crate::codes;
-use crate::failure::Failure;
-use crate::output;
+use crate::cli::args::LockRun;
 use http::Method;
 use rustix::process::Signal;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
+use stead_cli::Global;
+use stead_cli::client::{Client, Needs, find};
+use stead_cli::output;
 use stead_client::wire;
+use stead_module::codes;
+use stead_module::failure::Failure;
 use stead_runtime::Clock;
 use tokio::signal::unix::{SignalKind, signal};
 

@@ -1,16 +1,17 @@
 //! Reauthorization of long-lived responses: downloads, event streams and progress reports.
 
-use super::May;
-use crate::auth::Until;
-use crate::{ApiError, wire};
+use super::Authorizer;
+use crate::api::TokenExpiry;
+use crate::api::{ApiError, wire};
 use axum::body::Body;
 use axum::response::Response;
 use futures::StreamExt;
 use http_body_util::BodyExt;
 use std::time::Duration;
-use stead_gateway::access::{Action, Ask, Guarded, Object};
-use stead_gateway::objects::GetRequest;
-use stead_gateway::tokens::TokenError;
+use stead_auth::access::{Action, Ask, Object};
+use stead_objects::GetRequest;
+use stead_objects::Guarded;
+use stead_objects::tokens::TokenError;
 use stead_view::ObjectRecord;
 
 /// Marks a response that checks the caller's credentials itself.
@@ -18,20 +19,22 @@ use stead_view::ObjectRecord;
 struct SelfGuarded;
 
 /// Checks whether an object that is being sent may still be read.
-pub(crate) type ReadCheck = Box<dyn FnMut() -> Result<(), ApiError> + Send + Sync>;
+pub type ReadCheck = Box<dyn FnMut() -> Result<(), ApiError> + Send + Sync>;
 
-impl May {
+impl Authorizer {
     /// Fails if the caller's key has been revoked or its token has expired.
-    pub(crate) fn check_credentials(&self) -> Result<(), ApiError> {
+    pub fn check_credentials(&self) -> Result<(), ApiError> {
         match self.until {
-            Some(Until(expires)) if self.context.now() >= expires => Err(TokenError::Expired(expires).into()),
+            Some(TokenExpiry(expires)) if self.context.now() >= expires => {
+                Err(TokenError::Expired(expires).into())
+            }
             _ => Ok(self.context.check_not_revoked(&self.who)?),
         }
     }
 
     /// Shortens a wait so that it ends when the caller's token expires.
-    pub(crate) fn limit_wait(&self, wait: Duration) -> Duration {
-        let Some(Until(expires)) = self.until else {
+    pub fn limit_wait(&self, wait: Duration) -> Duration {
+        let Some(TokenExpiry(expires)) = self.until else {
             return wait;
         };
         let remaining = expires.as_micros().saturating_sub(self.context.now().as_micros());
@@ -39,7 +42,7 @@ impl May {
     }
 
     /// Aborts a response when the caller's credentials stop being valid. Applied to every endpoint.
-    pub(crate) fn guard_response(self, response: Response) -> Response {
+    pub fn guard_response(self, response: Response) -> Response {
         if self.who.is_local() || response.extensions().get::<SelfGuarded>().is_some() {
             return response;
         }
@@ -48,7 +51,7 @@ impl May {
     }
 
     /// An event stream that ends, with the reason in a comment, when the credentials or `check` fail.
-    pub(crate) fn guard_events(
+    pub fn guard_events(
         self,
         events: Body,
         check: impl Fn(&Self) -> Result<(), ApiError> + Send + Unpin + 'static,
@@ -63,7 +66,7 @@ impl May {
     }
 
     /// The check to repeat while `record`, found by `request`, is being sent.
-    pub(crate) fn read_check(&self, request: &GetRequest<'_>, mut record: ObjectRecord) -> ReadCheck {
+    pub fn read_check(&self, request: &GetRequest<'_>, mut record: ObjectRecord) -> ReadCheck {
         let (may, bucket, key) = (self.clone(), request.bucket.to_owned(), request.key.to_owned());
         let (version, past) = (request.version.map(str::to_owned), request.at.is_some());
         Box::new(move || {

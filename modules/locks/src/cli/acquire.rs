@@ -1,13 +1,13 @@
 //! Asking for a lock, as long as it may take.
 
 use super::url;
-use crate::args::LockHow;
-use crate::client::Client;
-use crate::codes;
-use crate::failure::Failure;
-use crate::output;
+use crate::cli::args::LockHow;
 use std::time::{Duration, Instant};
+use stead_cli::client::Client;
+use stead_cli::output;
 use stead_client::wire;
+use stead_module::codes;
+use stead_module::failure::Failure;
 use stead_runtime::{Clock, Rng};
 
 /// How long one request waits at the node.

@@ -1,9 +1,7 @@
-//! IPFS publishing and its HTTP gateway.
+//! IPFS publishing, pins, import and export.
 
+use crate::{PublishedBlocks, follow};
 use std::sync::Arc;
-use stead_gateway::Gateway;
-use stead_gateway::ipfs::{self, PublishedBlocks};
-use stead_gateway_ipfs::{Ipfs, IpfsGateway};
 use stead_module::codes;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
 use stead_runtime::{TaskKind, blocking};
@@ -12,15 +10,16 @@ use stead_view::published::Index;
 /// How long a replaced root is still served, so that downloads in progress can finish.
 const OLD_ROOTS_SECS: u32 = 600;
 
-/// IPFS publishing and its HTTP gateway.
+/// IPFS publishing, pins, import and export.
 pub struct IpfsModule;
 
 #[async_trait]
 impl Module for IpfsModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("ipfs", "IPFS publishing and HTTP gateway")
+        Manifest::new("ipfs-publish", "IPFS publishing, pins, import and export")
             .always_on()
-            .listen("http", 7303)
+            .routes(crate::routes())
+            .declare(stead_cli::Commands::new(crate::cli::run))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
@@ -30,13 +29,11 @@ impl Module for IpfsModule {
             .map_err(|error| Failure::new(codes::START, format!("cannot open the IPFS index: {error}")))?;
         context.set_published(index.clone());
         let blocks = PublishedBlocks::new(context.read_only().clone(), index.clone());
-        host.provide(Arc::new(blocks.clone()));
-        let gateway = IpfsGateway::new(Ipfs::new(blocks), host.runtime(), host.listen_options());
-        host.serve("ipfs", Arc::new(gateway).serve(host.listener()?));
+        host.provide(Arc::new(blocks));
         host.tasks().spawn(
             TaskKind::Background,
             "ipfs-follower",
-            ipfs::follow(context.clone(), index),
+            follow(context.clone(), index),
         );
         Ok(())
     }

@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 use stead_client::wire;
 use stead_cluster::RaftLog;
 use stead_event::Timestamp;
-use stead_gateway::{ReadContext, WriteContext};
 use stead_module::api::ApiError;
 use stead_module::{Host, Registry};
+use stead_objects::{ReadContext, WriteContext};
 
 /// What only a running node has.
 pub struct Running {
@@ -32,7 +32,7 @@ pub struct Running {
 }
 
 /// The work, over a running node or a directory that is only read.
-pub struct NodeOperations {
+pub struct NodeState {
     pub(super) data: PathBuf,
     pub(super) read: ReadContext,
     pub(super) clock: Arc<ClusterClock>,
@@ -55,7 +55,7 @@ pub struct NodeOperations {
     history_size: super::history_size::HistorySize,
 }
 
-impl NodeOperations {
+impl NodeState {
     pub(super) fn new(
         data: &Path,
         ambient: &super::Ambient,

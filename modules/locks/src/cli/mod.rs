@@ -1,22 +1,34 @@
 //! `lock`: named locks for programs.
 
 mod acquire;
+mod args;
 mod child;
 mod run;
 
-use crate::args::{Global, LockCommand};
-use crate::client::{Needs, Url, find};
-use crate::codes;
-use crate::failure::{self, Failure};
-use crate::output::{self, Align, Table};
+use crate::cli::args::LockCommand;
 use http::Method;
+use stead_cli::Global;
+use stead_cli::client::{Needs, Url, find};
+use stead_cli::output::{self, Align, Table};
 use stead_client::wire;
+use stead_module::codes;
+use stead_module::failure::{self, Failure};
 
 fn url(name: &str) -> Url {
     Url::new("/api/v1/locks").key(name)
 }
 
-pub(super) async fn run(global: &Global, command: LockCommand) -> Result<u8, Failure> {
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// Locks for programs, held by a lease
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  stead lock run backup -- restic backup /home\n  stead lock list"
+    )]
+    Lock(LockCommand),
+}
+
+pub(crate) async fn run(global: &Global, Command::Lock(command): Command) -> Result<u8, Failure> {
     match command {
         LockCommand::Run(wanted) => run::run(global, wanted).await,
         LockCommand::List => list(global).await,

@@ -2,11 +2,11 @@
 //!
 //! Promises: it ends when this process does, however this one ends.
 
-use crate::failure::Failure;
 use rustix::process::{Pid, Signal};
 use std::io::IsTerminal;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
+use stead_module::failure::Failure;
 use tokio::process::{Child, Command};
 
 /// A running command.

@@ -1,21 +1,19 @@
 //! What is public to IPFS: publish, unpublish, list.
 
-use crate::gateway::Shared;
-use crate::permit::May;
-use crate::{ApiError, body, steps, wire};
-use axum::body::Body;
-use axum::extract::{Query, State};
-use axum::response::Response;
-use axum::{Extension, Json};
+use crate::{ImportDone, ImportRequest, IpfsError};
 use http::{HeaderMap, HeaderValue, header};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use std::sync::Arc;
 use std::time::Duration;
+use stead_auth::Caller;
+use stead_auth::access::Action;
 use stead_event::Cid;
-use stead_gateway::access::{Action, Guarded};
-use stead_gateway::ipfs::{ImportDone, ImportRequest, IpfsError};
-use stead_gateway::{Caller, ObjectError, ReadContext};
+use stead_module::api::{
+    Access, ApiContext, ApiError, Authorizer, Body, Endpoint, Extension, Json, Query, Response, body, get,
+    post, steps, wire,
+};
+use stead_objects::Guarded;
+use stead_objects::{ObjectError, ReadContext};
 use stead_view::Publication;
 
 /// How long an answer waits for the directory that it is about; what is not ready then has no root yet.
@@ -23,6 +21,54 @@ const WAIT: Duration = Duration::from_secs(20);
 /// The next step when Block Public Access prevents publishing.
 const UNBLOCK: &str =
     "if the bucket should be public, run `aws s3api delete-public-access-block` as its owner";
+
+/// The module's API routes.
+pub fn routes() -> Vec<Endpoint> {
+    let routes = [
+        get("/api/v1/ipfs", "ipfs", "What is public to IPFS", list).json::<wire::Ipfs>(),
+        post(
+            "/api/v1/ipfs/publish",
+            "ipfs",
+            "Makes a bucket or prefix public to IPFS",
+            publish,
+        )
+        .takes::<wire::IpfsPlace>()
+        .json::<wire::IpfsPublication>(),
+        post("/api/v1/ipfs/unpublish", "ipfs", "Takes that back", unpublish)
+            .takes::<wire::IpfsPlace>()
+            .json::<wire::IpfsUnpublished>(),
+        post("/api/v1/ipfs/import", "ipfs", "Takes a CAR in", import)
+            .query::<Import>()
+            .takes_bytes()
+            .json::<wire::IpfsImported>(),
+        post(
+            "/api/v1/ipfs/pin",
+            "ipfs",
+            "Fetches a DAG from gateways and keeps it",
+            pin,
+        )
+        .takes::<wire::IpfsFetch>()
+        .steps::<wire::IpfsImported>(),
+        post(
+            "/api/v1/ipfs/unpin",
+            "ipfs",
+            "Lets go of a DAG that was kept",
+            unpin,
+        )
+        .takes::<wire::IpfsUnpin>()
+        .json::<wire::IpfsUnpublished>(),
+        get("/api/v1/ipfs/export", "ipfs", "A DAG as a CAR", export)
+            .query::<Export>()
+            .bytes("application/vnd.ipld.car"),
+    ];
+    routes
+        .map(|route| route.access(Access::Authenticated).label("Ipfs"))
+        .into()
+}
+
+fn service(api: &ApiContext) -> Result<crate::IpfsService, ApiError> {
+    Ok(crate::IpfsService::new(api.write()?.clone()))
+}
 
 /// A publication as JSON.
 fn describe(context: &ReadContext, publication: &Publication) -> wire::IpfsPublication {
@@ -53,11 +99,8 @@ fn describe(context: &ReadContext, publication: &Publication) -> wire::IpfsPubli
 }
 
 /// `GET /api/v1/ipfs`: what of the buckets that the caller may see is public.
-pub(crate) async fn list(
-    State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
-) -> Result<Json<wire::Ipfs>, ApiError> {
-    let context = shared.context();
+async fn list(api: ApiContext, Extension(may): Extension<Authorizer>) -> Result<Json<wire::Ipfs>, ApiError> {
+    let context = api.read();
     let view = context.views.published()?;
     let mine = |bucket: &str| may.owns(bucket);
     let published = view.active()?;
@@ -80,46 +123,46 @@ pub(crate) async fn list(
 }
 
 /// `POST /api/v1/ipfs/publish`
-pub(crate) async fn publish(
-    State(shared): State<Arc<Shared>>,
+async fn publish(
+    api: ApiContext,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<wire::IpfsPublication>, ApiError> {
     let place: wire::IpfsPlace = body::json(&headers, body).await?;
     // Whoever may show the bucket to the world as a website may show it so.
     may.bucket(Action::PutBucketWebsite, &place.bucket)?;
-    let objects = shared.objects()?;
+    let objects = service(&api)?;
     let done = objects.publish(&place.bucket, &place.prefix, caller).await;
-    let access = shared.context().access().bucket(&place.bucket)?;
+    let access = api.read().access().bucket(&place.bucket)?;
     let blocked = access.is_some_and(|access| access.blocks_publishing());
     let done = done.map_err(|error| match error {
         ObjectError::Denied { .. } if blocked => ApiError::from(error).next(UNBLOCK),
         error => error.into(),
     })?;
     objects
-        .published_at(shared.context().views.position(shared.tenant()), WAIT)
+        .published_at(api.read().views.position(&api.read().tenant), WAIT)
         .await;
     let prefix = &done.publication.prefix;
-    let now = shared.context().views.published()?.find(&place.bucket, prefix)?;
+    let now = api.read().views.published()?.find(&place.bucket, prefix)?;
     Ok(Json(describe(
-        shared.context(),
+        api.read(),
         now.as_ref().unwrap_or(&done.publication),
     )))
 }
 
 /// `POST /api/v1/ipfs/unpublish`: answered when nothing of it is given any more.
-pub(crate) async fn unpublish(
-    State(shared): State<Arc<Shared>>,
+async fn unpublish(
+    api: ApiContext,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<wire::IpfsUnpublished>, ApiError> {
     let place: wire::IpfsPlace = body::json(&headers, body).await?;
     may.bucket(Action::PutBucketWebsite, &place.bucket)?;
-    let objects = shared.objects()?;
+    let objects = service(&api)?;
     let position = objects.unpublish(&place.bucket, &place.prefix, caller).await?;
     let done = objects.published_at(position, WAIT).await;
     Ok(Json(wire::IpfsUnpublished { position, done }))
@@ -141,13 +184,13 @@ fn imported(done: &ImportDone) -> wire::IpfsImported {
 }
 
 /// Whether the caller may change what of a bucket is kept for IPFS, and put what comes in under a key.
-fn fills(may: &May, bucket: &str, key: &str) -> Result<(), ApiError> {
+fn fills(may: &Authorizer, bucket: &str, key: &str) -> Result<(), ApiError> {
     may.bucket(Action::PutBucketWebsite, bucket)?;
     may.object(Action::PutObject, bucket, key, None)
 }
 
 #[derive(Deserialize, JsonSchema)]
-pub(crate) struct Import {
+struct Import {
     bucket: String,
     /// A file's key, or what a directory's keys begin with.
     #[serde(default)]
@@ -158,10 +201,10 @@ pub(crate) struct Import {
 }
 
 /// `POST /api/v1/ipfs/import?bucket=&key=&partial=`: the body is a CAR.
-pub(crate) async fn import(
-    State(shared): State<Arc<Shared>>,
+async fn import(
+    api: ApiContext,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Query(query): Query<Import>,
     body: Body,
 ) -> Result<Json<wire::IpfsImported>, ApiError> {
@@ -172,7 +215,7 @@ pub(crate) async fn import(
         partial: query.partial,
         caller,
     };
-    let objects = shared.objects()?;
+    let objects = service(&api)?;
     let mut sent = Box::pin(body::stream(body));
     let done = match objects.import_car(request, sent.as_mut()).await {
         Ok(done) => done,
@@ -187,10 +230,10 @@ pub(crate) async fn import(
 }
 
 /// `POST /api/v1/ipfs/pin`: fetches a DAG from gateways; steps.
-pub(crate) async fn pin(
-    State(shared): State<Arc<Shared>>,
+async fn pin(
+    api: ApiContext,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -201,7 +244,7 @@ pub(crate) async fn pin(
         // The administrator's pins reuse stored blocks, which is a read by CID.
         may.denied_content(&root)?;
     }
-    let objects = shared.objects()?.clone();
+    let objects = service(&api)?;
     let request = ImportRequest {
         bucket: wanted.bucket,
         key: wanted.key,
@@ -217,24 +260,24 @@ pub(crate) async fn pin(
 }
 
 /// `POST /api/v1/ipfs/unpin`
-pub(crate) async fn unpin(
-    State(shared): State<Arc<Shared>>,
+async fn unpin(
+    api: ApiContext,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<wire::IpfsUnpublished>, ApiError> {
     let wanted: wire::IpfsUnpin = body::json(&headers, body).await?;
     fills(&may, &wanted.bucket, &wanted.key)?;
     let root = cid(&wanted.cid)?;
-    let objects = shared.objects()?;
+    let objects = service(&api)?;
     let position = objects.unpin(&wanted.bucket, &wanted.key, root, caller).await?;
     let done = objects.published_at(position, WAIT).await;
     Ok(Json(wire::IpfsUnpublished { position, done }))
 }
 
 #[derive(Deserialize, JsonSchema)]
-pub(crate) struct Export {
+struct Export {
     /// A CID; what is not public takes a key for all buckets.
     cid: Option<String>,
     /// Instead: an object's bucket, or one that is published.
@@ -245,20 +288,20 @@ pub(crate) struct Export {
 }
 
 /// `GET /api/v1/ipfs/export?cid=` or `?bucket=&key=`: a CAR.
-pub(crate) async fn export(
-    State(shared): State<Arc<Shared>>,
+async fn export(
+    api: ApiContext,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<May>,
+    Extension(may): Extension<Authorizer>,
     Query(query): Query<Export>,
 ) -> Result<Response, ApiError> {
-    let objects = shared.objects()?;
+    let objects = service(&api)?;
     let body = match (&query.cid, &query.bucket) {
         (Some(text), None) if caller.identity.is_administrator() => {
             let root = cid(text)?;
             Body::from_stream(objects.export_except(root, may.denied_content(&root)?).await?)
         }
         (Some(text), None) => Body::from_stream(objects.export(cid(text)?, true).await?),
-        (None, Some(bucket)) => export_path(&shared, &caller, &may, bucket, &query.key).await?,
+        (None, Some(bucket)) => export_path(&api, &caller, &may, bucket, &query.key).await?,
         _ => return Err(ApiError::invalid("give cid=, or bucket= and key=")),
     };
     let mut response = Response::new(body);
@@ -269,15 +312,15 @@ pub(crate) async fn export(
 
 /// The CAR of an object or of a published prefix.
 async fn export_path(
-    shared: &Shared,
+    api: &ApiContext,
     caller: &Caller,
-    may: &May,
+    may: &Authorizer,
     bucket: &str,
     key: &str,
 ) -> Result<Body, ApiError> {
     caller.identity.check_read(bucket)?;
-    let (context, objects) = (shared.context(), shared.objects()?);
-    let prefix = stead_gateway::ipfs::prefix_of(key)?;
+    let (context, objects) = (api.read(), service(api)?);
+    let prefix = crate::prefix_of(key)?;
     let publication = || context.views.published()?.find(bucket, &prefix);
     if publication()?.is_some_and(|found| found.active) {
         objects
@@ -295,7 +338,7 @@ async fn export_path(
         ));
     }
     may.object(Action::GetObject, bucket, key, None)?;
-    let request = stead_gateway::objects::GetRequest {
+    let request = stead_objects::GetRequest {
         who: &caller.identity,
         bucket,
         key,
@@ -303,7 +346,7 @@ async fn export_path(
         at: None,
         range: None,
     };
-    let record = shared.reader.head(&request)?;
+    let record = objects.head(&request)?;
     let damaged = || ObjectError::Damaged("an object without a CID".into());
     let car = objects.export(record.cid.ok_or_else(damaged)?, false).await?;
     Ok(Body::new(Guarded::new(

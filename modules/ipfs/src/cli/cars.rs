@@ -1,14 +1,14 @@
 //! `ipfs import|export|pin|unpin`: DAGs in and out.
 
-use crate::args::Global;
-use crate::client::{Needs, Url, broken, empty, find, json_request, read, request, streamed};
-use crate::commands::{path, progress};
-use crate::failure::Failure;
-use crate::output;
 use http::Method;
 use http_body_util::BodyExt;
 use std::path::Path;
+use stead_cli::Global;
+use stead_cli::client::{Needs, Url, broken, empty, find, json_request, read, request, streamed};
+use stead_cli::output;
+use stead_cli::{path, progress};
 use stead_client::wire;
+use stead_module::failure::Failure;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 /// Bytes read from a file at a time (256 KiB).
@@ -115,7 +115,7 @@ pub(super) async fn export(global: &Global, what: &str, file: &Path) -> Result<(
 }
 
 async fn copy(
-    mut body: crate::client::Answer,
+    mut body: stead_cli::client::Answer,
     mut out: impl AsyncWrite + Unpin,
     failed: impl Fn(&std::io::Error) -> Failure,
 ) -> Result<u64, Failure> {

@@ -1,15 +1,27 @@
 //! `ipfs publish|unpublish|ls`; DAGs in and out are `cars`.
 
+mod args;
 mod cars;
 
-use super::path;
-use crate::args::{Global, IpfsCommand};
-use crate::client::{Client, Needs, Url, find};
-use crate::failure::{self, Failure};
-use crate::output::{self, Align, Table};
+use crate::cli::args::IpfsCommand;
+use stead_cli::Global;
+use stead_cli::client::{Client, Needs, Url, find};
+use stead_cli::output::{self, Align, Table};
+use stead_cli::path;
 use stead_client::wire;
+use stead_module::failure::{self, Failure};
 
-pub(super) async fn run(global: &Global, command: IpfsCommand) -> Result<u8, Failure> {
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// Make buckets public to IPFS and back
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  stead ipfs publish photos\n  stead ipfs ls"
+    )]
+    Ipfs(IpfsCommand),
+}
+
+pub(crate) async fn run(global: &Global, Command::Ipfs(command): Command) -> Result<u8, Failure> {
     match command {
         IpfsCommand::Publish { path } => publish(global, &path).await?,
         IpfsCommand::Unpublish { path } => unpublish(global, &path).await?,

@@ -1,7 +1,7 @@
 //! Named locks with leases and fencing tokens.
 
+use crate::LeaseKeeper;
 use std::sync::Arc;
-use stead_gateway::locks::LeaseKeeper;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
 
 /// Named locks with leases and fencing tokens.
@@ -10,7 +10,15 @@ pub struct LocksModule;
 #[async_trait]
 impl Module for LocksModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("locks", "Named locks with leases and fencing tokens").always_on()
+        Manifest::new("locks", "Named locks with leases and fencing tokens")
+            .always_on()
+            .routes(crate::routes())
+            .declare(stead_cli::Commands::new(crate::cli::run))
+            .declare(stead_module::ConsolePage {
+                title: "Locks",
+                icon: "lock",
+                script: include_str!("../console.js"),
+            })
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

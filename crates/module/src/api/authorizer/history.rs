@@ -3,22 +3,20 @@
 //! The current policy applies to every state, evaluated with that state's own tags. A scoped key sees no state that
 //! was deleted or overwritten before the key was created, and no earlier event.
 
-use super::May;
-use crate::ApiError;
-use crate::filter::Filter;
-use crate::log::Lines;
+use super::Authorizer;
+use crate::api::ApiError;
+use crate::codes;
 use http::StatusCode;
 use std::collections::HashSet;
+use stead_auth::access::Action;
 use stead_event::{Body, Cid, Event, Position, TextMap};
-use stead_gateway::access::Action;
-use stead_gateway::codes;
-use stead_gateway::objects::{GetRequest, Reader};
+use stead_objects::{GetRequest, Reader};
 use stead_view::ObjectRecord;
 
 /// Log lines per read.
 const BATCH: usize = 1024;
 
-impl May {
+impl Authorizer {
     /// The first position written after the caller's scoped key was created; 0 for other callers.
     fn key_start(&self) -> Result<Position, ApiError> {
         if let Some(start) = self.key_start.get() {
@@ -29,17 +27,17 @@ impl May {
     }
 
     /// The position of the first event of a bucket that the caller may read.
-    pub(crate) fn first_event(&self, bucket: &str) -> Result<Position, ApiError> {
+    pub fn first_event(&self, bucket: &str) -> Result<Position, ApiError> {
         Ok(self.since(bucket)?.max(self.key_start()?))
     }
 
     /// The earliest position at which the caller may list a bucket.
-    pub(crate) fn first_snapshot(&self) -> Result<Position, ApiError> {
+    pub fn first_snapshot(&self) -> Result<Position, ApiError> {
         Ok(self.key_start()?.saturating_sub(1))
     }
 
     /// Refuses a snapshot from before the bucket or the caller's key existed.
-    pub(crate) fn snapshot(&self, bucket: &str, at: Option<Position>) -> Result<(), ApiError> {
+    pub fn snapshot(&self, bucket: &str, at: Option<Position>) -> Result<(), ApiError> {
         self.at(bucket, at)?;
         match at {
             Some(at) if at < self.first_snapshot()? => Err(before_key()),
@@ -48,7 +46,7 @@ impl May {
     }
 
     /// Whether a state was deleted or overwritten before the caller's scoped key was created.
-    pub(crate) fn predates_key(&self, record: &ObjectRecord) -> Result<bool, ApiError> {
+    pub fn predates_key(&self, record: &ObjectRecord) -> Result<bool, ApiError> {
         let removed = record.superseded.map_or(record.seq, |(position, _)| position);
         Ok(!record.listed && removed < self.key_start()?)
     }
@@ -75,13 +73,13 @@ impl May {
     }
 
     /// Whether the caller may see a state's metadata, given access to the bucket's history.
-    pub(crate) fn sees(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<bool, ApiError> {
+    pub fn sees(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<bool, ApiError> {
         Ok(!self.predates_key(record)?
             && !self.is_denied(bucket, key, Some(record.version_id()), &record.tags)?)
     }
 
     /// The states that the caller may see, in their original order.
-    pub(crate) fn visible(
+    pub fn visible(
         &self,
         bucket: &str,
         key: &str,
@@ -98,13 +96,13 @@ impl May {
     }
 
     /// Authorizes reading the content of a past state.
-    pub(crate) fn read_past(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<(), ApiError> {
+    pub fn read_past(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<(), ApiError> {
         let request = self.ask(Action::GetObject, bucket, Some(key));
         Ok(self.context.authorize_past_state(&request, record)?)
     }
 
     /// Looks up a state. A position from before the caller's key gets an error with its own next step.
-    pub(crate) fn find(&self, reader: &Reader, request: &GetRequest<'_>) -> Result<ObjectRecord, ApiError> {
+    pub fn find(&self, reader: &Reader, request: &GetRequest<'_>) -> Result<ObjectRecord, ApiError> {
         let found = reader.head(request);
         if found.is_err() {
             self.snapshot(request.bucket, request.at)?;
@@ -144,13 +142,13 @@ impl May {
     }
 
     /// Whether the caller may see a line of a bucket's stream. A line that cannot be checked is hidden.
-    pub(crate) fn sees_line(&self, bucket: &str, line: &[u8]) -> bool {
+    pub fn sees_line(&self, bucket: &str, line: &[u8]) -> bool {
         matches!(self.may_be_denied(bucket), Ok(false))
             || Event::from_line(line).is_ok_and(|event| self.sees_event(&event).unwrap_or(false))
     }
 
     /// Authorizes reading one event of a bucket's stream.
-    pub(crate) fn event(&self, bucket: &str, event: &Event) -> Result<(), ApiError> {
+    pub fn event(&self, bucket: &str, event: &Event) -> Result<(), ApiError> {
         self.at(bucket, Some(event.seq))?;
         if event.seq < self.key_start()? {
             return Err(before_key());
@@ -160,21 +158,23 @@ impl May {
 
     /// The CIDs of all objects, parts and pins that a policy denies the caller; an error if `root` is one.
     /// No index maps a CID to its objects, so this scans the log if any bucket has such a policy.
-    pub(crate) fn denied_content(&self, root: &Cid) -> Result<HashSet<Cid>, ApiError> {
+    pub fn denied_content(&self, root: &Cid) -> Result<HashSet<Cid>, ApiError> {
         let mut from = Position::MAX;
         for (name, bucket) in self.context.views.names()?.buckets()? {
             if self.may_be_denied(&name)? {
                 from = from.min(bucket.id);
             }
         }
-        let lines = Lines::new(&self.context, &self.context.tenant, Filter::default());
+        let (log, tenant) = (&self.context.tail, &self.context.tenant);
         let v1 = |cid: &Cid| Cid::new_v1(cid.codec(), *cid.hash());
-        let (head, mut denied) = (lines.head(), HashSet::new());
+        let (head, mut denied) = (log.head(tenant).seq, HashSet::new());
         while from <= head {
-            let (batch, next) = lines.batch(from, BATCH)?;
+            let batch = tokio::task::block_in_place(|| log.read(tenant, from, BATCH))
+                .map_err(ApiError::log_damaged)?;
+            let next = batch.last().map_or(from, |line| line.seq + 1);
             for line in batch {
-                let event = Event::from_line(&line.bytes).map_err(crate::log::damaged)?;
-                if let Some(cid) = crate::provenance::content(&event.body)
+                let event = Event::from_line(&line.bytes).map_err(ApiError::log_damaged)?;
+                if let Some(cid) = event.body.content()
                     && !self.sees_event(&event)?
                 {
                     denied.insert(v1(cid));

@@ -1,31 +1,27 @@
 //! Named locks for programs.
 
-use crate::gateway::Shared;
-use crate::paging::{self, page};
-use crate::permit::May;
-use crate::{ApiError, body, wire};
-use axum::body::Body;
-use axum::extract::{Path, Query, State};
-use axum::{Extension, Json};
+use crate::{LockRequest, LockService, may_see};
 use http::{HeaderMap, StatusCode};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use std::sync::Arc;
 use std::time::Duration;
+use stead_auth::Caller;
 use stead_event::Position;
-use stead_gateway::locks::{Fence, LockRequest, LockService, may_see};
-use stead_gateway::{Caller, ObjectError, Objects};
 use stead_module::api::Paging;
+use stead_module::api::paging::{self, page};
+use stead_module::api::{
+    Access, ApiContext, ApiError, Authorizer, Body, Endpoint, Extension, Json, Path, Query, body, delete,
+    get, post, put, wire,
+};
+use stead_objects::{ObjectError, Objects};
 use stead_view::LockRecord;
 
 /// The lease of one that names none, in seconds.
 const TTL_S: u64 = 15;
-/// Names the lock and the token that a change is only accepted with.
-pub(crate) const LOCK_HEADER: &str = "x-stead-lock";
 
 /// Which acquisition ends.
 #[derive(Deserialize, JsonSchema)]
-pub(crate) struct End {
+struct End {
     /// The token that the lock was acquired with.
     fencing_token: Option<Position>,
     /// Whether to take it away from whoever holds it; for the administrator.
@@ -33,19 +29,38 @@ pub(crate) struct End {
     force: bool,
 }
 
-fn service(shared: &Shared) -> Result<LockService, ApiError> {
-    Ok(LockService::new(shared.objects()?.clone()))
+/// The module's API routes.
+pub fn routes() -> Vec<Endpoint> {
+    let routes = [
+        get("/api/v1/locks", "locks", "Locks that are held", list)
+            .query::<Paging>()
+            .json::<wire::Page<wire::Lock>>(),
+        get("/api/v1/locks/{*name}", "locks", "Who holds a lock", show).json::<wire::Lock>(),
+        post(
+            "/api/v1/locks/{*name}",
+            "locks",
+            "Acquires a lock, waiting for it where asked to",
+            acquire,
+        )
+        .takes::<wire::AcquireLock>()
+        .created::<wire::Lock>(),
+        put(
+            "/api/v1/locks/{*name}",
+            "locks",
+            "Begins a lock's lease anew",
+            renew,
+        )
+        .takes::<wire::RenewLock>()
+        .json::<wire::Lock>(),
+        delete("/api/v1/locks/{*name}", "locks", "Releases a lock", release)
+            .query::<End>()
+            .status(204),
+    ];
+    routes.map(|route| route.access(Access::Authenticated)).into()
 }
 
-/// What changes objects, where the request names a lock only as long as that is held.
-pub(crate) fn fenced(shared: &Shared, headers: &HeaderMap) -> Result<Objects, ApiError> {
-    let fence = headers.get(LOCK_HEADER).map(|value| {
-        let text = value
-            .to_str()
-            .map_err(|_| ApiError::invalid("x-stead-lock is no text"))?;
-        Ok::<_, ApiError>(Fence::parse(text)?)
-    });
-    Ok(shared.objects()?.fenced(fence.transpose()?))
+fn service(api: &ApiContext) -> Result<LockService, ApiError> {
+    Ok(LockService::new(Objects::new(api.write()?.clone())))
 }
 
 fn lock(record: LockRecord) -> wire::Lock {
@@ -60,12 +75,12 @@ fn lock(record: LockRecord) -> wire::Lock {
 }
 
 /// `GET /api/v1/locks`
-pub(crate) async fn list(
-    State(shared): State<Arc<Shared>>,
+async fn list(
+    api: ApiContext,
     Extension(caller): Extension<Caller>,
     Query(paging): Query<Paging>,
 ) -> Result<Json<wire::Page<wire::Lock>>, ApiError> {
-    let mut held = shared.context().views.locks()?.held()?;
+    let mut held = api.read().views.locks()?.held()?;
     held.retain(|lock| may_see(&caller.identity, &lock.name));
     let after = paging::place(paging.cursor.as_deref())?;
     Ok(Json(page(
@@ -77,21 +92,21 @@ pub(crate) async fn list(
 }
 
 /// `GET /api/v1/locks/{*name}`
-pub(crate) async fn show(
-    State(shared): State<Arc<Shared>>,
+async fn show(
+    api: ApiContext,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Result<Json<wire::Lock>, ApiError> {
     if !may_see(&caller.identity, &name) {
         return Err(ObjectError::NoSuchLock(name).into());
     }
-    Ok(Json(lock(service(&shared)?.lock(&name)?)))
+    Ok(Json(lock(service(&api)?.lock(&name)?)))
 }
 
 /// `POST /api/v1/locks/{*name}`
-pub(crate) async fn acquire(
-    State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<May>,
+async fn acquire(
+    api: ApiContext,
+    Extension(may): Extension<Authorizer>,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     headers: HeaderMap,
@@ -102,13 +117,11 @@ pub(crate) async fn acquire(
     let request = LockRequest {
         name,
         owner: or(wanted.owner, &|| caller.identity.principal.0.clone()),
-        request: or(wanted.request, &|| {
-            hex::encode(shared.context().rng.bytes::<16>())
-        }),
+        request: or(wanted.request, &|| hex::encode(api.read().rng.bytes::<16>())),
         ttl_s: wanted.ttl_s.unwrap_or(TTL_S),
         wait: may.limit_wait(Duration::from_secs(wanted.wait_s)),
     };
-    let held = service(&shared)?.acquire(request, &caller).await;
+    let held = service(&api)?.acquire(request, &caller).await;
     if held.is_err() {
         may.check_credentials()?;
     }
@@ -116,26 +129,26 @@ pub(crate) async fn acquire(
 }
 
 /// `PUT /api/v1/locks/{*name}`
-pub(crate) async fn renew(
-    State(shared): State<Arc<Shared>>,
+async fn renew(
+    api: ApiContext,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<wire::Lock>, ApiError> {
     let wanted: wire::RenewLock = body::json(&headers, body).await?;
-    let held = service(&shared)?.renew(&name, wanted.token, &caller).await?;
+    let held = service(&api)?.renew(&name, wanted.token, &caller).await?;
     Ok(Json(lock(held)))
 }
 
 /// `DELETE /api/v1/locks/{*name}?fencing_token=` or `?force=true`
-pub(crate) async fn release(
-    State(shared): State<Arc<Shared>>,
+async fn release(
+    api: ApiContext,
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     Query(end): Query<End>,
 ) -> Result<StatusCode, ApiError> {
-    let locks = service(&shared)?;
+    let locks = service(&api)?;
     match end.fencing_token {
         Some(token) => locks.release(&name, token, &caller).await?,
         None if end.force => drop(locks.break_lock(&name, &caller).await?),

@@ -1,13 +1,13 @@
 //! Whether the log is what it was: its chain, and what a checkpoint signed.
 
-use super::NodeOperations;
+use super::NodeState;
 use stead_client::wire;
 use stead_event::{ChainHead, Position, Tenant};
 use stead_log::{Checkpoint, CheckpointError};
 use stead_module::api::{ApiError, Progress};
 use stead_runtime::blocking;
 
-impl NodeOperations {
+impl NodeState {
     /// Verifies one tenant's log or all logs, optionally against a signed checkpoint.
     pub(crate) async fn verify(
         &self,

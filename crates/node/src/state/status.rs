@@ -1,13 +1,13 @@
 //! How the node is, in figures.
 
-use super::NodeOperations;
+use super::NodeState;
 use crate::{disks, health, members};
 use std::collections::BTreeMap;
 use stead_client::wire;
 use stead_module::api::{ApiError, NodeInfo};
 use stead_runtime::{TaskKind, free_bytes};
 
-impl NodeOperations {
+impl NodeState {
     pub(crate) async fn status_now(&self) -> Result<wire::Status, ApiError> {
         let cluster = async {
             match &self.running {

@@ -1,0 +1,23 @@
+//! Arguments of `module`.
+
+/// `module`
+#[derive(Debug, clap::Subcommand)]
+pub enum ModuleCommand {
+    /// List this node's modules and their endpoints
+    #[command(visible_alias = "ls", after_help = "Example:\n  stead module list")]
+    List,
+    /// Start an optional module on all nodes
+    #[command(after_help = "Example:\n  stead module enable bitswap")]
+    Enable {
+        /// The module's name
+        name: String,
+    },
+    /// Stop an optional module on all nodes; its data is kept
+    #[command(
+        after_help = "Example:\n  stead module disable bitswap\n\nIt keeps running on nodes that enable it with --enable or in stead.toml."
+    )]
+    Disable {
+        /// The module's name
+        name: String,
+    },
+}
