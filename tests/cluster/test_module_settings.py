@@ -47,6 +47,24 @@ def test_bitswap_releases_its_ports_and_restarts(cluster):
         assert enable(node) == address
 
 
+def test_module_commands_apply_to_all_nodes(cluster):
+    first = cluster.found("--enable", "bitswap,s3")
+    assert "bitswap" in first.ready["endpoints"]
+    second = cluster.add()
+    for name in ("bitswap", "s3", "bitswop"):
+        assert first.run("module", "disable", name, check=False).returncode == 2
+
+    def running():
+        return {module["name"] for module in second.json("module", "list")["items"] if module["running"]}
+
+    assert "s3" in running() and "bitswap" not in running()
+    first.run("module", "enable", "bitswap")
+    wait_for(lambda: "bitswap" in running())
+    first.run("module", "disable", "bitswap")
+    wait_for(lambda: "bitswap" not in running())
+    assert bitswap(first)
+
+
 def test_an_unknown_module_is_rejected(cluster):
     node = cluster.found()
     refused = node.run("config", "set", "modules.enable", '["bitswop"]', check=False)

@@ -218,6 +218,7 @@ await step('the log is live, filtered, and each line proves itself', async () =>
 });
 
 await step('a key is made, its secret is shown once and works, and it is revoked', async () => {
+  await go('/locks', 'Locks');
   await go('/keys', 'Keys');
   await page.getByRole('button', { name: 'New key' }).click();
   await page.getByLabel('Who or what will use it').fill('backup');

@@ -15,6 +15,7 @@ const PAGES = {
   history: '/object?b=photos&k=plan.txt',
   log: '/log',
   keys: '/keys',
+  locks: '/locks',
   cluster: '/cluster',
   plan: '/plan',
   health: '/health',

@@ -32,7 +32,7 @@ pub mod queries;
 pub mod steps;
 mod table;
 
-pub use authorizer::{Authorizer, ReadCheck};
+pub use authorizer::{Authorizer, ReadCheck, conditions, query_value};
 pub use axum::body::Body;
 pub use axum::extract::{Path, Query, State};
 pub use axum::response::{IntoResponse, Response};

@@ -11,6 +11,7 @@ pub mod context;
 pub mod fence;
 mod guard;
 mod history;
+pub mod partial;
 mod peers;
 mod service;
 pub mod tokens;

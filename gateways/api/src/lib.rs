@@ -47,7 +47,7 @@ pub use module::ApiModule;
 pub use operations::{Operations, Progress};
 pub use stead_module::api::ApiError;
 
-use stead_module::api::{paging, steps};
+use stead_module::api::paging;
 
 /// The service name in the scope of signatures.
 pub const SERVICE: &str = "stead";

@@ -9,15 +9,15 @@ use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
 use bytes::{BufMut, Bytes, BytesMut};
-use http::{HeaderMap, HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderValue, header};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stead_event::event::line_cid;
 use stead_event::{Event, Position, Tenant};
+use stead_gateway::ReadContext;
 use stead_gateway::access::Action;
-use stead_gateway::{ReadContext, codes};
 use stead_module::api::Authorizer;
 use stead_module::api::queries::resolve_tenant;
 

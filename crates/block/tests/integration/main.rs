@@ -1,4 +1,5 @@
 //! The crate's integration tests, in one executable so that they are linked once.
+#![allow(clippy::unwrap_used)]
 
 mod backends;
 mod collect;

@@ -144,7 +144,7 @@ impl Authorizer {
 }
 
 /// The first value of a name in a query.
-pub fn value(query: &str, name: &str) -> Option<String> {
+pub fn query_value(query: &str, name: &str) -> Option<String> {
     let mut pairs = query
         .split('&')
         .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
@@ -186,9 +186,9 @@ impl Known {
         let query = request.uri.query().filter(|_| lists).unwrap_or_default();
         Self {
             who: caller.identity.clone(),
-            prefix: value(query, "prefix"),
-            delimiter: value(query, "delimiter"),
-            limit: value(query, "limit"),
+            prefix: query_value(query, "prefix"),
+            delimiter: query_value(query, "delimiter"),
+            limit: query_value(query, "limit"),
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::listing::truth;
 use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use stead_auth::access::Action;
-use stead_module::api::{Authorizer, value};
+use stead_module::api::{Authorizer, query_value};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rule {
@@ -48,11 +48,11 @@ fn history_rule(has_key: bool) -> Rule {
 }
 
 fn read_rule(has_key: bool, query: &str) -> Rule {
-    if value(query, "at").is_some() {
+    if query_value(query, "at").is_some() {
         history_rule(has_key)
     } else if has_key {
         Rule::Action(Action::GetObject)
-    } else if value(query, "versions").is_some_and(|flag| truth(&flag)) {
+    } else if query_value(query, "versions").is_some_and(|flag| truth(&flag)) {
         Rule::Action(Action::ListBucketVersions)
     } else {
         Rule::Action(Action::ListBucket)
@@ -71,7 +71,7 @@ fn check(request: &Parts, rule: fn(bool, &str) -> Rule) -> Result<(), ApiError> 
     let (bucket, key) = (segments.next().unwrap_or_default(), segments.next());
     match (rule(key.is_some(), query), key.as_deref()) {
         (Rule::Action(action), Some(key)) => {
-            may.object(action, &bucket, key, value(query, "version").as_deref())
+            may.object(action, &bucket, key, query_value(query, "version").as_deref())
         }
         (Rule::Action(action), None) => may.bucket(action, &bucket),
         (Rule::History(action), key) => may.past(action, &bucket, key),
