@@ -70,3 +70,14 @@ def test_an_unknown_module_is_rejected(cluster):
     refused = node.run("config", "set", "modules.enable", '["bitswop"]', check=False)
     assert "STEAD-0076" in refused.stderr and "bitswap" in refused.stderr
     assert node.json("config", "show")["revision"] == 0
+
+
+def test_restore_overrides_bitswap_only_if_the_original_used_it(cluster, tmp_path):
+    node, backup = cluster.found(), str(tmp_path / "backup")
+    for used in (False, True):
+        if used:
+            node.run("config", "set", "ipfs.bitswap", "true")
+        node.run("backup", "create", backup)
+        restored = cluster.new()
+        restored.run("backup", "restore", backup)
+        assert ("bitswap = false" in pathlib.Path(restored.data, "stead.toml").read_text()) == used

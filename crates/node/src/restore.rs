@@ -87,12 +87,20 @@ pub async fn run(
     let (prepared, prepared_text) = schema.read_file(data)?;
     let prepared = Settings::read(&prepared).map_err(|why| Failure::new(codes::SETTINGS, why))?;
     let original = snapshot.files.get(settings::FILE).map_or("", String::as_str);
-    let settings = merge_settings(&schema, &prepared_text, original).map_err(|error| {
-        Failure::new(
-            codes::SETTINGS,
-            format!("cannot merge the settings: {}", error.message()),
-        )
-    })?;
+    let merge = |shared: &str| {
+        merge_settings(&schema, &prepared_text, original, shared).map_err(|error| {
+            Failure::new(
+                codes::SETTINGS,
+                format!("cannot merge the settings: {}", error.message()),
+            )
+        })
+    };
+    let write = |name: &str, text: &str| {
+        let path = data.join(name);
+        directory::write_private(&path, text.as_bytes())
+            .map_err(|error| Failure::io(format_args!("cannot write {}", path.display()), &error))
+    };
+    let settings = merge("")?;
     binding::check(data, &prepared.storage.blocks).map_err(|failure| {
         failure.next("list only new, empty directories in storage.blocks; they may be on the same disks")
     })?;
@@ -102,9 +110,7 @@ pub async fn run(
         .iter()
         .filter_map(|(name, restored)| Some((*restored, snapshot.files.get(*name)?)));
     for (name, text) in saved.chain([(settings::FILE, &settings)]) {
-        let path = data.join(name);
-        directory::write_private(&path, text.as_bytes())
-            .map_err(|error| Failure::io(format_args!("cannot write {}", path.display()), &error))?;
+        write(name, text)?;
     }
 
     let live = Live::load(data, registry)?;
@@ -122,7 +128,14 @@ pub async fn run(
     }
     // Building the views proves that this release understands the log.
     let node = node_id(&directory.node_key(&ambient.rng)?);
-    open_engine(data, settings, &ambient, &node, store, registry).await?;
+    let shared = {
+        let (_engine, views, _) = open_engine(data, settings, &ambient, &node, store, registry).await?;
+        let shared = views.config().and_then(|config| config.now());
+        shared.map_err(|error| crate::opening::engine_failure(data, &error))?
+    };
+    if let Some(shared) = shared {
+        write(settings::FILE, &merge(&shared.document)?)?;
+    }
     directory.finish_restore()?;
     Ok((copied, missing))
 }
@@ -140,7 +153,13 @@ fn require_complete(missing: &Missing) -> Result<(), Failure> {
 }
 
 /// Adds the original's machine-independent settings, such as history retention, to those that the operator prepared.
-fn merge_settings(schema: &Schema, prepared: &str, original: &str) -> Result<String, toml_edit::TomlError> {
+fn merge_settings(
+    schema: &Schema,
+    prepared: &str,
+    original: &str,
+    shared: &str,
+) -> Result<String, toml_edit::TomlError> {
+    let used_bitswap = original.contains("bitswap") || shared.contains("bitswap");
     let (mut merged, original): (DocumentMut, DocumentMut) = (prepared.parse()?, original.parse()?);
     let mut add = |table: &str, key: &str, value: Item| {
         if let Some(table) = merged
@@ -151,8 +170,8 @@ fn merge_settings(schema: &Schema, prepared: &str, original: &str) -> Result<Str
             table.entry(key).or_insert(value);
         }
     };
-    // The original's Bitswap peers may be its own nodes.
-    if schema.get("ipfs.bitswap").is_some() {
+    // The original's Bitswap peers may be its own nodes. A program without Bitswap would reject these settings.
+    if used_bitswap && schema.get("ipfs.bitswap").is_some() {
         add("ipfs", "bitswap", toml_edit::value(false));
         // `modules.enable` in the shared document can still start Bitswap.
         add("ipfs", "bitswap_peers", toml_edit::value(toml_edit::Array::new()));

@@ -28,7 +28,7 @@ const PEERS_MAX: usize = 16;
 #[derive(Clone, Debug, thiserror::Error)]
 #[allow(missing_docs)] // the message says what each is
 pub enum FetchError {
-    #[error("the node does not start: {0}")]
+    #[error("cannot start: {0}")]
     Start(String),
     #[error("{0:?} is not the address of a peer: it looks like /ip4/192.0.2.1/tcp/4001/p2p/12D3Koo…")]
     Address(String),

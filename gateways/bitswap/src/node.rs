@@ -186,7 +186,7 @@ impl Node {
         for address in listen {
             let listener = node.swarm.listen_on(address.clone());
             let listener =
-                listener.map_err(|why| FetchError::Start(format!("cannot listen on {address}: {why}")))?;
+                listener.map_err(|why| FetchError::Start(format!("cannot listen on {address}: {why:?}")))?;
             node.listeners.insert(listener, false);
         }
         while node.listeners.values().any(|bound| !bound) {
