@@ -14,7 +14,7 @@ use stead_auth::Caller;
 type HandlerFn<S> = Arc<dyn Fn(Request, S) -> BoxFuture<'static, Response> + Send + Sync>;
 type Guard = fn(&Parts) -> Result<(), ApiError>;
 
-/// Who may call a route.
+/// The access rule of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Access {
@@ -135,7 +135,7 @@ impl<S> Endpoint<S> {
         self.spec.path
     }
 
-    /// Who may call the route.
+    /// The route's access rule.
     pub fn access_rule(&self) -> Access {
         self.spec.access
     }
