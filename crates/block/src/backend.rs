@@ -111,7 +111,7 @@ pub trait Upload: Send + Sync {
     fn commit(&mut self) -> Result<(), BlockError>;
 }
 
-/// What a backend provides.
+/// The capabilities of a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Properties {
@@ -143,7 +143,7 @@ pub struct BlockInfo {
     pub at_risk: bool,
 }
 
-/// What a sync does with derived state, such as an index. All modes make the blocks durable.
+/// The sync mode for derived state, such as an index. All modes make the blocks durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncMode {
     /// Leaves it unsaved.

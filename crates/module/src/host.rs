@@ -218,7 +218,11 @@ impl Host {
             Err(error) => return vec![(self.context().node.clone(), Err(error.to_string()))],
         };
         let decode = |bytes: bytes::Bytes| serde_json::from_slice(&bytes).map_err(|error| error.to_string());
-        let responses = self.cluster().errand(request.into(), timeout).await.into_iter();
+        let responses = self
+            .cluster()
+            .broadcast(request.into(), timeout)
+            .await
+            .into_iter();
         responses
             .map(|(node, response)| (node, response.and_then(decode)))
             .collect()

@@ -5,7 +5,14 @@ use crate::opening::reserve;
 use crate::settings::Settings;
 use std::path::Path;
 use std::sync::Arc;
+use stead_auth::SecretBox;
+use stead_block::BlockStore;
+use stead_event::NodeId;
+use stead_log::Tail;
+use stead_metrics::Metrics;
+use stead_objects::context::{Limits, Parts, ReadContext};
 use stead_runtime::{Clock, Rng, Space, TaskKind, Tasks};
+use stead_view::Views;
 
 /// The clock, randomness, tasks and disk space that all components share.
 #[derive(Clone)]
@@ -29,6 +36,32 @@ impl Ambient {
             tasks: Tasks::new(),
             space,
         }
+    }
+
+    /// Recovers cluster time from the log, and builds the context that services read through.
+    pub async fn context(
+        &self,
+        node: NodeId,
+        store: BlockStore,
+        views: Views,
+        tail: Tail,
+        secrets: SecretBox,
+    ) -> ReadContext {
+        self.cluster_clock.recover(&tail).await;
+        ReadContext::new(Parts {
+            tenant: stead_view::DATA_TENANT.clone(),
+            node,
+            views,
+            tail,
+            store,
+            clock: self.clock.clone(),
+            rng: self.rng.clone(),
+            tasks: self.tasks.clone(),
+            space: self.space.clone(),
+            metrics: Metrics::new(),
+            secrets,
+            limits: Limits::default(),
+        })
     }
 
     /// Runs `work` in the background. At shutdown it is dropped wherever it waits.

@@ -15,12 +15,9 @@ use std::sync::Arc;
 use stead_auth::SecretBox;
 use stead_block::BlockStore;
 use stead_log::Tail;
-use stead_metrics::Metrics;
 use stead_module::Failure;
 use stead_module::api::ApiContext;
 use stead_module::codes;
-use stead_objects::ReadContext;
-use stead_objects::context::{Limits, Parts};
 use stead_runtime::blocking;
 use stead_view::Views;
 
@@ -50,21 +47,7 @@ pub async fn open(directory: Directory, registry: stead_module::Registry) -> Res
     let key = directory.node_key(&ambient.rng)?;
     let secrets = SecretBox::new(directory.storage_key(&ambient.rng)?);
     let (store, views, tail) = parts(&data, settings, &ambient, &registry).await?;
-    ambient.cluster_clock.recover(&tail).await;
-    let read = ReadContext::new(Parts {
-        tenant: stead_view::DATA_TENANT.clone(),
-        node: node_id(&key),
-        views,
-        tail,
-        store,
-        clock: ambient.clock.clone(),
-        rng: ambient.rng.clone(),
-        tasks: ambient.tasks.clone(),
-        space: ambient.space.clone(),
-        metrics: Metrics::new(),
-        secrets,
-        limits: Limits::default(),
-    });
+    let read = ambient.context(node_id(&key), store, views, tail, secrets).await;
     let operations =
         Arc::new(NodeState::new(&data, &ambient, read, live.clone(), registry, None).holding(directory, key));
     Ok(crate::api::context(operations))

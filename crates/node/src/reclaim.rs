@@ -58,7 +58,11 @@ pub(super) async fn on_all_nodes(
     let raft = &node.running()?.raft;
     let request = serde_json::to_vec(&Request::Collect(options))
         .map_err(|error| ApiError::internal(error.to_string()))?;
-    let mut replies: BTreeMap<_, _> = raft.errand(request.into(), TIMEOUT).await.into_iter().collect();
+    let mut replies: BTreeMap<_, _> = raft
+        .broadcast(request.into(), TIMEOUT)
+        .await
+        .into_iter()
+        .collect();
     let report = |member: NodeStatus| {
         let outcome: Result<wire::Collected, String> = match replies.remove(&member.node) {
             Some(Ok(reply)) => serde_json::from_slice(&reply).unwrap_or_else(|error| Err(error.to_string())),

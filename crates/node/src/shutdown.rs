@@ -57,7 +57,7 @@ impl Drop for Guard {
 impl Resources {
     async fn stop(mut self) -> Result<(), Failure> {
         let tasks = &self.ambient.tasks;
-        self.raft.hand_over().await;
+        self.raft.transfer_leadership().await;
         tasks.shutdown();
         tasks.drain(TaskKind::Listener, self.drain + CORE_DRAIN).await;
         let connections = tasks.drain(TaskKind::Connection, CORE_DRAIN).await;
@@ -71,7 +71,7 @@ impl Resources {
         tasks.drain(TaskKind::Background, CORE_DRAIN).await;
         self.ambient.cluster_clock.save().await;
         // Leadership may have returned during the drain.
-        self.raft.hand_over().await;
+        self.raft.transfer_leadership().await;
         let failed = self.raft.failed();
         let stopped = self.raft.stop().await;
         self.registry.remove(CORE);

@@ -22,13 +22,11 @@ use std::time::Duration;
 use stead_auth::SecretBox;
 use stead_block::BlockStore;
 use stead_cluster::{Door, FOUNDER, Facts, RaftLog, Relay, Ticket, Together};
-use stead_metrics::Metrics;
 use stead_module::machine::SleepInhibitor;
 use stead_module::{Core, Failure, Registry, codes};
 use stead_net::Listener;
-use stead_objects::context::{Limits, Parts};
+use stead_objects::WriteContext;
 use stead_objects::transfer::Budget;
-use stead_objects::{ReadContext, WriteContext};
 use stead_runtime::Adjustable;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
@@ -249,21 +247,7 @@ impl Startup {
             binding,
             directory: self.directory.clone(),
         });
-        ambient.cluster_clock.recover(&tail).await;
-        let read = ReadContext::new(Parts {
-            tenant: stead_view::DATA_TENANT.clone(),
-            node,
-            views,
-            tail,
-            store,
-            clock: ambient.clock.clone(),
-            rng: ambient.rng.clone(),
-            tasks: ambient.tasks.clone(),
-            space: ambient.space.clone(),
-            metrics: Metrics::new(),
-            secrets,
-            limits: Limits::default(),
-        });
+        let read = ambient.context(node, store, views, tail, secrets).await;
         let buffers = settings.storage.buffer_mib.saturating_mul(1 << 20);
         read.set_transfers(Budget::new(buffers, data, read.space.clone(), &read.metrics));
         Ok((guard, raft.clone(), WriteContext::new(read, raft)))
@@ -288,7 +272,7 @@ impl Startup {
             tracing::warn!(%error, "cannot announce this node on the local network");
         }
         let storage_key = self.directory.storage_key(&self.ambient.rng)?;
-        raft.share(members::shared(&storage_key, &root.credential).into());
+        raft.set_join_secrets(members::shared(&storage_key, &root.credential).into());
         Ok(root)
     }
 
@@ -339,7 +323,7 @@ impl Startup {
         reclaim::serve_peers(&state);
         clock::serve_peers(&state);
         machine::serve_peers(&registry);
-        raft.on_errand(Box::new(move |request| registry.dispatch(&request)));
+        raft.on_peer_request(Box::new(move |request| registry.dispatch(&request)));
         clock::start(ambient, &raft, &context).await;
         probe::set_probe(&context, &raft);
 

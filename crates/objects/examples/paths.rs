@@ -1,4 +1,4 @@
-//! What the gateway's own paths cost, without network and consensus: `cargo run --release -p stead-objects
+//! Benchmarks the object service without network and consensus: `cargo run --release -p stead-objects
 //! --example paths`. Prints microseconds an operation, or MiB a second.
 #![allow(clippy::unwrap_used)] // a tool for developers
 

@@ -23,7 +23,7 @@ impl Module for LocksModule {
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let leases = LeaseKeeper::new(host.context().clone());
-        host.cluster().keep_leases(Arc::downgrade(&leases) as _);
+        host.cluster().set_leases(Arc::downgrade(&leases) as _);
         host.spawn("leases", leases.run());
         Ok(())
     }

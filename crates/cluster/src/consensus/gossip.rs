@@ -140,7 +140,7 @@ mod tests {
         gossip.note((2, 7), BTreeSet::from([node.clone()]));
         gossip.note((2, 5), BTreeSet::new());
         assert!(gossip.has(&node, (1, 9)) && !gossip.has(&NodeId("other".into()), (1, 9)));
-        assert!(!gossip.has(&node, (2, 7)), "it is let in though it was removed");
+        assert!(!gossip.has(&node, (2, 7)), "a removed node was admitted");
 
         // One that was removed may say anything, and has it believed for a while at most.
         gossip.note((u64::MAX, 0), BTreeSet::from([NodeId("friend".into())]));

@@ -277,8 +277,8 @@ mod tests {
         assert!(log.remove(&a, Some(judged)).await.expect("is decided"));
         assert!(!log.remove(&b, Some(judged)).await.expect("is answered"));
         assert!(log.consensus.has_member(&b) && !log.consensus.has_member(&a));
-        let anew = log.replication.epoch().membership;
-        assert!(log.remove(&b, Some(anew)).await.expect("is decided"));
+        let latest = log.replication.epoch().membership;
+        assert!(log.remove(&b, Some(latest)).await.expect("is decided"));
         log.stop().await.expect("stops");
     }
 }

@@ -117,7 +117,7 @@ impl RaftLog {
         self.membership.request_sleep().await
     }
 
-    /// Records that this node woke up or did not suspend. The leader is told in the background.
+    /// Records that this node woke up or did not suspend. Notifies the leader in the background.
     pub fn mark_awake(&self) {
         self.membership.mark_awake()
     }

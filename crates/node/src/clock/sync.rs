@@ -77,7 +77,7 @@ impl Poller {
     async fn broadcast(&self, request: &Request) -> Poll {
         let request = serde_json::to_vec(request).unwrap_or_default();
         let started = self.clock.system.shared_instant();
-        let responses = self.raft.errand(request.into(), POLL_TIMEOUT).await;
+        let responses = self.raft.broadcast(request.into(), POLL_TIMEOUT).await;
         let mut poll = self.empty_poll();
         poll.members = poll.members.max(responses.len());
         // The samples are stale if the process was paused.
