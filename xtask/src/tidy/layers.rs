@@ -23,10 +23,23 @@ const LAYERS: &[&[&str]] = &[
         "crates/backup",
         "crates/net",
         "crates/plan",
+        "crates/mirror-fleet",
     ],
-    &["crates/auth", "crates/client", "crates/power", "sim"],
-    &["crates/objects", "crates/guide"],
-    &["crates/module"],
+    &[
+        "crates/auth",
+        "crates/client",
+        "crates/power",
+        "crates/acme",
+        "sim",
+    ],
+    &[
+        "crates/objects",
+        "crates/guide",
+        "crates/mirror-sync",
+        "crates/mirror-serve",
+        "crates/mirror-appliance",
+    ],
+    &["crates/module", "crates/mirror-edge"],
     &["crates/node", "crates/cli"],
     &["modules/"],
     &["crates/gateway"],
@@ -55,7 +68,7 @@ const FENCES: &[(&str, &[&str])] = &[
         &["crates/metrics", "crates/net", "crates/objects"],
     ),
     ("chacha20poly1305", &["crates/auth"]),
-    ("mime_guess", &["gateways/ipfs"]),
+    ("mime_guess", &["gateways/ipfs", "crates/mirror-serve"]),
 ];
 
 /// A package of the workspace.

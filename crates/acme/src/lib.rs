@@ -1,0 +1,1 @@
+//! Obtains certificates from an ACME server.

@@ -1,0 +1,1 @@
+//! Bootable images and signed upgrades for mirror edges.

@@ -1,0 +1,1 @@
+//! The agent that syncs and serves the projects assigned to one mirror node.

@@ -1,0 +1,1 @@
+//! Serves mirror trees over HTTP, HTTPS and rsync, and counts traffic.

@@ -1,0 +1,1 @@
+//! Copies upstream repositories into local trees and publishes them atomically.

@@ -1,0 +1,1 @@
+//! Sends health changes to a webhook, ntfy or SMTP.

@@ -1,0 +1,1 @@
+//! Copies buckets from another S3 server.

@@ -1,0 +1,1 @@
+//! Runs a fleet of software mirrors from one file.

@@ -1,0 +1,1 @@
+//! Issues, shares and renews TLS certificates.
