@@ -27,6 +27,7 @@ fn command(program: &Path, binary: &Path, files: &Path) -> Command {
     command
         .current_dir(paths::root())
         .env("STEAD_BIN", binary)
+        .env("PATH", tools::search_path())
         .env("AWS_DEFAULT_REGION", "us-east-1")
         .env("AWS_EC2_METADATA_DISABLED", "true")
         .env("AWS_CONFIG_FILE", files.join("aws-config"))

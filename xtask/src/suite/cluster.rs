@@ -6,6 +6,9 @@ use super::steps::{Step, client, need};
 use super::{Session, clients};
 use crate::{Outcome, paths};
 
+/// Additional programs that single test files need, by subject.
+const PROGRAMS: &[(&str, &[&str])] = &[("alerts", &["ntfy", "promtool"]), ("import", &["minio"])];
+
 /// Returns a step named `SUITE-SUBJECT` for each file `tests/SUITE/test_SUBJECT.py`.
 pub fn files(suite: &str) -> Outcome<Vec<Step>> {
     let mut found = Vec::new();
@@ -37,6 +40,9 @@ fn run(session: &Session) -> Outcome {
     match suite {
         "power" => need(&["/lib/nut/upsd", "/lib/nut/dummy-ups"])?,
         _ => need(&["ip", "faketime", "nginx", "openssl", "rclone", "restic", "s3cmd"])?,
+    }
+    if let Some((_, programs)) = PROGRAMS.iter().find(|(name, _)| *name == subject) {
+        need(programs)?;
     }
     clients::standalone(session, &format!("{suite}/test_{subject}.py"))
 }

@@ -16,26 +16,13 @@ pub fn check(session: &Session) -> Outcome {
 
 /// Uses cargo-deny from `PATH`, else from conda-forge, else builds it.
 fn install(session: &Session) -> Outcome<PathBuf> {
-    if process::installed("cargo-deny") {
-        return Ok("cargo-deny".into());
+    match tools::conda("cargo-deny", &format!("cargo-deny={VERSION}")) {
+        Ok(program) => return Ok(program),
+        Err(error) => println!("{error}; building cargo-deny from source"),
     }
     let _lock = tools::lock("cargo-deny")?;
     let prefix = paths::target().join(format!("cargo-deny-{VERSION}"));
     let program = prefix.join("bin/cargo-deny");
-    if !program.is_file() && process::installed("micromamba") {
-        let mut command = Command::new("micromamba");
-        command.args([
-            "create",
-            "--yes",
-            "--override-channels",
-            "--channel",
-            "conda-forge",
-            "--prefix",
-        ]);
-        if let Err(error) = logged(session, command.arg(&prefix).arg(format!("cargo-deny={VERSION}"))) {
-            println!("micromamba {error}; building cargo-deny from source");
-        }
-    }
     if !program.is_file() {
         let mut command = process::cargo();
         // Sharing the target directory would block the workspace build.

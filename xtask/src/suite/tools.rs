@@ -2,6 +2,7 @@
 
 use super::{NAMES, clients, console, helia};
 use crate::{Outcome, paths, process};
+use std::ffi::OsString;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,6 +18,7 @@ pub fn lock(name: &str) -> Outcome<File> {
 /// Installs the tools ahead of time, during the build. Each step still checks for the ones it needs.
 pub fn install_all() -> Outcome {
     programs(&PACKAGES.iter().map(|(program, _)| *program).collect::<Vec<_>>())?;
+    programs(&CONDA.iter().map(|(program, _)| *program).collect::<Vec<_>>())?;
     clients::python()?;
     console::scripts()?;
     helia::scripts()?;
@@ -40,9 +42,48 @@ const PACKAGES: &[(&str, &str)] = &[
     ("npm", "npm"),
     ("nginx", "nginx-light"),
     ("chromium", "chromium"),
+    ("promtool", "prometheus"),
     ("/lib/nut/upsd", "nut-server"),
     ("/lib/nut/dummy-ups", "nut-server"),
 ];
+
+/// Programs that Debian lacks, and their conda-forge packages.
+const CONDA: &[(&str, &str)] = &[
+    ("minio", "minio-server=2025.01.20.14.49.07"),
+    ("ntfy", "ntfy=2.21.0"),
+];
+
+fn conda_prefix(package: &str) -> PathBuf {
+    paths::target().join(package.replace('=', "-"))
+}
+
+/// Finds a program in `PATH`, or installs `package` (`NAME=VERSION`) from conda-forge into the target directory.
+pub fn conda(program: &str, package: &str) -> Outcome<PathBuf> {
+    if process::installed(program) {
+        return Ok(program.into());
+    }
+    let _held = lock("conda")?;
+    let prefix = conda_prefix(package);
+    let path = prefix.join("bin").join(program);
+    if !path.is_file() {
+        println!("{:<NAMES$} installing {package}", "");
+        let mut command = Command::new("micromamba");
+        command.args(["create", "--yes", "--override-channels", "--channel=conda-forge"]);
+        process::output(command.arg("--prefix").arg(&prefix).arg(package))
+            .map_err(|why| format!("{program} is not in PATH, and installing {package} failed: {why}"))?;
+    }
+    Ok(path)
+}
+
+/// `PATH`, followed by the directories of the programs from conda-forge.
+pub fn search_path() -> OsString {
+    let mut path = std::env::var_os("PATH").unwrap_or_default();
+    for (_, package) in CONDA {
+        path.push(":");
+        path.push(conda_prefix(package).join("bin"));
+    }
+    path
+}
 
 fn package(program: &str) -> &str {
     PACKAGES
@@ -61,6 +102,17 @@ fn present(program: &str) -> bool {
 
 /// Makes sure that the programs are there.
 pub fn programs(wanted: &[&str]) -> Outcome {
+    let mut from_debian = Vec::new();
+    for program in wanted {
+        match CONDA.iter().find(|(name, _)| name == program) {
+            Some((_, package)) => drop(conda(program, package)?),
+            None => from_debian.push(*program),
+        }
+    }
+    debian(&from_debian)
+}
+
+fn debian(wanted: &[&str]) -> Outcome {
     let _held = lock("apt")?;
     let missing: Vec<&str> = wanted
         .iter()
