@@ -265,7 +265,7 @@ pub enum CredentialError {
     #[error("the access key {0} does not exist or was revoked")]
     Unknown(String),
     /// The sealed secret does not open: `secret.key` is not the one it was sealed with.
-    #[error("the secret of access key {0} cannot be opened with this node's secret.key")]
+    #[error("cannot decrypt the secret of access key {0} with this node's secret.key")]
     Sealed(String),
     /// The view cannot be read.
     #[error("{0}")]

@@ -30,10 +30,10 @@ pub enum SecretError {
         source: io::Error,
     },
     /// `secret.key` is not 32 bytes.
-    #[error("{0} does not hold a 32-byte key")]
+    #[error("{0} does not contain a 32-byte key")]
     Malformed(String),
     /// What was sealed does not open: it was sealed under another key, or changed.
-    #[error("the sealed secret does not open with this node's secret.key")]
+    #[error("cannot decrypt the secret with this node's secret.key")]
     Unopened,
 }
 

@@ -41,7 +41,7 @@ struct Claims {
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
     /// It is not one of this node's, or was changed.
-    #[error("the token is not one of this node's")]
+    #[error("the token was not issued by this cluster")]
     Forged,
     /// Its time is over.
     #[error("the token expired at {0}")]
@@ -50,7 +50,7 @@ pub enum TokenError {
     #[error("the token is bound to an access key, and {0}")]
     Key(#[from] CredentialError),
     /// The scope that is asked for has no bucket in common with the maker's.
-    #[error("the token's scope names no bucket that its maker may use")]
+    #[error("the token's scope includes no bucket that its issuer can access")]
     Scope,
 }
 

@@ -153,7 +153,7 @@ impl CheckedFile {
         };
         let first = self.read_page(0)?;
         if !header.contains(&crc_of(&first)) {
-            return Err(self.damaged("page 0 has another checksum"));
+            return Err(self.damaged("checksum mismatch in page 0"));
         }
         let flags = first[FLAGS_AT];
         if flags & RECOVERY_REQUIRED != 0 && flags & TWO_PHASE == 0 {
@@ -190,7 +190,7 @@ impl CheckedFile {
             return Err(self.damaged("its checksum file has no valid header"));
         }
         if word(8) != VERSION {
-            return Err(self.damaged("its checksum file is of another version"));
+            return Err(self.damaged("its checksum file has an unsupported version"));
         }
         Ok([word(12), word(16), word(20), word(24)])
     }
@@ -243,7 +243,7 @@ impl CheckedFile {
                 "the page was being written",
             ));
         }
-        Err(self.damaged(format_args!("page {page} has another checksum")))
+        Err(self.damaged(format_args!("checksum mismatch in page {page}")))
     }
 
     fn read_checked(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {

@@ -11,7 +11,7 @@ pub(crate) const HASH_MISMATCH: &str = "the data does not match its CID";
 #[derive(Debug, thiserror::Error)]
 pub enum BlockError {
     /// No block of that name is stored.
-    #[error("block {0} is not stored here")]
+    #[error("block {0} is not stored on this node")]
     NotFound(Cid),
     /// The stored bytes are not the ones that were written. Other blocks are not affected.
     #[error("block {cid} is damaged{}: {why}", location(*pack, *offset))]
@@ -26,16 +26,16 @@ pub enum BlockError {
         why: &'static str,
     },
     /// The bytes handed in do not hash to the name handed in.
-    #[error("the bytes do not hash to {0}")]
+    #[error("the data does not match CID {0}")]
     Mismatch(Cid),
     /// Not a CID that this store can keep: only sha2-256 of 32 bytes, with a codec below 65,536.
     #[error("{0} is not a sha2-256 CID")]
     Unsupported(Cid),
     /// Larger than [`crate::MAX_BLOCK_BYTES`].
-    #[error("a block of {0} bytes is larger than a block may be")]
+    #[error("a block of {0} bytes exceeds the size limit")]
     TooLarge(u64),
     /// The range does not lie within the block.
-    #[error("bytes {start}..{end} do not lie within block {cid} of {len} bytes")]
+    #[error("range {start}..{end} is outside block {cid} ({len} bytes)")]
     Range {
         /// The block.
         cid: Box<Cid>,
@@ -50,7 +50,7 @@ pub enum BlockError {
     #[error("the disk is full")]
     Full,
     /// Too few other nodes have a copy. What was stored here is the collector's to take.
-    #[error("too few copies: {0}")]
+    #[error("too few replicas: {0}")]
     Elsewhere(String),
     /// The block index was found damaged and is being rebuilt from the packs; try again soon.
     #[error("the block index is being rebuilt")]
@@ -64,10 +64,10 @@ pub enum BlockError {
         why: &'static str,
     },
     /// A stripe is not one, or gives nothing back.
-    #[error("stripes: {0}")]
+    #[error("erasure coding: {0}")]
     Stripe(String),
     /// A directory that packs were to be kept in cannot be used.
-    #[error("{} cannot keep blocks: {why}", path.display())]
+    #[error("cannot store blocks in {}: {why}", path.display())]
     Directory {
         /// Where it is.
         path: std::path::PathBuf,

@@ -50,7 +50,7 @@ pub fn check(cid: &Cid, bytes: &[u8]) -> Result<(), BlockError> {
 pub fn data(cid: &Cid, bytes: &[u8]) -> Result<Ipld, BlockError> {
     let not = BlockError::NotAFile {
         cid: *cid,
-        why: "it is not in the codec that its CID names",
+        why: "the data does not match the codec of its CID",
     };
     match cid.codec() {
         cids::DAG_CBOR | CBOR => serde_ipld_dagcbor::from_slice(bytes).map_err(|_| not),

@@ -108,7 +108,7 @@ impl fmt::Display for Quorum {
 
 /// A text that is none of `majority`, `local` and `across-sites`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is none of majority, local, across-sites")]
+#[error("invalid write quorum {0:?}: expected majority, local or across-sites")]
 pub struct QuorumError(pub String);
 
 impl FromStr for Quorum {
@@ -142,8 +142,8 @@ impl From<Keep> for Durability {
 /// A text that says nothing of how blocks are kept.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is neither a number of copies, 1 to {MAX_COPIES}, nor data and parity pieces such as 4+2 \
-     (2 to {MAX_DATA}, and 1 to {MAX_PARITY})"
+    "invalid redundancy {0:?}: expected a replica count from 1 to {MAX_COPIES}, or data and parity shards \
+     such as 4+2 (2 to {MAX_DATA} data, 1 to {MAX_PARITY} parity)"
 )]
 pub struct KeepError(pub String);
 
@@ -220,7 +220,7 @@ impl Stripe {
     /// [`BlockError::Stripe`] where there are fewer or more.
     pub fn code(scheme: Scheme, data: &[Block]) -> Result<(Self, Vec<Block>), BlockError> {
         if data.len() < 2 || data.len() > scheme.k.into() {
-            return Err(wrong(format!("{} data pieces for {scheme:?}", data.len())));
+            return Err(wrong(format!("{} data shards for {scheme:?}", data.len())));
         }
         let longest = data.iter().map(|block| block.bytes.len()).max().unwrap_or(0);
         let bytes = piece_bytes(longest);
@@ -299,7 +299,7 @@ impl Stripe {
             .pieces()
             .find(|(_, cid)| cid == wanted)
             .map(|(number, _)| number);
-        let number = number.ok_or_else(|| wrong(format!("{wanted} is not in it")))?;
+        let number = number.ok_or_else(|| wrong(format!("{wanted} is not in the stripe")))?;
         let (k, bytes) = (usize::from(self.scheme.k), self.bytes as usize);
         let data = pieces.iter().filter(|(number, _)| *number < self.data.len());
         let data: Vec<(usize, Vec<u8>)> = data
@@ -404,7 +404,7 @@ pub fn each(
         } else if let Some((_, of)) = read_list(&cid, &bytes).filter(|_| depth < DEPTH) {
             open.extend(of.into_iter().rev().map(|cid| (cid, depth + 1)));
         } else {
-            return Err(wrong(format!("{cid} describes no stripes")));
+            return Err(wrong(format!("{cid} is not a stripe manifest")));
         }
     }
     Ok(())

@@ -116,8 +116,8 @@ impl fmt::Display for Algorithm {
 /// No algorithm has this name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is not a checksum algorithm; known are CRC32, CRC32C, CRC64NVME, SHA1, SHA256, SHA512, MD5, XXHASH64, XXHASH3 and \
-     XXHASH128"
+    "unknown checksum algorithm {0:?}; choose from CRC32, CRC32C, CRC64NVME, SHA1, SHA256, SHA512, MD5, \
+     XXHASH64, XXHASH3 and XXHASH128"
 )]
 pub struct UnknownAlgorithm(pub String);
 

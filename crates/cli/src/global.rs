@@ -35,7 +35,7 @@ pub struct Global {
         hide_env_values = true
     )]
     pub access_key: Option<String>,
-    /// Its secret; better given in the environment, where other users do not see it
+    /// Secret key for --server; prefer the environment variable, which other users cannot see
     #[arg(
         long,
         global = true,
@@ -44,10 +44,10 @@ pub struct Global {
         hide_env_values = true
     )]
     pub secret_key: Option<Secret>,
-    /// Print JSON for programs
+    /// Print machine-readable JSON
     #[arg(long, global = true)]
     pub json: bool,
-    /// What to log on standard error, as in RUST_LOG: info, debug, stead_cluster=trace, …
+    /// Log filter in RUST_LOG syntax: info, debug, stead_cluster=trace, …
     #[arg(long = "log", global = true, value_name = "FILTER", id = "log_filter")]
     pub log: Option<String>,
     /// Set by the program, because opening a data directory requires its module list.

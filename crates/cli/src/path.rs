@@ -31,7 +31,7 @@ pub fn place(text: &str) -> Result<Place, Failure> {
     let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
     if bucket.is_empty() {
         return Err(Failure::usage(format!(
-            "{text:?} does not begin with a bucket: give BUCKET/KEY"
+            "{text:?} has no bucket name: expected BUCKET/KEY"
         )));
     }
     Ok(Place {
@@ -45,7 +45,7 @@ pub fn object(text: &str) -> Result<Place, Failure> {
     let place = place(text)?;
     if place.key.is_empty() {
         return Err(Failure::usage(format!(
-            "{text:?} names no object: give BUCKET/KEY"
+            "{text:?} has no object key: expected BUCKET/KEY"
         )));
     }
     Ok(place)

@@ -138,7 +138,7 @@ impl Client {
                 wire::Step::Error(problem) => return Err(Error::Refused(Box::new(problem))),
             }
         }
-        Err(Error::Broken("it ended without a result".into()))
+        Err(Error::Broken("the stream ended without a result".into()))
     }
 
     /// How the node is.
@@ -175,7 +175,7 @@ impl Client {
 }
 
 fn not_understood(error: serde_json::Error) -> Error {
-    Error::NotUnderstood(format!("the node's answer is not understood: {error}"))
+    Error::NotUnderstood(format!("invalid response from the node: {error}"))
 }
 
 /// The JSON of an answer.
@@ -196,6 +196,6 @@ async fn refusal(response: Response<Answer>) -> Error {
         .map(|bytes| serde_json::from_slice::<Problem>(&bytes))
     {
         Ok(Ok(problem)) => Error::Refused(Box::new(problem)),
-        _ => Error::NotUnderstood(format!("the node answered {status} and no reason")),
+        _ => Error::NotUnderstood(format!("the node returned {status} without details")),
     }
 }

@@ -12,7 +12,7 @@ pub enum Error {
     #[error("{0}")]
     Unreachable(String),
     /// The answer broke off.
-    #[error("the node's answer broke off: {0}")]
+    #[error("the response was interrupted: {0}")]
     Broken(String),
     /// The answer is none that this release knows.
     #[error("{0}")]
@@ -21,6 +21,6 @@ pub enum Error {
     #[error("{0}")]
     Invalid(String),
     /// What was to be sent cannot be read.
-    #[error("what was to be sent cannot be read: {0}")]
+    #[error("cannot read the data to send: {0}")]
     Source(String),
 }

@@ -92,7 +92,7 @@ pub fn request(method: Method, url: &Url, body: Body) -> Result<Request<Body>, E
         .method(method)
         .uri(url.to_string())
         .body(body)
-        .map_err(|e| Error::Invalid(format!("this does not make a request: {e}")))
+        .map_err(|e| Error::Invalid(format!("invalid request: {e}")))
 }
 
 /// A request whose body is JSON.

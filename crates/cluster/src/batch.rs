@@ -18,7 +18,7 @@ impl Encoded {
     pub fn read(cbor: Bytes) -> Result<Self, LogError> {
         let append = serde_ipld_dagcbor::from_slice(&cbor);
         let append =
-            append.map_err(|error| LogError::Unavailable(format!("an append does not decode: {error}")))?;
+            append.map_err(|error| LogError::Unavailable(format!("cannot decode an append: {error}")))?;
         Ok(Self { append, cbor })
     }
 }

@@ -146,11 +146,11 @@ pub async fn find_nearby(limit: Duration) -> Result<Nearby, ClusterError> {
     match found.into_values().next() {
         Some(member) if !several => Ok(member),
         Some(_) => Err(ClusterError::Refused(
-            "there are several clusters nearby: say which by a ticket (`stead ticket` there)".into(),
+            "found several clusters on the local network; run `stead ticket` on a member and join with the ticket".into(),
         )),
         None => Err(ClusterError::Refused(
-            "no cluster was found nearby: its nodes have to listen where this one can reach them, else take a ticket \
-             (`stead ticket` there)"
+            "no cluster found on the local network; check that its nodes listen on a reachable address, or \
+             join with a ticket from `stead ticket`"
                 .into(),
         )),
     }

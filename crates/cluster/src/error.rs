@@ -17,7 +17,7 @@ pub enum ClusterError {
     #[error("{0}")]
     Damaged(#[from] Damage),
     /// The directory was written by a newer version.
-    #[error("{what} has format {found}, this version reads up to {known}: start the newer version")]
+    #[error("{what} has format {found}, but this release supports up to {known}; run a newer release")]
     Newer {
         /// Which file.
         what: String,
@@ -30,16 +30,16 @@ pub enum ClusterError {
     #[error("{0}")]
     Diverged(String),
     /// The disk is full, and something that was acknowledged is not applied yet.
-    #[error("the disk is full: what was acknowledged last cannot be applied")]
+    #[error("the disk is full: cannot apply the latest acknowledged writes")]
     Full,
     /// The node was told to stop before it was up.
-    #[error("this node was told to stop before it was up")]
+    #[error("this node was stopped during startup")]
     Stopped,
     /// Raft itself has failed.
     #[error("consensus failed: {0}")]
     Raft(String),
     /// The mesh between nodes.
-    #[error("the mesh: {0}")]
+    #[error("cluster network: {0}")]
     Mesh(String),
     /// Nobody leads, so nothing can be decided.
     #[error("no leader: {0}")]

@@ -35,7 +35,7 @@ const HEAR: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotFound {
     /// Nobody is there, or nobody listens.
-    #[error("nobody answers at {at}: {why}")]
+    #[error("cannot connect to {at}: {why}")]
     Silent {
         /// Where.
         at: SocketAddr,
@@ -43,7 +43,7 @@ pub enum NotFound {
         why: String,
     },
     /// Somebody is there, and says something else than a member does.
-    #[error("what answers at {at} is no member of a cluster: {why}")]
+    #[error("the service at {at} is not a cluster member: {why}")]
     Stranger {
         /// Where.
         at: SocketAddr,
@@ -51,7 +51,7 @@ pub enum NotFound {
         why: String,
     },
     /// Nothing leads there from where this node is to listen.
-    #[error("{at} cannot be reached from {from}, where this node is to listen")]
+    #[error("{at} is unreachable from this node's listen address {from}")]
     Apart {
         /// Where.
         at: SocketAddr,
@@ -106,7 +106,7 @@ pub(crate) async fn say(listener: TcpListener, own: impl Fn() -> Option<String>,
                 }
             }
             Err(error) => {
-                tracing::debug!(%error, "a connection was not accepted");
+                tracing::debug!(%error, "cannot accept a connection");
                 tokio::time::sleep(PAUSE).await;
             }
         }
@@ -127,17 +127,18 @@ pub async fn find_at(at: SocketAddr, from: IpAddr) -> Result<Nearby, NotFound> {
     let stream = match timeout(CONNECT, connect(at, from)).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return Err(silent(error.to_string())),
-        Err(_) => return Err(silent(format!("no connection within {CONNECT:?}"))),
+        Err(_) => return Err(silent(format!("connection timed out after {CONNECT:?}"))),
     };
     let stranger = |why: String| NotFound::Stranger { at, why };
     let mut line = Vec::new();
     let mut said = BufReader::new(stream.take(LINE));
     match timeout(HEAR, said.read_until(b'\n', &mut line)).await {
-        Ok(Ok(0)) => Err(stranger("it ends the connection without a word".into())),
-        Ok(Ok(_)) => heard(&String::from_utf8_lossy(&line), at)
-            .ok_or_else(|| stranger("it says something else than a member does".into())),
+        Ok(Ok(0)) => Err(stranger("it closed the connection without a response".into())),
+        Ok(Ok(_)) => {
+            heard(&String::from_utf8_lossy(&line), at).ok_or_else(|| stranger("unexpected response".into()))
+        }
         Ok(Err(error)) => Err(stranger(error.to_string())),
-        Err(_) => Err(stranger(format!("it does not say who it is within {HEAR:?}"))),
+        Err(_) => Err(stranger(format!("handshake timed out after {HEAR:?}"))),
     }
 }
 

@@ -159,7 +159,7 @@ fn join_boxed<'a>(
         if *mesh.own() == ticket.node {
             mesh.close().await;
             return Err(ClusterError::Refused(
-                "this is the ticket of this very node".into(),
+                "a node cannot join with its own ticket".into(),
             ));
         }
         mesh.learn(&ticket.node, ticket.addresses.iter().copied());
@@ -211,7 +211,7 @@ async fn wait_for_grant(
                 let answered: Nonce = answered
                     .as_ref()
                     .try_into()
-                    .map_err(|_| ClusterError::Mesh(format!("{member} answers no number")))?;
+                    .map_err(|_| ClusterError::Mesh(format!("{member} sent an invalid nonce")))?;
                 shown = Some(code((mesh.own(), &drawn), (member, &answered)));
             }
             // It has forgotten: it was started anew.
@@ -223,11 +223,15 @@ async fn wait_for_grant(
                     waiting(code);
                 }
             }
-            Ok(other) => return Err(ClusterError::Mesh(format!("{member} answers {other:?}"))),
+            Ok(other) => {
+                return Err(ClusterError::Mesh(format!(
+                    "unexpected response from {member}: {other:?}"
+                )));
+            }
             Err(MeshError::Refused { why, .. }) => return Err(ClusterError::Refused(why)),
             Err(error) => {
                 if !std::mem::replace(&mut told, true) {
-                    tracing::warn!(%error, "the member cannot be reached; trying again");
+                    tracing::warn!(%error, "the member is unreachable; retrying");
                 }
                 tokio::time::sleep(RETRY).await;
             }
@@ -239,7 +243,7 @@ impl Joins {
     /// Answers a commitment with a number.
     pub(crate) fn meet(&self, node: &NodeId, commitment: &[u8], rng: &Rng) -> Reply {
         let Ok(commitment) = commitment.try_into() else {
-            return Reply::Refused("that is no commitment".into());
+            return Reply::Refused("invalid commitment".into());
         };
         let decided: Vec<NodeId> = {
             let requests = self.requests.lock();
@@ -251,7 +255,7 @@ impl Joins {
         // Who was let in may still fetch its grant, and keeps nobody else from waiting.
         let open = met.iter().filter(|meeting| !decided.contains(&meeting.node));
         if open.count() >= WAITING {
-            return Reply::Refused("too many wait here to be let in".into());
+            return Reply::Refused("too many pending join requests".into());
         }
         let answered = rng.bytes();
         met.push(Meeting {
@@ -310,7 +314,7 @@ impl Joins {
             requests.retain(|request| request.node != *node);
         }
         if requests.iter().filter(|request| request.is_open()).count() >= WAITING {
-            return Err(Reply::Refused("too many wait here to be let in".into()));
+            return Err(Reply::Refused("too many pending join requests".into()));
         }
         let (decided, watched) = watch::channel(None);
         requests.push(PendingJoin {
@@ -335,7 +339,7 @@ impl Joins {
         };
         match tokio::time::timeout(HOLD, decided).await {
             Ok(Some(reply)) => reply,
-            Ok(None) => Reply::Refused("this node was turned away".into()),
+            Ok(None) => Reply::Refused("the join request was rejected".into()),
             Err(_) => Reply::Done,
         }
     }
@@ -356,7 +360,7 @@ impl Joins {
             _ => {
                 requests.retain(|request| plain(&request.code) != code);
                 Err(ClusterError::Refused(
-                    "two nodes wait with this code; both were turned away and have to ask again".into(),
+                    "two join requests have this code; both were rejected and must be repeated".into(),
                 ))
             }
         }

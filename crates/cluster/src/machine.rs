@@ -122,7 +122,7 @@ fn event_count(heads: &[(Tenant, Position)]) -> u64 {
 }
 
 fn gone() -> io::Error {
-    io::Error::other("the machine's thread has stopped")
+    io::Error::other("the state machine thread has stopped")
 }
 
 impl MachineThread {
@@ -201,7 +201,7 @@ impl MachineThread {
         membership: StoredMembership,
         content: &Content,
     ) -> io::Result<()> {
-        let lost = || io::Error::other("a snapshot of nobody's");
+        let lost = || io::Error::other("the snapshot has no source node");
         let from = content.from.clone().ok_or_else(lost)?;
         let source = self.source.get().cloned().ok_or_else(lost)?;
         source.prepare(&from).await?;
@@ -239,7 +239,7 @@ impl MachineThread {
     pub async fn checkpoint(&self) -> Result<Marker, MachineError> {
         let (done, made) = oneshot::channel();
         let lost = || MachineError::Io {
-            what: "cannot make a checkpoint".into(),
+            what: "cannot write a checkpoint".into(),
             source: gone(),
         };
         self.jobs.send(Job::Checkpoint(done)).map_err(|_| lost())?;
@@ -330,7 +330,7 @@ impl Worker {
             let result = self.machine.apply(committed);
             if matches!(result, Err(MachineError::Full)) && !self.stopping.load(Ordering::SeqCst) {
                 if !told {
-                    tracing::warn!("the disk is full: applying waits for room");
+                    tracing::warn!("the disk is full; waiting for free space to apply entries");
                     told = true;
                 }
                 self.stalled.store(true, Ordering::SeqCst);
@@ -340,7 +340,9 @@ impl Worker {
             self.stalled.store(false, Ordering::SeqCst);
             let outcomes = result.map_err(io::Error::other)?;
             if outcomes.len() != responders.len() {
-                return Err(io::Error::other("the machine did not answer every entry"));
+                return Err(io::Error::other(
+                    "the state machine did not return a result for every entry",
+                ));
             }
             let events = event_count(&self.machine.heads());
             {
@@ -372,10 +374,7 @@ impl Worker {
                     Vec::new()
                 }
                 Payload::Normal(batch) => batch.take().map_err(|why| {
-                    io::Error::other(format!(
-                        "Raft entry {} does not decode: {why}",
-                        entry.log_id.index
-                    ))
+                    io::Error::other(format!("cannot decode Raft entry {}: {why}", entry.log_id.index))
                 })?,
             };
             committed.push(Committed {
@@ -406,10 +405,10 @@ impl Worker {
         } = takeover;
         let own = self.progress.lock().applied.map_or(0, |id| id.index + 1);
         if applied.index < own {
-            return Err(io::Error::other("a snapshot of before what is applied here"));
+            return Err(io::Error::other("the snapshot is older than the applied state"));
         }
         let mut next = || {
-            let ended = |_| Err(io::Error::other("it ended before all of it was here"));
+            let ended = |_| Err(io::Error::other("the transfer ended early"));
             let lines = lines.recv().unwrap_or_else(ended);
             lines.map_err(|source| MachineError::Io {
                 what: "cannot fetch another node's log".into(),
@@ -486,8 +485,8 @@ impl RaftStateMachine<TypeConfig> for MachineThread {
     ) -> Result<(), io::Error> {
         let applied = meta
             .last_log_id
-            .ok_or_else(|| io::Error::other("a snapshot of nothing"))?;
-        tracing::info!(entry = applied.index, "taking over another node's log");
+            .ok_or_else(|| io::Error::other("the snapshot is empty"))?;
+        tracing::info!(entry = applied.index, "installing a snapshot");
         self.adopt(applied, meta.last_membership.clone(), &content).await
     }
 

@@ -58,7 +58,7 @@ impl DriverState {
     pub fn decode(bytes: &[u8]) -> Result<(LogId, StoredMembership), String> {
         let state: Self = serde_ipld_dagcbor::from_slice(bytes).map_err(|error| error.to_string())?;
         if state.version != Self::VERSION {
-            return Err(format!("format {} is not known", state.version));
+            return Err(format!("unknown format {}", state.version));
         }
         let applied = id_in(state.applied);
         let members_at = state.members_at.map(id_in);

@@ -126,7 +126,9 @@ fn network(error: &(impl std::error::Error + 'static)) -> RPCError<TypeConfig> {
 impl Peer {
     async fn request(&self, request: &Request, limit: Duration) -> Result<Reply, RPCError<TypeConfig>> {
         let Some(mesh) = self.link.get() else {
-            return Err(unreachable(&io::Error::other("this node has no mesh yet")));
+            return Err(unreachable(&io::Error::other(
+                "the cluster network has not started yet",
+            )));
         };
         if let Some(reason) = self.link.integrity.refusal(&self.node) {
             return Err(unreachable(&io::Error::other(reason)));
@@ -205,7 +207,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let Some(applied) = &snapshot.meta.last_log_id else {
-            let empty = io::Error::other("there is nothing to hand over yet");
+            let empty = io::Error::other("no snapshot is available yet");
             return Err(StreamingError::Network(NetworkError::new(&empty)));
         };
         let marker = DriverState::new(applied, &snapshot.meta.last_membership).encode();

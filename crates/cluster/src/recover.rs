@@ -57,7 +57,7 @@ pub(crate) async fn recover(options: &ClusterOptions, wal: &Wal) -> Result<(), C
         payload: Payload::Membership(alone),
     };
     let (done, written) = oneshot::channel();
-    let failed = || ClusterError::io("cannot write that this node goes on alone");
+    let failed = || ClusterError::io("cannot record the forced recovery");
     let append = wal.append(
         [entry],
         Box::new(move |result| {
@@ -71,7 +71,7 @@ pub(crate) async fn recover(options: &ClusterOptions, wal: &Wal) -> Result<(), C
     std::fs::remove_file(&path).map_err(ClusterError::io(format!("cannot remove {}", path.display())))?;
     tracing::warn!(
         entry = next,
-        "this node goes on alone, as was decided; others have to be let in anew"
+        "recovered as a single-node cluster; other nodes must join again"
     );
     Ok(())
 }

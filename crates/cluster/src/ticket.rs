@@ -24,7 +24,7 @@ pub struct Ticket {
 
 /// Why a word is no ticket.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this is not a ticket: {0}")]
+#[error("invalid ticket: {0}")]
 pub struct TicketError(String);
 
 impl Ticket {
@@ -54,11 +54,11 @@ impl FromStr for Ticket {
         }
         let bytes = URL_SAFE_NO_PAD
             .decode(body)
-            .map_err(|_| TicketError("letters of it are missing or wrong".into()))?;
+            .map_err(|_| TicketError("it is truncated or mistyped".into()))?;
         let ticket: Self = serde_ipld_dagcbor::from_slice(&bytes)
-            .map_err(|_| TicketError("letters of it are missing or wrong".into()))?;
+            .map_err(|_| TicketError("it is truncated or mistyped".into()))?;
         if ticket.addresses.is_empty() {
-            return Err(TicketError("it names no address".into()));
+            return Err(TicketError("it contains no address".into()));
         }
         Ok(ticket)
     }

@@ -16,39 +16,36 @@ macro_rules! pages {
 
 pages! {
     LOCKED = 1: "The data directory is in use",
-        "Another stead process holds the lock of this data directory. Two processes on one directory would \
-         damage it, so the second one is refused.",
-        "Stop the other process (its id is in the message), or give this one another --data directory.";
-    NEWER_FORMAT = 2: "The data directory is of a newer release",
-        "The directory was written by a newer release, whose format this one does not know. Nothing was \
-         changed in it.",
-        "Run the newer release, or restore a backup into another directory for this one.";
-    READ_ONLY = 3: "The data directory cannot be written",
+        "Another stead process has locked this data directory. Only one process can use it at a time.",
+        "Stop the other process (the message shows its PID), or choose a different --data directory.";
+    NEWER_FORMAT = 2: "The data directory requires a newer release",
+        "The directory has a newer format than this release supports. Nothing was changed.",
+        "Run the newer release, or restore a backup into a different directory.";
+    READ_ONLY = 3: "The data directory is not writable",
         "The directory or its file system is read-only for this user.",
-        "Remount the file system for writing or correct the permissions; reading commands work without a \
+        "Remount the file system read-write or correct the permissions. Read-only commands work without a \
          running node.";
-    OWNER = 4: "The data directory belongs to somebody else",
-        "The directory belongs to another user than the one that runs stead. Files made by two users would \
-         lock each other out.",
+    OWNER = 4: "The data directory belongs to another user",
+        "Stead must run as the owner of the data directory. Otherwise it would create files that the owner \
+         cannot access.",
         "Run stead as the owner, or change the owner of the whole directory with chown -R.";
-    NO_DIRECTORY = 5: "There is no data directory here",
-        "The path has no Stead data in it, or is not a directory.",
-        "Check --data or STEAD_DATA; `stead up --data DIR` makes a new one.";
-    NOT_EMPTY = 6: "The directory holds something else",
-        "The directory is not empty and has no Stead data in it. Stead does not mix its files with others.",
-        "Name an empty directory or a new one.";
-    FORMAT_FILE = 7: "The directory's format file is not readable",
-        "The file that names the directory's format is missing or damaged, so the format is not known. It is \
-         never guessed at.",
-        "Write the file again; its content is in docs/ARCHITECTURE.md for each release.";
+    NO_DIRECTORY = 5: "Data directory not found",
+        "The path contains no Stead data, or is not a directory.",
+        "Check --data or STEAD_DATA. `stead up --data DIR` creates a new data directory.";
+    NOT_EMPTY = 6: "The directory is not empty",
+        "The directory contains other files and no Stead data. Stead requires a dedicated directory.",
+        "Choose a new or empty directory.";
+    FORMAT_FILE = 7: "The format file is unreadable",
+        "The data directory's `format` file is missing or damaged, so its format version is unknown.",
+        "Recreate the file. docs/ARCHITECTURE.md lists the format versions.";
     KEY_FILE = 8: "The node's key is missing or damaged",
-        "node.key or secret.key is missing beside existing data, has wrong permissions, or does not hold a key. \
-         With a new key this would be another node.",
+        "node.key or secret.key is missing, has the wrong permissions or is invalid. A new key would change \
+         the node's identity.",
         "Put the file back with mode 0600. Other members and restored backups have the same secret.key and \
          root.json. Without node.key, replace the member or see the last-resort start in `stead explain 32`.";
-    SOCKET = 9: "The node's socket cannot be made",
-        "The socket in the data directory could not be bound; mostly its path is too long (107 bytes) or the \
-         file system has no sockets.",
+    SOCKET = 9: "Cannot create the control socket",
+        "The socket in the data directory could not be bound. Usually its path exceeds 107 bytes, or the \
+         file system does not support sockets.",
         "Use a data directory with a shorter path on a local file system.";
     QUARANTINED = 11: "A member's log conflicts with the cluster's",
         "Members compare log hashes continuously and refuse a peer that diverged or was rolled back. A node that no \
@@ -76,12 +73,13 @@ pages! {
          the data, so no node starts on it.",
         "Repeat the `stead backup restore` command; it skips the blocks that are already there.";
     STATE_DAMAGED = 30: "The state database is damaged",
-        "A page of state/ does not have its checksum. State is derived: the log and the blocks are the truth. \
-         It is being rebuilt, or must be.",
-        "Wait for the rebuild if the node runs; else delete state/ and start again. Then check the disk.";
+        "A page in state/ failed its checksum. No data is lost: the state database can be rebuilt from the \
+         log and the blocks.",
+        "If the node is running, wait for the rebuild. Otherwise delete state/ and start the node. Then \
+         check the disk.";
     LOG_DAMAGED = 31: "A line of the log is damaged",
-        "A segment of the log does not verify: a line was changed, is missing, or is out of order. The message \
-         names segment and position. Other segments stay readable.",
+        "A log segment failed verification: a line is modified, missing or out of order. The message gives \
+         the segment and position. Other segments remain readable.",
         "If the node still runs, try `stead backup create DIR` before stopping it; `stead scrub` repairs sealed \
          segments. Otherwise replace a cluster member (`stead approve CODE --instead-of NODE`). On a single node, \
          export objects with `stead cp -r`, which works offline, and run `stead backup restore`. If only the end \
@@ -95,15 +93,14 @@ pages! {
          secret.key, root.json and any stead.toml to an empty directory and run `stead up` on it (last-resort \
          start), or run `stead backup restore`.";
     BLOCK_DAMAGED = 33: "A block is damaged or missing",
-        "A block's bytes do not have their checksum, or the block is not there. It is never served; everything \
-         else keeps working.",
-        "Run `stead scrub` for the whole list, restore the objects named there, and check the disk.";
+        "A block is missing or failed its checksum. Damaged data is never served, and other blocks are not \
+         affected.",
+        "Run `stead scrub` to list the affected objects, restore them, and check the disk.";
     REBUILDING = 34: "State is being rebuilt",
-        "The views or the block index are being rebuilt from the log and the blocks; what is asked for cannot \
-         be answered meanwhile.",
-        "Try again in a moment; `stead status` shows how far it is.";
-    DIVERGED = 35: "Log and state do not fit together",
-        "What the log says and what the node remembers of it contradict each other, as after a partial restore.",
+        "The request cannot be served while the views or the block index are being rebuilt.",
+        "Try again shortly. `stead status` shows the progress.";
+    DIVERGED = 35: "The log and the state are inconsistent",
+        "The log does not match the node's recorded state, for example after a partial restore.",
         "If the node still runs, try `stead backup create DIR` first; `stead cp -r` also exports objects offline. \
          Then replace the member, use the last-resort start (both in `stead explain 32`), or run \
          `stead backup restore`.";
@@ -122,30 +119,29 @@ pages! {
         "A webhook is unreachable or rejects its notifications. The node keeps retrying.",
         "Check the webhook's URL in stead.toml and the service behind it.";
     DISK_FULL = 50: "The disk is full",
-        "There is no room for this write beside the reserve that the node keeps for itself. Nothing was stored; \
-         reading goes on.",
+        "The write would use the node's reserved disk space. Nothing was stored. Reads still work.",
         "Delete objects, then run `stead gc --free-now`, which permanently discards deleted and overwritten objects. \
          If that fails too, free 16 MiB on the data directory's disk first. Writes resume automatically.";
-    BUSY = 51: "Too many writes are waiting",
-        "The queue of writes is full. Nothing was stored.",
-        "Try again a little later, with fewer at once.";
-    UNAVAILABLE = 52: "The log is not available now",
-        "Too few nodes answer each other, or the log is stopping or has failed. Nothing can be written then, and \
-         nothing read, for it might be old. The message says whether a write may have been stored all the same.",
-        "`stead node list` says which nodes are away, the node's log what failed. Repeat it later; read back first \
-         what may have been stored.";
+    BUSY = 51: "Too many pending writes",
+        "The write queue is full. Nothing was stored.",
+        "Retry later with fewer concurrent requests.";
+    UNAVAILABLE = 52: "The log is unavailable",
+        "The cluster has no quorum, or the log is stopping or has failed. Writes fail, and so do reads, \
+         because they could be stale. The message states whether a write may have been committed.",
+        "Run `stead node list` to find offline nodes, and check the node's log. Before you retry a write, \
+         check whether it was stored.";
     FILE = 53: "A file cannot be read or written",
-        "The system refused an operation on a file; the message names file and reason.",
-        "Correct what the message names: path, permissions, or the disk.";
-    NOT_RUNNING = 54: "No node answers",
-        "No running node was found for this data directory, or none answers at the given address.",
+        "A file operation failed. The message gives the file and the cause.",
+        "Check the path, its permissions and the disk.";
+    NOT_RUNNING = 54: "Cannot connect to a node",
+        "No node is running on this data directory, or none responds at the given address.",
         "Start it with `stead up`, or check --data, STEAD_DATA and --server.";
-    LISTEN = 55: "The address cannot be listened on",
-        "Another program uses the port, or the address is not one of this machine's.",
+    LISTEN = 55: "Cannot listen on the address",
+        "The port is in use, or the address does not belong to this machine.",
         "Choose another --listen address; port 0 picks a free port.";
     SHUTTING_DOWN = 56: "The node is shutting down",
-        "The node is finishing what it began and takes no new requests.",
-        "Wait until it runs again and repeat the request.";
+        "The node is finishing active requests and accepts no new ones.",
+        "Retry after the node has restarted.";
     CLOCK_NOT_CONFIRMED = 58: "The system clock cannot be confirmed",
         "The node's clock is outside the supported range, or differs from a quorum of members or from the time in \
          the request. Nothing was changed.",
@@ -158,237 +154,236 @@ pages! {
     MODULE_DISABLED = 69: "The module is not running",
         "The request needs a module that is disabled on this node, or that failed to start.",
         "Start the node with `--enable NAME`, or add the name to `modules.enable`. `stead doctor` reports start failures.";
-    USAGE = 70: "The command line is not understood",
-        "An argument is missing, unknown, or not of the form that is expected.",
+    USAGE = 70: "Invalid command line",
+        "An argument is missing, unknown or malformed.",
         "Run the command with --help.";
-    SETTINGS = 71: "The settings are not valid",
-        "stead.toml or a setting on the command line is not valid; the message names line and field.",
+    SETTINGS = 71: "Invalid settings",
+        "stead.toml or a setting on the command line is invalid. The message gives the line and field.",
         "Correct the field and start again.";
-    LOCAL_FILE = 72: "The local file is not usable",
-        "A file or directory on the caller's side is missing, not readable, or changed while it was read.",
+    LOCAL_FILE = 72: "Cannot use the local file",
+        "A local file or directory is missing, is unreadable, or changed while it was being read.",
         "Check the local path and repeat the command; a copy resumes where it stopped.";
-    ADDRESS = 73: "The path or address is not understood",
-        "A path within Stead is BUCKET/KEY, a time is RFC 3339 or a position of the log.",
-        "Write it like photos/2026/a.jpg, 2026-11-20T13:00:00Z or 4711.";
+    ADDRESS = 73: "Invalid path or address",
+        "An object path has the form BUCKET/KEY. A time is an RFC 3339 timestamp or a log position.",
+        "Use a value such as photos/2026/a.jpg, 2026-11-20T13:00:00Z or 4711.";
     INTERRUPTED = 74: "The command was interrupted",
-        "The command was stopped before it was done. What was done so far stays done.",
+        "The command stopped before it finished. Completed work is not rolled back.",
         "Run it again; copies resume where they stopped.";
-    CONFIG = 76: "The shared settings cannot be that",
-        "The document names a setting that there is not, a value that it does not take, or a setting that is each \
-         node's own. Nothing was changed.",
-        "Correct what the message names; docs/settings.md has every setting, and says which all nodes share.";
-    CONFIG_CHANGED = 77: "The shared settings were changed meanwhile",
-        "Somebody else set another document after the one that this change began from. Nothing was changed.",
-        "Look at `stead config show` and make the change again.";
-    NO_SUCH_REVISION = 78: "There is no such revision of the shared settings",
-        "Documents are counted from 1; the number is of none of them.",
-        "`stead config history` lists them.";
-    START = 80: "The node does not start or stop as it must",
-        "A part of the node found its files in a state that it must not go on from, or could not finish what it \
-         began. The message says which part and why.",
+    CONFIG = 76: "Invalid shared settings",
+        "The document contains an unknown setting, an invalid value, or a setting that cannot be shared. \
+         Nothing was changed.",
+        "Correct the setting in the message. `stead config reference` lists all settings and their scope.";
+    CONFIG_CHANGED = 77: "The shared settings were changed concurrently",
+        "Another client saved a new revision while this change was being prepared. Nothing was changed.",
+        "Review `stead config show` and repeat the change.";
+    NO_SUCH_REVISION = 78: "No such settings revision",
+        "The shared settings have no revision with this number. Revisions start at 1.",
+        "`stead config history` lists the revisions.";
+    START = 80: "The node failed to start or stop",
+        "A component found its files in an unsafe state or could not finish an operation. The message gives \
+         the component and the cause.",
         "Run `stead doctor` on the directory; keep a copy of the directory before changing anything in it.";
-    FOUND = 81: "A check found something wrong",
-        "The command did its work, and found something that is not as it must be; the lines above say what.",
-        "Follow the next step beside each finding.";
-    MISMATCH = 82: "What is stored is not what was sent",
-        "The content identifier computed by this command differs from the one that the node answered: the bytes \
-         changed on the way, or the file changed while it was read.",
+    FOUND = 81: "A check failed",
+        "The command completed and found a problem. Its output has the details.",
+        "Follow the next step shown for each finding.";
+    MISMATCH = 82: "The stored data does not match the source",
+        "The CID that this command computed differs from the one that the node returned. The data was \
+         corrupted in transit, or the file changed while it was being read.",
         "Repeat the command; if it happens again, check the memory and the network of both machines.";
-    PARTIAL = 83: "Some of it failed",
-        "Part of the work was done; the lines above say what was not, and why.",
-        "Repeat the command for what failed.";
-    PROTOCOL = 84: "The answer is not understood",
-        "What answered does not speak Stead's API, or speaks another release's.",
-        "Check that --server names the API's address (not S3's), and that both sides run the same release.";
-    CLUSTER = 85: "The cluster does not do that as things are",
-        "What was asked about the nodes of a cluster cannot be done now: the message says why. A code that nobody \
-         waits with may have been typed wrongly, or its node has given up; a node that is named may be no member.",
-        "`stead node list` shows the members and who waits to be let in.";
-    NO_LEADER = 86: "Too few nodes answer to decide anything",
-        "A change of the cluster, as every write, needs more than half of the voters. Fewer answer each other now, \
-         or they are just electing who leads.",
-        "Wait a few seconds and repeat; `stead node list` says which nodes are away. Bring one of them back.";
-    INVENTORY = 87: "The inventory says what cannot be",
-        "A lab's file could not be read, or what it says does not hold together: a field that there is none of, a plug \
-         that is not there, power that goes in a circle, two devices in one unit. The lines above say what and where.",
-        "Mend the lines that are named; `stead plan init -` prints an example with every kind of table.";
+    PARTIAL = 83: "The command partially failed",
+        "Some operations failed. The output lists them with their causes.",
+        "Repeat the command for the failed items.";
+    PROTOCOL = 84: "Invalid response",
+        "The server is not a Stead API endpoint, or runs an incompatible release.",
+        "Check that --server is the API address, not the S3 address, and that both sides run the same release.";
+    CLUSTER = 85: "The cluster refused the operation",
+        "The operation is not possible in the cluster's current state; the message gives the reason. For \
+         example, a join code is mistyped or no longer pending, or the node is not a member.",
+        "`stead node list` shows the members and pending join requests.";
+    NO_LEADER = 86: "The cluster has no quorum",
+        "Writes and membership changes require a majority of the voters. Too few are reachable, or a leader \
+         election is in progress.",
+        "Retry in a few seconds. If the error persists, run `stead node list` and start the offline nodes.";
+    INVENTORY = 87: "Invalid inventory",
+        "The inventory file is unreadable or inconsistent: for example, an unknown field, a missing outlet, \
+         a power loop, or two devices in one rack unit. The output gives each error and its location.",
+        "Correct the reported lines. `stead plan init -` prints an example with every kind of table.";
     POWER = 90: "A meter or UPS could not be read",
-        "A source of power readings did not answer in time, does not let in, or said what is not understood or cannot \
-         be. Nothing of what it said counts. A UPS is unknown where its data are stale, its driver does not run, or it \
-         contradicts itself; that alone stops nothing.",
-        "Ask it alone with `stead power read`, from the machine where it failed; for a UPS, look with `upsc` on the \
-         machine of its NUT server whether its driver runs.";
-    UPS = 91: "The UPS that feeds this node is not on mains",
-        "It is on battery, or it switches off, or its state is unknown. On battery, below `power.stop_below_percent` or \
-         `power.stop_below_seconds`, the nodes that it feeds stop one after the other, least worth first; when mains are \
-         back before a node's turn, it goes on.",
-        "See to the mains. `stead power read --nut HOST` shows what the UPS says; `stead status --json | jq .power` \
-         shows when this node stops.";
-    BREAKER = 92: "A breaker carries nearly as much as it may",
-        "What is measured together is above nine tenths of what the breaker of `power.breaker_watts` may carry for \
-         hours, which is 80 % of its rating. Above that it may go on for three hours; above the rating it trips.",
-        "Put something behind another breaker, or stop what is not needed; `stead status --json | jq .power` shows \
-         what each device draws.";
-    WAKE = 93: "A node cannot be woken, or does not come",
-        "Machines are woken by magic packets (Wake-on-LAN), for which the hardware address of a network card is needed: \
-         nodes tell the others those of their wired cards. It is not known of one that has no wired card or was never \
-         seen by this release. One that was called and does not come may be without power, in another network, or not \
-         set to wake.",
-        "Set `power.wake_mac` on it; switch Wake-on-LAN on in its firmware and on its card (`ethtool -s eth0 wol g`). \
-         For another network, name its broadcast address in `power.wake_to` of the others. Until then, press its button.";
+        "A power source timed out, rejected the credentials or returned invalid data, so its readings are \
+         ignored. A UPS is in an unknown state if its data is stale or inconsistent, or its driver is not \
+         running. That alone does not stop a node.",
+        "Run `stead power read` on the affected machine. For a UPS, check the driver with `upsc` on the NUT server.";
+    UPS = 91: "This node's UPS is not on mains power",
+        "The UPS is on battery, is shutting down, or is in an unknown state. Below \
+         `power.stop_below_percent` or `power.stop_below_seconds`, its nodes stop one at a time, least \
+         important first. A node keeps running if power returns before its turn.",
+        "Restore mains power. `stead power read --nut HOST` shows the UPS status; `stead status --json | jq \
+         .power` shows when this node will stop.";
+    BREAKER = 92: "A circuit is near its load limit",
+        "The measured load exceeds 90% of the continuous limit, which is 80% of `power.breaker_watts`. A \
+         breaker may exceed the continuous limit for up to three hours, and trips above its rating.",
+        "Move devices to another circuit or turn some off. `stead status --json | jq .power` shows each \
+         device's power draw.";
+    WAKE = 93: "Cannot wake a node",
+        "Wake-on-LAN requires the node's MAC address. It is unknown if the node has no wired interface or \
+         has never reported one. A node that does not wake may have no power, be on another network, or \
+         have Wake-on-LAN disabled.",
+        "Set `power.wake_mac` on the node, and enable Wake-on-LAN in its firmware and interface (`ethtool \
+         -s eth0 wol g`). For another network, add its broadcast address to `power.wake_to` on the other \
+         nodes. Until then, power it on manually.";
     NO_SUCH_BUCKET = 100: "No such bucket",
-        "No bucket has this name now.",
-        "`stead ls` lists the buckets; `stead bucket create NAME` makes one.";
+        "The bucket does not exist.",
+        "`stead ls` lists the buckets; `stead bucket create NAME` creates one.";
     NO_SUCH_KEY = 101: "No such object",
-        "The bucket has no current object of this key.",
-        "`stead ls BUCKET/` lists keys; `stead history PATH` shows whether it was there before.";
+        "The bucket has no current object with this key.",
+        "`stead ls BUCKET/` lists keys; `stead history PATH` shows whether the object existed before.";
     NO_SUCH_VERSION = 102: "No such version",
-        "The object has no version of this id, or it was deleted for good.",
-        "`stead ls --versions PATH` lists the versions that there are.";
+        "The version does not exist or was permanently deleted.",
+        "`stead ls --versions PATH` lists the versions.";
     DELETE_MARKER = 103: "The object is deleted",
-        "The newest version is a delete marker; older versions are still there.",
+        "The latest version is a delete marker. Older versions still exist.",
         "`stead ls --versions PATH` lists the versions: read an older one with --version, or delete the marker \
          with `stead rm --version ID PATH` to bring the object back.";
     NO_SUCH_UPLOAD = 104: "No such multipart upload",
         "The upload was completed or aborted, or never started for this key.",
-        "Start a new upload; the parts of an ended one cannot be used.";
-    BUCKET_EXISTS = 105: "The bucket exists already",
-        "A bucket of this name is there.",
+        "Start a new upload. Parts of a completed or aborted upload cannot be reused.";
+    BUCKET_EXISTS = 105: "The bucket already exists",
+        "The name is in use by an existing bucket.",
         "Use it, or choose another name.";
     BUCKET_NOT_EMPTY = 106: "The bucket is not empty",
         "Only a bucket without objects, versions and open uploads can be deleted.",
-        "Empty it first: `stead rm -r BUCKET/`, and `stead rm -r --versions BUCKET/` where it keeps (or once \
-         kept) versions. Open uploads are aborted by the client that began them, or through S3.";
-    BUCKET_NAME = 107: "The bucket's name is not legal",
+        "Empty it with `stead rm -r BUCKET/`, or `stead rm -r --versions BUCKET/` if versioning was ever \
+         enabled. Abort incomplete multipart uploads with an S3 client.";
+    BUCKET_NAME = 107: "Invalid bucket name",
         "Bucket names follow S3's rules: 3 to 63 lower-case letters, digits, hyphens and dots.",
-        "Choose another name; the message says which rule is broken.";
-    KEY_NAME = 108: "The key is not legal",
-        "A key is 1 to 1,024 bytes of UTF-8 without NUL, and its `..` segments may not climb above the bucket.",
+        "Choose another name. The message gives the rule that was violated.";
+    KEY_NAME = 108: "Invalid object key",
+        "A key is 1 to 1,024 bytes of UTF-8 without NUL. Its `..` segments must not escape the bucket.",
         "Choose another key.";
     VERSION_ID = 109: "The version id is malformed",
         "A version id is `null` or 32 hexadecimal digits.",
         "Take the id from `stead ls --versions PATH`.";
-    TOO_LARGE = 110: "Something is too large",
+    TOO_LARGE = 110: "Size limit exceeded",
         "A body, an object, its metadata or a list in the request exceeds its limit; the message says which.",
         "Use a multipart upload for large objects, or send less.";
-    INVALID = 111: "The request contradicts itself",
-        "Each part of the request can be read, but together they make no sense; the message says why.",
-        "Leave out or change the parameter that the message names, then repeat the request; `--help` of a command \
-         says what its options take together.";
-    LENGTH = 112: "The body has another length than announced",
-        "Fewer or more bytes arrived than the request announced. Nothing was stored.",
-        "Repeat the request; if it happens again, something on the way cuts bodies.";
-    BAD_DIGEST = 113: "The body is not what the client hashed",
-        "The MD5, SHA-256 or checksum of what arrived is not the one the client sent. Nothing was stored.",
+    INVALID = 111: "Invalid request",
+        "A parameter is invalid or conflicts with another one. The message gives the details.",
+        "Change or remove the parameter and retry. For a command, `--help` describes the options.";
+    LENGTH = 112: "Content length mismatch",
+        "The body is shorter or longer than the request declared. Nothing was stored.",
+        "Retry the request. If the error persists, check whether a proxy truncates request bodies.";
+    BAD_DIGEST = 113: "Checksum mismatch",
+        "The MD5, SHA-256 or other checksum of the body differs from the one that the client sent. Nothing \
+         was stored.",
         "Repeat the request; if it happens again, check memory and network on both sides.";
-    BAD_CHECKSUM_TEXT = 114: "The checksum cannot be read",
-        "A checksum in a header or trailer is missing or is not base64 of its algorithm's width.",
-        "Correct the client, or send no checksum: one is computed.";
-    BODY = 115: "The body did not arrive whole",
-        "The connection broke, stalled, or the transfer's framing or chunk signatures were wrong. Nothing was \
-         stored.",
+    BAD_CHECKSUM_TEXT = 114: "Invalid checksum",
+        "A checksum in a header or trailer is missing, is not base64, or has the wrong length.",
+        "Correct the client, or omit the checksum so that the server computes one.";
+    BODY = 115: "Incomplete request body",
+        "The connection closed or stalled, or the chunk framing or signatures were invalid. Nothing was stored.",
         "Repeat the request.";
-    RANGE = 116: "The range lies outside the object",
-        "The range begins behind the object's last byte, or ends before it begins.",
-        "Ask for the object's size first (HEAD).";
-    PART = 117: "A part is missing or different",
-        "A listed part did not arrive, or has another ETag or checksum, or its number is out of range.",
+    RANGE = 116: "Invalid range",
+        "The range starts past the end of the object, or ends before it starts.",
+        "Get the object's size with a HEAD request first.";
+    PART = 117: "Invalid part",
+        "A listed part was not uploaded, its ETag or checksum does not match, or its number is out of range.",
         "List the parts of the upload and send the missing ones again.";
     PART_ORDER = 118: "The parts are not in order",
-        "Parts must be listed in ascending order of their numbers, each once, and at least one.",
+        "The list must contain at least one part, in ascending order of part number and without duplicates.",
         "Sort the list and complete again.";
     PART_TOO_SMALL = 119: "A part is too small",
         "Every part but the last needs at least 5 MiB.",
         "Upload with larger parts.";
-    PRECONDITION = 120: "A precondition does not hold",
+    PRECONDITION = 120: "Precondition failed",
         "The object or its source is not in the state that the request requires. Nothing was changed.",
-        "Read the current state, and decide again.";
-    CONFLICT = 121: "The name is taken",
-        "Something of this name exists already.",
+        "Read the current state before you retry.";
+    CONFLICT = 121: "The name is already in use",
+        "A resource with this name already exists.",
         "Choose another name.";
-    OBJECT_LOCKED = 122: "A lock forbids it",
-        "The version is retained or under a legal hold, or its bucket locks objects. Nothing was changed.",
-        "Wait until the retention ends or have the hold lifted; governance can be bypassed by who is allowed to.";
-    BUCKET_STATE = 123: "The bucket is not set up for it",
-        "What was asked for takes a bucket that locks objects, or that keeps versions. Nothing was changed.",
-        "Enable versioning on the bucket and then object lock, or make a bucket with object lock.";
-    OBJECT_KEY = 124: "The object's own key",
-        "The object is encrypted with a key that its owner keeps, and the request has none, another one, or one where \
-         there is none to be had.",
+    OBJECT_LOCKED = 122: "The object is locked",
+        "A retention period, a legal hold or the bucket's Object Lock configuration prevents the change. \
+         Nothing was changed.",
+        "Wait for the retention period to end, or remove the legal hold. Authorized users can bypass \
+         governance mode.";
+    BUCKET_STATE = 123: "A required bucket feature is disabled",
+        "The request requires Object Lock or versioning on the bucket. Nothing was changed.",
+        "Enable versioning and then Object Lock, or create a bucket with Object Lock.";
+    OBJECT_KEY = 124: "Missing or incorrect encryption key",
+        "The customer-provided key (SSE-C) is missing or wrong, or was sent for an object that does not use one.",
         "Send the key that the object was stored with: the `x-amz-server-side-encryption-customer-*` headers of S3.";
-    LOCK_TAKEN = 125: "The lock is taken",
-        "Somebody else holds a lock of that name, or as many locks are held as there may be.",
-        "Wait for it (`stead lock run --wait`), or look who holds it: `stead lock list`. An administrator can take it \
-         away: `stead lock break NAME`.";
-    LOCK_LOST = 126: "The lock is not held any more",
-        "The lock was released, its lease ran out because nothing was heard of its holder in time, or an administrator \
-         broke it. What was written under its token since may have been refused.",
-        "Stop what the lock protects, and acquire it again.";
-    NO_SUCH_LOCK = 127: "Nobody holds the lock",
-        "A lock is there as long as somebody holds it.",
-        "`stead lock list` shows those that are held.";
-    FORGOTTEN = 150: "The past that was asked for is forgotten",
-        "States that were overwritten or deleted are kept for their retention; then gc forgets them. What was \
-         asked for lies before that, so that the answer would have gaps.",
-        "Ask for a later moment: the message names the first that is whole. `stead history --full PATH` still \
-         tells what happened, because the log is never cut; gc.retention_days says how long states are kept.";
-    ACCESS_DENIED = 200: "Not allowed",
-        "The access key is valid, but its scope does not include this.",
+    LOCK_TAKEN = 125: "The lock is already held",
+        "Another client holds the lock, or the limit on held locks is reached.",
+        "Wait with `stead lock run --wait`, or find the holder with `stead lock list`. An administrator can \
+         release it with `stead lock break NAME`.";
+    LOCK_LOST = 126: "The lock is no longer held",
+        "The lock was released, its lease expired, or an administrator broke it. Later writes with its \
+         fencing token may have been rejected.",
+        "Stop the work that the lock protects, then acquire the lock again.";
+    NO_SUCH_LOCK = 127: "The lock is not held",
+        "A lock exists only while a client holds it.",
+        "`stead lock list` shows the held locks.";
+    FORGOTTEN = 150: "The requested history has expired",
+        "Garbage collection removes overwritten and deleted objects after the retention period. The \
+         requested time is older than that, so the result would be incomplete.",
+        "Choose a later time; the message gives the earliest one. `stead history --full PATH` still lists \
+         all events, because the log is never truncated. gc.retention_days sets the retention period.";
+    ACCESS_DENIED = 200: "Access denied",
+        "The access key is valid but lacks permission for this operation.",
         "Check the bucket's policy, and the key's scope with `stead key list`.";
-    UNKNOWN_KEY = 201: "The access key is not known",
+    UNKNOWN_KEY = 201: "Unknown access key",
         "The access key does not exist or was revoked.",
-        "Check the access key; `stead key list` shows those there are.";
+        "Check the access key id. `stead key list` shows the existing keys.";
     SIGNATURE = 202: "The signature does not match",
-        "The request was not signed with this access key's secret, or was changed on its way.",
+        "The request was not signed with this access key's secret, or was modified in transit.",
         "Check the secret key, the region and the host name; proxies must not rewrite path or headers.";
-    CLOCK_SKEW = 203: "The clocks are too far apart",
+    CLOCK_SKEW = 203: "Clock skew is too large",
         "The request's time is more than 15 minutes from the node's. As a health check: a system clock is wrong \
          or unconfirmed, so expiry may be late.",
         "Set the clocks of both machines (NTP). `stead clock` shows the node's clocks and the next step.";
-    SECRET_KEY = 204: "A secret cannot be opened",
-        "The access key's secret was sealed with another secret.key than the one in the data directory.",
+    SECRET_KEY = 204: "Cannot decrypt a secret",
+        "The access key's secret was encrypted with a different secret.key from the one in the data directory.",
         "Restore secret.key from the backup that belongs to the log, or create new access keys.";
     EXPIRED = 205: "The presigned URL has expired",
         "The URL was valid for a limited time, which has passed.",
-        "Make a new one.";
+        "Create a new presigned URL.";
     UNSIGNED = 206: "The request is not signed",
-        "This address takes only signed requests.",
+        "This endpoint accepts only signed requests.",
         "Configure the client with an access key and its secret.";
-    SIGNATURE_FORM = 207: "The signature cannot be read",
+    SIGNATURE_FORM = 207: "Malformed signature",
         "The Authorization header or the presigned query is incomplete or malformed.",
         "Use AWS Signature Version 4.";
-    TOKEN = 208: "The token is not valid",
-        "The token was changed, has expired, or the access key that it was made with was revoked.",
-        "Make a new one: POST /api/v1/tokens, or sign in again.";
-    INTERNAL = 299: "Something unexpected happened",
-        "An error that has no page of its own; the message says what is known.",
-        "Look at the node's log; if it happens again, report it with the message.";
-    IPFS_NOT_PUBLISHED = 300: "It is not public to IPFS",
-        "The bucket or prefix was not published, or is not any more.",
-        "`stead ipfs ls` shows what is public; `stead ipfs publish BUCKET[/PREFIX]` makes it so.";
-    IPFS_CID = 301: "This is not a CID",
-        "A content identifier was expected (bafy…, bafk…, Qm…), and this does not read as one.",
-        "Copy the CID again, whole; `stead ls --json` and `stead ipfs ls` show them.";
-    IPFS_UNSUPPORTED = 302: "The block is of a kind that is not understood",
-        "Stead keeps blocks named by sha2-256 (and identity) in the codecs raw, dag-pb, dag-cbor, dag-json, cbor \
-         and json, of at most 2 MiB.",
+    TOKEN = 208: "Invalid token",
+        "The token was modified or has expired, or the access key that issued it was revoked.",
+        "Create a new token with POST /api/v1/tokens, or sign in again.";
+    INTERNAL = 299: "Internal error",
+        "An unexpected error occurred. The message gives the details.",
+        "Check the node's log. If the error persists, report it and include the message.";
+    IPFS_NOT_PUBLISHED = 300: "Not published to IPFS",
+        "The bucket or prefix is not currently published.",
+        "`stead ipfs ls` lists publications; `stead ipfs publish BUCKET[/PREFIX]` adds one.";
+    IPFS_CID = 301: "Invalid CID",
+        "The value is not a content identifier (bafy…, bafk…, Qm…).",
+        "Copy the complete CID from `stead ls --json` or `stead ipfs ls`.";
+    IPFS_UNSUPPORTED = 302: "Unsupported block type",
+        "Stead supports blocks of up to 2 MiB with sha2-256 or identity hashes, in the codecs raw, dag-pb, \
+         dag-cbor, dag-json, cbor and json.",
         "Export the content again with sha2-256 and smaller blocks.";
-    IPFS_CAR = 303: "The CAR file is not whole",
-        "The file is not a CAR of version 1 or 2, ends too early, or its header lies. Nothing was stored.",
-        "Make or fetch the file again; `stead ipfs import` takes what `ipfs dag export` writes.";
-    IPFS_MISMATCH = 304: "A block is not what its name says",
-        "The bytes that came for a CID do not have its hash. Nothing was stored.",
+    IPFS_CAR = 303: "Invalid CAR file",
+        "The file is not CARv1 or CARv2, is truncated, or has an invalid header. Nothing was stored.",
+        "Export or download the file again. `stead ipfs import` accepts the output of `ipfs dag export`.";
+    IPFS_MISMATCH = 304: "A block does not match its CID",
+        "The hash of the received data differs from the hash in the CID. Nothing was stored.",
         "Fetch from another source, and do not trust this one.";
     IPFS_MISSING = 305: "A block is missing",
-        "The DAG names a block that is neither in the file nor stored here.",
-        "Export the whole DAG, or import with --partial to keep what is there.";
-    IPFS_LIMIT = 306: "This is more than is taken",
-        "The DAG or the file is deeper, wider or larger than the bounds that keep a node safe.",
-        "Import it in parts; the message names the bound.";
-    IPFS_SOURCE = 307: "No source gave the block",
-        "Every gateway that was asked refused, did not answer in time, or gave something else.",
-        "Name another gateway with --from; what was fetched already is not fetched again.";
-    IPFS_RECORD = 308: "The IPNS record is not valid",
-        "The record's signature, size or fields do not hold for its name.",
-        "Ask another source for the record.";
+        "The DAG links to a block that is neither in the file nor stored on this node.",
+        "Export the complete DAG, or import the available blocks with --partial.";
+    IPFS_LIMIT = 306: "Import limit exceeded",
+        "The DAG or file exceeds a limit on depth, width or size.",
+        "Import it in parts. The message gives the limit.";
+    IPFS_SOURCE = 307: "Cannot fetch a block",
+        "Every gateway refused the request, timed out or returned invalid data.",
+        "Try another gateway with --from. Blocks that were already fetched are skipped.";
+    IPFS_RECORD = 308: "Invalid IPNS record",
+        "The record's signature, size or fields are invalid for its name.",
+        "Fetch the record from another source.";
 }

@@ -25,7 +25,7 @@ pub enum ChainError {
         source: EventError,
     },
     /// Another position than the next: lines are missing, doubled or reordered.
-    #[error("position {expected} is missing: the line there says {found}")]
+    #[error("position {expected} is missing: found position {found} instead")]
     Position {
         /// The position that should stand here.
         expected: Position,
@@ -33,7 +33,7 @@ pub enum ChainError {
         found: Position,
     },
     /// The line does not name the line before: one of the two was changed.
-    #[error("position {at} does not follow from position {}: one of the two was changed", at - 1)]
+    #[error("position {at} does not link to position {}: one of them was modified", at - 1)]
     Broken {
         /// The position of the line that names another predecessor.
         at: Position,

@@ -45,7 +45,7 @@ pub enum EventError {
     #[error("the line is not canonical DAG-JSON")]
     NotCanonical,
     /// A newer release wrote it.
-    #[error("the line has format version {0}; the newest known here is {LINE_VERSION}")]
+    #[error("the line has format version {0}, but this release supports up to {LINE_VERSION}")]
     TooNew(u32),
     /// A kind of event that this release does not know.
     #[error("unknown kind of event {0:?}")]

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 #[derive(Debug, thiserror::Error)]
 pub enum MigrateError {
     /// Written by a newer release.
-    #[error("stored format {found} of {what} is newer than the newest known here, {known}")]
+    #[error("stored {what} has format {found}, but this release supports up to {known}")]
     TooNew {
         /// The type.
         what: &'static str,
@@ -20,7 +20,7 @@ pub enum MigrateError {
         known: u8,
     },
     /// Not a value of the version that its first byte names.
-    #[error("stored {what} does not decode: {why}")]
+    #[error("cannot decode stored {what}: {why}")]
     Malformed {
         /// The type.
         what: &'static str,
@@ -71,7 +71,7 @@ pub trait Migrate: Sized + Serialize + DeserializeOwned {
             return serde_ipld_dagcbor::from_slice(rest).map_err(|e| malformed(e.to_string()));
         }
         if Self::VERSION <= 1 {
-            return Err(malformed("version 0 was never written".into()));
+            return Err(malformed("invalid version 0".into()));
         }
         Ok(Self::lift(Self::Previous::from_stored(bytes)?))
     }

@@ -15,19 +15,19 @@ const SUMMARY: usize = 80;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrontError {
     /// It does not begin with three hyphens, or they do not come again.
-    #[error("its front matter does not stand between two lines `---`")]
+    #[error("the front matter must be enclosed in `---` lines")]
     Fence,
     /// A line that is no `key: value`.
     #[error("line {0:?} of its front matter is not `key: value`")]
     Line(String),
     /// A key that there is none of, or one that stands twice.
-    #[error("its front matter has {0:?}, which is unknown or there already")]
+    #[error("unknown or duplicate front matter key {0:?}")]
     Key(String),
     /// A key that has to be there.
     #[error("its front matter lacks `{0}`")]
     Missing(&'static str),
     /// A value that cannot be.
-    #[error("its `{0}` cannot be {1:?}")]
+    #[error("invalid `{0}`: {1:?}")]
     Value(&'static str, String),
 }
 

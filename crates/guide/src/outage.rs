@@ -51,16 +51,16 @@ impl Symptom {
     /// The heading of its section in the guide.
     pub fn section(self) -> &'static str {
         match self {
-            Self::Silent => "Nothing answers",
-            Self::NoLeader => "Nothing can be written",
-            Self::Power => "The power fails",
+            Self::Silent => "No node responds",
+            Self::NoLeader => "Writes fail",
+            Self::Power => "Power has failed",
             Self::Full => "A disk is full",
-            Self::Damaged => "Something is damaged",
-            Self::Away => "A node is away",
-            Self::Owed => "Copies are still owed",
-            Self::Breaker => "A breaker carries too much",
+            Self::Damaged => "Data is damaged",
+            Self::Away => "A node is offline",
+            Self::Owed => "Replicas are missing",
+            Self::Breaker => "A circuit is overloaded",
             Self::Clock => "A clock is wrong",
-            Self::Other => "Something else",
+            Self::Other => "Other problems",
         }
     }
 
@@ -81,13 +81,13 @@ impl Symptom {
 pub fn live(status: &Status, warnings: &[Warning]) -> GuideLive {
     if !status.running {
         let fact = format!(
-            "No node runs on {}: this is what the directory holds, position {}.",
+            "No node is running on {}. Showing the stored state at position {}.",
             status.data,
             status.logs.first().map_or(0, |log| log.position)
         );
         return said(
             vec![fact],
-            vec![(Symptom::Silent, "no node runs here".to_owned())],
+            vec![(Symptom::Silent, "the node is not running".to_owned())],
         );
     }
     let cluster = &status.cluster;
@@ -96,21 +96,19 @@ pub fn live(status: &Status, warnings: &[Warning]) -> GuideLive {
     match (leader(status), without_quorum(&cluster.nodes)) {
         // Who led last goes on saying so; what counts is whether enough hear it.
         (_, Some(why)) => {
-            facts.push(format!(
-                "{why}: writes are refused, and so are reads that have to be current."
-            ));
+            facts.push(format!("{why}: writes and consistent reads are unavailable."));
             seen.push((Symptom::NoLeader, why));
         }
-        (Some(name), None) => facts.push(format!("{name} leads, and writes are accepted.")),
+        (Some(name), None) => facts.push(format!("{name} is the leader, and writes are accepted.")),
         (None, None) => {
-            facts.push("Nobody leads: writes are refused, and so are reads that have to be current.".into());
-            seen.push((Symptom::NoLeader, "nobody leads".to_owned()));
+            facts.push("No leader: writes and consistent reads are unavailable.".into());
+            seen.push((Symptom::NoLeader, "no leader".to_owned()));
         }
     }
     let spare = match cluster.can_lose {
-        0 => "No node may be lost now".to_owned(),
-        1 => "1 node may be lost now".to_owned(),
-        more => format!("{more} nodes may be lost now"),
+        0 => "Fault tolerance is 0 nodes".to_owned(),
+        1 => "Fault tolerance is 1 node".to_owned(),
+        more => format!("Fault tolerance is {more} nodes"),
     };
     facts.push(format!("{spare}: {}.", cluster.because));
     facts.push(format!(
@@ -120,13 +118,13 @@ pub fn live(status: &Status, warnings: &[Warning]) -> GuideLive {
     ));
     let away = names(&cluster.nodes, |node| node.state == "away");
     if !away.is_empty() {
-        seen.push((Symptom::Away, format!("no answer from {}", away.join(", "))));
+        seen.push((Symptom::Away, format!("no response from {}", away.join(", "))));
     }
     let owed = owed(&cluster.nodes);
     facts.push(match owed.as_slice() {
-        [] if cluster.nodes.len() < 2 => "There is one node, so there is one copy of everything.".to_owned(),
-        [] => "Every node that answers has the copies that belong there.".to_owned(),
-        owed => format!("Copies are not all known to be in place: {}.", owed.join("; ")),
+        [] if cluster.nodes.len() < 2 => "A single node stores one replica of all data.".to_owned(),
+        [] => "All online nodes are in sync.".to_owned(),
+        owed => format!("Some replicas are missing or unverified: {}.", owed.join("; ")),
     });
     // To compare is what a node does now and then; to lack something is not.
     if cluster
@@ -154,7 +152,7 @@ pub fn live(status: &Status, warnings: &[Warning]) -> GuideLive {
 /// What there is to say where no node answers, and why.
 pub fn silent(why: &str) -> GuideLive {
     said(
-        vec![format!("Nothing is known of the cluster now: {why}.")],
+        vec![format!("The cluster state is unknown: {why}.")],
         vec![(Symptom::Silent, why.to_owned())],
     )
 }
@@ -208,7 +206,7 @@ fn nodes(nodes: &[ClusterNode]) -> String {
         ("up", group("up")),
         ("away", group("away")),
         ("asleep", group("asleep")),
-        ("not known", group("unknown")),
+        ("unknown", group("unknown")),
     ];
     let groups = groups.iter().filter(|(_, names)| !names.is_empty());
     let said: Vec<String> = groups
@@ -237,7 +235,7 @@ fn without_quorum(nodes: &[ClusterNode]) -> Option<String> {
     );
     let quorum = all / 2 + 1;
     let lacks = all > 0 && known == all && up < quorum;
-    lacks.then(|| format!("{up} of {all} voters answer, and {quorum} have to"))
+    lacks.then(|| format!("{up}/{all} voters online (quorum {quorum})"))
 }
 
 /// Which nodes lack copies, and how many blocks that are.
@@ -251,7 +249,11 @@ fn owed(nodes: &[ClusterNode]) -> Vec<String> {
         let left = copies
             .remaining_secs
             .map_or(String::new(), |left| format!(", {left} s left"));
-        Some(format!("{} fetches {} blocks{left}", name(node), copies.missing))
+        Some(format!(
+            "{} is fetching {} blocks{left}",
+            name(node),
+            copies.missing
+        ))
     });
     said.collect()
 }
@@ -259,12 +261,12 @@ fn owed(nodes: &[ClusterNode]) -> Vec<String> {
 fn power_facts(power: &Power) -> Vec<String> {
     let mut facts = Vec::new();
     for ups in &power.ups {
-        let mut said = format!("UPS {} is fed by {}", ups.name, ups.supply.replace('_', " "));
+        let mut said = format!("UPS {} status: {}", ups.name, ups.supply.replace('_', " "));
         if let Some(charge) = ups.charge_percent {
             said.push_str(&format!(", {charge:.0} % charged"));
         }
         if let Some(seconds) = ups.runtime_seconds {
-            said.push_str(&format!(", lasts {:.0} min", seconds / 60.0));
+            said.push_str(&format!(", {:.0} min remaining", seconds / 60.0));
         }
         facts.push(said + ".");
     }
@@ -378,14 +380,14 @@ mod tests {
         );
         assert_eq!(
             sections(&told),
-            ["A disk is full", "A node is away", "Copies are still owed"]
+            ["A disk is full", "A node is offline", "Replicas are missing"]
         );
         assert_eq!(told.present[2].what, "cellar fetches 7 blocks, 3 s left");
         // One that led goes on saying so when the others are away.
         let mut voters = nodes.clone();
         voters.iter_mut().for_each(|node| node.voter = true);
         let cut_off = live(&status(voters.clone(), Some("cellar")), &[]);
-        assert_eq!(sections(&cut_off)[0], "Nothing can be written");
+        assert_eq!(sections(&cut_off)[0], "Writes fail");
         assert!(
             cut_off.facts[1].starts_with("1 of 2 voters answer, and 2 have to"),
             "{:?}",
@@ -395,14 +397,14 @@ mod tests {
             voter: true,
             ..node("attic", "up")
         });
-        assert!(!sections(&live(&status(voters, Some("cellar")), &[])).contains(&"Nothing can be written"));
+        assert!(!sections(&live(&status(voters, Some("cellar")), &[])).contains(&"Writes fail"));
         let alone = live(&status(nodes, None), &[]);
-        assert_eq!(sections(&alone)[0], "Nothing can be written");
+        assert_eq!(sections(&alone)[0], "Writes fail");
         assert!(alone.facts[1].starts_with("Nobody leads"));
-        assert_eq!(sections(&silent("no node answers")), ["Nothing answers"]);
+        assert_eq!(sections(&silent("no node answers")), ["No node responds"]);
         let mut stopped = status(Vec::new(), None);
         stopped.running = false;
-        assert_eq!(sections(&live(&stopped, &[])), ["Nothing answers"]);
+        assert_eq!(sections(&live(&stopped, &[])), ["No node responds"]);
     }
 
     #[test]
@@ -420,7 +422,7 @@ mod tests {
         let headings = [1, 3, 5].map(|at| sorted[at].clone());
         assert_eq!(
             headings,
-            ["A disk is full", "A node is away", "Nothing answers"].map(heading)
+            ["A disk is full", "A node is offline", "No node responds"].map(heading)
         );
         assert_eq!(sorted.len(), 7);
     }

@@ -175,10 +175,10 @@ pub enum ShowcaseError {
     #[error("{0}")]
     Toml(String),
     /// Of another release.
-    #[error("its format is {0}, and {FORMAT} is understood here")]
+    #[error("unsupported format {0}; expected {FORMAT}")]
     Format(u32),
     /// A figure that cannot be.
-    #[error("its `{0}` cannot be: {1}")]
+    #[error("invalid `{0}`: {1}")]
     Figure(&'static str, &'static str),
 }
 
@@ -249,13 +249,13 @@ impl Showcase {
             if ![median, least, most].into_iter().all(possible) {
                 return Err(ShowcaseError::Figure(
                     name,
-                    "it is negative, no number, or too large",
+                    "it is negative, too large or not a number",
                 ));
             }
             if runs == 0 || !(least..=most).contains(&median) {
                 return Err(ShowcaseError::Figure(
                     name,
-                    "the median is outside of what was seen",
+                    "the median is outside the measured range",
                 ));
             }
         }

@@ -64,10 +64,12 @@ pub enum CheckpointError {
     #[error("{0:?} is not a node's public key")]
     Node(String),
     /// The signature is not this node's over this text.
-    #[error("the signature is not that of node {0} over this checkpoint")]
+    #[error("the checkpoint has no valid signature from node {0}")]
     Signature(NodeId),
     /// The log is shorter than the checkpoint.
-    #[error("the log of {tenant} ends at position {found}; the checkpoint saw {position}: lines are missing")]
+    #[error(
+        "the log of {tenant} ends at position {found}, but the checkpoint is at {position}: lines are missing"
+    )]
     Shorter {
         /// Whose log.
         tenant: Tenant,
@@ -78,7 +80,7 @@ pub enum CheckpointError {
     },
     /// Another line stands there: history was rewritten.
     #[error(
-        "position {position} of {tenant} is {found}; the checkpoint saw {expected}: history was rewritten"
+        "position {position} of {tenant} is {found}, but the checkpoint has {expected}: history was rewritten"
     )]
     Rewritten {
         /// Whose log.
@@ -155,7 +157,7 @@ impl Checkpoint {
             serde_ipld_dagjson::from_slice(text.trim().as_bytes()).map_err(|e| malformed(e.to_string()))?;
         if text.v != VERSION {
             return Err(malformed(format!(
-                "its version is {}, the one known here is {VERSION}",
+                "unsupported version {}; expected {VERSION}",
                 text.v
             )));
         }

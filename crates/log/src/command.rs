@@ -148,5 +148,5 @@ pub struct Appended {
 
 /// The precondition that did not hold.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("precondition does not hold: {0:?}")]
+#[error("precondition failed: {0:?}")]
 pub struct Rejection(pub Precondition);

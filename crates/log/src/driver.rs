@@ -15,13 +15,13 @@ pub enum LogError {
     #[error(transparent)]
     Rejected(#[from] Rejection),
     /// The append itself is impossible: no events, or a block that is too large.
-    #[error("the append is not valid: {0}")]
+    #[error("invalid append: {0}")]
     Invalid(&'static str),
     /// There is no room on the disk. Nothing was written.
     #[error("the disk is full")]
     Full,
     /// Too many appends are waiting already. Nothing was written.
-    #[error("too many writes are waiting")]
+    #[error("the write queue is full")]
     Busy,
     /// The node is shutting down or has failed. The append may or may not have been accepted.
     #[error("the log is not available: {0}")]
@@ -56,7 +56,7 @@ pub trait Log: Send + Sync + 'static {
     /// Where whoever leads cannot be asked: whether the lease goes on is not known then.
     async fn renew(&self, renewal: Renewal) -> Result<bool, LogError> {
         let _ = renewal;
-        Err(LogError::Unavailable("this log keeps no leases".into()))
+        Err(LogError::Unavailable("this log does not support leases".into()))
     }
 
     /// Returns when this node has applied everything that was acknowledged, by any node, before the call: what
@@ -132,7 +132,7 @@ pub trait Machine: Send + 'static {
     fn adopt(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), MachineError> {
         let _ = (next, marker);
         Err(MachineError::Damaged(
-            "this machine takes nothing over from another".into(),
+            "this state machine does not support snapshot installation".into(),
         ))
     }
 }
@@ -153,11 +153,11 @@ impl Append {
             .iter()
             .any(|(_, bytes)| bytes.len() > crate::command::INLINE_MAX)
         {
-            return Err(LogError::Invalid("a block beside it is too large"));
+            return Err(LogError::Invalid("an inline block is too large"));
         }
         match self.events.iter().all(|draft| draft.body.check().is_ok()) {
             true => Ok(()),
-            false => Err(LogError::Invalid("an event cannot be written as a line")),
+            false => Err(LogError::Invalid("cannot encode an event")),
         }
     }
 }

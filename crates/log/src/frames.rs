@@ -154,22 +154,22 @@ impl SealedFile {
         let mut trailer = [0; TRAILER];
         file.read_exact_at(&mut trailer, length - TRAILER as u64)?;
         if &trailer[TRAILER - 8..] != MAGIC {
-            return Err(damaged("its index does not end as it should"));
+            return Err(damaged("invalid index footer"));
         }
         let count = u32_at(&trailer, 16) as usize;
         let size = count as u64 * ENTRY as u64 + smallest;
         let Some(end) = length.checked_sub(size).filter(|_| size <= 64 << 20) else {
-            return Err(damaged("its index says more frames than it can hold"));
+            return Err(damaged("the frame count exceeds the index size"));
         };
         let mut index = vec![0; size as usize];
         file.read_exact_at(&mut index, end)?;
         let (header, index) = index.split_at(HEADER);
         if u32_at(header, 0) != SKIPPABLE || u32_at(header, 4) as usize != index.len() {
-            return Err(damaged("its index does not begin as it should"));
+            return Err(damaged("invalid index header"));
         }
         let summed = index.len() - 40;
         if index[summed..summed + 32] != Sha256::digest(&index[..summed])[..] {
-            return Err(damaged("its index has another checksum"));
+            return Err(damaged("index checksum mismatch"));
         }
         let frame = |entry: &[u8]| {
             let mut digest = [0; 32];
@@ -219,19 +219,19 @@ impl SealedFile {
         let length = end
             .checked_sub(start)
             .filter(|length| *length <= 2 * FRAME_MAX as u64);
-        let length = length.ok_or_else(|| damaged("its index names a frame of impossible size"))?;
+        let length = length.ok_or_else(|| damaged("invalid frame size in the index"))?;
         let mut bytes = vec![0; length as usize];
         self.file.read_exact_at(&mut bytes, start)?;
         if Sha256::digest(&bytes)[..] != self.frames[frame].digest {
-            return Err(damaged(format!("frame {frame} has another checksum")));
+            return Err(damaged(format!("checksum mismatch in frame {frame}")));
         }
         let size = zstd::zstd_safe::get_frame_content_size(&bytes).ok().flatten();
         let size = size.filter(|size| *size <= FRAME_MAX as u64);
-        let size = size.ok_or_else(|| damaged(format!("frame {frame} does not say its size")))?;
+        let size = size.ok_or_else(|| damaged(format!("frame {frame} has no content size")))?;
         let lines = zstd::bulk::decompress(&bytes, size as usize).map_err(|e| damaged(e.to_string()))?;
         let expected = self.positions(frame).count();
         if lines.last() != Some(&b'\n') || memchr::memchr_iter(b'\n', &lines).count() != expected {
-            return Err(damaged(format!("frame {frame} holds another number of lines")));
+            return Err(damaged(format!("line count mismatch in frame {frame}")));
         }
         Ok(lines)
     }

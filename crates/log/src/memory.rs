@@ -42,7 +42,9 @@ impl<M: Machine> Log for MemoryLog<M> {
         let outcomes = machine.apply(vec![entry]).map_err(unavailable)?;
         match outcomes.into_iter().flatten().next() {
             Some(outcome) => Ok(outcome?),
-            None => Err(LogError::Unavailable("the machine gave no outcome".into())),
+            None => Err(LogError::Unavailable(
+                "the state machine returned no result".into(),
+            )),
         }
     }
 

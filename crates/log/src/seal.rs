@@ -182,7 +182,7 @@ fn same_lines(candidate: &SealCandidate, compressed: &Path) -> Result<(), Segmen
         if read.is_err() || same[..count] != chunk[..count] {
             return Err(damaged(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "it is not the segment's lines",
+                "its content does not match the segment",
             )));
         }
     }

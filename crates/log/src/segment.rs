@@ -67,13 +67,13 @@ pub enum DamageKind {
     #[error(transparent)]
     Chain(#[from] ChainError),
     /// The line is an event and its successor is intact, but that names another line: this one was changed.
-    #[error("position {0}: the line was changed; what follows names another line here")]
+    #[error("position {0}: the line was changed and no longer matches the hash chain")]
     Changed(Position),
     /// The last line of a segment has no line feed, or the segment ends where lines should follow.
-    #[error("position {0} is missing: the segment is cut off here")]
+    #[error("position {0} is missing: the segment is truncated")]
     Truncated(Position),
     /// The line is longer than any line may be.
-    #[error("position {0}: no line feed within the longest legal line")]
+    #[error("position {0}: the line exceeds the maximum length")]
     TooLong(Position),
     /// A compressed segment does not decompress to what its index says.
     #[error("position {at}: the compressed segment is damaged: {why}")]
@@ -105,7 +105,7 @@ pub enum SegmentError {
     #[error(transparent)]
     Event(#[from] EventError),
     /// The log does not reach the place that was named.
-    #[error("tenant {tenant}: segment {segment} has no byte {offset}; the log ends before")]
+    #[error("tenant {tenant}: offset {offset} is past the end of segment {segment}")]
     NoSuchPoint {
         /// Whose log.
         tenant: Tenant,
@@ -115,7 +115,7 @@ pub enum SegmentError {
         offset: u64,
     },
     /// An earlier fdatasync failed; what is durable is not known, so the writer must be opened again.
-    #[error("{}: an earlier sync failed; open the log again from its durable point", path.display())]
+    #[error("{}: an earlier fsync failed; reopen the log from its last durable position", path.display())]
     SyncFailed {
         /// The tenant's directory.
         path: PathBuf,

@@ -319,31 +319,36 @@ impl Metrics {
 
 impl Inner {
     fn register(&self, registry: &mut Registry) {
-        registry.register("requests", "Answered requests", self.requests.clone());
+        registry.register("requests", "Completed requests", self.requests.clone());
         registry.register_with_unit(
             "request",
-            "From a request's head to its answer's head",
+            "Time from request headers to response headers",
             Unit::Seconds,
             self.seconds.clone(),
         );
-        registry.register_with_unit("received", "Bodies received", Unit::Bytes, self.received.clone());
-        registry.register_with_unit("sent", "Bodies sent", Unit::Bytes, self.sent.clone());
+        registry.register_with_unit(
+            "received",
+            "Request body bytes received",
+            Unit::Bytes,
+            self.received.clone(),
+        );
+        registry.register_with_unit("sent", "Response body bytes sent", Unit::Bytes, self.sent.clone());
         registry.register("connections", "Open connections", self.connections.clone());
         registry.register(
             "connections_refused",
-            "Connections above the cap",
+            "Connections rejected by the connection limit",
             self.refused.clone(),
         );
         registry.register("log_appends", "Accepted appends", self.appends.clone());
         registry.register("log_events", "Events in accepted appends", self.events.clone());
         registry.register(
             "lifecycle_actions",
-            "What lifecycle rules deleted or gave up",
+            "Deletions and aborted uploads by lifecycle rules",
             self.lifecycle.clone(),
         );
         registry.register(
             "peer_blocks",
-            "Blocks that IPFS peers were given or gave, or that were refused",
+            "Blocks sent to, received from or refused to IPFS peers",
             self.peer_blocks.clone(),
         );
     }
@@ -351,19 +356,24 @@ impl Inner {
 
 impl Levels {
     fn register(&self, registry: &mut Registry) {
-        registry.register("log_position", "The last folded position", self.position.clone());
+        registry.register("log_position", "Last applied log position", self.position.clone());
         registry.register("blocks", "Blocks stored", self.blocks.clone());
         registry.register_with_unit("blocks", "Blocks stored", Unit::Bytes, self.block_bytes.clone());
-        registry.register_with_unit("disk_free", "Room left", Unit::Bytes, self.disk_free.clone());
+        registry.register_with_unit(
+            "disk_free",
+            "Free disk space",
+            Unit::Bytes,
+            self.disk_free.clone(),
+        );
         registry.register_with_unit(
             "process_resident",
             "Resident memory",
             Unit::Bytes,
             self.resident.clone(),
         );
-        registry.register_with_unit("process_cpu", "Processor time", Unit::Seconds, self.cpu.clone());
+        registry.register_with_unit("process_cpu", "CPU time", Unit::Seconds, self.cpu.clone());
         registry.register("tasks", "Running tasks", self.tasks.clone());
-        registry.register("raft_term", "The term of consensus", self.term.clone());
+        registry.register("raft_term", "Current Raft term", self.term.clone());
         registry.register(
             "backup_last_success_timestamp_seconds",
             "Start of the last complete backup through this node; 0 if there is none",

@@ -71,13 +71,13 @@ impl Collector for Mesh {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), Error> {
         let peers = self.0.lock().as_ref().map(|ask| ask()).unwrap_or_default();
         let bytes = Some(&Unit::Bytes);
-        let connected = ("mesh_connected", "Whether there is a connection to a node", None);
+        let connected = ("mesh_connected", "Whether the peer is connected", None);
         family(&mut encoder, connected, &peers, |peer| {
             Some(ConstGauge::new(i64::from(peer.connected)))
         })?;
         let round_trip = (
             "mesh_round_trip",
-            "From a packet to its acknowledgement",
+            "Round-trip time to the peer",
             Some(&Unit::Seconds),
         );
         family(&mut encoder, round_trip, &peers, |peer| {
@@ -95,7 +95,7 @@ impl Collector for Mesh {
             }),
             (
                 "mesh_lost_packets",
-                "Packets that a node never acknowledged",
+                "Packets lost on the way to a node",
                 None,
                 |peer| peer.lost_packets,
             ),

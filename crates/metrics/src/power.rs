@@ -74,28 +74,24 @@ pub(super) struct Power {
 
 impl Power {
     pub(super) fn register(&self, registry: &mut Registry) {
-        registry.register("power_watts", "What a device draws", self.watts.clone());
+        registry.register("power_watts", "Power draw of a device", self.watts.clone());
         registry.register(
             "power_month_watt_hours",
-            "What was seen to be drawn this month (UTC)",
+            "Energy recorded this month (UTC)",
             self.month.clone(),
         );
         registry.register(
             "ups_on_battery",
-            "Whether a UPS is on battery; absent where it is unknown",
+            "Whether a UPS is on battery; absent if unknown",
             self.on_battery.clone(),
         );
-        registry.register(
-            "ups_charge_percent",
-            "How full its battery is",
-            self.charge.clone(),
-        );
+        registry.register("ups_charge_percent", "UPS battery charge", self.charge.clone());
         registry.register(
             "ups_runtime_seconds",
-            "How long its battery lasts",
+            "Remaining UPS battery runtime",
             self.runtime.clone(),
         );
-        registry.register("power_failures", "Readings that failed", self.failed.clone());
+        registry.register("power_failures", "Failed power readings", self.failed.clone());
     }
 }
 

@@ -26,10 +26,20 @@ impl TransferMetrics {
             spooled,
         } = self.clone();
         let registry = registry.sub_registry_with_prefix("transfer");
-        registry.register_with_unit("buffer_limit", "Size of the budget", Unit::Bytes, limit);
-        registry.register_with_unit("buffer_used", "Budget in use", Unit::Bytes, used);
+        registry.register_with_unit(
+            "buffer_limit",
+            "Size of the transfer buffer budget",
+            Unit::Bytes,
+            limit,
+        );
+        registry.register_with_unit("buffer_used", "Transfer buffer memory in use", Unit::Bytes, used);
         registry.register("buffer_waits", "Times a transfer waited for memory", waits);
-        registry.register_with_unit("spooled", "Written to temporary files", Unit::Bytes, spooled);
+        registry.register_with_unit(
+            "spooled",
+            "Bytes written to temporary files",
+            Unit::Bytes,
+            spooled,
+        );
     }
 }
 

@@ -33,17 +33,17 @@ impl Webhooks {
     pub(super) fn register(&self, registry: &mut Registry) {
         registry.register(
             "webhook_records",
-            "Records that a webhook took",
+            "Records delivered to a webhook",
             self.delivered.clone(),
         );
         registry.register(
             "webhook_retries",
-            "Messages that a webhook did not take, and that are sent again",
+            "Failed webhook deliveries, which are retried",
             self.retries.clone(),
         );
         registry.register(
             "webhook_lag_positions",
-            "Positions of the log that a webhook was not told of yet",
+            "Log positions not yet delivered to a webhook",
             self.lag.clone(),
         );
     }

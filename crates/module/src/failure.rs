@@ -118,7 +118,7 @@ impl From<stead_client::Error> for Failure {
             Error::Refused(problem) => (*problem).into(),
             Error::Unreachable(why) => Self::new(codes::NOT_RUNNING, why),
             Error::Broken(_) => Self::new(codes::NOT_RUNNING, error.to_string())
-                .next("repeat the command; if it happens again, look at the node's log"),
+                .next("repeat the command; if the error persists, check the node's log"),
             Error::NotUnderstood(why) => Self::new(codes::PROTOCOL, why),
             Error::Invalid(why) => Self::usage(why),
             Error::Source(_) => Self::new(codes::FILE, error.to_string()),

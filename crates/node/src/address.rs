@@ -24,9 +24,7 @@ fn address(text: &str, port: Option<u16>) -> Result<SocketAddr, ClusterError> {
     }
     let ip: Option<IpAddr> = text.parse().ok();
     ip.zip(port).map(SocketAddr::from).ok_or_else(|| {
-        ClusterError::Refused(format!(
-            "{text:?} is not the address of a node: it is IP or IP:PORT"
-        ))
+        ClusterError::Refused(format!("invalid node address {text:?}: expected IP or IP:PORT"))
     })
 }
 

@@ -31,7 +31,7 @@ pub(super) fn spawn(ambient: &Ambient, operations: Arc<NodeState>) {
                 return;
             };
             if let Err(error) = seal::seal_all(&operations.data, &running.write, &running.key).await {
-                tracing::warn!(%error, "a segment of the log stays unsealed for now");
+                tracing::warn!(%error, "cannot seal a log segment; will retry");
             }
         }
     });
@@ -81,7 +81,7 @@ async fn say_places(live: &Live, raft: &RaftLog, name: &str, facts: &Adjustable<
         });
         // Where others are, they are told again until they know.
         if let Err(error) = raft.describe().await {
-            tracing::debug!(%error, "the others do not know yet where this node is");
+            tracing::debug!(%error, "cannot report this node's location to the cluster yet");
         }
         changes.next().await;
     }

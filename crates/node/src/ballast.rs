@@ -30,7 +30,7 @@ pub(super) fn give_up(data: &Path, space: &Space) -> bool {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             tracing::warn!("the disk is full, and there is no ballast")
         }
-        Err(error) => tracing::warn!(%error, "the disk is full, and the ballast cannot be given up"),
+        Err(error) => tracing::warn!(%error, "the disk is full, and the ballast cannot be released"),
     }
     given.is_ok()
 }
@@ -55,9 +55,9 @@ fn take(data: &Path, space: &Space) -> io::Result<bool> {
 pub(super) async fn look_after(data: &Path, space: &Space) {
     let (data, space) = (data.to_owned(), space.clone());
     match blocking(move || take(&data, &space)).await {
-        Ok(taken) => tracing::debug!(taken, "looked after the ballast"),
+        Ok(taken) => tracing::debug!(taken, "checked the ballast file"),
         // Not every file system can set space aside; then a start on a full disk has none to give up.
-        Err(error) => tracing::debug!(%error, "no ballast could be set aside"),
+        Err(error) => tracing::debug!(%error, "cannot create the ballast file"),
     }
 }
 

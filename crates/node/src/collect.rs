@@ -47,7 +47,7 @@ impl Kept {
         let saved: io::Result<()> =
             blocking(move || write_private(&data.join(FILE), &serde_json::to_vec(&self)?)).await;
         if let Err(error) = saved {
-            tracing::warn!(%error, "it is not written down when this node collected");
+            tracing::warn!(%error, "cannot record the time of the garbage collection");
         }
     }
 }
@@ -107,7 +107,7 @@ pub(super) async fn by_itself(node: &NodeState) {
             continue;
         }
         if let Err(error) = collect(node).await {
-            tracing::warn!(%error, "collection did not end");
+            tracing::warn!(%error, "garbage collection failed");
             tokio::time::sleep(AGAIN).await;
             continue;
         }
@@ -140,7 +140,7 @@ async fn collect(node: &NodeState) -> Result<(), ApiError> {
     tracing::info!(
         deleted = done.deleted,
         freed_bytes = done.freed_bytes,
-        "collected what nothing reaches"
+        "garbage collection finished"
     );
     Ok(())
 }

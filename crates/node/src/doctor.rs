@@ -40,18 +40,21 @@ fn directory(node: &NodeState) -> Check {
     match std::fs::metadata(&node.data) {
         Ok(meta) if meta.mode() & 0o077 != 0 => warn(
             "directory",
-            format!("{path} is open to other users (mode {:o})", meta.mode() & 0o777),
+            format!(
+                "{path} is accessible to other users (mode {:o})",
+                meta.mode() & 0o777
+            ),
             format!("run `chmod 700 {path}`"),
         ),
         Ok(_) if rustix::fs::access(&node.data, rustix::fs::Access::WRITE_OK).is_err() => warn(
             "directory",
-            format!("{path} is read-only: it can be read, and no node can start on it"),
+            format!("{path} is read-only, so a node cannot start on it"),
             "make it writable before `stead up`",
         ),
-        Ok(_) => ok("directory", format!("{path} is there and private")),
+        Ok(_) => ok("directory", format!("{path} exists and is private")),
         Err(e) => fail(
             "directory",
-            format!("{path} cannot be looked at: {e}"),
+            format!("cannot access {path}: {e}"),
             "check that the disk is mounted",
         ),
     }
@@ -74,14 +77,14 @@ pub(super) fn private_files(node: &NodeState) -> Check {
                     "keys",
                     message,
                     format!(
-                        "run `chmod 600 {}`, and replace what they may have seen",
+                        "run `chmod 600 {}`, and rotate any exposed credentials",
                         path.display()
                     ),
                 );
             }
             Ok(_) => {}
             Err(e) => {
-                let message = format!("{} cannot be looked at: {e}", path.display());
+                let message = format!("cannot access {}: {e}", path.display());
                 return fail(
                     "keys",
                     message,
@@ -92,13 +95,13 @@ pub(super) fn private_files(node: &NodeState) -> Check {
     }
     ok(
         "keys",
-        "node.key, secret.key and root.json are there, readable by their owner alone",
+        "node.key, secret.key and root.json exist and are readable only by their owner",
     )
 }
 
 pub(super) fn settings(node: &NodeState) -> Check {
     match node.live.schema().read_file(&node.data) {
-        Ok(_) => ok("settings", "stead.toml is valid or not there"),
+        Ok(_) => ok("settings", "stead.toml is valid or absent"),
         Err(failure) => fail("settings", failure.message, failure.next),
     }
 }
@@ -126,7 +129,7 @@ pub(super) fn space(node: &NodeState) -> Check {
         }
         Err(e) => warn(
             "disk",
-            format!("the free space cannot be asked for: {e}"),
+            format!("cannot determine the free space: {e}"),
             "check that the disk is mounted",
         ),
     }
@@ -138,7 +141,7 @@ pub(super) fn files() -> Check {
     match getrlimit(Resource::Nofile).maximum {
         Some(limit) if limit < FILES => warn(
             "open files",
-            format!("this user may have {limit} files open, and each connection is one"),
+            format!("the open file limit is {limit}, and each connection uses one"),
             "raise the limit: `ulimit -n`, or LimitNOFILE= in a systemd unit",
         ),
         _ => ok("open files", "the limit is high enough"),
@@ -151,7 +154,10 @@ async fn logs(node: &NodeState) -> Vec<Check> {
         let name = format!("log of {tenant}");
         checks.push(match node.verify_log(tenant, Arc::new(|_| {})).await {
             Ok(log) => match log.damage {
-                None => ok(&name, format!("the chain holds up to position {}", log.position)),
+                None => ok(
+                    &name,
+                    format!("hash chain verified up to position {}", log.position),
+                ),
                 // Recorded as a finding, which the health checks report.
                 Some(_) => continue,
             },
@@ -172,7 +178,7 @@ pub(super) fn views(node: &NodeState) -> Check {
             format!("the views are at {folded}, the log at {head}"),
             next,
         ),
-        Ok(_) => ok("views", format!("the views answer, at position {folded}")),
+        Ok(_) => ok("views", format!("readable at position {folded}")),
     }
 }
 
@@ -181,7 +187,7 @@ fn sealed(node: &NodeState, references: &ReferenceReport) -> Check {
     if count == 0 || references.is_ok() && references.skipped == 0 {
         return ok(
             "sealed segments",
-            format!("{count} sealed, each kept as blocks too"),
+            format!("{count} sealed, all also stored as blocks"),
         );
     }
     match references.affected.iter().find(|object| object.kind == "segment") {
@@ -208,8 +214,8 @@ async fn consensus(node: &NodeState) -> Check {
     }
     fail(
         "consensus",
-        format!("{}: nothing can be written", voting(&votes, "have to")),
-        "`stead node list` says which nodes are away: bring one of them back",
+        format!("{}: writes are unavailable", voting(&votes, "have to")),
+        "run `stead node list` and start the offline nodes",
     )
 }
 
@@ -229,13 +235,16 @@ pub(super) async fn consensus_within(node: &NodeState, timeout: Duration) -> Che
 /// What this node knows of consensus without asking anybody.
 fn raft(node: &NodeState) -> Check {
     let Some(running) = &node.running else {
-        return ok("consensus", "no node runs; the directory was looked at by itself");
+        return ok(
+            "consensus",
+            "the node is not running; checked the data directory only",
+        );
     };
     if running.raft.is_removed() {
         return fail(
             "consensus",
-            "the others say that this node was removed",
-            "start it with an empty directory to let it join again",
+            "this node was removed from the cluster",
+            "to rejoin, start it with an empty data directory",
         );
     }
     if let Some(error) = running.raft.failed() {
@@ -257,8 +266,8 @@ fn raft(node: &NodeState) -> Check {
         ),
         None => fail(
             "consensus",
-            "there is no leader: nothing can be written",
-            "look at the node's log",
+            "no leader: writes are unavailable",
+            "check the node's log",
         ),
     }
 }

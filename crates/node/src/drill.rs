@@ -14,7 +14,7 @@ pub(super) async fn begin(
     wanted: &wire::BeginDrill,
 ) -> Result<wire::Drill, ApiError> {
     if !(5..=600).contains(&wanted.seconds) {
-        return Err(ApiError::invalid("a drill takes 5 to 600 seconds"));
+        return Err(ApiError::invalid("a drill must last 5 to 600 seconds"));
     }
     let cluster = members::cluster(raft, own).await;
     let loss = find(&cluster, &wanted.what)?.clone();
@@ -32,7 +32,7 @@ pub(super) async fn begin(
         return Ok(drill);
     }
     if let Some(why) = unsafe_now(&drill.loss, &cut) {
-        return Err(refused(why).next("`stead cluster can-lose` says what may fail now"));
+        return Err(refused(why).next("`stead cluster can-lose` shows which failures the cluster tolerates"));
     }
     let nodes: Vec<NodeId> = cut.iter().map(|node| NodeId(node.id.clone())).collect();
     raft.drill(&nodes, wanted.seconds)
@@ -49,21 +49,24 @@ fn refused(why: String) -> ApiError {
 fn unsafe_now(loss: &NodeLoss, cut: &[&ClusterNode]) -> Option<String> {
     let what = format!("{} {}", loss.kind, loss.name);
     if let Some(away) = cut.iter().find(|node| node.state != "up") {
-        return Some(format!("{} is away already: {what} is no drill now", away.name));
+        return Some(format!(
+            "cannot run a drill on {what}: {} is already offline",
+            away.name
+        ));
     }
     if cut.iter().any(|node| node.this) {
         return Some(format!(
-            "this node fails with {what}, and could not tell what happens: ask another one for this drill"
+            "a drill on {what} would isolate this node; run it from another node"
         ));
     }
     match (loss.service_goes_on, loss.data_stays) {
         (true, true) => None,
         (false, _) if loss.votes < loss.quorum => Some(format!(
-            "without {what} nothing can be written: {} of {} votes that it takes are left",
+            "losing {what} would break the quorum: {} of {} required voters would remain",
             loss.votes, loss.quorum
         )),
         _ if loss.unverified => Some(format!("the replicas outside {what} are not verified yet")),
-        _ => Some(format!("not everything has a copy beside {what} now")),
+        _ => Some(format!("some data has no replica outside {what}")),
     }
 }
 
@@ -80,15 +83,15 @@ fn find<'a>(cluster: &'a wire::Cluster, what: &str) -> Result<&'a NodeLoss, ApiE
     }
     match found[..] {
         [one] => Ok(one),
-        [] => Err(refused(format!("nothing here is called {what:?}"))
-            .next("`stead cluster can-lose` names what may fail")),
+        [] => Err(refused(format!("no node or failure domain is named {what:?}"))
+            .next("`stead cluster can-lose` lists the nodes and failure domains")),
         _ => {
             let kinds: Vec<String> = found
                 .iter()
                 .map(|loss| format!("{} {}", loss.kind, loss.name))
                 .collect();
-            Err(refused(format!("{what:?} may be {}", kinds.join(" or ")))
-                .next("say which: its kind and its name, or a node's key"))
+            Err(refused(format!("{what:?} is ambiguous: {}", kinds.join(" or ")))
+                .next("specify the kind and name, or a node id"))
         }
     }
 }

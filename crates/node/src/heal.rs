@@ -91,7 +91,7 @@ fn restore(store: &BlockStore, sealed: &LogSealed, path: &Path) -> Result<(), Wh
     let written = write_blocks(store, sealed, &part).and_then(|()| {
         // The blocks' own checks are of their storing; this one is that they are what was sealed.
         if !is_whole(&part, &sealed.cid)? {
-            return Err("its blocks are not what was sealed".into());
+            return Err("its blocks do not match the sealed segment".into());
         }
         fs::rename(&part, path)?;
         if let Some(dir) = path.parent() {

@@ -100,10 +100,7 @@ impl JoinTarget {
         match found {
             Ok(ticket) => Some(ticket),
             Err(failure) => {
-                tracing::warn!(
-                    why = failure.message,
-                    "this member looks for the others where they were"
-                );
+                tracing::warn!(why = failure.message, "using the last known peer addresses");
                 None
             }
         }
@@ -114,22 +111,22 @@ impl JoinTarget {
 async fn nearby() -> Result<Ticket, Failure> {
     let found = stead_cluster::find_nearby(NEARBY).await.map_err(failure)?;
     let at: Vec<String> = found.ticket.addresses.iter().map(ToString::to_string).collect();
-    tracing::info!(member = %found.ticket.node, name = found.label, at = at.join(" "), "a cluster was found nearby");
+    tracing::info!(member = %found.ticket.node, name = found.label, at = at.join(" "), "found a cluster on the local network");
     Ok(found.ticket)
 }
 
 /// The addresses of a host.
 async fn look_up(host: &str, port: u16) -> Result<Vec<SocketAddr>, String> {
     let looked_up = tokio::time::timeout(LOOK_UP, tokio::net::lookup_host((host, port))).await;
-    let looked_up = looked_up.map_err(|_| format!("nobody said one within {LOOK_UP:?}"))?;
+    let looked_up = looked_up.map_err(|_| format!("the lookup timed out after {LOOK_UP:?}"))?;
     Ok(looked_up.map_err(|error| error.to_string())?.collect())
 }
 
 /// The member that answers at a host.
 async fn at(host: &str, port: u16, from: IpAddr) -> Result<Ticket, Failure> {
     let unknown = |why: String| {
-        Failure::new(codes::CLUSTER, format!("no address of {host:?} is known: {why}"))
-            .next("say its IP address, or take a ticket: `stead ticket` on the member prints one (stead1-…)")
+        Failure::new(codes::CLUSTER, format!("cannot resolve {host:?}: {why}"))
+            .next("use its IP address, or a ticket (stead1-…) from `stead ticket` on the member")
     };
     let mut addresses = look_up(host, port).await.map_err(unknown)?;
     // The mesh speaks one of the two protocols; an address of the other says only that it is of the other.
@@ -138,7 +135,7 @@ async fn at(host: &str, port: u16, from: IpAddr) -> Result<Ticket, Failure> {
     for address in addresses.into_iter().take(ADDRESSES) {
         match stead_cluster::find_at(address, from).await {
             Ok(found) => {
-                tracing::info!(member = %found.ticket.node, name = found.label, at = %address, "a member answers there");
+                tracing::info!(member = %found.ticket.node, name = found.label, at = %address, "found a member at the address");
                 return Ok(found.ticket);
             }
             Err(error) => first = first.or(Some(error)),
@@ -146,24 +143,23 @@ async fn at(host: &str, port: u16, from: IpAddr) -> Result<Ticket, Failure> {
     }
     Err(match first {
         Some(error) => refused(&error),
-        None => unknown("it has none".into()),
+        None => unknown("no addresses found".into()),
     })
 }
 
 /// Why nobody was found, and what to do.
 fn refused(error: &NotFound) -> Failure {
     let next = match error {
-        NotFound::Silent { .. } => "run `stead ticket` on the member: it opens that port, and the ticket joins as well (the \
-             only way where `mesh.announce` is off). A member that listens on 127.0.0.1 is reached by no other machine: start \
-             it with `--listen ADDRESS:7300`"
+        NotFound::Silent { .. } => "run `stead ticket` on the member to open its cluster port, then join by address or with the ticket \
+         (required if `mesh.announce` is off). If the member listens on 127.0.0.1, restart it with \
+         `--listen ADDRESS:7300`"
             .to_owned(),
-        NotFound::Stranger { .. } => "say the port of the member's `mesh.listen`, which is five after S3's, or take a ticket: \
-             `stead ticket` there"
+        NotFound::Stranger { .. } => "use the member's `mesh.listen` port (by default the S3 port plus 5), or a ticket from `stead ticket`"
             .to_owned(),
         NotFound::Apart { at, .. } => {
             let own = towards(*at).map(|own| SocketAddr::new(own, 7300).to_string());
             let own = own.unwrap_or_else(|| "ADDRESS:7300".to_owned());
-            format!("say where others reach this machine: --listen {own}")
+            format!("listen on an address that other nodes can reach: --listen {own}")
         }
     };
     Failure::new(codes::CLUSTER, error.to_string()).next(next)

@@ -193,7 +193,7 @@ pub(super) async fn join(
         return Err(Failure::new(
             codes::CLUSTER,
             format!(
-                "{} has data of its own, which would not be the cluster's",
+                "{} already contains data, so it cannot join a cluster",
                 directory.path().display()
             ),
         )
@@ -221,14 +221,14 @@ pub(super) async fn join(
     let given: Shared = serde_json::from_slice(&shared).map_err(|e| {
         Failure::new(
             codes::CLUSTER,
-            format!("what the cluster gave is not understood: {e}"),
+            format!("invalid join response from the cluster: {e}"),
         )
     })?;
     let mut storage_key = [0; 32];
     hex::decode_to_slice(&given.storage_key, &mut storage_key).map_err(|e| {
         Failure::new(
             codes::CLUSTER,
-            format!("what the cluster gave is not understood: {e}"),
+            format!("invalid join response from the cluster: {e}"),
         )
     })?;
     directory.keep_storage_key(&storage_key)?;
@@ -341,11 +341,11 @@ fn shown(node: &NodeStatus, own: &NodeId, copies: Option<&CopyProgress>) -> wire
 /// How many nodes may be lost, whichever they are, and what bounds it.
 fn can_lose(nodes: &[NodeStatus], survival: &Survival) -> (u64, String) {
     if nodes.len() <= 1 {
-        return (0, "there is one node: what is lost with it is lost".into());
+        return (0, "a single node has no redundancy".into());
     }
     let Some(votes) = survival.spare_votes else {
         let voting = voting(&survival.votes, "are needed");
-        return (0, format!("{voting}: nothing can be written"));
+        return (0, format!("{voting}: writes are unavailable"));
     };
     let copies = survival.spare_copies;
     let because = if votes <= copies {
@@ -354,8 +354,8 @@ fn can_lose(nodes: &[NodeStatus], survival: &Survival) -> (u64, String) {
         format!("the replicas on {} are not verified yet", behind.label)
     } else {
         match copies {
-            0 => "of some blocks one copy is left, on a node that answers".into(),
-            more => format!("of some blocks {} copies are on nodes that answer", more + 1),
+            0 => "some blocks have only 1 replica online".into(),
+            more => format!("some blocks have {} replicas online", more + 1),
         }
     };
     (votes.min(copies) as u64, because)
@@ -370,8 +370,8 @@ pub(super) fn voting(votes: &[(usize, usize)], have_to: &str) -> String {
     match *votes {
         [old, new] => format!(
             "the voters are changing: {}, and {}",
-            of(old, "old ones"),
-            of(new, "new ones")
+            of(old, "old voters"),
+            of(new, "new voters")
         ),
         _ => of(votes.first().copied().unwrap_or_default(), "voters"),
     }

@@ -33,7 +33,7 @@ pub(super) async fn listen(usual: SocketAddr, joining: &JoinTarget) -> SocketAdd
 /// All addresses of this machine, in the protocol of the member's.
 fn everywhere(usual: SocketAddr, member: IpAddr) -> SocketAddr {
     let at = SocketAddr::new(all_like(member), usual.port());
-    tracing::info!(%at, "listens for other nodes on every address: they are on other machines, and nobody said where");
+    tracing::info!(%at, "listening for peers on all interfaces: members are on other machines and no listen address is set");
     at
 }
 

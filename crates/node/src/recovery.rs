@@ -38,7 +38,7 @@ pub fn hold(data: &Path) -> Result<Directory, Failure> {
     Err(Failure::new(
         codes::CLUSTER,
         format!(
-            "{} was never one of several: it needs nobody to go on",
+            "{} has never been part of a multi-node cluster, so it needs no recovery",
             data.display()
         ),
     ))
@@ -62,12 +62,7 @@ pub async fn losses(
     let own = node_id(&held.node_key(&ambient.rng)?);
     let (store, views, tail) = offline::parts(&data, settings, &ambient, registry).await?;
     let looked = blocking(move || look(&data, &own, (&store, &views, &tail), progress)).await;
-    looked.map_err(|why| {
-        Failure::new(
-            codes::START,
-            format!("what is here cannot be looked through: {why}"),
-        )
-    })
+    looked.map_err(|why| Failure::new(codes::START, format!("cannot inspect the local data: {why}")))
 }
 
 fn look(

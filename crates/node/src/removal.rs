@@ -39,7 +39,7 @@ pub(super) async fn remove(raft: &RaftLog, name: &str, force: bool) -> Result<()
         tokio::time::sleep(PAUSE).await;
     }
     Err(api_error(ClusterError::Refused(
-        "other nodes come and go at this moment: try again".into(),
+        "another membership change is in progress; try again".into(),
     )))
 }
 
@@ -61,7 +61,8 @@ async fn check(raft: &RaftLog, node: &NodeId) -> Result<(u64, u64), ApiError> {
         let error = api_error(why);
         return Err(match is_refused {
             true => error.next(
-                "`stead node remove NAME --force` removes it all the same: what only it holds is lost; where it was only just let in, that is at most what was written since",
+                "`stead node remove NAME --force` removes it anyway and loses any data stored only there; \
+                 for a new node, that is at most the data written since it joined",
             ),
             false => error,
         });
@@ -77,14 +78,14 @@ fn judge(nodes: &[NodeStatus], survival: &Survival, gone: &NodeId, answers: bool
     }
     let Some(up) = node.up else {
         return Some(Objection {
-            why: ClusterError::NoLeader("nobody can remove a node now".into()),
+            why: ClusterError::NoLeader("cannot remove a node now".into()),
             may_pass: nodes.iter().any(|node| node.leader),
         });
     };
     // Nobody comes or goes without them, and a leader that they do not answer cannot tell what others have, either.
     if survival.spare_votes.is_none() {
         return Some(Objection {
-            why: ClusterError::NoLeader("too few voters answer to change who is a member".into()),
+            why: ClusterError::NoLeader("a membership change requires a quorum".into()),
             may_pass: true,
         });
     }
@@ -103,21 +104,21 @@ fn judge(nodes: &[NodeStatus], survival: &Survival, gone: &NodeId, answers: bool
     let is_comparing = others.iter().any(|other| survival.behind.contains(&other.node));
     let why = if loss.is_none() || is_comparing {
         format!(
-            "copies are still being compared, and it is not known yet whether {name} holds what no other node holds: try \
-             again when `stead node list` says `all here`"
+            "replicas are still syncing, so {name} may store the only replica of some data: try again when \
+             `stead node list` shows `in sync`"
         )
     } else {
         let answering = if others.iter().all(|other| other.up == Some(true)) {
             ""
         } else {
-            " that answers"
+            " online"
         };
         let first = if node.draining {
             "wait until it is drained".to_owned()
         } else {
-            format!("`stead node drain {name}` first")
+            format!("run `stead node drain {name}` first")
         };
-        format!("{name} holds what no other node{answering} holds: {first}")
+        format!("{name} stores data that no other{answering} node has: {first}")
     };
     Some(Objection {
         why: ClusterError::Refused(why),

@@ -42,7 +42,7 @@ pub(super) async fn credential(directory: &Directory, write: &WriteContext) -> R
     let made = Objects::new(write.clone())
         .create_key(request, caller)
         .await
-        .map_err(|e| Failure::new(codes::START, format!("the first access key cannot be made: {e}")))?;
+        .map_err(|e| Failure::new(codes::START, format!("cannot create the root access key: {e}")))?;
     let credential = RootCredential {
         access_key: made.access_key,
         secret_key: made.secret_key,

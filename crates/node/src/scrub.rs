@@ -87,7 +87,7 @@ impl Scrubs {
         let scrubs = self.clone();
         let saved: io::Result<()> = blocking(move || scrubs.kept().write(&scrubs.data)).await;
         if let Err(error) = saved {
-            tracing::warn!(%error, "it is not written down when blocks were read back");
+            tracing::warn!(%error, "cannot record the time of the scrub");
         }
     }
 }
@@ -142,7 +142,7 @@ async fn by_itself(node: &NodeState) {
             done = go_on(node, wanted.mib_per_second << 20) => match done {
                 Ok(found) => tell(&found),
                 Err(error) => {
-                    tracing::warn!(%error, "scrub did not end");
+                    tracing::warn!(%error, "scrub failed");
                     node.scrubs.due.store(i64::MAX, Ordering::Relaxed);
                     tokio::time::sleep(AGAIN).await;
                 }
@@ -294,7 +294,7 @@ fn tell(found: &wire::Scrubbed) {
     }
     if found.is_ok() {
         let (blocks, bytes) = (found.blocks, found.bytes);
-        return tracing::info!(blocks, bytes, "scrub found every block in order");
+        return tracing::info!(blocks, bytes, "scrub found no damage");
     }
     for damage in &found.damaged {
         let cid = damage.cid.as_deref().unwrap_or("unknown");

@@ -83,7 +83,7 @@ impl Resources {
         if let Some(why) = failed {
             return Err(Failure::new(
                 codes::START,
-                format!("consensus failed, so nothing can be written: {why}"),
+                format!("consensus failed, so writes are unavailable: {why}"),
             ));
         }
         if let Some(reason) = self.raft.quarantine() {

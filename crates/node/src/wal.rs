@@ -40,7 +40,7 @@ pub(super) fn ensure_replayable(data: &Path) -> Result<(), Failure> {
 
 /// The error for consensus state that cannot be opened.
 pub(super) fn start_failure(error: &ClusterError) -> Failure {
-    let failure = Failure::new(codes::START, format!("consensus does not start: {error}"));
+    let failure = Failure::new(codes::START, format!("cannot start consensus: {error}"));
     match error {
         ClusterError::Damaged(_) | ClusterError::Diverged(_) => {
             failure.next(codes::next_step(codes::RAFT_DAMAGED))

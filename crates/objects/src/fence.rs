@@ -29,9 +29,7 @@ impl Fence {
             })
         });
         let fence = parsed.ok_or_else(|| {
-            ObjectError::Invalid(format!(
-                "{text:?} names no lock and token: it must read NAME=TOKEN"
-            ))
+            ObjectError::Invalid(format!("invalid fencing token {text:?}: expected NAME=TOKEN"))
         })?;
         check_name(&fence.name)?;
         Ok(fence)
@@ -53,7 +51,7 @@ pub fn check_name(name: &str) -> Result<(), ObjectError> {
         return Ok(());
     }
     Err(ObjectError::Invalid(format!(
-        "a lock's name has 1 to {NAME_MAX} bytes, no control characters, and no space at its ends"
+        "a lock name must be 1 to {NAME_MAX} bytes, without control characters or leading or trailing spaces"
     )))
 }
 

@@ -31,7 +31,7 @@ impl ReadContext {
     /// The key that signs a publication's records.
     pub fn ipns_key(&self, publication: &Publication) -> Result<SigningKey, ObjectError> {
         let unopened =
-            || ObjectError::Internal("a name's key does not open with this node's secret.key".into());
+            || ObjectError::Internal("cannot decrypt an IPNS key with this node's secret.key".into());
         let seed = self
             .secrets
             .unseal(&publication.ipns, &publication.sealed_seed)

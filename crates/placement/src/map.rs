@@ -181,16 +181,16 @@ pub struct ClusterMap {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MapError {
     /// Two nodes of one name.
-    #[error("two nodes are called {0:?}; give one of them another name")]
+    #[error("duplicate node name {0:?}; rename one of the nodes")]
     TwoNodes(String),
     /// Two disks of one name in one node.
-    #[error("node {0:?} has two disks called {1:?}; give one of them another name")]
+    #[error("node {0:?} has two disks named {1:?}; rename one of them")]
     TwoDisks(String, String),
     /// A name without a letter.
-    #[error("node {0:?}, a disk of it or a domain of it has an empty name; name it or leave it out")]
+    #[error("node {0:?} has an empty node, disk or failure domain name; set or omit it")]
     Empty(String),
     /// More nodes than a small datacenter has.
-    #[error("{0} nodes are too many: {MAX_NODES} at most")]
+    #[error("{0} nodes exceed the limit of {MAX_NODES}")]
     TooMany(usize),
 }
 

@@ -49,8 +49,8 @@ pub struct Policy {
 /// A policy that is none.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is no redundancy: give a number of copies from 1 to {MAX_REPLICAS} (`3`), or data and parity pieces \
-     (`4+2`, {MAX_PIECES} together at most), and then, if wanted, `strict`, `majority` or `fewest`"
+    "invalid redundancy {0:?}: expected a replica count from 1 to {MAX_REPLICAS} (`3`) or data and parity \
+     shards (`4+2`, at most {MAX_PIECES} in total), optionally followed by `strict`, `majority` or `fewest`"
 )]
 pub struct PolicyError(pub String);
 

@@ -39,7 +39,7 @@ pub enum AuthError {
     #[error("the signature is malformed: {0}")]
     Malformed(&'static str),
     /// The client's clock is too far off.
-    #[error("the request's time {at} is too far from this node's {now}: set the clocks")]
+    #[error("the request time {at} is too far from the server time {now}; synchronize the clocks")]
     Skewed {
         /// The request's time.
         at: Timestamp,
@@ -53,9 +53,7 @@ pub enum AuthError {
     #[error("the access key {0} does not exist or was revoked")]
     UnknownKey(String),
     /// The signature is not that of the request.
-    #[error(
-        "the signature does not match: check the secret key, and that nothing on the way changes the request"
-    )]
+    #[error("the signature does not match: check the secret key, and that no proxy modifies the request")]
     Mismatch,
 }
 

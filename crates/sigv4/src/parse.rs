@@ -32,7 +32,7 @@ fn from_header(request: &Signable<'_>, text: &str) -> Result<Claim, AuthError> {
     let rest = text
         .strip_prefix(ALGORITHM)
         .and_then(|rest| rest.strip_prefix(' '))
-        .ok_or(AuthError::Malformed("only AWS4-HMAC-SHA256 is known"))?;
+        .ok_or(AuthError::Malformed("only AWS4-HMAC-SHA256 is supported"))?;
     let (mut credential, mut headers, mut signature) = (None, None, None);
     for field in rest.split(',') {
         match field.trim().split_once('=') {
@@ -46,7 +46,7 @@ fn from_header(request: &Signable<'_>, text: &str) -> Result<Claim, AuthError> {
     let at = match (text("x-amz-date"), text("date")) {
         (Some(date), _) => basic(date)?,
         (None, Some(date)) => OffsetDateTime::parse(date, &Rfc2822)
-            .map_err(|_| AuthError::Malformed("the date cannot be read"))?
+            .map_err(|_| AuthError::Malformed("invalid date"))?
             .into(),
         (None, None) => return Err(AuthError::Malformed("the date is missing")),
     };
@@ -64,7 +64,7 @@ fn from_query(request: &Signable<'_>) -> Result<Claim, AuthError> {
     };
     let needed = |name: &str| field(name).ok_or(AuthError::Malformed("the presigned query is incomplete"));
     if needed("X-Amz-Algorithm")? != ALGORITHM {
-        return Err(AuthError::Malformed("only AWS4-HMAC-SHA256 is known"));
+        return Err(AuthError::Malformed("only AWS4-HMAC-SHA256 is supported"));
     }
     let at = basic(&needed("X-Amz-Date")?)?;
     let expires: u64 = needed("X-Amz-Expires")?
@@ -108,7 +108,7 @@ fn claim(
     let mut part = || {
         parts
             .next()
-            .ok_or(AuthError::Malformed("the credential has not five parts"))
+            .ok_or(AuthError::Malformed("the credential must have five parts"))
     };
     let (end, service, region, date, access_key) = (part()?, part()?, part()?, part()?, part()?);
     if end != "aws4_request" {
@@ -117,7 +117,9 @@ fn claim(
         ));
     }
     if !super::canonical::basic(at).starts_with(date) || date.len() != 8 {
-        return Err(AuthError::Malformed("the credential's date is not the request's"));
+        return Err(AuthError::Malformed(
+            "the credential date does not match the request date",
+        ));
     }
     let headers = headers.ok_or(AuthError::Malformed("the signed headers are missing"))?;
     let signature_text = signature.ok_or(AuthError::Malformed("the signature is missing"))?;
@@ -157,6 +159,6 @@ fn check_headers(request: &Signable<'_>, claim: &Claim) -> Result<(), AuthError>
 fn basic(text: &str) -> Result<Timestamp, AuthError> {
     let form = format_description!("[year][month][day]T[hour][minute][second]Z");
     let at = PrimitiveDateTime::parse(text, &form)
-        .map_err(|_| AuthError::Malformed("the date is not like 20130524T000000Z"))?;
+        .map_err(|_| AuthError::Malformed("the date must have the form 20130524T000000Z"))?;
     Ok(at.assume_utc().into())
 }

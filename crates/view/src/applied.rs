@@ -32,7 +32,7 @@ pub(crate) fn read(path: &Path) -> Result<Option<Progress>, ViewError> {
     };
     let progress = decode(&bytes);
     if progress.is_none() {
-        tracing::warn!(path = %path.display(), "the file is damaged and is passed over");
+        tracing::warn!(path = %path.display(), "ignoring a damaged file");
     }
     Ok(progress)
 }
@@ -60,7 +60,7 @@ fn encode(progress: &Progress) -> Result<Vec<u8>, ViewError> {
         points: progress.points.clone(),
     };
     let rest = serde_ipld_dagcbor::to_vec(&stored)
-        .map_err(|e| ViewError::Damaged(format!("what was applied does not encode: {e}")))?;
+        .map_err(|e| ViewError::Damaged(format!("cannot encode the applied state: {e}")))?;
     Ok([MAGIC, &crc32c::crc32c(&rest).to_le_bytes()[..], &rest].concat())
 }
 

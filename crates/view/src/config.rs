@@ -63,7 +63,7 @@ fn key(revision: u64) -> [u8; 8] {
 fn revision(key: &[u8]) -> Result<u64, ViewError> {
     let key: [u8; 8] = key
         .try_into()
-        .map_err(|_| ViewError::Damaged("the number of a document of settings is none".into()))?;
+        .map_err(|_| ViewError::Damaged("invalid settings revision number".into()))?;
     Ok(u64::MAX - u64::from_be_bytes(key))
 }
 

@@ -89,7 +89,7 @@ fn decode_marker(bytes: &[u8]) -> Result<Marker, ViewError> {
 }
 
 pub(crate) fn points(read: &impl Read) -> Result<Points, ViewError> {
-    let damaged = |what: String| ViewError::Damaged(format!("a log point does not decode: {what}"));
+    let damaged = |what: String| ViewError::Damaged(format!("cannot decode a log point: {what}"));
     let mut points = Points::new();
     for row in read.rows(TableId::Points, &[], None)? {
         let row = row?;
@@ -106,7 +106,7 @@ pub(crate) fn points(read: &impl Read) -> Result<Points, ViewError> {
 pub(crate) fn point(read: &impl Read, tenant: &Tenant) -> Result<LogPoint, ViewError> {
     let point = read.get(TableId::Points, tenant.as_str().as_bytes(), |bytes| {
         serde_ipld_dagcbor::from_slice(bytes)
-            .map_err(|e| ViewError::Damaged(format!("a log point does not decode: {e}")))
+            .map_err(|e| ViewError::Damaged(format!("cannot decode a log point: {e}")))
     })?;
     Ok(point.unwrap_or_default())
 }
@@ -114,7 +114,7 @@ pub(crate) fn point(read: &impl Read, tenant: &Tenant) -> Result<LogPoint, ViewE
 /// Writes where a tenant's log ends.
 pub(crate) fn set_point(tables: &mut Tables<'_>, tenant: &Tenant, point: &LogPoint) -> Result<(), ViewError> {
     let bytes = serde_ipld_dagcbor::to_vec(point)
-        .map_err(|e| ViewError::Damaged(format!("a log point does not encode: {e}")))?;
+        .map_err(|e| ViewError::Damaged(format!("cannot encode a log point: {e}")))?;
     tables.put(TableId::Points, tenant.as_str().as_bytes(), &bytes)
 }
 
@@ -203,8 +203,8 @@ pub(crate) fn fold_log(
     }
     if reached.is_none() || reached != to.cid {
         return Err(ViewError::Diverged(format!(
-            "the log of tenant {tenant} does not lead to position {} as this node remembers it; \
-             run `stead log verify`, and restore the log from a copy where it says so",
+            "the log of tenant {tenant} does not match the recorded state at position {}; run `stead log \
+             verify` and restore any damaged segments",
             to.seq
         )));
     }

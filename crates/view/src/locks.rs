@@ -140,7 +140,7 @@ impl Locks {
         for row in self.snapshot.rows(TableId::Locks, &[], None)? {
             let row = row?;
             let name = std::str::from_utf8(row.key())
-                .map_err(|_| ViewError::Damaged("the name of a lock is no text".into()))?;
+                .map_err(|_| ViewError::Damaged("a lock name is not UTF-8".into()))?;
             held.push(row.value::<StoredLock>()?.record(name));
         }
         Ok(held)

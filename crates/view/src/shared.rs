@@ -112,17 +112,17 @@ impl Shared {
         if found <= before {
             return error;
         }
-        tracing::warn!(%error, "the view database cannot be read; it is repaired from the log");
+        tracing::warn!(%error, "cannot read the view database; rebuilding it from the log");
         let (Some(core), Some(tasks)) = (self.core(), &self.tasks) else {
             return error;
         };
         let heal = move || {
             if let Err(error) = core.lock().ready() {
-                tracing::error!(%error, "the views could not be folded anew; the next write tries again");
+                tracing::error!(%error, "cannot rebuild the views; will retry on the next write");
             }
         };
         if let Err(error) = tasks.thread(TaskKind::Core, "view-repair", heal) {
-            tracing::error!(%error, "no thread for repairing the views; the next write does it");
+            tracing::error!(%error, "cannot start a thread to rebuild the views; will retry on the next write");
         }
         error
     }

@@ -92,7 +92,7 @@ impl Views {
             }
             other => {
                 if let Err(error) = other {
-                    tracing::warn!(%error, "the view database is passed over; views are folded from the log");
+                    tracing::warn!(%error, "ignoring the view database; rebuilding the views from the log");
                 }
                 None
             }

@@ -75,7 +75,7 @@ impl Backend {
             // The session would have the key's full rights, and would outlast the token.
             return Err(ObjectError::Denied {
                 who: caller.identity.principal.0.clone(),
-                what: "make, with a token, a session in".into(),
+                what: "use a token to sign in to".into(),
                 on: "the console".into(),
             }
             .into());

@@ -59,7 +59,7 @@ fn token(request: &Parts) -> Result<Option<String>, ApiError> {
     };
     if !matches!(request.method, Method::GET | Method::HEAD) {
         return Err(ApiError::invalid(
-            "a token in the URL is for reading; send it as `Authorization: Bearer`",
+            "a token in the URL allows only reads; send it as `Authorization: Bearer`",
         ));
     }
     Ok(Some(percent_decode_str(token).decode_utf8_lossy().into_owned()))

@@ -20,7 +20,7 @@ use stead_module::api::queries::visible_buckets;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Create {
-    /// Whether it keeps versions from the start.
+    /// Whether to enable versioning.
     #[serde(default)]
     versioned: bool,
 }
@@ -75,10 +75,15 @@ pub(crate) async fn copies(
         (Some(copies), None) => Some(copies.to_string()),
         (None, Some(pieces)) if pieces.contains('+') => Some(pieces),
         (None, Some(pieces)) => {
-            let why = format!("{pieces:?} is no number of data and of parity pieces, such as 4+2");
+            let why =
+                format!("invalid erasure coding {pieces:?}: expected data and parity shards, such as 4+2");
             return Err(ApiError::invalid(why));
         }
-        (Some(_), Some(_)) => return Err(ApiError::invalid("a bucket has copies or pieces, not both")),
+        (Some(_), Some(_)) => {
+            return Err(ApiError::invalid(
+                "a bucket uses either replicas or erasure coding, not both",
+            ));
+        }
     };
     let keep = keep.map(|text| text.parse::<Keep>()).transpose();
     let keep = keep.map_err(|error| ApiError::invalid(error.to_string()))?;
@@ -90,8 +95,8 @@ pub(crate) async fn copies(
             .count();
         if holding < scheme.pieces() {
             let pieces = scheme.pieces();
-            let why = format!("{pieces} pieces need {pieces} nodes that hold data; there are {holding}");
-            return Err(ApiError::invalid(why).next("let more nodes in, or ask for fewer pieces"));
+            let why = format!("{pieces} shards require {pieces} storage nodes; the cluster has {holding}");
+            return Err(ApiError::invalid(why).next("add nodes or use fewer shards"));
         }
     }
     shared.objects()?.set_keep(&bucket, keep, caller).await?;

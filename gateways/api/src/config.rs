@@ -45,7 +45,7 @@ pub(crate) async fn at(
 ) -> Result<Json<wire::ConfigRevision>, ApiError> {
     let found = shared.context().views.config()?.at(number)?;
     let found = found.ok_or_else(|| {
-        let message = format!("there is no revision {number} of the shared settings");
+        let message = format!("the shared settings have no revision {number}");
         ApiError::new(StatusCode::NOT_FOUND, codes::NO_SUCH_REVISION, message)
             .next("`stead config history` lists them")
     })?;

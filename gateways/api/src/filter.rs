@@ -38,7 +38,7 @@ fn moment(text: Option<&str>) -> Result<Option<Timestamp>, ApiError> {
     text.filter(|text| !text.is_empty())
         .map(|text| {
             text.parse()
-                .map_err(|_| ApiError::invalid(format!("{text:?} is not a moment in RFC 3339")))
+                .map_err(|_| ApiError::invalid(format!("{text:?} is not an RFC 3339 timestamp")))
         })
         .transpose()
 }

@@ -160,7 +160,7 @@ impl Gateway for ApiGateway {
     }
 
     fn describe(&self) -> &'static str {
-        "Stead's own HTTP API: JSON under /api/v1, /healthz, /readyz and /metrics"
+        "HTTP API: JSON under /api/v1, /healthz, /readyz and /metrics"
     }
 
     async fn serve(self: Arc<Self>, listener: Listener) {

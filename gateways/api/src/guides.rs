@@ -25,7 +25,7 @@ pub(crate) async fn one(
             Some(meant) => format!("did you mean {meant:?}? /api/v1/guides lists them"),
             None => "/api/v1/guides lists them".to_owned(),
         };
-        return Err(ApiError::invalid("there is no such guide")
+        return Err(ApiError::invalid("unknown guide")
             .status(StatusCode::NOT_FOUND)
             .next(next));
     };

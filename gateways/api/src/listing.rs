@@ -15,18 +15,18 @@ use stead_view::{ListQuery, ObjectRecord, VersionQuery};
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct List {
-    /// Only keys that begin so.
+    /// Only keys with this prefix.
     #[serde(default)]
     prefix: String,
-    /// Keys that have it behind the prefix are rolled up into `prefixes`.
+    /// Keys that contain the delimiter after the prefix are grouped into `prefixes`.
     delimiter: Option<String>,
-    /// `next` of the page before.
+    /// `next` of the previous page.
     cursor: Option<String>,
-    /// Items and prefixes together at most: 1 to 1,000, 100 where absent.
+    /// Maximum number of items and prefixes: 1 to 1,000, 100 by default.
     limit: Option<usize>,
-    /// As of a position of the log, or of a moment (RFC 3339).
+    /// As of a log position or an RFC 3339 timestamp.
     at: Option<String>,
-    /// Every version and delete marker, not only what is current. Not together with `at`.
+    /// Include all versions and delete markers. Cannot be combined with `at`.
     versions: Option<String>,
 }
 
@@ -42,9 +42,7 @@ pub(crate) async fn list(
     may.snapshot(&bucket, at)?;
     let every = query.versions.as_deref().is_some_and(truth);
     if every && at.is_some() {
-        return Err(ApiError::invalid(
-            "versions= and at= contradict each other: give one of them",
-        ));
+        return Err(ApiError::invalid("versions= and at= cannot be combined"));
     }
     let owns = may.owns(&bucket);
     // Headers and metadata need permission to read the object, not only to list it.

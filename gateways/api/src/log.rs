@@ -32,44 +32,44 @@ const NDJSON: &str = "application/x-ndjson";
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Range {
-    /// Whose log; the data's where absent.
+    /// The tenant. Defaults to the data tenant.
     #[schemars(with = "Option<String>")]
     tenant: Option<Tenant>,
     /// The first position.
     from: Option<Position>,
-    /// Instead of `from`: the last so many, oldest first.
+    /// Instead of `from`: the last N lines, oldest first.
     last: Option<usize>,
-    /// With `last`: only what comes before this position.
+    /// With `last`: only lines before this position.
     before: Option<Position>,
-    /// `next` of the page before.
+    /// `next` of the previous page.
     cursor: Option<String>,
-    /// Lines at most: 1 to 1,000 (as text 10,000), 100 where absent. A page of a filtered log may have fewer
-    /// although there are more: go on as long as there is a `next`.
+    /// Maximum number of lines: 1 to 1,000 (10,000 as text), 100 by default. Filtered pages may be shorter;
+    /// continue until `next` is absent.
     limit: Option<usize>,
-    /// Only what is about this: `bucket/photos`, `key/SD…`
+    /// Only this stream: `bucket/photos`, `key/SD…`
     stream: Option<String>,
-    /// Only these kinds, with commas between them; `object.*` is every kind that begins so.
+    /// Comma-separated event kinds. `object.*` matches by prefix.
     kind: Option<String>,
-    /// Only what this one did.
+    /// Only events by this principal.
     actor: Option<String>,
-    /// Only what is not older than this moment (RFC 3339).
+    /// Only events at or after this time (RFC 3339).
     since: Option<String>,
-    /// Only what is not younger than this moment (RFC 3339).
+    /// Only events at or before this time (RFC 3339).
     until: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Live {
-    /// Whose log; the data's where absent.
+    /// The tenant. Defaults to the data tenant.
     #[schemars(with = "Option<String>")]
     tenant: Option<Tenant>,
-    /// The first position; only what is new where absent. `Last-Event-ID` comes before it.
+    /// The first position. Defaults to new events only. `Last-Event-ID` takes precedence.
     from: Option<Position>,
-    /// Only what is about this: `bucket/photos`, `key/SD…`
+    /// Only this stream: `bucket/photos`, `key/SD…`
     stream: Option<String>,
-    /// Only these kinds, with commas between them; `object.*` is every kind that begins so.
+    /// Comma-separated event kinds. `object.*` matches by prefix.
     kind: Option<String>,
-    /// Only what this one did.
+    /// Only events by this principal.
     actor: Option<String>,
 }
 

@@ -17,11 +17,11 @@ use stead_view::ObjectRecord;
 pub(crate) struct Asked {
     /// A version id.
     version: Option<String>,
-    /// As of a position of the log, or of a moment (RFC 3339).
+    /// As of a log position or an RFC 3339 timestamp.
     at: Option<String>,
-    /// `next` of the page of versions before.
+    /// `next` of the previous page of versions.
     cursor: Option<String>,
-    /// Versions at most: 1 to 1,000, 100 where absent.
+    /// Maximum number of versions: 1 to 1,000, 100 by default.
     limit: Option<usize>,
 }
 

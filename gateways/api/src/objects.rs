@@ -32,10 +32,10 @@ const META: &str = "x-stead-meta-";
 /// How far a client's clock may be ahead of this node's before its "now" is taken for the future.
 const SKEW_SECS: i64 = 60;
 
-/// Which state is meant.
+/// Selects an object state.
 #[derive(Default, Deserialize, JsonSchema)]
 pub(crate) struct Which {
-    /// A position of the log, or a moment (RFC 3339).
+    /// A log position or an RFC 3339 timestamp.
     pub(crate) at: Option<String>,
     /// A version id; `null` names the version of an unversioned write.
     pub(crate) version: Option<String>,
@@ -49,23 +49,23 @@ pub(crate) fn position(shared: &Shared, at: Option<&str>) -> Result<Option<Posit
         let reached = views.position(shared.tenant());
         if position > reached {
             return Err(ApiError::invalid(format!(
-                "position {position} is not reached yet; the log is at {reached}"
+                "position {position} does not exist yet; the log is at {reached}"
             ))
             .next(format!(
-                "give a position from 0 to {reached}, or a moment that has passed"
+                "specify a position from 0 to {reached}, or a time in the past"
             )));
         }
         return Ok(Some(position));
     }
     let moment: Timestamp = at.parse().map_err(|_| {
-        ApiError::invalid(format!("{at:?} is neither a position nor a moment in RFC 3339"))
-            .next("write a position like 1842, or a moment like 2026-11-20T13:00:00Z")
+        ApiError::invalid(format!("{at:?} is not a log position or an RFC 3339 timestamp"))
+            .next("use a position such as 1842, or a time such as 2026-11-20T13:00:00Z")
     })?;
     let now = shared.context().now();
     if moment > now.plus_secs(SKEW_SECS) {
         return Err(
-            ApiError::invalid(format!("{moment} is in the future; the node's clock says {now}"))
-                .next("give a moment that has passed; where the node's clock is wrong, set it"),
+            ApiError::invalid(format!("{moment} is in the future; the node's time is {now}"))
+                .next("specify a time in the past, or correct the node's clock"),
         );
     }
     Ok(Some(views.position_at(moment)?))
@@ -192,7 +192,7 @@ fn tell(headers: &mut HeaderMap, record: &ObjectRecord) {
 
 fn range(value: &HeaderValue) -> Result<ByteRange, ApiError> {
     let text = value.to_str().unwrap_or_default();
-    let wrong = || ApiError::invalid(format!("the range {text:?} is not understood"));
+    let wrong = || ApiError::invalid(format!("invalid range {text:?}"));
     let parsed = || {
         let (from, to) = text.strip_prefix("bytes=")?.split_once('-')?;
         match (from.is_empty(), to.is_empty()) {
@@ -201,7 +201,7 @@ fn range(value: &HeaderValue) -> Result<ByteRange, ApiError> {
             _ => Some(ByteRange::From(from.parse().ok()?, Some(to.parse().ok()?))),
         }
     };
-    parsed().ok_or_else(|| wrong().next("write bytes=FROM-TO, bytes=FROM- or bytes=-LAST"))
+    parsed().ok_or_else(|| wrong().next("use bytes=FROM-TO, bytes=FROM- or bytes=-LAST"))
 }
 
 /// The headers and the metadata that a request wants kept.
@@ -376,7 +376,7 @@ fn fenced(shared: &Shared, headers: &HeaderMap) -> Result<stead_gateway::Objects
     let fence = headers.get("x-stead-lock").map(|value| {
         let text = value
             .to_str()
-            .map_err(|_| ApiError::invalid("x-stead-lock is no text"))?;
+            .map_err(|_| ApiError::invalid("x-stead-lock is not valid text"))?;
         Ok::<_, ApiError>(stead_objects::Fence::parse(text)?)
     });
     Ok(shared.objects()?.fenced(fence.transpose()?))

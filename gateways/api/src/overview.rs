@@ -46,9 +46,9 @@ pub(crate) async fn overview(
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Asked {
-    /// Names with commas between them; all where absent.
+    /// Comma-separated series names. Defaults to all.
     names: Option<String>,
-    /// Only points behind this many seconds since 1970; where it is below zero, only those of so many last seconds.
+    /// Only points after this Unix time. A negative value selects the last N seconds.
     since: Option<i64>,
 }
 
@@ -74,8 +74,8 @@ pub(crate) async fn series(
         None => known().into_iter().map(str::to_owned).collect(),
     };
     if let Some(unknown) = names.iter().find(|name| !known().contains(&name.as_str())) {
-        return Err(ApiError::invalid(format!("there is no series {unknown:?}"))
-            .next(format!("name some of: {}", known().join(", "))));
+        return Err(ApiError::invalid(format!("unknown series {unknown:?}"))
+            .next(format!("choose from: {}", known().join(", "))));
     }
     let now_s = shared.context().now().as_micros() / 1_000_000;
     Ok(Json(shared.figures.series(&names, behind(asked.since, now_s))))

@@ -44,9 +44,7 @@ pub(crate) async fn presign(
     let reads = matches!(method, Method::GET | Method::HEAD);
     if wanted.key.is_empty() {
         // Such a URL would be about the bucket itself.
-        return Err(ApiError::invalid(
-            "name the key of the object that the URL is for",
-        ));
+        return Err(ApiError::invalid("an object key is required"));
     }
     let action = match method {
         Method::PUT => Action::PutObject,
@@ -57,7 +55,7 @@ pub(crate) async fn presign(
     let mut seconds = wanted.expires_s.unwrap_or(USUAL);
     if !(1..=LONGEST).contains(&seconds) {
         return Err(ApiError::invalid(
-            "a presigned URL lasts from a second to seven days",
+            "the lifetime of a presigned URL must be 1 second to 7 days",
         ));
     }
     let now = shared.context().system_now();
@@ -109,7 +107,7 @@ fn method(name: Option<&str>) -> Result<Method, ApiError> {
         "PUT" => Ok(Method::PUT),
         "DELETE" => Ok(Method::DELETE),
         other => Err(ApiError::invalid(format!(
-            "{other:?} cannot be presigned: GET, HEAD, PUT or DELETE"
+            "cannot presign {other:?}: use GET, HEAD, PUT or DELETE"
         ))),
     }
 }

@@ -34,7 +34,7 @@ pub(crate) async fn readyz(State(shared): State<Arc<Shared>>) -> Result<&'static
         _ => Err(ApiError::new(
             StatusCode::SERVICE_UNAVAILABLE,
             codes::UNAVAILABLE,
-            "too few nodes answer, or this one is behind the others",
+            "the cluster has no quorum, or this node is catching up",
         )),
     }
 }

@@ -29,11 +29,11 @@ const ALSO: usize = 10;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Depth {
-    /// Read the whole log, also for what the views have forgotten.
+    /// Scan the whole log, including history that was pruned from the views.
     full: Option<String>,
-    /// `next` of the page before.
+    /// `next` of the previous page.
     cursor: Option<String>,
-    /// Events at most: 1 to 1,000, 1,000 where absent.
+    /// Maximum number of events: 1 to 1,000, 1,000 by default.
     limit: Option<usize>,
 }
 
@@ -138,7 +138,7 @@ pub(crate) async fn why(
                 .filter(|(_, key)| !key.is_empty())
                 .ok_or_else(|| {
                     ApiError::invalid(format!("{path:?} is not BUCKET/KEY"))
-                        .next("write path= like photos/2026/a.jpg")
+                        .next("use a path such as photos/2026/a.jpg")
                 })?;
             may.past(Action::GetObjectVersion, bucket, Some(key))?;
             why_key(&shared, &may, bucket, key, &about.which).map(Json)
@@ -147,14 +147,12 @@ pub(crate) async fn why(
             may.oversee()?;
             let cid: Cid = cid.parse().map_err(|_| {
                 ApiError::invalid(format!("{cid:?} is not a CID"))
-                    .next("copy the whole CID, as `stead why PATH` or x-stead-cid shows it")
+                    .next("copy the complete CID from `stead why PATH` or x-stead-cid")
             })?;
             why_cid(&shared, &cid).map(Json)
         }
-        _ => Err(
-            ApiError::invalid("the question names neither or both of path= and cid=")
-                .next("give either path=BUCKET/KEY or cid=CID"),
-        ),
+        _ => Err(ApiError::invalid("exactly one of path= and cid= is required")
+            .next("specify either path=BUCKET/KEY or cid=CID")),
     }
 }
 
@@ -239,7 +237,7 @@ fn why_cid(shared: &Shared, cid: &Cid) -> Result<wire::Why, ApiError> {
         return Err(ApiError::new(
             http::StatusCode::NOT_FOUND,
             stead_gateway::codes::NO_SUCH_KEY,
-            format!("no event names {text}"),
+            format!("no event references {text}"),
         ));
     }
     let fact = facts.remove(0);

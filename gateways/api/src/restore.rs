@@ -37,7 +37,7 @@ pub(crate) async fn undelete(
     };
     let newest = states.first();
     if newest.is_some_and(|state| state.listed && !state.marker) {
-        return Err(ObjectError::Precondition(format!("{bucket}/{key} is there; nothing is deleted")).into());
+        return Err(ObjectError::Precondition(format!("{bucket}/{key} is not deleted")).into());
     }
     if let Some(marker) = newest.filter(|state| state.listed && state.marker) {
         may.object(Action::DeleteObject, &bucket, &key, Some(marker.version_id()))?;

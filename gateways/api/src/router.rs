@@ -146,17 +146,17 @@ impl Dispatcher {
 }
 
 async fn not_found(request: Request) -> ApiError {
-    ApiError::invalid(format!("there is no endpoint {}", request.uri().path()))
+    ApiError::invalid(format!("unknown endpoint {}", request.uri().path()))
         .status(StatusCode::NOT_FOUND)
         .next("see /api/v1/openapi.json for the list of endpoints")
 }
 
 async fn wrong_method(request: Request) -> ApiError {
     ApiError::invalid(format!(
-        "{} does not take {}",
+        "{} does not support {}",
         request.uri().path(),
         request.method()
     ))
     .status(StatusCode::METHOD_NOT_ALLOWED)
-    .next("see /api/v1/openapi.json for the methods that it takes")
+    .next("see /api/v1/openapi.json for the supported methods")
 }

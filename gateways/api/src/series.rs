@@ -36,29 +36,25 @@ pub(crate) const FIGURES: [Figure; 12] = [
     figure(
         "requests",
         "1/s",
-        "answered requests of all gateways, averaged over the step",
+        "requests to all gateways, averaged over the step",
     ),
     figure(
         "bytes_in",
         "B/s",
-        "bytes of bodies received, averaged over the step",
+        "request body bytes received, averaged over the step",
     ),
-    figure("bytes_out", "B/s", "bytes of bodies sent, averaged over the step"),
+    figure(
+        "bytes_out",
+        "B/s",
+        "response body bytes sent, averaged over the step",
+    ),
     figure(
         "errors",
         "1/s",
-        "answers with a status of 500 or above, averaged over the step",
+        "responses with a status of 500 or above, averaged over the step",
     ),
-    figure(
-        "put_p50_ms",
-        "ms",
-        "median time to answer a put of an object, in the step",
-    ),
-    figure(
-        "get_p50_ms",
-        "ms",
-        "median time to answer a get of an object, in the step",
-    ),
+    figure("put_p50_ms", "ms", "median PUT latency during the step"),
+    figure("get_p50_ms", "ms", "median GET latency during the step"),
     figure(
         "rss_bytes",
         "B",
@@ -67,15 +63,15 @@ pub(crate) const FIGURES: [Figure; 12] = [
     figure(
         "space_free",
         "B",
-        "room left in the file system of the data directory",
+        "free space on the data directory's file system",
     ),
     figure("log_position", "", "the last position of the log"),
     figure("block_bytes", "B", "bytes of the blocks in the local store"),
-    figure("scrub_blocks", "", "blocks that the last scrub read back"),
+    figure("scrub_blocks", "", "blocks verified by the last scrub"),
     figure(
         "power_watts",
         "W",
-        "what the meters of this node said together; absent without any",
+        "total power reported by this node's meters, if any",
     ),
 ];
 

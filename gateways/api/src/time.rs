@@ -14,7 +14,7 @@ use stead_module::api::Authorizer;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct When {
-    /// A moment (RFC 3339).
+    /// An RFC 3339 timestamp.
     time: String,
 }
 
@@ -26,7 +26,7 @@ pub(crate) async fn at(
     let time: Timestamp = when
         .time
         .parse()
-        .map_err(|_| ApiError::invalid(format!("{:?} is not a moment in RFC 3339", when.time)))?;
+        .map_err(|_| ApiError::invalid(format!("{:?} is not an RFC 3339 timestamp", when.time)))?;
     let position = shared.context().views.position_at(time)?;
     Ok(Json(wire::At { position, time }))
 }

@@ -26,7 +26,9 @@ pub(crate) async fn create(
     let wanted: wire::CreateToken = body::json(&headers, body).await?;
     let seconds = wanted.expires_s.unwrap_or(USUAL);
     if !(1..=LONGEST).contains(&seconds) {
-        return Err(ApiError::invalid("a token lasts from a second to twelve hours"));
+        return Err(ApiError::invalid(
+            "the lifetime of a token must be 1 second to 12 hours",
+        ));
     }
     let context = shared.context();
     let mut expires = context.now().plus_secs(seconds as i64);
@@ -46,9 +48,9 @@ pub(crate) fn keyed(shared: &Shared, caller: &Caller) -> Result<Arc<Identity>, A
         return Ok(caller.identity.clone());
     }
     let Some(root) = shared.node().root_key() else {
-        let message = "this node has no root access key that this could be bound to";
+        let message = "this node has no root access key to issue the credential with";
         return Err(ApiError::new(StatusCode::CONFLICT, codes::UNKNOWN_KEY, message)
-            .next("ask with an access key: `stead key create NAME` makes one"));
+            .next("authenticate with an access key; `stead key create NAME` creates one"));
     };
     Ok(shared.context().credentials().find(&root)?)
 }

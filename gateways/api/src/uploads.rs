@@ -16,7 +16,7 @@ use stead_gateway::access::Action;
 use stead_gateway::objects::{CompleteRequest, CompletedPart, Lock, PartRequest, StartRequest};
 use stead_module::api::Authorizer;
 
-/// Which object an upload is for.
+/// The target object of an upload.
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Target {
     bucket: String,

@@ -30,17 +30,19 @@ const PEERS_MAX: usize = 16;
 pub enum FetchError {
     #[error("cannot start: {0}")]
     Start(String),
-    #[error("{0:?} is not the address of a peer: it looks like /ip4/192.0.2.1/tcp/4001/p2p/12D3Koo…")]
+    #[error(
+        "invalid peer address {0:?}: expected a multiaddress such as /ip4/192.0.2.1/tcp/4001/p2p/12D3Koo…"
+    )]
     Address(String),
-    #[error("no peer was named")]
+    #[error("no peer was specified")]
     NoPeers,
-    #[error("{0} cannot be reached: {1}")]
+    #[error("{0} is unreachable: {1}")]
     Unreachable(PeerId, String),
-    #[error("{0} does not have it")]
+    #[error("{0} does not have the block")]
     Absent(PeerId),
-    #[error("{0} sent bytes that are not what was asked for")]
+    #[error("{0} sent data that does not match the requested CID")]
     Wrong(PeerId),
-    #[error("{0} did not answer")]
+    #[error("{0} did not respond")]
     Silent(PeerId),
 }
 
@@ -71,7 +73,7 @@ pub fn check_peer(text: &str) -> Result<(), FetchError> {
 pub fn check_listen(text: &str) -> Result<(), FetchError> {
     let not = || {
         FetchError::Start(format!(
-            "{text:?} is not like /ip4/127.0.0.1/tcp/7304 or /ip4/127.0.0.1/udp/7304/quic-v1"
+            "{text:?} is not a multiaddress such as /ip4/127.0.0.1/tcp/7304 or /ip4/127.0.0.1/udp/7304/quic-v1"
         ))
     };
     let address: Multiaddr = text.parse().map_err(|_| not())?;
@@ -100,7 +102,7 @@ impl Bitswap {
         let tasks = runtime.tasks.clone();
         let started = timeout(BIND, Node::start(seed, &listen, blocks, runtime)).await;
         let (node, shared, id) =
-            started.map_err(|_| FetchError::Start("its addresses are not bound in time".into()))??;
+            started.map_err(|_| FetchError::Start("timed out binding the listen addresses".into()))??;
         let running = node.run();
         tasks.spawn(TaskKind::Listener, NAME, running);
         Ok(Self {
@@ -184,7 +186,7 @@ impl Bitswap {
             Ok(Ok(Ok(()))) => Ok(()),
             Ok(Ok(Err(why))) => Err(FetchError::Unreachable(id, why)),
             Ok(Err(_)) => Err(stopped()),
-            Err(_) => Err(FetchError::Unreachable(id, "it does not answer".into())),
+            Err(_) => Err(FetchError::Unreachable(id, "no response".into())),
         }
     }
 }

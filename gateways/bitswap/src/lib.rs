@@ -44,7 +44,7 @@ impl Blocks for PublishedBlocks {
         match PublishedBlocks::get(self, cid).await {
             Ok(found) => found,
             Err(error) => {
-                tracing::warn!(%cid, %error, "a block cannot be given to a peer");
+                tracing::warn!(%cid, %error, "cannot serve a block to a peer");
                 None
             }
         }

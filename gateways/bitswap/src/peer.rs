@@ -212,7 +212,7 @@ impl Peer {
         let waiting = std::mem::take(&mut asked.waiting);
         drop(asked);
         shared.runtime.metrics.peer_block("refused");
-        tracing::warn!(peer = %self.id, "bytes came that were not asked for; the peer is left");
+        tracing::warn!(peer = %self.id, "disconnecting a peer that sent unrequested data");
         for sender in waiting.into_values().flatten() {
             let _ = sender.send(Answer::Wrong);
         }

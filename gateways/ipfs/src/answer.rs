@@ -22,7 +22,7 @@ pub const X_IPFS_ROOTS: HeaderName = HeaderName::from_static("x-ipfs-roots");
 pub const IMMUTABLE: &str = "public, max-age=29030400, immutable";
 
 /// Whether it is there or not, or public or not: this, and nothing else.
-const NOT_FOUND: &str = "not found: it is not here, or it is not public\n";
+const NOT_FOUND: &str = "not found: the content does not exist on this node or is not public\n";
 
 impl From<BlockBody> for IpfsBody {
     fn from(body: BlockBody) -> Self {
@@ -103,7 +103,7 @@ impl Refusal {
                 };
                 (
                     status,
-                    format!("{}: the node cannot read what was asked for\n", error.code()),
+                    format!("{}: the node cannot read the requested content\n", error.code()),
                 )
             }
         };

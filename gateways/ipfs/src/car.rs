@@ -23,13 +23,13 @@ fn of(request: &Request, parameters: &str) -> Result<Wanted, Refusal> {
     };
     let bad = |what: &str, value: &str| {
         let shown: String = value.chars().take(40).collect();
-        Refusal::Bad(format!("{what} cannot be {shown:?}"))
+        Refusal::Bad(format!("invalid {what}: {shown:?}"))
     };
     if let Some(version) = asked("car-version", "version").filter(|version| version != "1") {
-        return Err(bad("the CAR's version", &version));
+        return Err(bad("CAR version", &version));
     }
     if let Some(order) = asked("car-order", "order").filter(|order| order != "dfs" && order != "unk") {
-        return Err(bad("the order of blocks", &order));
+        return Err(bad("block order", &order));
     }
     let dups = match asked("car-dups", "dups").as_deref() {
         None | Some("n") => false,
@@ -77,7 +77,7 @@ impl Ipfs {
         let wanted = of(request, parameters)?;
         if found.within > 0 {
             return Err(Refusal::Bad(
-                "the path leads into a block; a block is asked for whole".into(),
+                "the path points inside a block; request the whole block".into(),
             ));
         }
         let about = format!("{:?} {} {}", wanted.scope, wanted.dups, request.content_path());

@@ -12,7 +12,7 @@ impl Ipfs {
     /// A block of data in the form that is asked for, or in its own.
     pub(crate) fn data(&self, request: &Request, found: &Found, format: Format) -> Result<Answer, Refusal> {
         if found.within > 0 {
-            let why = "the path leads into a block, to what is no link: that is not answered".to_owned();
+            let why = "paths to non-link values inside a block are not supported".to_owned();
             return Err(Refusal::Status(StatusCode::NOT_IMPLEMENTED, why));
         }
         let own = found.cid.codec();
@@ -42,7 +42,9 @@ impl Ipfs {
         } else {
             let data = ipld::data(&found.cid, &found.bytes).ok();
             let encoded = data.and_then(|data| ipld::encode(codec, &data));
-            encoded.ok_or_else(|| Refusal::NotAcceptable("the block cannot be said in that form".into()))?
+            encoded.ok_or_else(|| {
+                Refusal::NotAcceptable("the block cannot be converted to that format".into())
+            })?
         };
         let mut answer = answer::of(StatusCode::OK, bytes);
         set(&mut answer, header::CONTENT_TYPE, media);

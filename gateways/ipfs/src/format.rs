@@ -58,7 +58,7 @@ pub fn of(request: &Request) -> Result<(Format, String), Refusal> {
         return match known {
             Some((_, media, format)) => Ok((*format, parameters(request, media))),
             None => Err(Refusal::Bad(format!(
-                "there is no format {:?}: raw, car, tar, ipns-record, dag-json, dag-cbor, json, cbor",
+                "unknown format {:?}; choose from raw, car, tar, ipns-record, dag-json, dag-cbor, json, cbor",
                 name.chars().take(40).collect::<String>()
             ))),
         };
@@ -75,7 +75,7 @@ pub fn of(request: &Request) -> Result<(Format, String), Refusal> {
         }
     }
     match refused {
-        Some(media) => Err(Refusal::NotAcceptable(format!("this does not answer {media}"))),
+        Some(media) => Err(Refusal::NotAcceptable(format!("unsupported media type {media}"))),
         None => Ok((Format::Deserialized, String::new())),
     }
 }

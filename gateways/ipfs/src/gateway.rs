@@ -114,7 +114,7 @@ impl Ipfs {
             Format::DagJson | Format::DagCbor | Format::Json | Format::Cbor => "GetData",
         };
         if request.is_too_wide_a_worker() {
-            let why = "a service worker is registered for a path below a root, not for the root".to_owned();
+            let why = "a service worker must be registered on a path below the content root".to_owned();
             return (operation, Err(Refusal::Bad(why)));
         }
         let cached = request.only_if_cached();
@@ -143,7 +143,9 @@ impl Ipfs {
         if format == Format::IpnsRecord {
             return match request.namespace {
                 Namespace::Ipns if request.path.is_empty() => self.record(&request),
-                _ => Err(Refusal::Bad("a record is of a name: /ipns/<name>".into())),
+                _ => Err(Refusal::Bad(
+                    "an IPNS record requires the path /ipns/<name>".into(),
+                )),
             };
         }
         let root = self.root(&request)?;
@@ -165,7 +167,7 @@ impl Ipfs {
             _ if matches!(found.node, Node::Data) => self.data(&request, &found, format)?,
             // Files are not said in other codecs; a client that just likes JSON gets the file.
             Format::DagJson | Format::DagCbor => {
-                let why = "this is a file or a directory: ask for it without a format, or for raw, car, tar";
+                let why = "this is a file or directory: omit the format, or use raw, car or tar";
                 return Err(Refusal::NotAcceptable(why.into()));
             }
             _ => self.deserialized(&request, found).await?,
@@ -192,7 +194,7 @@ fn with_path(mut answer: Answer, path: &str, roots: &[Cid]) -> Answer {
 }
 
 fn not_allowed() -> Answer {
-    let why = "only GET, HEAD and OPTIONS are answered here".to_owned();
+    let why = "only GET, HEAD and OPTIONS are supported".to_owned();
     let mut answer = Refusal::Status(StatusCode::METHOD_NOT_ALLOWED, why).answer();
     set(&mut answer, header::ALLOW, "GET, HEAD, OPTIONS");
     answer

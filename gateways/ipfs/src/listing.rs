@@ -64,9 +64,7 @@ pub fn page(title: &str, cid: &str, up: bool, entries: &[ListedEntry], more: boo
     }
     html.push_str("</table>\n");
     if more {
-        html.push_str(
-            "<p>There are more entries than are listed here; each can be asked for by its name.</p>\n",
-        );
+        html.push_str("<p>This listing is truncated. Request other entries by name.</p>\n");
     }
     html.push_str("</body></html>\n");
     html

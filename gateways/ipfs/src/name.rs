@@ -72,7 +72,7 @@ impl Ipfs {
 /// A domain's name (in a host, its dots are dashes) is told what it is; anything else is not here.
 fn not_a_name(name: &str) -> Refusal {
     if name.contains(['.', '-']) {
-        let why = "names of domains (DNSLink) are not resolved here; ask for /ipfs/<cid> or /ipns/<key>";
+        let why = "DNSLink is not supported; use /ipfs/<cid> or /ipns/<key>";
         return Refusal::Status(StatusCode::NOT_IMPLEMENTED, why.to_owned());
     }
     Refusal::Absent

@@ -53,7 +53,7 @@ impl Ipfs {
                 Ok(answer)
             }
             Node::Data | Node::Other => Err(Refusal::NotAcceptable(
-                "this is data, not a file: ask for it with ?format=raw".into(),
+                "this block is not a file: request it with ?format=raw".into(),
             )),
         }
     }

@@ -28,7 +28,7 @@ impl Ipfs {
     pub(crate) fn raw(&self, request: &Request, found: &Found) -> Result<Answer, Refusal> {
         if found.within > 0 {
             return Err(Refusal::Bad(
-                "the path leads into a block; a block is asked for whole".into(),
+                "the path points inside a block; request the whole block".into(),
             ));
         }
         let etag = format!("\"{}.raw\"", found.cid);

@@ -55,13 +55,13 @@ pub fn parse(text: &str) -> Result<Vec<Rule>, String> {
 
 fn rule(line: &str) -> Result<Rule, String> {
     if line.contains(|c: char| c.is_control() && c != '\t') {
-        return Err("there is a control character in it".into());
+        return Err("it contains a control character".into());
     }
     let words: Vec<&str> = line.split_whitespace().collect();
     let (from, to, status) = match words.as_slice() {
         [from, to] => (*from, *to, StatusCode::MOVED_PERMANENTLY),
         [from, to, code] => (*from, *to, status(code)?),
-        _ => return Err("a rule is `from to [status]`".into()),
+        _ => return Err("expected `from to [status]`".into()),
     };
     let from = pattern(from)?;
     let path = to.starts_with('/') && !to.starts_with("//");
@@ -83,13 +83,13 @@ fn rule(line: &str) -> Result<Rule, String> {
 
 fn status(code: &str) -> Result<StatusCode, String> {
     if code.ends_with('!') {
-        return Err("redirects of what exists (`!`) are not part of IPFS".into());
+        return Err("forced redirects (`!`) are not supported".into());
     }
     match code.parse() {
         Ok(code @ (200 | 301 | 302 | 303 | 307 | 308 | 404 | 410 | 451)) => {
             StatusCode::from_u16(code).map_err(|error| error.to_string())
         }
-        _ => Err(format!("{code:?} is not a status that a rule can have")),
+        _ => Err(format!("unsupported status {code:?}")),
     }
 }
 
@@ -108,10 +108,10 @@ fn pattern(from: &str) -> Result<Vec<Part>, String> {
         } else if let Some(name) = segment.strip_prefix(':') {
             let legal = |c: char| c.is_ascii_alphanumeric() || c == '_';
             if name.is_empty() || name == SPLAT || !name.chars().all(legal) {
-                return Err(format!("{segment:?} is no placeholder"));
+                return Err(format!("invalid placeholder {segment:?}"));
             }
             if !names.insert(name) {
-                return Err(format!("the placeholder {segment:?} is there more than once"));
+                return Err(format!("the placeholder {segment:?} appears more than once"));
             }
             parts.push(Part::Placeholder(name.to_owned()));
         } else {

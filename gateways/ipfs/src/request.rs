@@ -181,7 +181,7 @@ fn decode(text: &str) -> Result<String, Refusal> {
     let decoded = percent_decode_str(text).decode_utf8();
     let decoded = decoded.map_err(|_| Refusal::Bad("the path is not UTF-8".into()))?;
     if decoded.contains('\0') {
-        return Err(Refusal::Bad("the path has a NUL in it".into()));
+        return Err(Refusal::Bad("the path contains a NUL character".into()));
     }
     Ok(decoded.into_owned())
 }

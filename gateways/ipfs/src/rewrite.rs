@@ -54,7 +54,7 @@ impl Ipfs {
             return Err(broken("it is not a file"));
         };
         if size > SIZE_MAX {
-            return Err(broken("it has more than 64 KiB"));
+            return Err(broken("it exceeds 64 KiB"));
         }
         let body = self.blocks().file(file.cid, size, 0..size).await?;
         let bytes = body.whole().await?;
@@ -85,7 +85,7 @@ impl Ipfs {
             }
             Walked::NoEntry(_) | Walked::Absent if status == StatusCode::OK => return Err(Refusal::Absent),
             Walked::NoEntry(_) | Walked::Absent => {
-                let why = format!("{} has no page for this at {path}", redirects::NAME);
+                let why = format!("the target of a {} rule does not exist: {path}", redirects::NAME);
                 return Err(Refusal::Status(status, why));
             }
         };

@@ -23,7 +23,7 @@ impl Ipfs {
     }
 
     fn providers(&self, parts: &Parts, cid: &str) -> Result<Answer, Refusal> {
-        let cid = Cid::try_from(cid).map_err(|_| Refusal::Bad("this is not a CID".into()))?;
+        let cid = Cid::try_from(cid).map_err(|_| Refusal::Bad("invalid CID".into()))?;
         let known = self.blocks().is_public(&cid)?;
         let place = parts
             .headers
@@ -46,7 +46,7 @@ impl Ipfs {
     }
 
     fn routed_record(&self, name: &str) -> Result<Answer, Refusal> {
-        ipns::parse_name(name).ok_or_else(|| Refusal::Bad("this is not an IPNS name".into()))?;
+        ipns::parse_name(name).ok_or_else(|| Refusal::Bad("invalid IPNS name".into()))?;
         let (publication, root) = self.named(name)?;
         let record = self.signed(&publication, &root)?;
         let mut answer = answer::of(StatusCode::OK, record);

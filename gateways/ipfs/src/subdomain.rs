@@ -67,7 +67,7 @@ pub fn redirect(parts: &Parts, request: &Request) -> Option<Result<Answer, Refus
         Namespace::Ipfs => match cid_label(&Cid::try_from(request.root.as_str()).ok()?) {
             Some(label) => label,
             None => {
-                let why = format!("this CID is longer than the {LABEL} characters of a host's label");
+                let why = format!("this CID exceeds the DNS label limit of {LABEL} characters");
                 return Some(Err(Refusal::Bad(why)));
             }
         },

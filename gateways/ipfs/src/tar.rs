@@ -11,9 +11,7 @@ impl Ipfs {
     /// The archive of what is at the end of a path.
     pub(crate) async fn tar(&self, request: &Request, found: &Found) -> Result<Answer, Refusal> {
         if matches!(found.node, Node::Data | Node::Other) {
-            return Err(Refusal::Bad(
-                "only files and directories go into an archive".into(),
-            ));
+            return Err(Refusal::Bad("only files and directories can be archived".into()));
         }
         // The name of what is archived is in it, so that two paths to one CID are two archives; that it is made
         // of the tree alone is no promise to caches.

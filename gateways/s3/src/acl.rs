@@ -68,7 +68,7 @@ pub fn in_headers(facts: &Facts<'_>, users: &Users) -> S3Result<Wanted> {
         )),
         Some(name) => Canned::parse(&name)
             .map(Wanted::Canned)
-            .ok_or_else(|| s3_error!(InvalidArgument, "The canned ACL {name:?} is not known.")),
+            .ok_or_else(|| s3_error!(InvalidArgument, "Unknown canned ACL {name:?}.")),
         None if given => bounded(grants).map(Wanted::Grants),
         None => Ok(Wanted::Unsaid),
     }

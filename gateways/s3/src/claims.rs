@@ -143,7 +143,7 @@ fn trailing(headers: &HeaderMap) -> S3Result<Option<Algorithm>> {
     if named(headers)?.is_some_and(|named| named != algorithm) {
         return Err(s3_error!(
             BadDigest,
-            "The algorithm of the trailing checksum is not the one that x-amz-sdk-checksum-algorithm names."
+            "The trailing checksum does not match x-amz-sdk-checksum-algorithm."
         ));
     }
     Ok(Some(algorithm))
@@ -175,7 +175,7 @@ pub fn in_headers(headers: &HeaderMap) -> S3Result<ChecksumSpec> {
     if named.is_some_and(|named| named != algorithm) {
         return Err(s3_error!(
             BadDigest,
-            "The algorithm of the checksum is not the one that x-amz-sdk-checksum-algorithm names."
+            "The checksum header does not match x-amz-sdk-checksum-algorithm."
         ));
     }
     let value = headers[algorithm.header()]

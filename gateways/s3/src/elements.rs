@@ -104,7 +104,7 @@ pub fn check(document: &[u8]) -> S3Result<()> {
     if !is_policy && document.windows(CDATA.len()).any(|some| some == CDATA) {
         return Err(s3_error!(
             NotImplemented,
-            "CDATA sections are not read. Write their text with entities: &amp; for an ampersand."
+            "CDATA sections are not supported. Use entities instead, such as &amp; for an ampersand."
         ));
     }
     let mut fault = None;
@@ -117,7 +117,7 @@ fn stranger(name: &[u8]) -> S3Error {
     if NOT_HERE.contains(&&*name) {
         return s3_error!(NotImplemented, "{name} is not implemented.");
     }
-    s3_error!(MalformedXML, "The element {name:?} is not known there.")
+    s3_error!(MalformedXML, "Unexpected element {name:?}.")
 }
 
 /// Looks at all that stands in an element; the first that is refused becomes the fault.
@@ -132,7 +132,7 @@ fn look(
         return document.text(|text| match text.trim().parse::<i64>() {
             Ok(_) => Ok(()),
             Err(_) => {
-                *fault = Some(s3_error!(MalformedXML, "{name} is no whole number."));
+                *fault = Some(s3_error!(MalformedXML, "{name} must be an integer."));
                 Err(DeError::InvalidContent)
             }
         });

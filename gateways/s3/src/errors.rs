@@ -157,7 +157,7 @@ fn plain(error: ObjectError, text: String) -> S3Error {
             said(C::ServiceUnavailable, text)
         }
         _ => {
-            tracing::error!(error = %text, "a request failed inside");
+            tracing::error!(error = %text, "request failed with an internal error");
             said(
                 C::InternalError,
                 format!("We encountered an internal error: {text}"),
@@ -291,7 +291,7 @@ pub fn message(code: &str) -> &'static str {
             "The request signature that the server calculated does not match the signature that you provided. Check your AWS secret access key and signing method."
         }
         "SlowDown" => "Please reduce your request rate.",
-        _ => "The request could not be done.",
+        _ => "The request could not be completed.",
     }
 }
 

@@ -178,9 +178,7 @@ fn in_query(headers: &HeaderMap, query: &Query, region: &str) -> S3Result<()> {
         |text: &'static str| S3Error::with_message(S3ErrorCode::AuthorizationQueryParametersError, text);
     let times = |name: &str| query.iter().filter(|(found, _)| found == name).count();
     if PRESIGNED.iter().any(|name| times(name) > 1) {
-        return Err(bad(
-            "A parameter of the signature stands in the query more than once.",
-        ));
+        return Err(bad("A signature parameter appears in the query more than once."));
     }
     if PRESIGNED.iter().any(|name| times(name) == 0) {
         return Err(bad(
@@ -207,7 +205,7 @@ fn in_query(headers: &HeaderMap, query: &Query, region: &str) -> S3Result<()> {
         return Err(bad("X-Amz-Date must have the form YYYYMMDD'T'HHMMSS'Z'."));
     }
     if !date.starts_with(day) {
-        return Err(bad("The date in X-Amz-Credential is not that of X-Amz-Date."));
+        return Err(bad("The date in X-Amz-Credential does not match X-Amz-Date."));
     }
     match value("X-Amz-Expires").and_then(|text| text.parse::<i64>().ok()) {
         None => return Err(bad("X-Amz-Expires should be a number")),

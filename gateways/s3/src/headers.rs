@@ -98,7 +98,7 @@ fn content(headers: &HeaderMap, name: &str) -> S3Result<Option<String>> {
     if values.next().is_some() {
         return Err(s3_error!(
             InvalidArgument,
-            "The header {name} stands there more than once."
+            "The header {name} appears more than once."
         ));
     }
     let value = text(value)?.trim();

@@ -65,7 +65,7 @@ pub fn retention(mode: LockMode, until: Timestamp, now: Timestamp) -> S3Result<R
 /// The lock that a new object's headers ask for; `None` where they say nothing of one.
 pub fn asked(headers: &HeaderMap, now: Timestamp) -> S3Result<Option<Lock>> {
     if headers.keys().any(|name| name.as_str().starts_with(EVENT_HOLD)) {
-        return Err(s3_error!(NotImplemented, "There are no event holds here."));
+        return Err(s3_error!(NotImplemented, "Event holds are not supported."));
     }
     let text = |name: &HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     let (found, until, held) = (text(&MODE), text(&UNTIL), text(&HOLD));

@@ -45,7 +45,7 @@ impl Keys {
         }
         Err(s3_error!(
             AccessDenied,
-            "Requesters pay for this bucket: a request has to be signed and to say x-amz-request-payer: requester."
+            "This is a Requester Pays bucket: requests must be signed and include x-amz-request-payer: requester."
         ))
     }
 }

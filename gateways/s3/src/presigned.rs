@@ -74,7 +74,7 @@ pub fn unfold(head: &mut Parts) -> S3Result<()> {
         let (Ok(name), Ok(value)) = (name, value) else {
             return Err(s3_error!(
                 InvalidArgument,
-                "A header in the presigned URL's query cannot be one."
+                "The presigned URL's query contains an invalid header."
             ));
         };
         head.headers.insert(name, value);

@@ -49,7 +49,7 @@ pub fn settle(headers: &mut HeaderMap, now: Timestamp) -> S3Result<()> {
     if scope_day(headers).is_some_and(|day| !is_of(day)) {
         return Err(s3_error!(
             AuthorizationHeaderMalformed,
-            "The authorization header is malformed; the date in its Credential is not that of the request."
+            "The authorization header is malformed; the Credential date does not match the request date."
         ));
     }
     Ok(())

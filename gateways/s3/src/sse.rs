@@ -126,7 +126,7 @@ pub fn check_method(method: &str) -> S3Result<()> {
         AES256 => Ok(()),
         "aws:kms" | "aws:kms:dsse" => Err(s3_error!(
             NotImplemented,
-            "There is no key management service here: encrypt with AES256 or with keys of your own."
+            "KMS is not supported: use AES256 or customer-provided keys."
         )),
         _ => Err(invalid("The encryption method specified is not supported")),
     }

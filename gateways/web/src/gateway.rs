@@ -97,7 +97,7 @@ impl Gateway for WebGateway {
     }
 
     fn describe(&self) -> &'static str {
-        "the web console: pages, sign-in, and the HTTP API for the browser that signed in"
+        "Web console: pages, sign-in, and the HTTP API for browser sessions"
     }
 
     async fn serve(self: Arc<Self>, listener: Listener) {

@@ -91,7 +91,7 @@ fn not_signed_in() -> Response<Answer> {
     problem(
         StatusCode::UNAUTHORIZED,
         codes::UNSIGNED,
-        "this browser is not signed in, or no longer",
+        "you are not signed in, or your session has expired",
         "run `stead console` for a new link",
     )
 }
@@ -109,8 +109,7 @@ impl Web {
             _ => answer(
                 StatusCode::MISDIRECTED_REQUEST,
                 "text/plain; charset=utf-8",
-                "This host name is not the console's. Open it by its address, or name the host in stead.toml: \
-                 [web] hosts = [\"…\"].\n",
+                "This host name is not allowed. Open the console by IP address, or add the name to stead.toml: [web] hosts = [\"…\"].\n",
             ),
         };
         headers::always(response.headers_mut());
@@ -137,7 +136,7 @@ impl Web {
             return problem(
                 StatusCode::METHOD_NOT_ALLOWED,
                 codes::INVALID,
-                "a page is only read",
+                "method not allowed for a page",
                 "use GET",
             );
         }
@@ -166,7 +165,7 @@ impl Web {
             return answer(
                 StatusCode::NOT_FOUND,
                 "text/plain; charset=utf-8",
-                "There is no such page. The console begins at /.\n",
+                "Page not found. The console is at /.\n",
             );
         };
         let mut response = answer(StatusCode::OK, kind, text);
@@ -198,7 +197,7 @@ impl Web {
             _ => problem(
                 StatusCode::METHOD_NOT_ALLOWED,
                 codes::INVALID,
-                "a session is begun, asked for or ended",
+                "method not allowed for a session",
                 "use POST, GET or DELETE",
             ),
         }
@@ -220,11 +219,11 @@ impl Web {
             .ok()
             .and_then(|request| self.0.doors.enter(&request.token, owner_key));
         let Some(entered) = entered else {
-            tracing::info!("a sign-in with a link that is used, expired or wrong");
+            tracing::info!("rejected a used, expired or invalid sign-in link");
             return problem(
                 StatusCode::FORBIDDEN,
                 codes::EXPIRED,
-                "this link was used already, or has expired",
+                "this link has already been used or has expired",
                 "run `stead console` for a new one",
             );
         };
@@ -342,7 +341,7 @@ fn foreign() -> Response<Answer> {
     problem(
         StatusCode::FORBIDDEN,
         codes::ACCESS_DENIED,
-        "this request does not come from a page of this console",
+        "the request did not originate from this console",
         "reload the page and try again",
     )
 }

@@ -25,41 +25,46 @@ const UNBLOCK: &str =
 /// The module's API routes.
 pub fn routes() -> Vec<Endpoint> {
     let routes = [
-        get("/api/v1/ipfs", "ipfs", "What is public to IPFS", list).json::<wire::Ipfs>(),
+        get("/api/v1/ipfs", "ipfs", "Lists publications and pins", list).json::<wire::Ipfs>(),
         post(
             "/api/v1/ipfs/publish",
             "ipfs",
-            "Makes a bucket or prefix public to IPFS",
+            "Publishes a bucket or prefix to IPFS",
             publish,
         )
         .takes::<wire::IpfsPlace>()
         .json::<wire::IpfsPublication>(),
-        post("/api/v1/ipfs/unpublish", "ipfs", "Takes that back", unpublish)
-            .takes::<wire::IpfsPlace>()
-            .json::<wire::IpfsUnpublished>(),
-        post("/api/v1/ipfs/import", "ipfs", "Takes a CAR in", import)
+        post(
+            "/api/v1/ipfs/unpublish",
+            "ipfs",
+            "Stops publishing a bucket or prefix",
+            unpublish,
+        )
+        .takes::<wire::IpfsPlace>()
+        .json::<wire::IpfsUnpublished>(),
+        post("/api/v1/ipfs/import", "ipfs", "Imports a CAR file", import)
             .query::<Import>()
             .takes_bytes()
             .json::<wire::IpfsImported>(),
         post(
             "/api/v1/ipfs/pin",
             "ipfs",
-            "Fetches a DAG from gateways and keeps it",
+            "Fetches a DAG from gateways and pins it",
             pin,
         )
         .takes::<wire::IpfsFetch>()
         .steps::<wire::IpfsImported>(),
-        post(
-            "/api/v1/ipfs/unpin",
+        post("/api/v1/ipfs/unpin", "ipfs", "Unpins a DAG", unpin)
+            .takes::<wire::IpfsUnpin>()
+            .json::<wire::IpfsUnpublished>(),
+        get(
+            "/api/v1/ipfs/export",
             "ipfs",
-            "Lets go of a DAG that was kept",
-            unpin,
+            "Exports a DAG as a CAR file",
+            export,
         )
-        .takes::<wire::IpfsUnpin>()
-        .json::<wire::IpfsUnpublished>(),
-        get("/api/v1/ipfs/export", "ipfs", "A DAG as a CAR", export)
-            .query::<Export>()
-            .bytes("application/vnd.ipld.car"),
+        .query::<Export>()
+        .bytes("application/vnd.ipld.car"),
     ];
     routes
         .map(|route| route.access(Access::Authenticated).label("Ipfs"))
@@ -192,10 +197,10 @@ fn fills(may: &Authorizer, bucket: &str, key: &str) -> Result<(), ApiError> {
 #[derive(Deserialize, JsonSchema)]
 struct Import {
     bucket: String,
-    /// A file's key, or what a directory's keys begin with.
+    /// The object key for a file, or the key prefix for a directory.
     #[serde(default)]
     key: String,
-    /// Keep what is there of a DAG that is not whole; no objects are made of it.
+    /// Pin the available blocks of an incomplete DAG without creating objects.
     #[serde(default)]
     partial: bool,
 }
@@ -278,11 +283,11 @@ async fn unpin(
 
 #[derive(Deserialize, JsonSchema)]
 struct Export {
-    /// A CID; what is not public takes a key for all buckets.
+    /// A CID. Unpublished content requires a key with access to all buckets.
     cid: Option<String>,
-    /// Instead: an object's bucket, or one that is published.
+    /// Instead of `cid`: an object's bucket, or a published bucket.
     bucket: Option<String>,
-    /// Its key, or the prefix that is published.
+    /// The object key or published prefix.
     #[serde(default)]
     key: String,
 }
@@ -302,7 +307,7 @@ async fn export(
         }
         (Some(text), None) => Body::from_stream(objects.export(cid(text)?, true).await?),
         (None, Some(bucket)) => export_path(&api, &caller, &may, bucket, &query.key).await?,
-        _ => return Err(ApiError::invalid("give cid=, or bucket= and key=")),
+        _ => return Err(ApiError::invalid("specify cid=, or bucket= and key=")),
     };
     let mut response = Response::new(body);
     let media = HeaderValue::from_static("application/vnd.ipld.car; version=1; order=dfs; dups=n");

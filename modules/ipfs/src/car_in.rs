@@ -63,7 +63,7 @@ impl<'a> CarReader<'a> {
 
     /// Behind the header of version 2, to where the blocks begin.
     async fn skip_to_data(&mut self) -> Result<(), ObjectError> {
-        let short = || wrong("its header of version 2 is cut off");
+        let short = || wrong("truncated CARv2 header");
         if !self.fill(V2.len() + V2_HEADER).await? {
             return Err(short());
         }
@@ -74,7 +74,7 @@ impl<'a> CarReader<'a> {
         let (offset, size) = (number(16).ok_or_else(short)?, number(24).ok_or_else(short)?);
         let begin = (V2.len() + V2_HEADER) as u64;
         if offset < begin || offset > begin + HEADER_MAX || size == 0 {
-            return Err(wrong("its header of version 2 does not say where its blocks are"));
+            return Err(wrong("invalid data offset in the CARv2 header"));
         }
         // At most a mebibyte behind the header, which was checked.
         if !self.fill(offset as usize).await? {
@@ -101,13 +101,13 @@ impl<'a> CarReader<'a> {
         if self.left == Some(0) || !self.fill(1).await? {
             return match self.left {
                 None | Some(0) => Ok(None),
-                Some(_) => Err(wrong("it ends before its blocks do")),
+                Some(_) => Err(wrong("truncated data payload")),
             };
         }
         let mut length = 0u64;
         for at in 0..5 {
             if !self.fill(at + 1).await? {
-                return Err(wrong("it ends within a length"));
+                return Err(wrong("truncated section length"));
             }
             let byte = self.buffer[at];
             length |= u64::from(byte & 0x7f) << (7 * at);
@@ -116,7 +116,7 @@ impl<'a> CarReader<'a> {
                 return Ok(Some(length));
             }
         }
-        Err(wrong("a section's length is not one"))
+        Err(wrong("invalid section length"))
     }
 
     /// Takes bytes off the buffer, which has them.
@@ -124,7 +124,7 @@ impl<'a> CarReader<'a> {
         if let Some(left) = &mut self.left {
             *left = left
                 .checked_sub(bytes)
-                .ok_or_else(|| wrong("a section reaches behind the blocks' end"))?;
+                .ok_or_else(|| wrong("a section extends past the data payload"))?;
         }
         // A section has at most a few mebibytes, which was checked.
         Ok(self.buffer.split_to(bytes as usize).freeze())
@@ -135,19 +135,17 @@ impl<'a> CarReader<'a> {
             return Ok(None);
         };
         if length == 0 {
-            return Err(wrong("a section has no bytes"));
+            return Err(wrong("empty section"));
         }
         if length > max {
-            return Err(wrong(format!(
-                "a section has {length} bytes; at most {max} are taken"
-            )));
+            return Err(wrong(format!("a section has {length} bytes (limit {max})")));
         }
         Ok(Some(length))
     }
 
     async fn read_exact(&mut self, length: u64) -> Result<Bytes, ObjectError> {
         if !self.fill(length as usize).await? {
-            return Err(wrong("it ends within a block"));
+            return Err(wrong("truncated block"));
         }
         self.take(length)
     }
@@ -191,18 +189,18 @@ pub fn check(cid: &Cid, bytes: &[u8]) -> Result<(), IpfsError> {
         why,
     };
     if !ipld::is_known(cid.codec()) {
-        return Err(unsupported("its codec is not understood"));
+        return Err(unsupported("unsupported codec"));
     }
     ipld::check(cid, bytes).map_err(|error| match error {
         stead_block::BlockError::Mismatch(_) => IpfsError::Mismatch(Box::new(*cid)),
         stead_block::BlockError::TooLarge(_) => unsupported("it is larger than 2 MiB"),
-        _ => unsupported("only sha2-256 and identity are understood"),
+        _ => unsupported("only sha2-256 and identity hashes are supported"),
     })
 }
 
 fn roots(header: &[u8]) -> Result<Vec<Cid>, ObjectError> {
     let Ok(Ipld::Map(map)) = serde_ipld_dagcbor::from_slice::<Ipld>(header) else {
-        return Err(wrong("its header is not one"));
+        return Err(wrong("invalid header"));
     };
     if map.get("version") != Some(&Ipld::Integer(1)) {
         return Err(wrong("its version is neither 1 nor 2"));

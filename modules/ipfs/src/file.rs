@@ -42,7 +42,7 @@ pub fn file_node(cid: &Cid, bytes: Bytes) -> Result<FileNode, IpfsError> {
     }
     let node = PbNode::decode(&bytes).ok_or_else(|| not("it is not a dag-pb node"))?;
     let unixfs = node.unixfs().ok_or_else(|| not("it has no UnixFS data"))?;
-    node_of(node, unixfs).ok_or_else(|| not("it is not a UnixFS file whose sizes add up"))
+    node_of(node, unixfs).ok_or_else(|| not("it is not a UnixFS file with consistent sizes"))
 }
 
 /// As [`file_node`], of a node that was read already.
@@ -115,7 +115,7 @@ impl FilePieces {
         };
         let node = file_node(&at.cid, bytes)?;
         if node.size() != at.size {
-            let why = "it is not of the size that its parent says";
+            let why = "its size differs from the size in its parent";
             return Err(IpfsError::Unsupported {
                 cid: Box::new(at.cid),
                 why,

@@ -63,7 +63,7 @@ pub async fn follow(context: WriteContext, index: Index) {
                 if burst > 0 { SHORTEST } else { SUSTAINED }
             }
             Err(error) => {
-                tracing::warn!(%error, "what is public to IPFS is not up to date; trying again");
+                tracing::warn!(%error, "cannot update IPFS publications; retrying");
                 PAUSE
             }
         };
@@ -209,7 +209,7 @@ fn write(
         now,
     };
     if let Err(error) = index.write(store, &update, durably) {
-        tracing::warn!(%error, "the index of what is public is made anew");
+        tracing::warn!(%error, "rebuilding the index of published blocks");
         index.clear()?;
         return Err(error.into());
     }
@@ -310,7 +310,7 @@ fn make(
             }
             Err(error) => {
                 let (bucket, prefix) = (&publication.bucket, &publication.prefix);
-                tracing::warn!(%error, bucket, prefix, "a public directory is made anew from its keys");
+                tracing::warn!(%error, bucket, prefix, "rebuilding a published directory");
             }
         }
     }

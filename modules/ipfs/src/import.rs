@@ -141,7 +141,7 @@ impl IpfsService {
         let body: Incoming<'_> = pin!(body);
         let mut car = CarReader::open(body).await?;
         if car.roots.is_empty() {
-            return Err(IpfsError::Car("its header names no root".into()).into());
+            return Err(IpfsError::Car("its header has no root".into()).into());
         }
         let store = self.context().store.clone();
         let mut taken = Taken::new(&store);
@@ -179,7 +179,7 @@ impl IpfsService {
             // What is missing would tell what others have stored.
             return Err(ObjectError::Denied {
                 who: who.principal.0.clone(),
-                what: "import a part of a DAG into".into(),
+                what: "import a partial DAG into".into(),
                 on: request.bucket.clone(),
             });
         }
@@ -327,7 +327,7 @@ fn whole(
     let mut ahead = vec![*root];
     while let Some(cid) = ahead.pop() {
         if !ipld::is_known(cid.codec()) {
-            let why = "its codec is not understood";
+            let why = "unsupported codec";
             return Err(IpfsError::Unsupported {
                 cid: Box::new(cid),
                 why,
@@ -356,7 +356,7 @@ fn whole(
 fn malformed(cid: &Cid) -> IpfsError {
     IpfsError::Unsupported {
         cid: Box::new(*cid),
-        why: "it is not in the codec that its CID names",
+        why: "the data does not match the codec of its CID",
     }
 }
 
@@ -377,7 +377,9 @@ fn plan(store: &BlockStore, root: &Cid, key: &str, planned: &mut Vec<Planned>) -
     while let Some((cid, key, depth)) = ahead.pop() {
         opened += 1;
         if opened > OPENED_MAX || planned.len() > OBJECTS_MAX {
-            return Err(IpfsError::Limit(format!("a DAG becomes more than {OBJECTS_MAX} objects")).into());
+            return Err(
+                IpfsError::Limit(format!("the DAG would create more than {OBJECTS_MAX} objects")).into(),
+            );
         }
         if depth > NESTED_MAX {
             return Err(IpfsError::Limit(format!("directories are nested deeper than {NESTED_MAX}")).into());
@@ -431,7 +433,7 @@ fn below(key: &str, name: &str, cid: &Cid) -> Result<String, IpfsError> {
     if name.is_empty() || name == "." || name == ".." || name.contains(['/', '\0']) {
         return Err(IpfsError::Unsupported {
             cid: Box::new(*cid),
-            why: "a name in it cannot be a part of a key",
+            why: "it contains a name that is invalid in an object key",
         });
     }
     let key = key.trim_end_matches('/');

@@ -107,7 +107,7 @@ pub fn sign(key: &SigningKey, value: &str, sequence: u64, now: Timestamp) -> Res
         ("ValidityType".to_owned(), Ipld::Integer(0)),
         ("Value".to_owned(), Ipld::Bytes(value.as_bytes().to_vec())),
     ]));
-    let data = serde_ipld_dagcbor::to_vec(&data).map_err(|_| IpfsError::Record("it does not encode"))?;
+    let data = serde_ipld_dagcbor::to_vec(&data).map_err(|_| IpfsError::Record("it cannot be encoded"))?;
     let old = v1_signed_data(value.as_bytes(), until.as_bytes());
     let new = [V2_PREFIX, &data].concat();
     let mut record = Vec::with_capacity(512);
@@ -132,18 +132,18 @@ pub fn verify(name: &Cid, record: &[u8]) -> Result<Record, IpfsError> {
     let bytes = |number| fields.iter().find_map(|field| field.bytes(number));
     let number = |wanted| fields.iter().find_map(|field| field.number(wanted));
     let (Some(signature), Some(data)) = (bytes(8), bytes(9)) else {
-        return Err(IpfsError::Record("it has no signature of version 2"));
+        return Err(IpfsError::Record("it has no V2 signature"));
     };
     let key = match bytes(7) {
         Some(key) if name.hash().code() == IDENTITY && key != name.hash().digest() => {
-            return Err(IpfsError::Record("its key is not the name's"));
+            return Err(IpfsError::Record("its public key does not match the name"));
         }
-        _ => key_of(name).ok_or(IpfsError::Record("only names of Ed25519 keys are understood"))?,
+        _ => key_of(name).ok_or(IpfsError::Record("only Ed25519 names are supported"))?,
     };
     let signature =
         Signature::from_slice(signature).map_err(|_| IpfsError::Record("its signature is malformed"))?;
     key.verify(&[V2_PREFIX, data].concat(), &signature)
-        .map_err(|_| IpfsError::Record("its signature does not hold"))?;
+        .map_err(|_| IpfsError::Record("signature verification failed"))?;
     let said = read_data(data)?;
     let same = bytes(1).is_none_or(|value| value == said.value.as_bytes())
         && number(5).is_none_or(|sequence| sequence == said.sequence)
@@ -153,7 +153,7 @@ pub fn verify(name: &Cid, record: &[u8]) -> Result<Record, IpfsError> {
             std::str::from_utf8(until).ok().and_then(|text| text.parse().ok()) == Some(said.until)
         });
     if !same {
-        return Err(IpfsError::Record("its fields of version 1 say something else"));
+        return Err(IpfsError::Record("its V1 fields do not match the signed data"));
     }
     Ok(said)
 }

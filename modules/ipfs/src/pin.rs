@@ -111,7 +111,7 @@ impl IpfsService {
 fn links(cid: &Cid, bytes: &Bytes) -> Result<Vec<Cid>, ObjectError> {
     let malformed = || IpfsError::Unsupported {
         cid: Box::new(*cid),
-        why: "it is not in the codec that its CID names",
+        why: "the data does not match the codec of its CID",
     };
     Ok(ipld::links(cid, bytes).map_err(|_| malformed())?)
 }
@@ -122,14 +122,16 @@ fn sources(from: &[String], peers: Option<&Arc<dyn Peers>>) -> Result<Vec<Source
     let from = if from.is_empty() { &usual } else { from };
     if from.is_empty() || from.len() > SOURCES_MAX {
         let why = format!(
-            "name 1 to {SOURCES_MAX} to fetch from: --from http://HOST:PORT, or a peer's multiaddress that ends with /p2p/ID"
+            "specify 1 to {SOURCES_MAX} sources: --from http://HOST:PORT, or a peer multiaddress that ends \
+             with /p2p/ID"
         );
         return Err(ObjectError::Invalid(why));
     }
     let each = from.iter().map(|url| {
         if url.starts_with('/') {
             let peers = peers.ok_or_else(|| {
-                let why = format!("{url} is a peer's address, and Bitswap is off: set ipfs.bitswap = true");
+                let why =
+                    format!("{url} is a peer address, but Bitswap is disabled: set ipfs.bitswap = true");
                 ObjectError::Invalid(why)
             })?;
             return Ok(Source {
@@ -143,7 +145,7 @@ fn sources(from: &[String], peers: Option<&Arc<dyn Peers>>) -> Result<Vec<Source
             .and_then(|uri| uri.authority().map(ToString::to_string))
             .filter(|authority| !authority.contains('@'));
         let authority = authority.ok_or_else(|| {
-            ObjectError::Invalid(format!("{url:?} is not a gateway's address: http://HOST:PORT"))
+            ObjectError::Invalid(format!("invalid gateway URL {url:?}: expected http://HOST:PORT"))
         })?;
         Ok(Source {
             place: Place::Gateway(authority),
@@ -170,18 +172,18 @@ async fn block(
         let store = store.clone();
         return Ok((cid, blocking(move || store.read(&cid)).await?, false));
     }
-    let mut why = String::from("none is left to ask");
+    let mut why = String::from("no sources remain");
     for source in sources {
         if let Some(lie) = &*source.lied.lock() {
             why.clone_from(lie);
             continue;
         }
         let fetched = tokio::time::timeout(PATIENCE, source.place.fetch(&cid, tasks)).await;
-        match fetched.unwrap_or_else(|_| Err("it took longer than 30 s".into())) {
+        match fetched.unwrap_or_else(|_| Err("timed out after 30 s".into())) {
             Ok(bytes) if check(&cid, &bytes).is_ok() => return Ok((cid, bytes, true)),
             Ok(_) => {
                 why = format!(
-                    "{} gave other bytes for {cid}; it is not asked again",
+                    "{} returned data that does not match {cid}; skipping this source",
                     source.place.name()
                 );
                 *source.lied.lock() = Some(why.clone());
@@ -207,7 +209,7 @@ async fn fetch(authority: &str, cid: &Cid, tasks: &Tasks) -> Result<Bytes, Why> 
         .body(Bytes::new().into())?;
     let response = client.send(request).await?;
     if response.status() != StatusCode::OK {
-        return Err(format!("it answered {}", response.status()).into());
+        return Err(format!("the gateway returned {}", response.status()).into());
     }
     Ok(read_body(response, MAX_BLOCK_BYTES).await?)
 }

@@ -116,20 +116,20 @@ impl TarPieces {
                     self.shard(&path, node, depth);
                     Ok(())
                 }
-                _ => Err(unsupported(&cid, "it is no shard of a directory")),
+                _ => Err(unsupported(&cid, "it is not a directory shard")),
             },
         }
     }
 
     fn member(&mut self, directory: &str, name: &str, cid: &Cid) -> Result<(), ObjectError> {
-        let outside = || unsupported(cid, "its name leads out of the archive");
+        let outside = || unsupported(cid, "its path escapes the archive");
         let path = join(directory, name).ok_or_else(outside)?;
         if path.len() > PATH_MAX {
             return Err(limit("a path is longer than 4096 bytes"));
         }
         let above = path.match_indices('/').map(|(at, _)| &path[..at]);
         if !self.links.is_empty() && above.chain([path.as_str()]).any(|part| self.links.contains(part)) {
-            return Err(unsupported(cid, "its name leads through a symbolic link"));
+            return Err(unsupported(cid, "its path traverses a symbolic link"));
         }
         match self.read(cid)?.0 {
             Node::File(size) => {
@@ -156,7 +156,7 @@ impl TarPieces {
                 let target = std::str::from_utf8(&target)
                     .ok()
                     .filter(|text| !text.contains('\0'));
-                let target = target.ok_or_else(|| unsupported(cid, "it links to what is no path"))?;
+                let target = target.ok_or_else(|| unsupported(cid, "its link target is not a valid path"))?;
                 if target.len() > PATH_MAX || self.links.len() >= LINKS_MAX {
                     return Err(limit("symbolic links"));
                 }
@@ -191,12 +191,15 @@ impl TarPieces {
             Some(piece) => {
                 let piece = piece?;
                 let size = piece.len() as u64;
-                let too_long = || unsupported(&open.cid, "the file is not of the size that it says");
+                let too_long = || unsupported(&open.cid, "the file does not match its declared size");
                 open.left = open.left.checked_sub(size).ok_or_else(too_long)?;
                 self.open = Some(open);
                 Ok(Some(piece))
             }
-            None if open.left > 0 => Err(unsupported(&open.cid, "the file is not of the size that it says")),
+            None if open.left > 0 => Err(unsupported(
+                &open.cid,
+                "the file does not match its declared size",
+            )),
             None if open.padding > 0 => Ok(Some(Bytes::from_static(&[0; BLOCK]).slice(..open.padding))),
             None => Ok(None),
         }

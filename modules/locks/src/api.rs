@@ -19,12 +19,12 @@ use stead_view::LockRecord;
 /// The lease of one that names none, in seconds.
 const TTL_S: u64 = 15;
 
-/// Which acquisition ends.
+/// Identifies the acquisition to release.
 #[derive(Deserialize, JsonSchema)]
 struct End {
-    /// The token that the lock was acquired with.
+    /// The lock's fencing token.
     fencing_token: Option<Position>,
-    /// Whether to take it away from whoever holds it; for the administrator.
+    /// Release the lock regardless of its holder. Administrators only.
     #[serde(default)]
     force: bool,
 }
@@ -32,26 +32,21 @@ struct End {
 /// The module's API routes.
 pub fn routes() -> Vec<Endpoint> {
     let routes = [
-        get("/api/v1/locks", "locks", "Locks that are held", list)
+        get("/api/v1/locks", "locks", "Lists held locks", list)
             .query::<Paging>()
             .json::<wire::Page<wire::Lock>>(),
-        get("/api/v1/locks/{*name}", "locks", "Who holds a lock", show).json::<wire::Lock>(),
+        get("/api/v1/locks/{*name}", "locks", "A lock and its holder", show).json::<wire::Lock>(),
         post(
             "/api/v1/locks/{*name}",
             "locks",
-            "Acquires a lock, waiting for it where asked to",
+            "Acquires a lock, optionally waiting for it",
             acquire,
         )
         .takes::<wire::AcquireLock>()
         .created::<wire::Lock>(),
-        put(
-            "/api/v1/locks/{*name}",
-            "locks",
-            "Begins a lock's lease anew",
-            renew,
-        )
-        .takes::<wire::RenewLock>()
-        .json::<wire::Lock>(),
+        put("/api/v1/locks/{*name}", "locks", "Renews a lock's lease", renew)
+            .takes::<wire::RenewLock>()
+            .json::<wire::Lock>(),
         delete("/api/v1/locks/{*name}", "locks", "Releases a lock", release)
             .query::<End>()
             .status(204),
@@ -153,8 +148,8 @@ async fn release(
         Some(token) => locks.release(&name, token, &caller).await?,
         None if end.force => drop(locks.break_lock(&name, &caller).await?),
         None => {
-            let next = "add ?fencing_token=TOKEN, as the lock was acquired with; an administrator may say ?force=true";
-            return Err(ApiError::invalid("a lock is released by its token").next(next));
+            let next = "add ?fencing_token=TOKEN; an administrator can use ?force=true";
+            return Err(ApiError::invalid("releasing a lock requires its token").next(next));
         }
     }
     Ok(StatusCode::NO_CONTENT)

@@ -45,7 +45,7 @@ impl LeaseKeeper {
         loop {
             tokio::time::sleep(TICK).await;
             if let Err(error) = self.tick().await {
-                tracing::warn!(%error, "leases of locks are counted on");
+                tracing::warn!(%error, "resumed lock lease timers");
             }
         }
     }
@@ -66,9 +66,9 @@ impl LeaseKeeper {
         let due = self.deadlines.lock().due(term, now, locks.into_iter().map(held));
         for (name, token) in due {
             match self.end(term, &name, token).await {
-                Ok(()) => tracing::info!(lock = name, token, "a lock's lease has run out"),
+                Ok(()) => tracing::info!(lock = name, token, "lock lease expired"),
                 Err(error) => {
-                    tracing::debug!(lock = name, %error, "a lock whose lease has run out stays for now");
+                    tracing::debug!(lock = name, %error, "cannot release an expired lock; will retry");
                     self.deadlines.lock().resume(term, &name, token);
                 }
             }
@@ -110,7 +110,7 @@ impl LeaseKeeper {
 impl Leases for LeaseKeeper {
     async fn renew(&self, renewal: &Renewal) -> Result<bool, LogError> {
         let log = self.context.log();
-        let not_leading = || LogError::Unavailable("this node does not lead".into());
+        let not_leading = || LogError::Unavailable("this node is not the leader".into());
         let term = log.term().ok_or_else(not_leading)?;
         // From here on until the end this node leads, or the answer counts for nothing: whoever leads later begins
         // the lease anew after it.

@@ -62,7 +62,7 @@ fn check_words(what: &str, words: &str) -> Result<(), ObjectError> {
         return Ok(());
     }
     Err(ObjectError::Invalid(format!(
-        "{what} has at most {WORDS_MAX} bytes and no control characters"
+        "{what} must be at most {WORDS_MAX} bytes, without control characters"
     )))
 }
 
@@ -135,8 +135,9 @@ impl LockService {
         check_words("the request", &request.request)?;
         if request.request.is_empty() || !TTL_SECONDS.contains(&request.ttl_s) {
             let (least, most) = (TTL_SECONDS.start(), TTL_SECONDS.end());
-            let why =
-                format!("a request draws something of its own, and a lease lasts {least} to {most} seconds");
+            let why = format!(
+                "the request id must not be empty, and the lease must last {least} to {most} seconds"
+            );
             return Err(ObjectError::Invalid(why));
         }
         let until = self.context().clock.instant() + request.wait.min(WAIT_MAX);

@@ -127,5 +127,5 @@ fn json<T: DeserializeOwned>(names: &Names, bucket: &str, name: &str) -> Result<
     };
     let read = serde_json::from_str(&text);
     read.map(Some)
-        .map_err(|error| ObjectError::State(format!("the document {name} of bucket {bucket}: {error}")))
+        .map_err(|error| ObjectError::State(format!("configuration {name} of bucket {bucket}: {error}")))
 }

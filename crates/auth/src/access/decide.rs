@@ -133,7 +133,7 @@ impl Access {
         }
         Err(ObjectError::Denied {
             who: who.principal.0.clone(),
-            what: "look into the past of".into(),
+            what: "read the history of".into(),
             on: bucket.to_owned(),
         })
     }
@@ -175,7 +175,7 @@ impl Access {
                 policy.judge(who, ask.action, resource, values)
             }),
             Some(Err(error)) => {
-                tracing::error!(bucket = ask.bucket, %error, "a policy cannot be read any more; it forbids everything");
+                tracing::error!(bucket = ask.bucket, %error, "cannot parse a stored policy; denying all requests");
                 Verdict::Deny
             }
         }

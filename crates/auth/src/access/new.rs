@@ -157,7 +157,7 @@ fn refuse_public(
     if bucket.blocks().block_public_acls && grants::is_public(wanted) {
         return Err(ObjectError::Denied {
             who: who.principal.0.clone(),
-            what: "grant everybody access in".into(),
+            what: "grant public access in".into(),
             on: name.to_owned(),
         });
     }

@@ -8,23 +8,23 @@ use stead_event::Cid;
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs)] // the message says what each is
 pub enum IpfsError {
-    #[error("{bucket}/{prefix} is not public to IPFS")]
+    #[error("{bucket}/{prefix} is not published to IPFS")]
     NotPublished { bucket: String, prefix: String },
     #[error("{0:?} is not a CID")]
     NotACid(String),
     #[error("{cid}: {why}")]
     Unsupported { cid: Box<Cid>, why: &'static str },
-    #[error("this is not a whole CAR file: {0}")]
+    #[error("invalid or truncated CAR file: {0}")]
     Car(String),
-    #[error("the bytes that came for {0} are not its bytes")]
+    #[error("the data received for {0} does not match its CID")]
     Mismatch(Box<Cid>),
     #[error("block {0} is missing")]
     Missing(Box<Cid>),
-    #[error("this is more than is taken: {0}")]
+    #[error("limit exceeded: {0}")]
     Limit(String),
-    #[error("no source gave {cid}: {why}")]
+    #[error("cannot fetch {cid} from any source: {why}")]
     Source { cid: Box<Cid>, why: String },
-    #[error("the name's record is not valid: {0}")]
+    #[error("invalid IPNS record: {0}")]
     Record(&'static str),
 }
 

@@ -10,7 +10,7 @@ impl From<LogError> for ObjectError {
             LogError::Full => Self::Full,
             LogError::Busy => Self::Busy,
             LogError::Unavailable(why) => Self::Unavailable(why),
-            LogError::Invalid(why) => Self::Internal(format!("the append is not valid: {why}")),
+            LogError::Invalid(why) => Self::Internal(format!("invalid append: {why}")),
         }
     }
 }
@@ -22,33 +22,33 @@ impl From<Rejection> for ObjectError {
             Precondition::BucketAbsent(bucket) => Self::BucketExists(bucket),
             Precondition::BucketEmpty(bucket) => Self::BucketNotEmpty(bucket),
             Precondition::Object { bucket, key, expect } => Self::Precondition(match expect {
-                Expect::Absent => format!("{bucket}/{key} exists already"),
+                Expect::Absent => format!("{bucket}/{key} already exists"),
                 Expect::Present => format!("{bucket}/{key} does not exist"),
-                Expect::ETag(etag) => format!("{bucket}/{key} is not at ETag {etag}"),
-                Expect::Event(event) => format!("{bucket}/{key} is not what event {event} made of it"),
+                Expect::ETag(etag) => format!("{bucket}/{key} does not match ETag {etag}"),
+                Expect::Event(event) => format!("{bucket}/{key} has changed since event {event}"),
             }),
             Precondition::VersionExists { bucket, key, version } => {
                 Self::NoSuchVersion { bucket, key, version }
             }
             Precondition::UploadOpen { bucket, key, upload } => Self::NoSuchUpload { bucket, key, upload },
             Precondition::UploadParts { upload, .. } => {
-                Self::Precondition(format!("the parts of upload {upload} changed meanwhile"))
+                Self::Precondition(format!("the parts of upload {upload} were modified concurrently"))
             }
             Precondition::Unlocked { bucket, key, .. } => Self::Locked { bucket, key },
             Precondition::KeyAbsent(key) => Self::AccessKeyExists(key),
             Precondition::KeyActive(key) => Self::NoSuchAccessKey(key),
             Precondition::LockFree(name) => Self::LockTaken {
                 name,
-                owner: "somebody else".into(),
+                owner: "another client".into(),
             },
             Precondition::LockHeld { name, token } => Self::LockLost { name, token },
             Precondition::ConfigAt(revision) => Self::ConfigChanged(revision),
-            Precondition::Term(term) => Self::Unavailable(format!("term {term} is over")),
+            Precondition::Term(term) => Self::Unavailable(format!("term {term} has ended")),
             Precondition::LogAt(position) => {
                 Self::Precondition(format!("the log does not end at position {position}"))
             }
             Precondition::SegmentUnsealed { tenant, first } => {
-                Self::Precondition(format!("the segment {first} of {tenant} is sealed already"))
+                Self::Precondition(format!("segment {first} of {tenant} is already sealed"))
             }
         }
     }

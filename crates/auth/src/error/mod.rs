@@ -19,7 +19,7 @@ use stead_view::ViewError;
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs)] // the message says what each is
 pub enum ObjectError {
-    #[error("there is no bucket {0}")]
+    #[error("bucket {0} does not exist")]
     NoSuchBucket(String),
     #[error("bucket {bucket} has no object {key}")]
     NoSuchKey { bucket: String, key: String },
@@ -30,9 +30,7 @@ pub enum ObjectError {
         version: String,
     },
     /// gc has forgotten states of the time that was asked for.
-    #[error(
-        "{what} at position {at} is forgotten: gc has dropped what was overwritten or deleted before {before}"
-    )]
+    #[error("{what} at position {at} has expired: GC removed history before {before}")]
     Forgotten {
         what: String,
         at: Position,
@@ -56,99 +54,99 @@ pub enum ObjectError {
     },
     #[error("the access key {0} does not exist or was revoked; use the key's id, not its name")]
     NoSuchAccessKey(String),
-    #[error("bucket {0} exists already")]
+    #[error("bucket {0} already exists")]
     BucketExists(String),
     #[error("bucket {0} is not empty")]
     BucketNotEmpty(String),
-    #[error("the access key {0} exists already")]
+    #[error("the access key {0} already exists")]
     AccessKeyExists(String),
-    #[error("{name:?} cannot name a bucket: {why}")]
+    #[error("invalid bucket name {name:?}: {why}")]
     BucketName { name: String, why: &'static str },
     #[error("the key is {bytes} bytes long; at most 1,024 are allowed")]
     KeyTooLong { bytes: usize },
-    #[error("the key cannot be stored: {why}")]
+    #[error("invalid object key: {why}")]
     KeyName { why: &'static str },
     #[error("the version id {0:?} is malformed")]
     VersionId(String),
-    #[error("{what} is too large: {size}, at most {max}")]
+    #[error("{what} is too large: {size} (limit {max})")]
     TooLarge { what: &'static str, size: u64, max: u64 },
     #[error("{0}")]
     Invalid(String),
-    #[error("the body has {got} bytes, {expected} were announced")]
+    #[error("the body has {got} bytes, expected {expected}")]
     Length { expected: u64, got: u64 },
-    #[error("the body's MD5 is {got}, Content-MD5 says {expected}")]
+    #[error("the body's MD5 is {got}, but Content-MD5 is {expected}")]
     Md5 { expected: String, got: String },
-    #[error("the body's SHA-256 is {got}, x-amz-content-sha256 says {expected}")]
+    #[error("the body's SHA-256 is {got}, but x-amz-content-sha256 is {expected}")]
     Sha256 { expected: String, got: String },
-    #[error("the {algorithm} checksum is {got}, the client says {expected}")]
+    #[error("the {algorithm} checksum is {got}, but the client sent {expected}")]
     Checksum {
         algorithm: Algorithm,
         expected: String,
         got: String,
     },
-    #[error("the {0} checksum that was announced as a trailer did not arrive")]
+    #[error("the declared {0} checksum trailer is missing")]
     NoTrailer(Algorithm),
     #[error("{value:?} is not a {algorithm} checksum in base64")]
     ChecksumText { algorithm: Algorithm, value: String },
-    #[error("the body did not arrive whole: {0}")]
+    #[error("incomplete request body: {0}")]
     Body(#[from] BodyError),
-    #[error("the range begins behind the end: the object has {size} bytes")]
+    #[error("the range starts past the end of the object ({size} bytes)")]
     Range { size: u64 },
     #[error("part number {0} is not between 1 and 10,000")]
     PartNumber(u32),
-    #[error("part {number} does not exist, or has another ETag or checksum")]
+    #[error("part {number} does not exist, or its ETag or checksum does not match")]
     NoSuchPart { number: u32 },
-    #[error("the parts are not in ascending order of their numbers")]
+    #[error("the part numbers are not in ascending order")]
     PartOrder,
     #[error("part {number} has {size} bytes; every part but the last needs at least {min}")]
     PartTooSmall { number: u32, size: u64, min: u64 },
     #[error("no parts are listed")]
     NoParts,
-    #[error("a precondition does not hold: {0}")]
+    #[error("precondition failed: {0}")]
     Precondition(String),
     #[error("{who} may not {what} {on}")]
     Denied { who: String, what: String, on: String },
-    #[error("bucket {0} has no access control lists: everything in it is its owner's")]
+    #[error("ACLs are disabled on bucket {0}: the bucket owner owns all objects")]
     ListsOff(String),
-    #[error("bucket {0} cannot do without access control lists: its own lets others than its owner in")]
+    #[error("cannot disable ACLs on bucket {0}: its ACL grants access to other users")]
     ListsInUse(String),
     #[error("{0}")]
     Policy(String),
-    #[error("bucket {0} is somebody else's")]
+    #[error("bucket {0} belongs to another user")]
     BucketTaken(String),
     /// Of a version, or (with an empty key) of the bucket.
-    #[error("{bucket}/{key} is locked: by retention or a legal hold, or because its bucket locks objects")]
+    #[error(
+        "{bucket}/{key} is locked by a retention period, a legal hold or the bucket's Object Lock configuration"
+    )]
     Locked { bucket: String, key: String },
-    #[error("bucket {0} does not lock objects")]
+    #[error("Object Lock is not enabled on bucket {0}")]
     NotLocking(String),
     #[error("{0}")]
     BucketState(String),
-    #[error("the object is encrypted with a key of its owner's, which must come with the request")]
+    #[error("the object is encrypted with a customer-provided key (SSE-C), which the request must include")]
     KeyNeeded,
-    #[error("the object is not encrypted with a key of its owner's")]
+    #[error("the object is not encrypted with a customer-provided key (SSE-C)")]
     NotEncrypted,
-    #[error("the object is encrypted with another key")]
+    #[error("the object is encrypted with a different key")]
     WrongKey,
-    #[error("the shared settings are not at revision {0} any more")]
+    #[error("the shared settings have changed since revision {0}")]
     ConfigChanged(u64),
     #[error("lock {name:?} is held by {owner}")]
     LockTaken { name: String, owner: String },
-    #[error(
-        "lock {name:?} is not held with token {token}: it was released, its lease ran out, or it was broken"
-    )]
+    #[error("lock {name:?} is not held with token {token}: it was released, expired or was broken")]
     LockLost { name: String, token: Position },
-    #[error("nobody holds lock {0:?}")]
+    #[error("lock {0:?} is not held")]
     NoSuchLock(String),
-    #[error("{0} locks are held, which is as many as there may be")]
+    #[error("the limit of {0} held locks is reached")]
     TooManyLocks(usize),
     #[error("the disk is full: nothing was stored; `stead gc --free-now` frees the space of deleted objects")]
     Full,
-    #[error("too many writes are waiting; try again")]
+    #[error("the write queue is full; try again")]
     Busy,
-    #[error("the node cannot take writes now: {0}; whether this one was stored is not known")]
+    #[error("the node cannot accept writes: {0}; the outcome of this write is unknown")]
     Unavailable(String),
     /// This node may lack what others have acknowledged: refused before anything was begun, be it a read or a write.
-    #[error("what is current cannot be known now: {0}; nothing was read or changed")]
+    #[error("cannot confirm the current state: {0}; nothing was read or changed")]
     Behind(String),
     #[error("state is being rebuilt; try again in a moment")]
     Rebuilding,

@@ -79,7 +79,7 @@ pub enum PresignError {
     #[error("Request has expired")]
     Expired,
     /// A parameter stands there more than once, so that it is unclear which one was signed.
-    #[error("The query parameter {0} stands in the presigned URL more than once")]
+    #[error("The query parameter {0} appears in the presigned URL more than once")]
     Repeated(String),
     /// A parameter that the signature does not cover and that could change what is asked for.
     #[error("There were query parameters present in the request which were not signed: {0}")]

@@ -64,7 +64,7 @@ impl<'a> Marker<'a> {
                 Err(BlockError::NotFound(_)) if self.options.absent.contains(&cid) => {}
                 Err(error @ (BlockError::Io { .. } | BlockError::IndexRebuilding)) => return Err(error),
                 Err(error) => {
-                    tracing::error!(%cid, %error, "an inner node cannot be read; nothing is collected");
+                    tracing::error!(%cid, %error, "cannot read an inner tree node; skipping garbage collection");
                     self.unreadable += 1;
                 }
             }

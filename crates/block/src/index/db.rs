@@ -82,7 +82,7 @@ fn describe(database: &Database) -> Result<Option<Described>, redb::Error> {
             .map(|found| found.map_or(0, |found| found.value()))
     };
     if number("format")? != FORMAT {
-        return Err(redb::Error::Corrupted("the index is of another format".into()));
+        return Err(redb::Error::Corrupted("unsupported index format".into()));
     }
     let totals = Totals {
         blocks: number("blocks")?,

@@ -92,10 +92,7 @@ impl Inner {
     ) -> Result<(), BlockError> {
         if self.options.read_only {
             let why = std::io::ErrorKind::ReadOnlyFilesystem.into();
-            return Err(BlockError::io(
-                "storing blocks in a directory that is only read",
-                why,
-            ));
+            return Err(BlockError::io("storing blocks in a read-only directory", why));
         }
         self.syncer.check()?;
         let seconds = u32::try_from(stored_at).unwrap_or(u32::MAX);

@@ -107,9 +107,11 @@ impl PackStore {
         if is_offline {
             return Err(refused("its disk is offline, so its blocks cannot be moved"));
         }
-        let at = at.ok_or_else(|| refused("it is not one of this node's directories of blocks"))?;
+        let at = at.ok_or_else(|| refused("it is not a block directory of this node"))?;
         if at == 0 {
-            return Err(refused("it is the data directory's own, which stays"));
+            return Err(refused(
+                "it is the primary block directory, which cannot be emptied",
+            ));
         }
         let dir = &inner.dirs.all[at];
         dir.set_leaving(true);
@@ -179,7 +181,7 @@ impl Inner {
         if !dir.fail() {
             return;
         }
-        tracing::error!(path = %dir.path.display(), %error, "a directory of packs failed and is left out until the next start");
+        tracing::error!(path = %dir.path.display(), %error, "a block directory failed and is disabled until the next start");
         let packs: Vec<Arc<Pack>> = self.packs.read().values().cloned().collect();
         for pack in packs
             .iter()
@@ -197,7 +199,7 @@ impl Inner {
         if self.losses.load(Ordering::Acquire) == losses {
             return Ok(());
         }
-        let why = "a disk failed while this was written; nothing was stored, try again";
+        let why = "a disk failed during the write; nothing was stored, try again";
         Err(BlockError::io("storing blocks", io::Error::other(why)))
     }
 }

@@ -84,7 +84,7 @@ impl Dir {
             Ok(found) => found.dev(),
             // Only read, the own directory need not be there.
             Err(e) if e.kind() == io::ErrorKind::NotFound => 0,
-            Err(e) => return Err(io_at("looking at", path)(e)),
+            Err(e) => return Err(io_at("inspecting", path)(e)),
         };
         Ok(Self {
             path: path.to_owned(),
@@ -133,7 +133,7 @@ impl Dirs {
             .enumerate()
             .find(|(n, path)| more[..*n].contains(path))
         {
-            return Err(refused(twice.1, "it is named twice"));
+            return Err(refused(twice.1, "it is listed twice"));
         }
         let path = own.join(REGISTER);
         let known = Register::read(&path)?;
@@ -152,7 +152,7 @@ impl Dirs {
         let gone = register.directories.iter().filter(|known| !there(known.slot));
         this.away = gone.cloned().collect();
         for away in &this.away {
-            tracing::error!(path = %away.path.display(), slot = away.slot, "a directory of packs is away; the blocks in it are missing on this node");
+            tracing::error!(path = %away.path.display(), slot = away.slot, "a block directory is offline; its blocks are missing on this node");
         }
         Ok(this)
     }
@@ -161,7 +161,7 @@ impl Dirs {
         let marker = match Marker::read(&path.join(MARKER)) {
             Ok(marker) => marker,
             Err(error) => {
-                tracing::error!(path = %path.display(), %error, "a directory of packs cannot be read");
+                tracing::error!(path = %path.display(), %error, "cannot read a block directory");
                 return Ok(());
             }
         };
@@ -176,7 +176,10 @@ impl Dirs {
         };
         let dir = Dir::new(path, slot)?;
         if self.all.iter().any(|other| other.slot == slot) || same_place(&self.all, path) {
-            return Err(refused(path, "it is named twice, or is a copy of another one"));
+            return Err(refused(
+                path,
+                "it is listed twice, or is a copy of another block directory",
+            ));
         }
         register.set(slot, path);
         self.all.push(dir);
@@ -186,28 +189,34 @@ impl Dirs {
     /// Makes a new directory ready, durably.
     fn make(&self, path: &Path, register: &Register) -> Result<u8, BlockError> {
         if !path.is_absolute() {
-            return Err(refused(path, "its path does not begin with /"));
+            return Err(refused(path, "its path is not absolute"));
         }
         match std::fs::create_dir(path) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => return Err(io_at("creating", path)(e)),
             _ => {}
         }
         if same_place(&self.all, path) {
-            return Err(refused(path, "it is named twice, or is the data directory's own"));
+            return Err(refused(
+                path,
+                "it is listed twice, or is the primary block directory",
+            ));
         }
         if !numbers(path, "pack")?.is_empty() {
-            return Err(refused(path, "there are packs in it that are not this node's"));
+            return Err(refused(path, "it contains packs that do not belong to this node"));
         }
-        let slot = register
-            .next_slot()
-            .ok_or_else(|| refused(path, "a node takes 255 directories in its life"))?;
+        let slot = register.next_slot().ok_or_else(|| {
+            refused(
+                path,
+                "a node can register at most 255 block directories, including removed ones",
+            )
+        })?;
         Marker {
             store: register.store.clone(),
             slot,
         }
         .write(&path.join(MARKER))?;
         path.parent().map_or(Ok(()), sync_dir)?;
-        tracing::info!(path = %path.display(), slot, "blocks are kept in one more directory");
+        tracing::info!(path = %path.display(), slot, "added a block directory");
         Ok(slot)
     }
 

@@ -94,7 +94,7 @@ impl Inner {
         }
         if changed {
             let path = pack.path().display();
-            tracing::error!(%path, ?condition, "a pack file changed while in use and takes no more writes");
+            tracing::error!(%path, ?condition, "a pack file changed while in use and is now read-only");
             self.pack_faults.fetch_add(1, Ordering::AcqRel);
         }
     }

@@ -44,7 +44,7 @@ impl Inner {
         }
         let dir = &self.dirs.all[at];
         if dir.state() == DirectoryState::Leaving {
-            let error = std::io::Error::other("the directory no longer takes writes");
+            let error = std::io::Error::other("the directory no longer accepts writes");
             return Err(BlockError::io(
                 format!("creating a pack in {}", dir.path.display()),
                 error,

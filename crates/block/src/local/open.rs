@@ -106,7 +106,7 @@ fn open_packs(dirs: &Dirs, read_only: bool) -> Result<BTreeMap<u32, Arc<Pack>>, 
     let mut packs = BTreeMap::new();
     for (number, dir) in dirs.numbers("pack")? {
         if packs.contains_key(&number) {
-            tracing::error!(pack = number, dir = %dir.display(), "a second pack of that number is left alone");
+            tracing::error!(pack = number, dir = %dir.display(), "ignoring a pack with a duplicate number");
             continue;
         }
         if let Some((pack, bad_copies)) = Pack::open(dir, number, read_only)? {
@@ -147,16 +147,13 @@ fn open_index(
                 return Ok((Index::new(db, totals), covered));
             }
             if !missing.is_empty() {
-                tracing::error!(
-                    ?missing,
-                    "packs are missing; the blocks in them are lost to this node"
-                );
+                tracing::error!(?missing, "packs are missing; their blocks are lost on this node");
             }
         }
         Err(redb::Error::Io(e)) if e.kind() == std::io::ErrorKind::StorageFull => {
             return Err(BlockError::Full);
         }
-        Err(e) => tracing::warn!(error = %e, "the block index is damaged; it is rebuilt from the packs"),
+        Err(e) => tracing::warn!(error = %e, "the block index is damaged; rebuilding it from the packs"),
     }
     let ends = packs.iter().map(|(number, pack)| {
         Ok((
@@ -190,7 +187,7 @@ impl Inner {
                 ends.push((pack.clone(), end));
             } else {
                 // What was cut off is named by its blocks' errors; nothing may come to stand in its place.
-                tracing::error!(pack = number, end, from, "the pack is shorter than it was");
+                tracing::error!(pack = number, end, from, "the pack was truncated");
                 pack.set_truncated_from(from);
             }
         }
@@ -290,7 +287,7 @@ impl Inner {
                     }
                 }
                 Found::Gap { from, to, torn: true } => {
-                    tracing::info!(pack = pack.number(), from, to, "an unfinished write is cut");
+                    tracing::info!(pack = pack.number(), from, to, "truncating an incomplete write");
                     if !self.options.read_only {
                         pack.truncate(from)?;
                     }

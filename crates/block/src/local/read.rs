@@ -56,7 +56,7 @@ impl Inner {
             why,
         };
         if loc.bad {
-            return Err(damaged("its checksum did not hold"));
+            return Err(damaged("checksum mismatch"));
         }
         let pack = self
             .pack(loc.pack)
@@ -69,11 +69,11 @@ impl Inner {
                 Some(buffer) => buffer.share().slice(RECORD_HEADER_BYTES..),
                 None => data_of(small),
             }),
-            Ok(_) => Err(damaged("another block's record stands there")),
-            Err(RecordError::Data) => Err(damaged("the data's checksum does not hold")),
-            Err(RecordError::Short) => Err(damaged("the pack ends too early")),
+            Ok(_) => Err(damaged("the record belongs to a different block")),
+            Err(RecordError::Data) => Err(damaged("data checksum mismatch")),
+            Err(RecordError::Short) => Err(damaged("unexpected end of pack")),
             Err(RecordError::Header) => Err(damaged("the record's header is damaged")),
-            Err(RecordError::TooNew) => Err(damaged("the record is of a newer format")),
+            Err(RecordError::TooNew) => Err(damaged("the record has a newer format")),
         }
     }
 }

@@ -94,7 +94,7 @@ impl Build<'_> {
                         pack = pack.number(),
                         from,
                         to,
-                        "bytes that are no record are stepped over"
+                        "skipping bytes that are not a valid record"
                     );
                     continue;
                 }

@@ -57,7 +57,7 @@ impl Inner {
             }
             let mut buffer = Vec::new();
             if let Ok(Ok(_)) = retired.read_record(&mut buffer, offset, record.len) {
-                tracing::warn!(cid = %record.cid, "a block's newer copy was lost; it is stored anew from the older one");
+                tracing::warn!(cid = %record.cid, "the newer copy of a block was lost; restoring it from the older copy");
                 let bytes = &buffer[RECORD_HEADER_BYTES..];
                 let now = self.options.clock.now_micros().max(0) as u64 / 1_000_000;
                 self.append(Size::Large, &[(key, bytes)], now)?;
@@ -85,7 +85,7 @@ impl Inner {
             };
             buffer.clear();
             if pack.read_record(&mut buffer, offset, record.len)?.is_err() {
-                tracing::error!(cid = %record.cid, pack = pack.number(), offset, "a damaged block keeps its pack");
+                tracing::error!(cid = %record.cid, pack = pack.number(), offset, "keeping a pack that contains a damaged block");
                 return Ok(None);
             }
             let (bytes, seconds) = (&buffer[RECORD_HEADER_BYTES..], loc.seconds);
@@ -111,7 +111,10 @@ impl Inner {
                 !left
             })?;
             if left {
-                tracing::error!(pack = pack.number(), "a damaged block keeps its pack");
+                tracing::error!(
+                    pack = pack.number(),
+                    "keeping a pack that contains a damaged block"
+                );
                 return Ok(None);
             }
         }

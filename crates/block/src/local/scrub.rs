@@ -117,11 +117,11 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
         // A block that is known to be bad is read all the same: it may have been the cable.
         let why = match self.inner.read_at(key, Loc { bad: false, ..loc }) {
             Ok(bytes) if cids::verify(&cid, &bytes) => None,
-            Ok(_) => Some("the bytes do not hash to the block's name"),
+            Ok(_) => Some("the data does not match the block's CID"),
             // Moved or removed meanwhile; where it is now, it is or was read.
             Err(BlockError::Damaged { .. }) if self.inner.index.lookup(key)? != Some(loc) => return Ok(()),
             Err(BlockError::Damaged { why, .. }) => Some(why),
-            Err(BlockError::Io { .. }) => Some("the disk does not give it back"),
+            Err(BlockError::Io { .. }) => Some("disk read error"),
             Err(e) => return Err(e),
         };
         if let Some(why) = why {
@@ -175,12 +175,7 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
             let mut known = lost.iter().filter(|(of, _, _)| of == gap).peekable();
             // A missing tail without blocks is no damage: a crash during compaction leaves one.
             if known.peek().is_none() && gap.1 != MISSING_TAIL {
-                self.damage(
-                    None,
-                    pack,
-                    gap.0,
-                    "bytes that are no record; no block is known to be there",
-                );
+                self.damage(None, pack, gap.0, "invalid record; no known block is affected");
             }
             for (_, key, loc) in known {
                 self.inner.mark_bad(key, *loc);

@@ -44,7 +44,7 @@ struct Rounds {
 
 impl Syncer {
     fn failure() -> BlockError {
-        let why = "an earlier flush to disk failed; restart to read back what the disk has";
+        let why = "an earlier fsync failed; restart the node to recover from disk";
         BlockError::io("syncing packs", io::Error::other(why))
     }
 
@@ -225,13 +225,13 @@ impl Inner {
             });
         if let Err(e) = started {
             self.flush_asked.store(false, Ordering::Release);
-            tracing::warn!(error = %e, "no thread to write the block index; it will be tried again");
+            tracing::warn!(error = %e, "cannot start a thread to write the block index; will retry");
         }
     }
 
     fn report(&self, result: Result<(), BlockError>) {
         if let Err(e) = result {
-            tracing::warn!(error = %e, "the block index was not written; it will be tried again");
+            tracing::warn!(error = %e, "cannot write the block index; will retry");
         }
     }
 }

@@ -44,7 +44,7 @@ impl Inner {
                     pack = pack.number(),
                     from,
                     to,
-                    "bytes that are no record are stepped over"
+                    "skipping bytes that are not a valid record"
                 );
             }
         }
@@ -71,7 +71,7 @@ impl Inner {
                 pack = pack.number(),
                 stretches = lost.len(),
                 records = dead.len(),
-                "what is left of unfinished writes is given up"
+                "discarding incomplete writes"
             );
         }
         if self.options.read_only {

@@ -153,7 +153,7 @@ impl Pack {
                 Ok(None)
             }
             _ => {
-                tracing::error!(pack = %path.display(), "no copy of the pack's header is whole; it is left alone");
+                tracing::error!(pack = %path.display(), "all copies of the pack's header are damaged; the file was not modified");
                 Ok(None)
             }
         }

@@ -52,7 +52,7 @@ pub struct PackHeader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// Fewer bytes than the thing has.
-    #[error("the bytes end too early")]
+    #[error("unexpected end of data")]
     Short,
     /// The header's checksum does not hold.
     #[error("the record's header is damaged")]
@@ -61,7 +61,7 @@ pub enum RecordError {
     #[error("the record's data is damaged")]
     Data,
     /// Written by a newer release.
-    #[error("the format is newer than this release knows")]
+    #[error("the format is newer than this release supports")]
     TooNew,
 }
 

@@ -65,7 +65,7 @@ pub enum DirError {
     #[error("{0}")]
     Block(Box<BlockError>),
     /// A block of it is something else.
-    #[error("{cid} is not a directory's block: {why}")]
+    #[error("{cid} is not a directory block: {why}")]
     Malformed {
         /// Which.
         cid: Cid,

@@ -54,7 +54,7 @@ impl Shard {
         let node = PbNode::decode(bytes).ok_or_else(|| not("it is not a dag-pb node"))?;
         let unixfs = node.unixfs().ok_or_else(|| not("it has no UnixFS data"))?;
         if unixfs.kind != Kind::Shard || unixfs.fanout != Some(FANOUT) || unixfs.hash != Some(MURMUR3) {
-            return Err(not("it is not a shard of 256 slots by murmur3"));
+            return Err(not("it is not a murmur3 HAMT shard with fanout 256"));
         }
         let mut slots = BTreeMap::new();
         for link in node.links {

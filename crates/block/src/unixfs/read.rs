@@ -51,7 +51,7 @@ impl<R: FnMut(&Cid) -> Result<Bytes, BlockError>> Leaves<R> {
         }
         let (node, file) = parse(&cid, &(self.read)(&cid)?)?;
         if file.size != size {
-            return Err(not("it is not of the size that its parent says"));
+            return Err(not("its size differs from the size in its parent"));
         }
         let mut at = offset + size;
         for (link, below) in node.links.iter().zip(&file.block_sizes).rev() {
@@ -76,7 +76,7 @@ fn parse(cid: &Cid, bytes: &[u8]) -> Result<(Node, FileNode), BlockError> {
         return Err(not("its leaves are not raw blocks"));
     }
     if node.links.len() != file.block_sizes.len() {
-        return Err(not("it has not one size for each link"));
+        return Err(not("the numbers of sizes and links differ"));
     }
     Ok((node, file))
 }

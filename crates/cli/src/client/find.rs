@@ -52,9 +52,7 @@ fn place(global: &Global) -> Result<Place, Failure> {
             let data_typed = typed("STEAD_DATA", data.as_os_str());
             let server_typed = typed("STEAD_SERVER", url.as_ref());
             match (data_typed, server_typed) {
-                (true, true) => Err(Failure::usage(
-                    "--data and --server name two nodes: give one of them",
-                )),
+                (true, true) => Err(Failure::usage("--data and --server cannot be combined")),
                 (false, true) => Ok(Place::Server(url.clone())),
                 _ => Ok(Place::Directory(Some(data.clone()))),
             }
@@ -68,8 +66,8 @@ fn place(global: &Global) -> Result<Place, Failure> {
 async fn server(global: &Global, url: &str) -> Result<Client, Failure> {
     let authority = authority(url)?;
     let (Some(access_key), Some(secret_key)) = (&global.access_key, &global.secret_key) else {
-        return Err(Failure::usage("--server needs an access key and its secret")
-            .next("give --access-key and --secret-key, or set STEAD_ACCESS_KEY and STEAD_SECRET_KEY"));
+        return Err(Failure::usage("--server requires an access key and its secret")
+            .next("pass --access-key and --secret-key, or set STEAD_ACCESS_KEY and STEAD_SECRET_KEY"));
     };
     let key = Key::new(access_key, &secret_key.0);
     let client = stead_client::Client::at_address(&authority, key)
@@ -80,7 +78,10 @@ async fn server(global: &Global, url: &str) -> Result<Client, Failure> {
 
 /// The error for a failed connection.
 pub fn unreachable(place: &str, error: &std::io::Error) -> Failure {
-    Failure::new(codes::NOT_RUNNING, format!("no node answers at {place}: {error}"))
+    Failure::new(
+        codes::NOT_RUNNING,
+        format!("cannot connect to the node at {place}: {error}"),
+    )
 }
 
 /// `HOST:PORT` of a URL.

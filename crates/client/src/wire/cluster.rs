@@ -7,19 +7,19 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Cluster {
     pub nodes: Vec<ClusterNode>,
-    /// Who votes: names of nodes.
+    /// Names of the voters.
     pub voters: Vec<String>,
-    /// Who leads; absent where nobody does, and then nothing can be written.
+    /// The leader. Absent if there is none, in which case writes fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// How many nodes, whichever they are, may be lost now without losing data or service.
+    /// Number of arbitrary nodes that can fail now without loss of data or availability.
     pub can_lose: u64,
-    /// Why no more may be lost, in words.
+    /// Description of what limits the fault tolerance.
     pub because: String,
-    /// What each single failure does: of every node, then of what several sit behind.
+    /// The effect of each single failure: nodes first, then shared failure domains.
     #[serde(default)]
     pub losses: Vec<NodeLoss>,
-    /// Who waits to be let in.
+    /// Pending join requests.
     #[serde(default)]
     pub waiting: Vec<WaitingNode>,
 }
@@ -27,78 +27,78 @@ pub struct Cluster {
 /// A member of the cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterNode {
-    /// Its key.
+    /// The node's public key.
     pub id: String,
-    /// What people call it.
+    /// The node's name.
     pub name: String,
-    /// Whether it is the node that answers.
+    /// Whether this node served the request.
     pub this: bool,
     pub addresses: Vec<String>,
     pub voter: bool,
     pub leader: bool,
-    /// It votes and holds no data.
+    /// Whether the node is a witness, which votes but stores no data.
     pub witness: bool,
-    /// `up`, `away`, `asleep`, or `unknown` where nobody leads.
+    /// `up`, `away` (offline), `asleep`, or `unknown` if there is no leader.
     pub state: String,
-    /// Entries of consensus that it is behind the leader.
+    /// Lag behind the leader, in Raft entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub behind: Option<u64>,
-    /// The building that it is in, where it says so; and so on.
+    /// The node's site, if set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rack: Option<String>,
-    /// The breaker that feeds it.
+    /// The node's power circuit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub circuit: Option<String>,
-    /// The network switch that it is plugged into.
+    /// The node's network switch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub switch: Option<String>,
-    /// What it can hold; zero where it did not say.
+    /// Storage capacity; zero if not set.
     #[serde(default)]
     pub capacity_bytes: u64,
-    /// Hardware addresses of its wired network cards, by which it is woken.
+    /// MAC addresses of the wired interfaces, for Wake-on-LAN.
     #[serde(default)]
     pub cards: Vec<String>,
-    /// It gives up its copies and its vote, because somebody wants it to go.
+    /// Whether the node is handing off its replicas and its vote before removal.
     #[serde(default)]
     pub draining: bool,
-    /// It was away for so long that others hold its copies.
+    /// Whether the node was offline long enough for its replicas to be reassigned.
     #[serde(default)]
     pub out: bool,
-    /// Where its copies stand; absent where it does not answer.
+    /// Replication status. Absent if the node does not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<NodeCopies>,
 }
 
-/// Where the copies on a node stand.
+/// A node's replication status.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct NodeCopies {
-    /// Whether it has all that belongs there, by the membership as it is now.
+    /// Whether the node has all replicas that the current membership assigns to it.
     pub level: bool,
-    /// Blocks that are known to be missing there.
+    /// Blocks known to be missing on the node.
     pub missing: u64,
-    /// Blocks fetched since it began to fetch.
+    /// Blocks fetched since the sync started.
     pub fetched: u64,
     pub fetched_bytes: u64,
-    /// Seconds until nothing is missing, by how it goes; absent where that cannot be said.
+    /// Estimated seconds until the node is in sync. Absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remaining_secs: Option<u64>,
-    /// Blocks given up since its start, because others hold them.
+    /// Surplus replicas dropped since the node started.
     pub given_up: u64,
 }
 
 /// `PUT /api/v1/cluster/nodes/{node}/drain`
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Drain {
-    /// Whether it is to hold nothing.
+    /// True to drain the node, false to cancel.
     pub drain: bool,
 }
 
 /// `?force=` of `DELETE /api/v1/cluster/nodes/{node}`
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveAsked {
-    /// Also where data is lost with the node.
+    /// Remove the node even if data would be lost.
     #[serde(default)]
     pub force: bool,
 }
@@ -106,32 +106,32 @@ pub struct RemoveAsked {
 /// `PUT /api/v1/cluster/nodes/{node}/address`
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeAddress {
-    /// Where it is now: addresses, each with the port of its mesh where that is another one than before.
+    /// The node's new addresses. Include the mesh port if it changed.
     pub addresses: Vec<String>,
 }
 
-/// What one failure does.
+/// The effect of one failure.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct NodeLoss {
     /// `node`, `switch`, `circuit`, `rack` or `site`.
     pub kind: String,
-    /// Which: what people call it.
+    /// Name of the node or failure domain.
     pub name: String,
-    /// The names of the nodes that fail with it.
+    /// Names of the affected nodes.
     pub nodes: Vec<String>,
-    /// Their keys.
+    /// Public keys of the affected nodes.
     #[serde(default)]
     pub ids: Vec<String>,
-    /// Whether a copy of everything is left, should it never come back.
+    /// Whether all data survives if the failure is permanent.
     pub data_stays: bool,
     /// `data_stays` is false only because some replicas are not verified yet.
     #[serde(default)]
     pub unverified: bool,
-    /// Whether reading and writing go on.
+    /// Whether reads and writes remain available.
     pub service_goes_on: bool,
-    /// Voters that are left.
+    /// Remaining voters.
     pub votes: u64,
-    /// Voters that it takes.
+    /// Voters required for a quorum.
     pub quorum: u64,
 }
 
@@ -139,34 +139,33 @@ pub struct NodeLoss {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BeginDrill {
-    /// What is to be as if it failed: a node, or a switch, circuit, rack or site; with its kind in front where its name is
-    /// not the only one.
+    /// The node, switch, circuit, rack or site to isolate. Prefix an ambiguous name with its kind.
     pub what: String,
-    /// For how long, 5 to 600.
+    /// Duration in seconds, from 5 to 600.
     pub seconds: u32,
-    /// Only say what is forecast.
+    /// Return the forecast without running the drill.
     #[serde(default)]
     pub forecast_only: bool,
 }
 
-/// A drill.
+/// A failure drill.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Drill {
-    /// What is forecast.
+    /// The predicted effect.
     #[serde(flatten)]
     pub loss: NodeLoss,
     pub seconds: u32,
-    /// Whether whoever leads is cut off: another has to be elected before anything is written.
+    /// Whether the leader is isolated, so that writes pause for an election.
     pub leader: bool,
 }
 
-/// A node that waits to be let in.
+/// A pending join request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct WaitingNode {
-    /// Its key.
+    /// The node's public key.
     pub id: String,
     pub name: String,
-    /// What lets it in.
+    /// The approval code.
     pub code: String,
 }
 
@@ -179,21 +178,21 @@ pub struct Ticket {
 /// `POST /api/v1/cluster/approve`
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Approve {
-    /// The code that the waiting node shows.
+    /// The code that the joining node prints.
     pub code: String,
 }
 
 /// `POST /api/v1/cluster/stop`
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Stopped {
-    /// Nodes that could not be told.
+    /// Nodes that were unreachable.
     pub deaf: Vec<String>,
-    /// Nodes that sleep, and need not be told.
+    /// Sleeping nodes, which were skipped.
     #[serde(default)]
     pub asleep: Vec<String>,
 }
 
-/// A node, named by its key, the beginning of it, or what people call it.
+/// A node's name, public key or key prefix.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeName {
     pub node: String,

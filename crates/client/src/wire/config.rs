@@ -8,43 +8,43 @@ use stead_event::{Position, Timestamp};
 /// `GET /api/v1/config`
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Config {
-    /// Which document counts, counted from 1; 0 where settings were never shared.
+    /// The current revision, starting at 1; 0 if there are no shared settings yet.
     pub revision: u64,
-    /// The shared document, TOML; empty where there is none.
+    /// The shared settings as TOML; empty if there are none.
     pub document: String,
-    /// Every setting of the node that answers.
+    /// All settings of the node that served the request.
     pub settings: Vec<Setting>,
-    /// Settings that this node runs with otherwise until it is started anew.
+    /// Changed settings that require a restart of this node.
     pub waiting: Vec<String>,
 }
 
-/// Where a setting's value is from.
+/// The source of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Origin {
-    /// Nobody said anything else.
+    /// The built-in default.
     Default,
-    /// The document that all nodes share.
+    /// The cluster's shared settings.
     Cluster,
-    /// The node's own stead.toml, which wins.
+    /// The node's stead.toml, which overrides shared settings.
     Node,
-    /// The command line that started the node, which wins over all until the next start.
+    /// The node's command line, which overrides all other sources until the next start.
     Start,
 }
 
 /// A setting.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Setting {
-    /// Its whole name, such as `gc.retention_days`.
+    /// The full name, such as `gc.retention_days`.
     pub name: String,
-    /// What it is to be; where the node listens, what is in force. Logins and secrets are left out.
+    /// The configured value, or the active one for listen addresses. Credentials and secrets are redacted.
     pub value: Value,
     pub origin: Origin,
-    /// Whether all nodes may share it; else it is each node's own.
+    /// Whether the setting can be shared by all nodes.
     pub shared: bool,
-    /// Whether a change counts at once; else after a restart.
+    /// Whether a change takes effect without a restart.
     pub live: bool,
-    /// What this node runs with until it is started anew, where that is something else.
+    /// The active value, if it differs until the next restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<Value>,
 }
@@ -55,13 +55,13 @@ pub struct ConfigRevision {
     pub revision: u64,
     /// TOML.
     pub document: String,
-    /// Why, in words for people.
+    /// The reason for the change.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
     pub set_by: String,
     #[schemars(with = "String")]
     pub set_at: Timestamp,
-    /// In the log of the tenant `system`.
+    /// Position in the log of the `system` tenant.
     pub position: Position,
 }
 
@@ -71,29 +71,29 @@ pub struct ConfigRevision {
 pub struct SetConfig {
     /// TOML.
     pub document: String,
-    /// The revision that the change began from; refused where another one counts by now.
+    /// The expected current revision. The request fails if it does not match.
     pub revision: u64,
     #[serde(default)]
     pub message: String,
-    /// Only say what would change.
+    /// Report the changes without applying them.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// What setting a document changes.
+/// The result of replacing the shared settings.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ConfigChanged {
-    /// The revision that counts now; what it was where nothing changes, or only that was asked.
+    /// The current revision. Unchanged after a dry run or an update without changes.
     pub revision: u64,
     pub changes: Vec<SettingChange>,
 }
 
-/// A setting that changes.
+/// A changed setting.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SettingChange {
     pub name: String,
     pub from: Value,
     pub to: Value,
-    /// Whether nodes have to be started anew for it.
+    /// Whether the change requires a restart.
     pub restart: bool,
 }

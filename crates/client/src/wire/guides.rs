@@ -3,19 +3,19 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// `GET /api/v1/guides`: one of them, without its pages.
+/// `GET /api/v1/guides`: a guide's metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GuideSummary {
-    /// What `stead guide NAME` takes.
+    /// The name for `stead guide NAME`.
     pub name: String,
     pub title: String,
     /// `Hardware`, `Ops`, `Software` or `Personal software`.
     pub room: String,
-    /// In one line.
+    /// A one-line summary.
     pub summary: String,
-    /// How long it takes to follow.
+    /// Estimated time to complete.
     pub minutes: u16,
-    /// What has to be there before; may be empty.
+    /// Prerequisites; may be empty.
     pub needs: String,
 }
 
@@ -25,17 +25,17 @@ pub struct Guide {
     #[serde(flatten)]
     pub about: GuideSummary,
     pub blocks: Vec<GuideBlock>,
-    /// The state that this guide goes by, now; absent where it goes by none, or the caller may not know it.
+    /// Live cluster state. Absent if the guide uses none or the caller lacks permission.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub live: Option<GuideLive>,
 }
 
-/// A piece of a page.
+/// A block of content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub enum GuideBlock {
     Heading {
-        /// 2 is a section; the title is not among the blocks.
+        /// Heading level; 2 is a section. The title is not a block.
         level: u8,
         spans: Vec<GuideSpan>,
     },
@@ -44,11 +44,11 @@ pub enum GuideBlock {
     },
     Code {
         text: String,
-        /// Whether a test runs these commands whenever Stead is built.
+        /// Whether the test suite runs these commands.
         run: bool,
     },
     List {
-        /// Whether the order matters.
+        /// Whether the list is ordered.
         ordered: bool,
         items: Vec<Vec<GuideBlock>>,
     },
@@ -58,7 +58,7 @@ pub enum GuideBlock {
     },
 }
 
-/// A stretch of text.
+/// A span of text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub enum GuideSpan {
@@ -68,20 +68,20 @@ pub enum GuideSpan {
     Link { text: String, to: String },
 }
 
-/// What is so now.
+/// The current cluster state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GuideLive {
-    /// The state in sentences.
+    /// Sentences that describe the state.
     pub facts: Vec<String>,
-    /// The symptoms that are there, the worst first.
+    /// Detected symptoms, most severe first.
     pub present: Vec<GuideSymptom>,
 }
 
-/// A symptom, and the section of the guide that is about it.
+/// A symptom and the guide section that covers it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GuideSymptom {
     /// The heading of the section.
     pub section: String,
-    /// What is seen.
+    /// The observed problem.
     pub what: String,
 }

@@ -9,33 +9,33 @@ use stead_event::{Position, Timestamp};
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct IpfsPlace {
     pub bucket: String,
-    /// Whole path segments; the whole bucket where empty.
+    /// Complete path segments; empty for the whole bucket.
     #[serde(default)]
     pub prefix: String,
 }
 
-/// Something public.
+/// A published bucket or prefix.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct IpfsPublication {
     pub bucket: String,
     pub prefix: String,
-    /// The IPNS name, which stays while the CID changes.
+    /// The IPNS name, which is stable when the CID changes.
     pub ipns: String,
-    /// The directory's root; absent while the first one is made.
+    /// The root CID. Absent until the first root is built.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cid: Option<String>,
     pub sequence: u64,
-    /// What the root is as of.
+    /// The log position that the root reflects.
     pub position: Position,
     #[schemars(with = "String")]
     pub since: Timestamp,
     /// Entries of the root directory itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entries: Option<u64>,
-    /// Bytes of all blocks below, counted once for each mention.
+    /// Cumulative size of all blocks, counted once per reference.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// Events of the log that were not looked at yet.
+    /// Log events not processed yet.
     pub behind: u64,
     /// Block Public Access is on, so nothing is served.
     #[serde(default)]
@@ -45,13 +45,13 @@ pub struct IpfsPublication {
     pub filtered: bool,
 }
 
-/// A DAG from elsewhere that is kept.
+/// A pinned external DAG.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct IpfsPin {
     pub bucket: String,
     pub key: String,
     pub cid: String,
-    /// Some of its blocks did not come with it.
+    /// Whether some of its blocks are missing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partial: bool,
     #[schemars(with = "String")]
@@ -69,7 +69,7 @@ pub struct Ipfs {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct IpfsUnpublished {
     pub position: Position,
-    /// Nothing of it is given any more; else it will be so shortly.
+    /// Whether serving has already stopped. If false, it stops shortly.
     pub done: bool,
 }
 
@@ -77,10 +77,10 @@ pub struct IpfsUnpublished {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct IpfsFetch {
     pub cid: String,
-    /// Trustless gateways, in the order in which they are asked: `http://HOST:PORT`.
+    /// Trustless gateways to try, in order: `http://HOST:PORT`.
     pub from: Vec<String>,
     pub bucket: String,
-    /// A file's key, or what a directory's keys begin with.
+    /// The object key for a file, or the key prefix for a directory.
     #[serde(default)]
     pub key: String,
 }
@@ -93,13 +93,13 @@ pub struct IpfsUnpin {
     pub cid: String,
 }
 
-/// What an import or a fetch did.
+/// The result of an import or fetch.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct IpfsImported {
     pub roots: Vec<String>,
-    /// Blocks that came.
+    /// Blocks received.
     pub blocks: u64,
-    /// Their bytes.
+    /// Total size in bytes.
     pub bytes: u64,
     /// Objects that were stored.
     pub objects: u64,

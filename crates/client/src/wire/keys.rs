@@ -5,14 +5,14 @@ use serde::{Deserialize, Serialize};
 use stead_event::Timestamp;
 use stead_event::body::Scope;
 
-/// How [`Scope`] is written.
+/// The permissions of an access key or token.
 #[derive(JsonSchema)]
 #[allow(dead_code)] // only its schema is used
 struct KeyScope {
-    /// Reading only.
+    /// Allow only reads.
     #[serde(default)]
     read_only: bool,
-    /// Only these buckets; all of them where empty.
+    /// Allowed buckets; empty means all.
     #[serde(default)]
     buckets: Vec<String>,
 }
@@ -26,7 +26,7 @@ pub struct Key {
     pub id: String,
     #[schemars(with = "KeyScope")]
     pub scope: Scope,
-    /// The key's permissions in words, before bucket policies apply.
+    /// Description of the key's permissions, before bucket policies apply.
     #[serde(default)]
     pub permissions: String,
     #[schemars(with = "String")]
@@ -45,7 +45,7 @@ pub struct CreateKey {
     pub scope: Scope,
 }
 
-/// A new access key. This is the only time that its secret is told.
+/// A new access key. The secret is returned only once.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct NewKey {
     pub access_key: String,
@@ -56,7 +56,7 @@ pub struct NewKey {
 /// `POST /api/v1/console/link`
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct ConsoleLink {
-    /// Signs one browser in, once.
+    /// A single-use sign-in link.
     pub url: String,
     #[schemars(with = "String")]
     pub expires: Timestamp,
@@ -65,10 +65,10 @@ pub struct ConsoleLink {
 /// `POST /api/v1/tokens`
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct CreateToken {
-    /// How long it works, in seconds: at most twelve hours, a quarter of an hour where absent.
+    /// Lifetime in seconds: 15 minutes by default, at most 12 hours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_s: Option<u64>,
-    /// What it may do; never more than its maker.
+    /// Permissions, limited to those of the issuer.
     #[serde(default)]
     #[schemars(with = "KeyScope")]
     pub scope: Scope,

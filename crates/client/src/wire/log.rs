@@ -24,32 +24,32 @@ pub struct Told {
     pub line: serde_json::Value,
 }
 
-/// `GET /api/v1/log/{position}`: a line, and what proves its place.
+/// `GET /api/v1/log/{position}`: a line and its inclusion proof.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Proven {
     pub position: Position,
     pub cid: String,
     /// The event.
     pub line: serde_json::Value,
-    /// The line byte for byte, without its line feed: its SHA-256 is in its CID.
+    /// The exact line without its line feed. The CID contains its SHA-256.
     pub text: String,
-    /// Whether it names the line before as it is.
+    /// Whether its link to the previous line is valid.
     pub prev_ok: bool,
     pub proof: Proof,
 }
 
-/// What proves a line's place, and how to check it without Stead.
+/// A line's inclusion proof, which can be verified without Stead.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Proof {
     /// SHA-256 of the line, in hexadecimal.
     pub sha256: String,
-    /// The CID of the line before, as computed from that line.
+    /// The computed CID of the previous line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<String>,
-    /// Whether the line behind names this one; absent at the end of the log.
+    /// Whether the next line links to this one. Absent at the end of the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_ok: Option<bool>,
-    /// The end of the log: a signed checkpoint of it vouches for every line before.
+    /// The log head. A signed checkpoint of it covers all earlier lines.
     pub head: Head,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
@@ -58,7 +58,7 @@ pub struct Proof {
     pub check: Option<String>,
 }
 
-/// The end of a log.
+/// The head of a log.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Head {
     pub position: Position,
@@ -66,31 +66,31 @@ pub struct Head {
     pub cid: Option<String>,
 }
 
-/// A line of the log, and what is known about its place.
+/// A log line and its location.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Fact {
     pub tenant: String,
     pub position: Position,
     /// The line's CID.
     pub cid: String,
-    /// The line before's CID.
+    /// The CID of the previous line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prev: Option<String>,
     /// The line itself.
     pub event: serde_json::Value,
-    /// The version that it made, where the bucket keeps versions and that one is still there.
+    /// The version that the event created, if the bucket is versioned and the version still exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Where the line stands on disk.
+    /// The line's location on disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<Place>,
 }
 
-/// Where a line stands.
+/// The location of a log line.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Place {
     pub file: String,
-    /// From 1.
+    /// Starts at 1.
     pub line: u64,
 }
 
@@ -105,30 +105,30 @@ pub struct History {
     /// `cursor` of the next page; absent on the last. Opaque.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// Whether all that the log knows is here (older states may have been pruned from the views).
+    /// Whether the history is complete. Older states may have been pruned from the views.
     pub complete: bool,
 }
 
 /// `GET /api/v1/why`
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Why {
-    /// What was asked about.
+    /// The path or CID in the request.
     pub subject: String,
-    /// The state of the object that this is about; absent for a CID that is a line of the log.
+    /// The object state. Absent if the CID identifies a log line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub object: Option<Object>,
-    /// The event that made it.
+    /// The event that created it.
     pub fact: Fact,
-    /// What happened to the same key before, oldest first.
+    /// Earlier events for the same key, oldest first.
     pub before: Vec<Fact>,
-    /// What happened to it since, oldest first.
+    /// Later events for the same key, oldest first.
     pub after: Vec<Fact>,
     /// Other events with the same content, at most ten.
     #[serde(default)]
     pub also: Vec<Fact>,
 }
 
-/// A tenant's log was checked.
+/// The verification result for a tenant's log.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct VerifiedLog {
     pub tenant: String,
@@ -136,7 +136,7 @@ pub struct VerifiedLog {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub head: Option<String>,
     pub segments: u64,
-    /// What is wrong; absent where nothing is.
+    /// The error, if verification failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub damage: Option<String>,
 }
@@ -151,13 +151,13 @@ pub struct Verified {
     pub checkpoint: Option<CheckpointVerdict>,
 }
 
-/// Whether a checkpoint holds.
+/// The verification result for a checkpoint.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CheckpointVerdict {
     pub ok: bool,
     pub position: Position,
     pub node: String,
-    /// Whether it was this node that signed.
+    /// Whether this node signed the checkpoint.
     pub own: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,

@@ -3,27 +3,27 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// A machine, as its system shows it.
+/// Hardware as reported by the operating system.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Machine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hostname: Option<String>,
-    /// Its maker and model.
+    /// Vendor and model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub product: Option<String>,
-    /// In gigabytes of 10^9 bytes: what the kernel can use, which is a little less than is built in.
+    /// Usable memory in GB (10^9 bytes), slightly less than the installed amount.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory_gb: Option<f64>,
-    /// Cores, not threads.
+    /// Physical cores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cores: Option<usize>,
-    /// By name.
+    /// Sorted by name.
     #[serde(default)]
     pub disks: Vec<MachineDisk>,
-    /// Its wired network cards, by name.
+    /// Wired network interfaces, sorted by name.
     #[serde(default)]
     pub cards: Vec<MachineCard>,
-    /// Whether its processor counts the energy that it takes (RAPL).
+    /// Whether the CPU reports its energy use (RAPL).
     #[serde(default)]
     pub rapl: bool,
 }
@@ -31,42 +31,42 @@ pub struct Machine {
 /// A disk of a machine.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct MachineDisk {
-    /// As the kernel calls it.
+    /// The kernel's device name.
     pub name: String,
-    /// As an inventory has it: `nvme`, `ssd`, `usb-ssd`, `hdd-3.5`, `flash-card`.
+    /// The inventory disk kind: `nvme`, `ssd`, `usb-ssd`, `hdd-3.5`, `flash-card`.
     pub kind: String,
     /// In gigabytes of 10^9 bytes.
     pub size_gb: f64,
-    /// As its maker calls it.
+    /// The vendor's model name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub model: Option<String>,
 }
 
-/// A wired network card of a machine.
+/// A wired network interface.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct MachineCard {
-    /// As the kernel calls it.
+    /// The kernel's device name.
     pub name: String,
-    /// Its hardware address.
+    /// The MAC address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
-    /// Whether a cable is in it, with something at its other end.
+    /// Whether the link is up.
     pub linked: bool,
-    /// How fast that is.
+    /// The link speed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mbit_per_second: Option<u32>,
 }
 
-/// One of `GET /api/v1/cluster/machines`: a node, where it is, and its machine.
+/// An item of `GET /api/v1/cluster/machines`: a node's location and hardware.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeMachine {
     /// The node's key.
     pub id: String,
-    /// What people call it.
+    /// The node's name.
     pub name: String,
-    /// It votes and holds no data.
+    /// Whether the node is a witness, which votes but stores no data.
     pub witness: bool,
-    /// What it can hold; zero where it did not say.
+    /// Storage capacity; zero if not set.
     pub capacity_bytes: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
@@ -76,7 +76,7 @@ pub struct NodeMachine {
     pub circuit: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub switch: Option<String>,
-    /// Absent where the node does not answer.
+    /// Absent if the node does not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<Machine>,
 }

@@ -58,15 +58,15 @@ pub struct Page<T> {
     pub next: Option<String>,
 }
 
-/// How far long work is.
+/// Progress of a long-running operation.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Progress {
     pub done: u64,
-    /// Zero where it is not known.
+    /// Zero if unknown.
     pub total: u64,
 }
 
-/// A line of the answer to long work (`application/x-ndjson`): progress, then the result or an error.
+/// A response line of a long-running operation (`application/x-ndjson`): progress, then a result or an error.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Step<T> {

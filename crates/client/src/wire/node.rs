@@ -28,13 +28,13 @@ pub struct Status {
     pub logs: Vec<LogStatus>,
     pub buckets: u64,
     pub objects: u64,
-    /// Of current objects.
+    /// Total size of current objects.
     pub object_bytes: u64,
     /// Size of the deleted and overwritten objects in history, before deduplication and replication.
     #[serde(default)]
     pub history_bytes: u64,
     pub blocks: BlockStatus,
-    /// The directories that blocks are kept in, the data directory's own first.
+    /// Block directories, the primary one first.
     #[serde(default)]
     pub disks: Vec<Disk>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -43,7 +43,7 @@ pub struct Status {
     pub tasks: Vec<TaskStatus>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub power: Option<super::Power>,
-    /// The nodes that share its consensus, itself among them.
+    /// Cluster members, including this node.
     #[serde(flatten)]
     pub cluster: super::Cluster,
 }
@@ -57,7 +57,7 @@ pub struct LogStatus {
     pub head: Option<String>,
 }
 
-/// What the block store holds.
+/// Block store usage.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct BlockStatus {
     pub blocks: u64,
@@ -66,32 +66,32 @@ pub struct BlockStatus {
     pub packs: u64,
 }
 
-/// A directory that blocks are kept in.
+/// A block directory.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Disk {
     pub path: String,
     pub state: DiskState,
-    /// Files of blocks in it.
+    /// Number of pack files.
     pub packs: u64,
-    /// Their bytes.
+    /// Total size in bytes.
     pub bytes: u64,
-    /// Of its file system; 0 where it is away.
+    /// Free space on its file system; 0 if offline.
     pub free_bytes: u64,
-    /// Of its file system; 0 where it is away.
+    /// Free space on its file system; 0 if offline.
     pub total_bytes: u64,
 }
 
-/// How a directory of blocks is.
+/// The state of a block directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskState {
-    /// Read and written.
+    /// Readable and writable.
     InUse,
-    /// Read, and written no more: it is being emptied, or is empty.
+    /// Read-only: being emptied, or already empty.
     Leaving,
-    /// Its disk was not there when the node started: what is on it is missing.
+    /// Offline: the disk was absent at startup, so its blocks are missing.
     Away,
-    /// Writing to it failed: what is on it is missing until the node starts again.
+    /// A write failed. Its blocks are missing until the node restarts.
     Failed,
 }
 
@@ -111,18 +111,18 @@ impl DiskState {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EmptyDisk {
-    /// As `status` names it.
+    /// The path as shown by `status`.
     pub path: String,
 }
 
-/// What emptying a directory of blocks came to.
+/// The result of emptying a block directory.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct EmptiedDisk {
-    /// Files of blocks that were moved.
+    /// Pack files moved.
     pub moved: u64,
-    /// Bytes that were copied.
+    /// Bytes copied.
     pub bytes: u64,
-    /// Files that stay, for something in them cannot be read.
+    /// Pack files left in place because they contain unreadable data.
     pub stuck: u64,
 }
 
@@ -139,7 +139,7 @@ pub struct RaftStatus {
     pub wal_bytes: u64,
 }
 
-/// A task that runs.
+/// A running task.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct TaskStatus {
     pub kind: String,
@@ -147,12 +147,12 @@ pub struct TaskStatus {
     pub count: u64,
 }
 
-/// `GET /api/v1/overview`: what a person wants to see first.
+/// `GET /api/v1/overview`: a summary of the node.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Overview {
     pub node: NodeFacts,
     pub space: Space,
-    /// Those that the caller may see, by name; at most a thousand.
+    /// Up to 1,000 buckets visible to the caller, sorted by name.
     pub buckets: Vec<super::Bucket>,
     /// The last position of the log.
     pub position: Position,
@@ -165,12 +165,12 @@ pub struct Overview {
     pub power: Option<super::Power>,
 }
 
-/// Who the node is.
+/// The node's identity.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct NodeFacts {
     pub id: String,
     pub release: String,
-    /// Seconds since it started.
+    /// Uptime in seconds.
     pub uptime_s: u64,
     #[schemars(with = "String")]
     pub started: Timestamp,
@@ -179,25 +179,25 @@ pub struct NodeFacts {
     pub endpoints: TextMap,
 }
 
-/// Room in the file system of the data directory, in bytes.
+/// Space on the data directory's file system, in bytes.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Space {
     pub total: u64,
     pub free: u64,
-    /// By the blocks of this node.
+    /// Space used by this node's blocks.
     pub used: u64,
 }
 
-/// Something that a person should look at.
+/// A problem that needs attention.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Warning {
     /// `STEAD-nnnn`.
     pub code: String,
-    /// What is wrong.
+    /// Description of the problem.
     pub what: String,
-    /// What to do about it.
+    /// The recommended action.
     pub next: String,
-    /// Where the page of the code is.
+    /// URL of the error code's page.
     pub explain: String,
     /// Whether it makes health `critical` rather than `degraded`.
     #[serde(default)]

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use stead_event::body::{Checksum, Versioning};
 use stead_event::{Position, TextMap, Timestamp};
 
-/// How [`Versioning`] is written.
+/// A bucket's versioning state.
 #[derive(JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[allow(dead_code)] // only its schema is used
@@ -19,10 +19,10 @@ enum VersioningState {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BucketCopies {
-    /// 1 to 5; `null` leaves it to the cluster.
+    /// 1 to 5, or `null` for the cluster default.
     #[serde(default)]
     pub copies: Option<u8>,
-    /// In place of copies: data and parity pieces, such as `4+2`.
+    /// Erasure coding instead of replicas: data and parity shards, such as `4+2`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erasure: Option<String>,
 }
@@ -31,7 +31,7 @@ pub struct BucketCopies {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BucketWrites {
-    /// `majority` (the usual), `local` or `across-sites`.
+    /// `majority` (default), `local` or `across-sites`.
     pub writes: String,
 }
 
@@ -43,16 +43,16 @@ pub struct Bucket {
     pub created: Timestamp,
     #[schemars(with = "VersioningState")]
     pub versioning: Versioning,
-    /// Current ones.
+    /// Number of current objects.
     pub objects: u64,
-    /// Of current objects.
+    /// Total size of current objects.
     pub bytes: u64,
-    /// Behind the current ones, delete markers included.
+    /// Noncurrent versions, including delete markers.
     #[serde(default)]
     pub versions: u64,
     #[serde(default)]
     pub version_bytes: u64,
-    /// The name of whoever made it.
+    /// The creator's name.
     #[serde(default)]
     pub owner: String,
     /// Whether it is published to IPFS and not suspended by Block Public Access.
@@ -61,13 +61,13 @@ pub struct Bucket {
     /// Whether its policy or ACL grants public access that Block Public Access does not override.
     #[serde(default)]
     pub public_s3: bool,
-    /// How many nodes have its blocks, where it says so; else as many as is usual.
+    /// The replica count. Absent if the bucket uses the cluster default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copies: Option<u8>,
-    /// When a writer is answered, where that is not by a majority: `local` or `across-sites`.
+    /// The write quorum, unless it is `majority`: `local` or `across-sites`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writes: Option<String>,
-    /// Data and parity pieces of its blocks, such as `4+2`, where it has these instead.
+    /// Data and parity shards, such as `4+2`, if the bucket is erasure-coded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub erasure: Option<String>,
 }
@@ -90,10 +90,10 @@ pub struct Object {
     pub headers: TextMap,
     #[serde(default, skip_serializing_if = "TextMap::is_empty")]
     pub metadata: TextMap,
-    /// Whether it is a delete marker (or, in history, says that there was none).
+    /// Whether this is a delete marker or, in history, a deletion.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub marker: bool,
-    /// In listings of versions: whether it is the newest of its key.
+    /// In version listings: whether this is the key's latest version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<bool>,
 }
@@ -103,12 +103,12 @@ pub struct Object {
 pub struct Listing {
     /// Objects; with `versions=true` versions and delete markers, each key's newest first.
     pub items: Vec<Object>,
-    /// What stands before the delimiter, where one was given.
+    /// Common prefixes, if a delimiter was given.
     pub prefixes: Vec<String>,
     /// `cursor` of the next page; absent on the last. Opaque.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// The position that the listing is of.
+    /// The log position that the listing reflects.
     pub position: Position,
 }
 
@@ -125,10 +125,10 @@ pub struct Stored {
 /// An object or a version was deleted.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Deleted {
-    /// Absent where there was nothing to delete.
+    /// Absent if there was nothing to delete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
-    /// Whether a delete marker was left.
+    /// Whether a delete marker was created.
     pub marker: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
@@ -145,7 +145,7 @@ pub struct StartUpload {
     pub metadata: TextMap,
 }
 
-/// An upload and the parts that arrived.
+/// A multipart upload and its uploaded parts.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Upload {
     pub bucket: String,
@@ -178,24 +178,23 @@ pub struct Copy {
     pub source_key: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_version: Option<String>,
-    /// A position or a moment.
+    /// A log position or a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_at: Option<String>,
     pub bucket: String,
     pub key: String,
 }
 
-/// `GET /api/v1/meta/{bucket}/{key}`: everything that is known about one state of a key, and which others
-/// there are.
+/// `GET /api/v1/meta/{bucket}/{key}`: metadata of one object state, and the key's other states.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Meta {
     #[serde(flatten)]
     pub object: Object,
-    /// Whether S3 shows it; what is not listed is history only.
+    /// Whether it is visible through S3. Unlisted states exist only in history.
     pub listed: bool,
-    /// Who made it.
+    /// The principal that created it.
     pub actor: String,
-    /// Through what it came: `s3`, `api`, `cli`, …
+    /// The interface that created it: `s3`, `api`, `cli`, …
     pub via: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remote: Option<String>,
@@ -206,16 +205,16 @@ pub struct Meta {
     /// The parts that it was uploaded in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<PartSize>,
-    /// What it is a copy of.
+    /// The copy source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// The upload that it came from.
+    /// The multipart upload that created it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub upload: Option<String>,
-    /// When it ceased to be listed.
+    /// When it was overwritten or deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub superseded: Option<Moment>,
-    /// Every state that is still kept, newest first; `next` is the `cursor` of the next page.
+    /// All retained states, newest first; `next` is the `cursor` of the next page.
     pub versions: super::Page<State>,
 }
 
@@ -224,18 +223,18 @@ pub struct Meta {
 pub struct State {
     #[serde(flatten)]
     pub object: Object,
-    /// Whether S3 shows it; what is not listed can be restored by its position.
+    /// Whether it is visible through S3. Unlisted states can be restored by position.
     pub listed: bool,
     pub actor: String,
     pub via: String,
 }
 
-/// A checksum that is kept with an object.
+/// A checksum stored with an object.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ChecksumText {
-    /// As S3 names them: `CRC64NVME`, `SHA256`, …
+    /// The S3 algorithm name: `CRC64NVME`, `SHA256`, …
     pub algorithm: String,
-    /// Over the parts' checksums rather than over the bytes.
+    /// Whether it is a composite of the part checksums.
     pub composite: bool,
     /// Base64.
     pub value: String,
@@ -251,14 +250,14 @@ impl From<&Checksum> for ChecksumText {
     }
 }
 
-/// A part that an object was uploaded in.
+/// A part of a multipart object.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct PartSize {
     pub number: u32,
     pub size: u64,
 }
 
-/// A place in the log and its time.
+/// A log position and its time.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Moment {
     pub position: Position,
@@ -266,14 +265,14 @@ pub struct Moment {
     pub time: Timestamp,
 }
 
-/// `GET /api/v1/timeline/{bucket}`: between which moments the bucket can be looked at.
+/// `GET /api/v1/timeline/{bucket}`: the time range of the bucket's history.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Timeline {
-    /// When the bucket was made.
+    /// When the bucket was created.
     pub first: Moment,
     /// The end of the log.
     pub last: Moment,
-    /// What was overwritten or deleted before this moment may be gone.
+    /// History before this time may have expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<String>")]
     pub kept_since: Option<Timestamp>,
@@ -282,7 +281,7 @@ pub struct Timeline {
 /// `GET /api/v1/at?time=`
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct At {
-    /// The last position that is not younger than the moment; zero where all are.
+    /// The last position at or before the time; zero if there is none.
     pub position: Position,
     #[schemars(with = "String")]
     pub time: Timestamp,
@@ -295,13 +294,13 @@ pub struct Undelete {
     pub key: String,
 }
 
-/// An object is there again.
+/// A restored object.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Undeleted {
     pub position: Position,
-    /// The version that is current now.
+    /// The new current version.
     pub version: String,
-    /// Whether a delete marker was removed (else the last state was stored again).
+    /// True if a delete marker was removed, false if the last state was written again.
     pub marker_removed: bool,
 }
 
@@ -312,18 +311,18 @@ pub struct Presign {
     pub key: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// `GET` (as it is by default), `HEAD`, `PUT` or `DELETE`.
+    /// `GET` (default), `HEAD`, `PUT` or `DELETE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub method: Option<String>,
-    /// How long the URL works, in seconds: a second to seven days, an hour where absent.
+    /// Lifetime in seconds: 1 second to 7 days, 1 hour by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_s: Option<u64>,
-    /// The S3 endpoint as whoever gets the URL reaches it; the node's own where absent.
+    /// The S3 endpoint to use in the URL. Defaults to this node's endpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
 }
 
-/// A URL that needs no key.
+/// A presigned URL.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Presigned {
     pub url: String,
@@ -339,7 +338,7 @@ pub struct Zip {
     pub keys: Vec<String>,
     #[serde(default)]
     pub prefixes: Vec<String>,
-    /// A position or a moment.
+    /// A log position or a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
 }

@@ -4,12 +4,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// `GET /api/v1/plan/cluster`: the running cluster as an inventory to begin with.
+/// `GET /api/v1/plan/cluster`: a starter inventory of the running cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanInventory {
-    /// A `lab.toml` of what nodes say of themselves.
+    /// A `lab.toml` generated from the nodes' reports.
     pub inventory: String,
-    /// What is to be said of their state besides.
+    /// Notes on the nodes' state.
     pub notes: Vec<String>,
 }
 
@@ -18,36 +18,36 @@ pub struct PlanInventory {
 pub struct PlanCheck {
     /// The text of a `lab.toml`.
     pub inventory: String,
-    /// Whether the cluster's state as it is now is laid over it, by the names of machines.
+    /// Whether to apply the live cluster state, matched by node name.
     #[serde(default)]
     pub live: bool,
 }
 
-/// What follows, or what is wrong.
+/// The analysis, or validation errors.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanChecked {
-    /// What is wrong with the inventory; where something is, there is nothing else.
+    /// Inventory errors. If there are any, the other fields are empty.
     pub mistakes: Vec<PlanMistake>,
-    /// Where the inventory and the running cluster do not fit together, if that was asked.
+    /// Differences between the inventory and the running cluster, if requested.
     pub notes: Vec<String>,
-    /// As `stead plan check --json` prints it.
+    /// The output of `stead plan check --json`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget: Option<Value>,
-    /// As `stead plan lose --json` prints it.
+    /// The output of `stead plan lose --json`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failures: Option<Value>,
 }
 
-/// Something that is wrong with an inventory.
+/// An inventory error.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanMistake {
-    /// Counted from 1; absent where it has no place.
+    /// Starts at 1. Absent if the error has no location.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub line: Option<usize>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub column: Option<usize>,
     pub message: String,
-    /// What to do.
+    /// The recommended action.
     pub next: String,
 }
 
@@ -56,53 +56,53 @@ pub struct PlanMistake {
 pub struct PlanWhatIf {
     /// The text of a `lab.toml`.
     pub inventory: String,
-    /// What fails, such as `unplug switch-1`.
+    /// Failures to simulate, such as `unplug switch-1`.
     pub words: String,
-    /// Whether the cluster's state as it is now is laid over it.
+    /// Whether to apply the live cluster state.
     #[serde(default)]
     pub live: bool,
 }
 
-/// What a few failures do together.
+/// The combined effect of several failures.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanForecast {
-    /// How the words were understood.
+    /// The parsed failures.
     pub understood: String,
     /// `safe`, `slower`, `read-only`, `down` or `data lost`.
     pub verdict: String,
-    /// Whether clients go on without noticing much, also when batteries are empty.
+    /// Whether service continues, even after batteries run out.
     pub goes_on: bool,
-    /// Why, from what fails to the verdict.
+    /// The chain of causes from the failures to the verdict.
     pub why: Vec<String>,
-    /// The verdict when batteries are empty; absent where none is in use.
+    /// The verdict after batteries run out. Absent if no battery is in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub later: Option<String>,
-    /// Why that.
+    /// The reasons for that verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub why_later: Vec<String>,
-    /// What was taken for granted.
+    /// Assumptions made.
     pub notes: Vec<String>,
 }
 
-/// What is drawn.
+/// The diagram type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PlanView {
     /// Racks and shelves from the front, to scale.
     Rack,
-    /// The same from behind: plugs and cables.
+    /// Rear view with outlets and cables.
     Rear,
-    /// From the breakers to the devices, with watts.
+    /// Power distribution from breakers to devices, in watts.
     Power,
     /// Switches, machines and cables.
     Network,
 }
 
-/// In which colours.
+/// The color theme.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum PlanColours {
-    /// As whoever looks at it prefers.
+    /// Follow the viewer's preference.
     #[default]
     Auto,
     Light,
@@ -117,15 +117,15 @@ pub struct PlanDraw {
     pub view: PlanView,
     #[serde(default)]
     pub colours: PlanColours,
-    /// Whether the cluster's state as it is now is laid over it.
+    /// Whether to apply the live cluster state.
     #[serde(default)]
     pub live: bool,
 }
 
-/// A picture.
+/// A diagram.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct PlanPicture {
-    /// An SVG document without scripts, which takes nothing from outside.
+    /// A self-contained SVG document without scripts.
     pub svg: String,
     /// In CSS pixels.
     pub width: f64,

@@ -4,41 +4,41 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_event::Timestamp;
 
-/// What is known of power; absent where no source is configured.
+/// Power readings. Absent if no source is configured.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Power {
-    /// When it was last asked.
+    /// Time of the last poll.
     #[schemars(with = "String")]
     pub at: Timestamp,
-    /// What all sources draw together, without parts of others; absent where none has said within a minute.
+    /// Total power draw, excluding submeters. Absent if there was no reading in the last minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watts: Option<f64>,
-    /// Watt-hours of this month (UTC), as far as this node saw them.
+    /// Watt-hours that this node recorded this month (UTC).
     pub month_watt_hours: f64,
     pub readings: Vec<PowerReading>,
     pub ups: Vec<PowerUps>,
-    /// Sources that did not answer, or said what cannot be.
+    /// Sources that did not respond or returned invalid readings.
     pub failed: Vec<PowerFailure>,
-    /// `fine`, `near` (above nine tenths of what may be drawn for hours), `above`, or `over` (it will trip); absent
+    /// `fine`, `near` (above 90% of the continuous load limit), `above`, or `over` (the breaker will trip). Absent
     /// without a breaker or a reading.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub breaker: Option<String>,
-    /// Where the UPS that feeds this node fails: in how many seconds this node stops.
+    /// Seconds until this node shuts down, if its UPS is running out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stops_in_seconds: Option<u64>,
 }
 
-/// One of `GET /api/v1/cluster/power`: what a node that measures has measured last.
+/// An item of `GET /api/v1/cluster/power`: a node's latest readings.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct NodePower {
     /// The node's key.
     pub id: String,
-    /// What people call it.
+    /// The node's name.
     pub name: String,
-    /// What its sources draw together; absent where none has said within a minute.
+    /// Total power draw. Absent if there was no reading in the last minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watts: Option<f64>,
-    /// Watt-hours of this month (UTC), as far as it saw them.
+    /// Watt-hours that the node recorded this month (UTC).
     pub month_watt_hours: f64,
 }
 
@@ -49,10 +49,10 @@ pub struct PowerReading {
     pub device: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watts: Option<f64>,
-    /// Since a moment that only the device knows.
+    /// The device's cumulative counter; its start time is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watt_hours: Option<f64>,
-    /// Another device of the source that measures this too.
+    /// The parent device whose reading includes this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part_of: Option<String>,
 }
@@ -64,7 +64,7 @@ pub struct PowerUps {
     pub name: String,
     /// `mains`, `battery`, `battery_low`, `switches_off` or `unknown`.
     pub supply: String,
-    /// Why it is unknown.
+    /// The reason for an unknown state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -73,7 +73,7 @@ pub struct PowerUps {
     pub runtime_seconds: Option<f64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_percent: Option<f64>,
-    /// Whether it feeds this node.
+    /// Whether it powers this node.
     pub feeds_this: bool,
 }
 

@@ -9,10 +9,10 @@ pub const PROBLEM_JSON: &str = "application/problem+json";
 /// An error (`application/problem+json`).
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Problem {
-    /// Where the page of the code is: `/api/v1/explain/STEAD-nnnn`.
+    /// URL of the error code's page: `/api/v1/explain/STEAD-nnnn`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// The code in a few words.
+    /// A short title for the code.
     pub title: String,
     /// The HTTP status.
     pub status: u16,
@@ -25,7 +25,7 @@ pub struct Problem {
     pub next: String,
 }
 
-/// `GET /api/v1/explain/{code}`: what there is to say about a code.
+/// `GET /api/v1/explain/{code}`: documentation of an error code.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Explanation {
     pub code: String,

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 pub struct Woken {
     /// The node's key.
     pub node: String,
-    /// Whether it answered already, so that nobody called it.
+    /// Whether the node was already online, so that no packet was sent.
     pub answers: bool,
-    /// The hardware addresses of its network cards.
+    /// The node's MAC addresses.
     pub cards: Vec<String>,
-    /// The nodes that called it, and where to.
+    /// The nodes that sent wake packets, and their destinations.
     pub by: Vec<WakeCaller>,
 }
 
@@ -27,38 +27,38 @@ pub struct WakeCaller {
 /// `GET` and `POST /api/v1/cluster/start`
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct StartPlan {
-    /// Those that are away, in the order in which they are woken; with all, were all of them away.
+    /// Offline nodes in wake order, or every node with `all`.
     pub steps: Vec<StartStep>,
-    /// Those that are away and of whom no hardware address is known: they are started by hand.
+    /// Offline nodes without a known MAC address, which must be started manually.
     pub by_hand: Vec<String>,
-    /// Whether the node that answers wakes others now.
+    /// Whether this node is currently waking others.
     pub waking: bool,
-    /// Those that were woken several times and did not come.
+    /// Nodes that stayed offline after several wake attempts.
     #[serde(default)]
     pub missing: Vec<String>,
 }
 
-/// `?all=` of it.
+/// The `?all=` parameter of `/api/v1/cluster/start`.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct StartAsked {
-    /// The order of all nodes, as if none ran.
+    /// Plan as if all nodes were offline.
     #[serde(default)]
     pub all: bool,
 }
 
-/// Nodes that are woken at once.
+/// Nodes that are woken together.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct StartStep {
-    /// Seconds from the beginning.
+    /// Seconds from the start of the sequence.
     pub at_seconds: u32,
-    /// The breaker that feeds them, where they say which.
+    /// Their power circuit, if set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub circuit: Option<String>,
-    /// What people call them.
+    /// Node names.
     pub nodes: Vec<String>,
-    /// The most that is drawn behind the breaker in this step, by who runs and who starts.
+    /// Peak load on the circuit in this step, from running and starting nodes.
     pub watts: u64,
-    /// What the breaker bears for hours; absent where no node says.
+    /// The circuit's continuous load limit. Absent if not configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit_watts: Option<u64>,
 }

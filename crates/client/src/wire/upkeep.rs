@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_event::{Position, TextMap, Timestamp};
 
-/// `GET /api/v1/upkeep`: what the node's own work found last: of a collection since it started, of a scrub also before.
+/// `GET /api/v1/upkeep`: the latest maintenance results. Only the scrub result survives a restart.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Upkeep {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -13,7 +13,7 @@ pub struct Upkeep {
     pub gc: Option<LastCollect>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checkpoint: Option<LastCheckpoint>,
-    /// Segments of the logs that are sealed and kept as blocks.
+    /// Sealed log segments stored as blocks.
     pub sealed_segments: u64,
 }
 
@@ -27,7 +27,7 @@ pub struct LastScrub {
     pub result: Scrubbed,
 }
 
-/// The last collection that was no dry run.
+/// The last garbage collection, excluding dry runs.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LastCollect {
     /// When it ended.
@@ -37,10 +37,10 @@ pub struct LastCollect {
     pub result: Collected,
 }
 
-/// How far the node's files are durable without its write-ahead log.
+/// The checkpoint: state that is durable without the write-ahead log.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LastCheckpoint {
-    /// Raft entries that are applied.
+    /// Applied Raft entries.
     pub applied: u64,
     /// Raft entries that are durable in log, blocks and views.
     pub durable: u64,
@@ -58,13 +58,13 @@ pub struct Scrubbed {
     pub damaged: Vec<DamagedBlock>,
     /// Whether everything was read.
     pub complete: bool,
-    /// Sealed segments of logs that were read; none where no node runs.
+    /// Sealed log segments read; zero if the node is stopped.
     #[serde(default)]
     pub segments: u64,
-    /// Files of sealed segments that were damaged and are written anew from their blocks.
+    /// Damaged segment files that were restored from their blocks.
     #[serde(default)]
     pub restored: Vec<String>,
-    /// Files of sealed segments that are damaged, as are their blocks.
+    /// Damaged segment files whose blocks are also damaged.
     #[serde(default)]
     pub lost: Vec<LostSegment>,
     /// Pack files that were deleted or moved while the node had them open.
@@ -88,14 +88,14 @@ impl Scrubbed {
     }
 }
 
-/// A sealed segment that could not be put in order.
+/// A sealed segment that could not be repaired.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LostSegment {
     pub file: String,
     pub why: String,
 }
 
-/// A block that is not what was written.
+/// A damaged block.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DamagedBlock {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -116,11 +116,11 @@ pub struct Collect {
     pub retention_secs: Option<u64>,
 }
 
-/// What a collection did, or would do.
+/// The result of a garbage collection or a dry run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Collected {
     pub dry_run: bool,
-    /// Whether overwritten and deleted states were forgotten because their retention had passed.
+    /// Whether expired history was pruned.
     pub pruned: bool,
     pub reachable: u64,
     pub protected: u64,
@@ -128,7 +128,7 @@ pub struct Collected {
     pub deleted_bytes: u64,
     pub packs_removed: u64,
     pub freed_bytes: u64,
-    /// Where there are any, nothing is deleted.
+    /// If there are any, nothing is deleted.
     pub unreadable: u64,
 }
 
@@ -153,7 +153,7 @@ pub struct NodeCollected {
 /// `POST /api/v1/view/rebuild`
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Rebuilt {
-    /// Whether the rebuilt views are byte for byte what they were.
+    /// Whether the rebuilt views are identical to the previous ones.
     pub equal: bool,
     pub events: u64,
     /// SHA-256 by table.
@@ -163,7 +163,7 @@ pub struct Rebuilt {
     pub different: Vec<String>,
 }
 
-/// How a check of `doctor` ended.
+/// The outcome of a health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
@@ -172,7 +172,7 @@ pub enum Verdict {
     Fail,
 }
 
-/// One thing that `doctor` looked at.
+/// A health check.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Check {
     pub name: String,

@@ -33,8 +33,8 @@ async fn encoded(append: Append, inline: usize) -> Result<Encoded, LogError> {
     let make = move || encode(&append).map(|cbor| Encoded { append, cbor });
     let made = if large { blocking(make).await } else { make() };
     let made = made.map_err(|why| {
-        tracing::error!(%why, "an append does not encode");
-        LogError::Invalid("it does not encode")
+        tracing::error!(%why, "cannot encode an append");
+        LogError::Invalid("it cannot be encoded")
     })?;
     if made.cbor.len() > APPEND_MAX {
         return Err(LogError::Invalid("it is larger than 16 MiB"));
@@ -58,7 +58,7 @@ impl Consensus {
         // Without a quorum the entry never commits.
         let bounded = tokio::time::timeout(COMMIT_TIMEOUT, answered).await;
         bounded.unwrap_or_else(|_| {
-            let why = "too few members answered in time; whether it was written is not known";
+            let why = "timed out waiting for a quorum; the write may have been committed";
             Err(LogError::Unavailable(why.into()).into())
         })
     }

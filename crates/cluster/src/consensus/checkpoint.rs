@@ -40,10 +40,7 @@ pub(crate) async fn policy(consensus: std::sync::Weak<Consensus>, options: Clust
             if consensus.stop.handler.get().is_none() {
                 continue;
             }
-            tracing::error!(
-                why,
-                "consensus has failed: this process ends, so that it can begin anew"
-            );
+            tracing::error!(why, "consensus failed; exiting so that the node can be restarted");
             consensus.request_stop();
             return;
         }
@@ -68,8 +65,8 @@ pub(crate) async fn policy(consensus: std::sync::Weak<Consensus>, options: Clust
         }
         match consensus.make_checkpoint().await {
             Ok(()) => {}
-            Err(MachineError::Full) => tracing::warn!("the disk is full: no checkpoint could be made"),
-            Err(error) => tracing::error!(%error, "no checkpoint could be made"),
+            Err(MachineError::Full) => tracing::warn!("checkpoint failed: the disk is full"),
+            Err(error) => tracing::error!(%error, "checkpoint failed"),
         }
     }
 }
@@ -101,7 +98,7 @@ impl Consensus {
         }
         // Raft takes the durable marker for its snapshot and purges the log below it.
         if let Err(error) = self.raft.trigger().snapshot().await {
-            tracing::warn!(%error, "the write-ahead log is not purged");
+            tracing::warn!(%error, "cannot purge the write-ahead log");
         }
         Ok(())
     }

@@ -21,7 +21,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) const TICK: Duration = Duration::from_millis(50);
 /// The error message of a removed node.
 pub(crate) const REMOVED: &str =
-    "the others say that this node was removed: start it with an empty directory to let it join again";
+    "this node was removed from the cluster; to rejoin, start it with an empty data directory";
 
 fn unavailable(why: impl Into<String>) -> Unplaced {
     LogError::Unavailable(why.into()).into()
@@ -33,7 +33,7 @@ fn refused(proposed: Proposed) -> LogError {
         Proposed::Busy => LogError::Busy,
         Proposed::Full => LogError::Full,
         Proposed::Unavailable(why) => LogError::Unavailable(why),
-        Proposed::Done(..) | Proposed::NotLeader => LogError::Unavailable("an answer that cannot be".into()),
+        Proposed::Done(..) | Proposed::NotLeader => LogError::Unavailable("invalid response".into()),
     }
 }
 
@@ -43,8 +43,7 @@ impl Consensus {
             return LogError::Unavailable(REMOVED.into());
         }
         LogError::Unavailable(
-            "too few members of the cluster answer each other to decide anything; `stead node list` says which are away"
-                .into(),
+            "the cluster has no quorum; `stead node list` shows which nodes are offline".into(),
         )
     }
 
@@ -94,7 +93,7 @@ impl Consensus {
             .map_err(|_| self.unavailable())?;
         // Allow for an earlier batch in flight.
         let proposed = tokio::time::timeout(PROPOSE * 2, answered).await;
-        match proposed.map_err(|_| unavailable("the leader does not answer"))? {
+        match proposed.map_err(|_| unavailable("the leader is not responding"))? {
             Ok(Proposed::Done(appended, index)) => {
                 self.wait_applied(index).await?;
                 Ok(appended)
@@ -107,7 +106,7 @@ impl Consensus {
 
     pub(crate) async fn wait_applied(&self, index: u64) -> Result<(), LogError> {
         let waited = tokio::time::timeout(APPLY_TIMEOUT, self.machine.wait_applied(index)).await;
-        waited.map_err(|_| LogError::Unavailable("this node is too far behind the others".into()))
+        waited.map_err(|_| LogError::Unavailable("this node is too far behind the leader".into()))
     }
 
     /// Handles an append that a follower forwarded.
@@ -129,7 +128,7 @@ impl Consensus {
     async fn take_from(&self, from: &NodeId, cbor: Bytes) -> Answer {
         let encoded = Encoded::read(cbor)?;
         if encoded.append.node.as_ref() != Some(from) {
-            return Err(unavailable("an append in another node's name"));
+            return Err(unavailable("the append claims to be from another node"));
         }
         self.admit(&encoded.append)?;
         self.propose(encoded).await

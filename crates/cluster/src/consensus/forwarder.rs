@@ -147,7 +147,7 @@ impl Consensus {
                 error => Proposed::Unavailable(error.to_string()),
             }),
             () = lost => Err(Proposed::Unavailable(
-                "whoever led was lost meanwhile; whether it took the write is not known".into(),
+                "lost contact with the leader; the write may have been committed".into(),
             )),
         }
     }

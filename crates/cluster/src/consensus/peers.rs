@@ -27,7 +27,7 @@ pub(crate) fn is_up(health: &NodeHealth) -> bool {
 impl Consensus {
     pub(crate) fn mesh(&self) -> Result<Arc<Mesh>, ClusterError> {
         let mesh = self.link.get().cloned();
-        mesh.ok_or_else(|| ClusterError::Refused("this node has no others beside it".into()))
+        mesh.ok_or_else(|| ClusterError::Refused("this node has no peers".into()))
     }
 
     pub(crate) fn mesh_port(&self) -> Option<u16> {
@@ -94,11 +94,9 @@ impl Consensus {
         limit: Duration,
     ) -> Result<Reply, ClusterError> {
         let leader = self.leader_name();
-        let leader = leader.ok_or_else(|| ClusterError::NoLeader(format!("nobody can {what} now")))?;
+        let leader = leader.ok_or_else(|| ClusterError::NoLeader(format!("cannot {what} now")))?;
         match self.mesh()?.request(&leader, request, limit).await {
-            Ok(Reply::NotLeader) => Err(ClusterError::NoLeader(
-                "the leader has just changed: try again".into(),
-            )),
+            Ok(Reply::NotLeader) => Err(ClusterError::NoLeader("the leader changed; try again".into())),
             Ok(reply) => Ok(reply),
             Err(MeshError::Refused { why, .. }) => Err(ClusterError::answered(why)),
             // The request was not sent.
@@ -166,7 +164,7 @@ impl Consensus {
         let mesh = match &peer_options.door {
             Some(door) => door.mesh().clone(),
             None => {
-                let starts = |error| ClusterError::io("cannot count this start")(error);
+                let starts = |error| ClusterError::io("cannot update the start counter")(error);
                 let options = MeshOptions {
                     incarnation: Incarnation::of_start(&self.dir, self.run_id).map_err(starts)?,
                     secret: peer_options.secret,
@@ -192,7 +190,7 @@ impl Consensus {
         }
         if let Some(told) = &peer_options.told {
             if !self.has_member(&told.node) {
-                tracing::warn!(node = %told.node, "the ticket is not of a member of this node's cluster");
+                tracing::warn!(node = %told.node, "the ticket is not from a member of this cluster");
             }
             mesh.hear(&told.node, told.addresses.iter().copied());
         }

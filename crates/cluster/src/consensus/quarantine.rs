@@ -35,7 +35,7 @@ impl Consensus {
         if let Err(error) = quarantine.write(&self.dir) {
             tracing::error!(%error, "cannot write the quarantine marker");
         }
-        tracing::error!("this process must not go on: {quarantine}");
+        tracing::error!("stopping: {quarantine}");
         self.request_stop();
     }
 }

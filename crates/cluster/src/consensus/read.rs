@@ -101,7 +101,8 @@ impl Consensus {
     /// Renews a lock lease on the leader.
     pub(crate) async fn handle_renew(&self, renewal: &Renewal) -> Result<bool, LogError> {
         let leases = self.leases.get().and_then(Weak::upgrade);
-        let leases = leases.ok_or_else(|| LogError::Unavailable("this node keeps no leases yet".into()))?;
+        let leases =
+            leases.ok_or_else(|| LogError::Unavailable("this node is not tracking leases yet".into()))?;
         leases.renew(renewal).await
     }
 

@@ -72,8 +72,8 @@ pub(crate) async fn open(
     if purged.is_some_and(|purged| durable.as_ref().is_none_or(|(id, _)| id.index < purged.index)) {
         wal.stop().await;
         return Err(ClusterError::Diverged(format!(
-            "the write-ahead log begins after entry {}, but the machine's files hold only {}: an older copy \
-             of log/ or state/ was put beside a newer raft/. Put back the files that belong together",
+            "the write-ahead log starts after entry {}, but the state machine has only {}: log/ or state/ \
+             is older than raft/. Restore a matching set of these directories",
             purged.map_or(0, |id| id.index),
             durable.map_or_else(
                 || "nothing".into(),
@@ -86,7 +86,7 @@ pub(crate) async fn open(
         return Err(error);
     }
     let machine = MachineThread::start(machine, durable, &options.tasks)
-        .map_err(ClusterError::io("cannot start the machine's thread"))?;
+        .map_err(ClusterError::io("cannot start the state machine thread"))?;
     let started = begin(options, &wal, &machine).await;
     if started.is_err() {
         wal.stop().await;
@@ -241,13 +241,16 @@ async fn elect(raft: &Raft<TypeConfig, MachineThread>, options: &ClusterOptions)
             .map_err(raft_error)?;
     }
     let wait = raft.wait(Some(START_WAIT));
-    wait.metrics(|m| m.current_leader == Some(options.number), "this node leads")
-        .await
-        .map_err(raft_error)?;
+    wait.metrics(
+        |m| m.current_leader == Some(options.number),
+        "this node is the leader",
+    )
+    .await
+    .map_err(raft_error)?;
     if let Err(late) = raft.wait_for_recovery(Some(START_WAIT)).await {
         let broken = raft.metrics().borrow_watched().running_state.clone();
         broken.map_err(raft_error)?;
-        tracing::warn!(%late, "what was written before is not all applied yet");
+        tracing::warn!(%late, "earlier writes are still being applied");
     }
     Ok(())
 }

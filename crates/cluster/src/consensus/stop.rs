@@ -67,7 +67,7 @@ impl Consensus {
         let result = tokio::time::timeout(STOP_WAIT, self.make_checkpoint())
             .await
             .map_err(timed_out)?;
-        result.map_err(|error| ClusterError::Raft(format!("no checkpoint at the stop: {error}")))
+        result.map_err(|error| ClusterError::Raft(format!("the shutdown checkpoint failed: {error}")))
     }
 
     /// Stops Raft, the mesh, all tasks and both storage threads.

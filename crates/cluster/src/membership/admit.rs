@@ -16,7 +16,7 @@ use stead_placement::votes;
 /// Timeout of a membership change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The error message when there is no quorum.
-const TOO_FEW: &str = "too few voters answer to change who is a member";
+const TOO_FEW: &str = "a membership change requires a quorum";
 /// Timeout of a stop request.
 const STOP: Duration = Duration::from_secs(3);
 
@@ -24,7 +24,7 @@ const STOP: Duration = Duration::from_secs(3);
 fn unchanged(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ClusterError {
     match error.forward_to_leader() {
         Some(to) if to.leader_id.is_none() => ClusterError::NoLeader(TOO_FEW.into()),
-        Some(_) => ClusterError::NoLeader("the leader has just changed: try again".into()),
+        Some(_) => ClusterError::NoLeader("the leader changed; try again".into()),
         None => raft_error(error),
     }
 }
@@ -42,7 +42,7 @@ impl Membership {
         let request = Request::Admit(node.clone(), request.clone());
         match self
             .consensus
-            .request_leader(&request, "let a node in", CHANGE_TIMEOUT * 2)
+            .request_leader(&request, "add a node", CHANGE_TIMEOUT * 2)
             .await?
         {
             Reply::Grant(grant) => Ok(grant),
@@ -59,7 +59,7 @@ impl Membership {
         let _guard = self.change_lock.lock().await;
         let shared = self.shared.get().cloned();
         let shared =
-            shared.ok_or_else(|| ClusterError::Refused("this node has only begun: try again".into()))?;
+            shared.ok_or_else(|| ClusterError::Refused("this node is still starting; try again".into()))?;
         self.features.check(request)?;
         self.describe_self().await?;
         self.record_own_features().await?;
@@ -71,8 +71,9 @@ impl Membership {
         let number = match known {
             Some((number, member)) if self.relies_on(number) => {
                 return Err(ClusterError::Refused(format!(
-                    "what waits has the key of {}, a member, and nothing of what that one has acknowledged: an older copy of \
-                     its directory. Start the member itself; if it is lost, `stead node remove {}`, then approve again",
+                    "the joining node has the key of member {} but none of its acknowledged writes, so it \
+                     is an older copy of that data directory. Start the original member; if it is lost, run \
+                     `stead node remove {}` and approve again",
                     member.label,
                     node.short()
                 )));
@@ -205,13 +206,11 @@ impl Membership {
             return Err(ClusterError::Refused(format!("{node} is not a member")));
         };
         if members.len() == 1 {
-            return Err(ClusterError::Refused(
-                "this is the only node: nothing would be left".into(),
-            ));
+            return Err(ClusterError::Refused("cannot remove the only node".into()));
         }
         if *number == self.consensus.number {
             return Err(ClusterError::Refused(
-                "this node leads: another has to lead before it can go".into(),
+                "this node is the leader; leadership must be transferred before it is removed".into(),
             ));
         }
         let voters = self.consensus.voters();

@@ -25,7 +25,7 @@ impl Membership {
             for (node, reply) in self.consensus.request_all(&Request::Waiting, LIST_TIMEOUT).await {
                 match reply {
                     Ok(Reply::Waiting(waiting)) => all.extend(waiting),
-                    Ok(_) | Err(_) => tracing::debug!(%node, "does not say who waits there"),
+                    Ok(_) | Err(_) => tracing::debug!(%node, "cannot list a peer's join requests"),
                 }
             }
             let of = |(node, label, code)| Waiting { node, label, code };
@@ -54,9 +54,9 @@ impl Membership {
             let code = plain(code);
             Err(match silent {
                 Some(error) => ClusterError::Mesh(format!(
-                    "{error}; a node may wait there with the code {code}, and be let in yet: `stead node list` shows it"
+                    "{error}; a join request with code {code} may still be approved there; check `stead node list`"
                 )),
-                None => ClusterError::Refused(format!("no node waits with the code {code}")),
+                None => ClusterError::Refused(format!("no pending join request has the code {code}")),
             })
         })
     }
@@ -68,7 +68,7 @@ impl Membership {
         };
         match self.admit_node(&node, &message).await {
             Ok(grant) => {
-                tracing::info!(%node, "a node was let in");
+                tracing::info!(%node, "node joined");
                 self.joins.decide(&node, Reply::Grant(grant));
                 Ok(Some(node))
             }

@@ -20,7 +20,7 @@ impl Membership {
             self.check_running()?;
             if Instant::now() >= until {
                 self.warn_not_ready(
-                    "no other member answers, so nobody leads: nothing can be written until one does",
+                    "no other member is reachable; writes are unavailable until a leader is elected",
                 );
                 return Ok(());
             }
@@ -43,7 +43,7 @@ impl Membership {
             // A new member may not have received the membership yet.
             let begins = self.consensus.members().is_empty() && Instant::now() < until;
             if !self.log_install_progress() && applied == before && !begins {
-                self.warn_not_ready("this node is behind the others and catches up");
+                self.warn_not_ready("catching up with the cluster");
                 return Ok(());
             }
             before = applied;
@@ -74,7 +74,7 @@ impl Membership {
         let had = self.replication.progress.now();
         let copies = format!("{} of {}", had.fetched, had.fetched + had.missing);
         let lines = format!("{lines} of {of}");
-        tracing::info!(copies, lines, "this node takes over what the others have");
+        tracing::info!(copies, lines, "installing a snapshot from the cluster");
         true
     }
 }

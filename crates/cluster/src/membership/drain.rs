@@ -39,7 +39,7 @@ impl Membership {
         };
         if drain && !self.consensus.members().iter().any(holds) {
             return Err(ClusterError::Refused(
-                "no other node is there to hold the data: let one in first".into(),
+                "no other node can store the data; add a node first".into(),
             ));
         }
         let differs = |member: &Member| member.draining != drain;
@@ -67,10 +67,10 @@ impl Membership {
             if out == member.out || out && self.consensus.link.is_snapshot_receiver(&node) {
                 continue;
             }
-            tracing::info!(%node, out, "a node's copies are held by others while it is out");
+            tracing::info!(%node, out, "reassigning the replicas of an offline node");
             let changed = self.set_member(&node, |_| true, |member| member.out = out).await;
             if let Err(error) = changed {
-                tracing::warn!(%error, "it could not be noted who is out");
+                tracing::warn!(%error, "cannot record which nodes are out of service");
                 return;
             }
         }

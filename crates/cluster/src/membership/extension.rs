@@ -52,7 +52,7 @@ impl Membership {
     pub(crate) async fn handle_extension(&self, payload: Bytes) -> Result<Bytes, ClusterError> {
         let peer_handler = self.peer_handler.get();
         let peer_handler =
-            peer_handler.ok_or_else(|| ClusterError::Refused("this node has only begun".into()))?;
+            peer_handler.ok_or_else(|| ClusterError::Refused("this node is still starting".into()))?;
         peer_handler(payload).await.map_err(ClusterError::Refused)
     }
 

@@ -41,10 +41,10 @@ pub(super) async fn run(weak: Weak<Membership>) {
                 tracing::debug!(%error, "cannot report features to the leader");
             }
             if let Err(error) = membership.describe().await {
-                tracing::debug!(%error, "the others do not know yet what this node is");
+                tracing::debug!(%error, "cannot report this node's details to the leader yet");
             }
             if let Err(error) = membership.report_awake().await {
-                tracing::debug!(%error, "the others do not know yet that this node is awake");
+                tracing::debug!(%error, "cannot report to the leader that this node is awake");
             }
         }
         drop(membership);

@@ -28,7 +28,7 @@ async fn listen(membership: Weak<Membership>, neighbours: Neighbours, mut stop: 
             && membership.consensus.has_member(&found.node)
             && let Ok(mesh) = membership.consensus.mesh()
         {
-            tracing::debug!(node = %found.node, at = ?found.addresses, "a member is announced nearby");
+            tracing::debug!(node = %found.node, at = ?found.addresses, "discovered a member on the local network");
             mesh.hear(&found.node, found.addresses);
         }
     }
@@ -71,12 +71,12 @@ impl Membership {
                             .tasks
                             .spawn(TaskKind::Background, "nearby", listening);
                     }
-                    Err(error) => tracing::warn!(%error, "members that move are not found by themselves"),
+                    Err(error) => tracing::warn!(%error, "cannot discover members whose address changes"),
                 }
                 *announced = Some(said);
             }
             Ok(None) => {}
-            Err(error) => tracing::warn!(%error, "others do not find this node by themselves"),
+            Err(error) => tracing::warn!(%error, "cannot announce this node on the local network"),
         }
     }
 
@@ -85,7 +85,7 @@ impl Membership {
         let listener = match introduction::listen(at).await {
             Ok(listener) => listener,
             Err(error) => {
-                tracing::warn!(%at, %error, "others join by a ticket of this node, not by its plain address");
+                tracing::warn!(%at, %error, "joining by address is unavailable; use a ticket from this node");
                 return;
             }
         };
@@ -115,7 +115,7 @@ impl Membership {
         Box::pin(async move {
             let mesh = self.consensus.mesh()?;
             mesh.find_at(node, addresses).await.map_err(|why| {
-                ClusterError::Refused(format!("nobody answers there who has that node's key ({why})"))
+                ClusterError::Refused(format!("no node with that key responds at the address ({why})"))
             })?;
             match mesh
                 .request(node, &Request::Hello(mesh.addresses()), PEER_TIMEOUT * 2)
@@ -123,7 +123,7 @@ impl Membership {
             {
                 Ok(_) => Ok(()),
                 Err(error) => Err(ClusterError::Refused(format!(
-                    "that node is there, and does not work with this one: {error}"
+                    "the node is reachable but rejected the request: {error}"
                 ))),
             }
         })

@@ -58,7 +58,7 @@ impl Membership {
             self.sleep.sleeping.store(true, Ordering::SeqCst);
             let asked = self
                 .consensus
-                .request_leader(&Request::Sleep(true), "let a node sleep", COMMIT_TIMEOUT)
+                .request_leader(&Request::Sleep(true), "put a node to sleep", COMMIT_TIMEOUT)
                 .await;
             let allowed = asked.and_then(|_| self.replication.ensure_handoff_done());
             allowed.inspect_err(|_| self.mark_awake())
@@ -80,11 +80,7 @@ impl Membership {
             return self.handle_wake(&self.consensus.node).await;
         }
         self.consensus
-            .request_leader(
-                &Request::Sleep(false),
-                "hear that a node is awake",
-                COMMIT_TIMEOUT,
-            )
+            .request_leader(&Request::Sleep(false), "mark a node as awake", COMMIT_TIMEOUT)
             .await
             .map(drop)
     }
@@ -113,7 +109,7 @@ impl Membership {
         let own = nodes.iter().find(|other| other.node == *node);
         let own = own.ok_or_else(|| refused("it is not a member"))?;
         if own.facts.start.cards.is_empty() {
-            return Err(refused("nobody could wake it: no network card of it is known"));
+            return Err(refused("it has no known MAC address, so it could not be woken"));
         }
         let own = own.number;
         let voters = self.consensus.voters();
@@ -121,7 +117,7 @@ impl Membership {
             false => voters.clone(),
             true => votes::better(&voters, |voter| *voter == own, &self.spare(&voters))
                 .filter(|wanted| !wanted.contains(&own))
-                .ok_or_else(|| refused("it votes, and no other member could"))?,
+                .ok_or_else(|| refused("it is a voter and no other member can replace it"))?,
         };
         self.check_sleep(node, &others, (&nodes, &copies))
             .await
@@ -138,7 +134,7 @@ impl Membership {
     ) -> Result<(), &'static str> {
         let is_away = |node: &NodeStatus| !node.asleep && !node.out && node.up != Some(true);
         if nodes.iter().any(|node| is_away(node) || node.draining) {
-            return Err("another member is away, or drains");
+            return Err("another member is offline or draining");
         }
         let is_level = |node: &NodeStatus| {
             let own = copies.get(&node.node);
@@ -146,7 +142,7 @@ impl Membership {
         };
         let holds = |node: &NodeStatus| !node.witness && !node.out && !node.asleep;
         if nodes.iter().any(|node| holds(node) && !is_level(node)) {
-            return Err("copies are still on their way");
+            return Err("replication is still in progress");
         }
         let sleeps = |member: &Member| member.asleep || member.name == node.0;
         match self
@@ -154,7 +150,7 @@ impl Membership {
             .await
         {
             true => Ok(()),
-            false => Err("fewer nodes could be lost while it sleeps"),
+            false => Err("fault tolerance would be reduced"),
         }
     }
 
@@ -224,7 +220,7 @@ impl Membership {
             return;
         }
         *self.sleep.called.lock() = Some((since, now));
-        tracing::info!(nodes = sleepers.len(), "nodes that sleep are needed, and woken");
+        tracing::info!(nodes = sleepers.len(), "waking sleeping nodes that are needed");
         self.replication
             .call(sleepers.into_values().flatten().collect())
             .await;
@@ -238,10 +234,10 @@ impl Membership {
             tracing::warn!(
                 number,
                 node = member.label,
-                "it was called and does not come: it is away"
+                "the node did not wake up; marking it offline"
             );
             if let Err(error) = self.handle_wake(&NodeId(member.name)).await {
-                tracing::warn!(%error, "it could not be noted who is away");
+                tracing::warn!(%error, "cannot mark the node offline");
             }
         }
     }

@@ -28,9 +28,9 @@ impl Membership {
         let Some(next) = roomy.filter_map(|(node, _)| number_of(&node)).next() else {
             return false;
         };
-        tracing::warn!(next, "this node's disk is full; another is to lead");
+        tracing::warn!(next, "this node's disk is full; transferring leadership");
         if let Err(error) = self.consensus.raft.trigger().transfer_leader(next).await {
-            tracing::warn!(%error, "it could not be asked to");
+            tracing::warn!(%error, "cannot transfer leadership");
         }
         true
     }

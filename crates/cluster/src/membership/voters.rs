@@ -63,9 +63,9 @@ pub(super) async fn maintain(membership: Weak<Membership>, options: Adjustable<R
         let _guard = membership.change_lock.lock().await;
         membership.update_out_flags(out_after, led_for).await;
         if let Some(voters) = membership.better_voters(led_for) {
-            tracing::info!(?voters, "other members vote from now on");
+            tracing::info!(?voters, "voters changed");
             if let Err(error) = membership.change(ChangeMembers::ReplaceAllVoters(voters)).await {
-                tracing::warn!(%error, "the voters could not be changed");
+                tracing::warn!(%error, "cannot change the voters");
             }
         }
     }
@@ -78,7 +78,8 @@ impl Membership {
                 return Ok(());
             }
             let next = self.successor().map(|successor| successor.number);
-            let next = next.ok_or_else(|| ClusterError::Refused("no other voter is up to lead".into()))?;
+            let next = next
+                .ok_or_else(|| ClusterError::Refused("no other voter is online to become leader".into()))?;
             self.consensus
                 .raft
                 .trigger()
@@ -95,7 +96,9 @@ impl Membership {
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
-            Err(ClusterError::NoLeader("no other voter has taken over".into()))
+            Err(ClusterError::NoLeader(
+                "the leadership transfer did not complete".into(),
+            ))
         })
     }
 
@@ -193,9 +196,9 @@ impl Membership {
             };
             let sees = voting(&seen);
             if sees > own {
-                tracing::info!(%node, sees, own, "another member reaches more voters; it is to lead");
+                tracing::info!(%node, sees, own, "transferring leadership to a member that reaches more voters");
                 if let Err(error) = self.consensus.raft.trigger().transfer_leader(*number).await {
-                    tracing::warn!(%error, "it could not be asked to");
+                    tracing::warn!(%error, "cannot transfer leadership");
                 }
                 return true;
             }
@@ -235,7 +238,7 @@ impl Membership {
             }
             let handed = tokio::time::timeout(HAND_OVER, self.step_down()).await;
             if !matches!(handed, Ok(Ok(()))) {
-                tracing::debug!("no other voter took over before the stop");
+                tracing::debug!("the leadership transfer did not complete before shutdown");
             }
         })
     }

@@ -27,7 +27,7 @@ impl Mesh {
     pub fn cut_off(self: &Arc<Self>, time: Duration) {
         let number = self.drill.last.fetch_add(1, Ordering::AcqRel) + 1;
         self.drill.on.store(number, Ordering::Release);
-        tracing::warn!(?time, "a drill: this node is cut off from the others");
+        tracing::warn!(?time, "drill started: this node is isolated from its peers");
         let mesh = self.clone();
         let mut stop = self.tasks.parent().shutdown_signal();
         self.tasks.spawn(TaskKind::Background, "drill", async move {
@@ -40,7 +40,7 @@ impl Mesh {
                 .on
                 .compare_exchange(number, 0, Ordering::AcqRel, Ordering::Acquire);
             if ended.is_ok() {
-                tracing::info!("the drill is over");
+                tracing::info!("drill finished");
             }
         });
     }
@@ -48,7 +48,7 @@ impl Mesh {
     /// Ends it before its time.
     pub fn plug_in(&self) {
         if self.drill.on.swap(0, Ordering::AcqRel) != 0 {
-            tracing::info!("the drill was ended");
+            tracing::info!("drill cancelled");
         }
     }
 }

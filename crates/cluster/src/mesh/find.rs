@@ -15,7 +15,7 @@ use stead_runtime::TaskKind;
 use tokio::sync::mpsc;
 
 /// Why a node is not looked for any more.
-const STOPS: &str = "this node stops";
+const STOPS: &str = "this node is stopping";
 
 impl Mesh {
     /// Finds the address at which a node is; the first that proves its key.
@@ -25,7 +25,7 @@ impl Mesh {
         addresses: BTreeSet<SocketAddr>,
     ) -> Result<SocketAddr, String> {
         if addresses.is_empty() {
-            return Err("no address of it is known".into());
+            return Err("no known address".into());
         }
         let closing = self.finding.shutdown_signal();
         if closing.is_set() {
@@ -52,7 +52,7 @@ impl Mesh {
             self.finding.spawn(TaskKind::Background, "mesh-address", trying);
         }
         drop(tell);
-        let mut why = "nobody tried".to_owned();
+        let mut why = "no connection was attempted".to_owned();
         while let Some(proven) = told.recv().await {
             match proven {
                 Ok(address) => return Ok(address),
@@ -75,7 +75,7 @@ impl Mesh {
 /// The key that is a node's name.
 pub(super) fn public_key(node: &NodeId) -> Result<PublicKey, String> {
     let key = node.public_key().and_then(|key| PublicKey::from_bytes(&key).ok());
-    key.ok_or_else(|| "its name is not a key".into())
+    key.ok_or_else(|| "its id is not a valid public key".into())
 }
 
 /// An endpoint that knows no address yet, and has a key that is nobody's: nodes take it for a stranger who leaves.
@@ -99,6 +99,6 @@ async fn is_at(endpoint: &Endpoint, key: PublicKey, address: SocketAddr) -> Resu
             Ok(())
         }
         Ok(Err(error)) => Err(format!("{address}: {error}")),
-        Err(_) => Err(format!("{address}: no connection within {CONNECT:?}")),
+        Err(_) => Err(format!("{address}: connection timed out after {CONNECT:?}")),
     }
 }

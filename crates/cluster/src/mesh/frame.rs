@@ -30,7 +30,7 @@ pub(super) enum FrameError {
     #[error("a message of {0} bytes is too long")]
     TooLong(usize),
     /// It is not what is spoken here.
-    #[error("a message does not decode: {0}")]
+    #[error("cannot decode a message: {0}")]
     Decode(String),
 }
 
@@ -72,7 +72,7 @@ async fn fill(buffer: &mut Vec<u8>, stream: &mut RecvStream, length: usize) -> R
     while buffer.len() < length {
         let chunk = stream.read_chunk(length - buffer.len()).await;
         let chunk = chunk.map_err(|error: ReadError| FrameError::Stream(error.to_string()))?;
-        let chunk = chunk.ok_or_else(|| FrameError::Stream("it ended within a message".into()))?;
+        let chunk = chunk.ok_or_else(|| FrameError::Stream("truncated message".into()))?;
         buffer.extend_from_slice(&chunk);
     }
     Ok(())

@@ -68,7 +68,7 @@ const NO_MEMBER: &str = "you are not a member of this cluster";
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MeshError {
     /// It could not be reached, or the connection was lost before all of the question was sent.
-    #[error("{node} cannot be reached: {why}")]
+    #[error("{node} is unreachable: {why}")]
     Unreachable {
         /// Who.
         node: NodeId,
@@ -76,7 +76,7 @@ pub(crate) enum MeshError {
         why: String,
     },
     /// The question was sent, and no answer came: it may have had its effect.
-    #[error("{node} did not answer: {why}")]
+    #[error("{node} did not respond: {why}")]
     Lost {
         /// Who.
         node: NodeId,
@@ -289,7 +289,7 @@ impl Mesh {
         if self.drill.is_on() {
             return Err(MeshError::Unreachable {
                 node: node.clone(),
-                why: "this node is cut off for a drill".into(),
+                why: "this node is isolated for a drill".into(),
             });
         }
         let connection = self.connection(node).await?;
@@ -343,7 +343,7 @@ impl Mesh {
                 Ok(reply)
             }
             Ok(Err(error)) => Err(error),
-            Err(_) => Err(lost(format!("no answer within {limit:?}"))),
+            Err(_) => Err(lost(format!("timed out after {limit:?}"))),
         }
     }
 
@@ -355,13 +355,13 @@ impl Mesh {
     fn note_away(&self, node: &NodeId, why: &str) {
         // At the end it is this node that does not ask any more.
         if self.away.lock().insert(node.clone()) && !self.finding.shutdown_signal().is_set() {
-            tracing::warn!(%node, why, "a node does not answer");
+            tracing::warn!(%node, why, "peer is not responding");
         }
     }
 
     fn note_here(&self, node: &NodeId) {
         if self.away.lock().remove(node) {
-            tracing::info!(%node, "a node answers again");
+            tracing::info!(%node, "peer is responding again");
         }
     }
 
@@ -401,7 +401,7 @@ impl Mesh {
         let was_away = self.away.lock().contains(node);
         let one = match making.clone().try_lock_owned() {
             Ok(one) => one,
-            Err(_) if was_away => return Err(unreachable("it was away a moment ago".into())),
+            Err(_) if was_away => return Err(unreachable("a recent connection attempt failed".into())),
             // That attempt may have begun before it was heard where the node is now: this one is another.
             Err(_) => making.lock_owned().await,
         };
@@ -463,7 +463,7 @@ impl Mesh {
         };
         match tokio::time::timeout(CONNECT, connecting).await {
             Ok(connected) => connected,
-            Err(_) => Err(format!("no connection within {CONNECT:?}")),
+            Err(_) => Err(format!("connection timed out after {CONNECT:?}")),
         }
     }
 

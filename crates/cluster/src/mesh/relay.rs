@@ -28,9 +28,7 @@ pub struct Relay(RelayUrl);
 
 /// Why a text is no address of a relay.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{0:?} is not the address of a relay, which is like https://relay.example.org or http://10.0.0.1:3340"
-)]
+#[error("invalid relay URL {0:?}: expected a URL such as https://relay.example.org or http://10.0.0.1:3340")]
 pub struct RelayError(String);
 
 impl FromStr for Relay {

@@ -287,6 +287,6 @@ pub(crate) enum Reply {
 impl Reply {
     /// The error for a reply of the wrong type.
     pub fn unexpected(&self) -> io::Error {
-        io::Error::other(format!("an answer to another question: {self:?}"))
+        io::Error::other(format!("unexpected response type: {self:?}"))
     }
 }

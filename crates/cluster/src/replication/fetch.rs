@@ -190,7 +190,7 @@ impl Fetching<'_> {
         let wrong = wrong.map_err(io::Error::other)?;
         for cid in &wrong {
             // Another peer may have a valid replica.
-            tracing::warn!(node = %self.from, %cid, "a node gave other bytes than the block's, which are not used");
+            tracing::warn!(node = %self.from, %cid, "discarding a block from a peer: the data does not match its CID");
         }
         Ok((came - wrong.len()) as u64)
     }

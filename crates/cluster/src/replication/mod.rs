@@ -92,7 +92,7 @@ impl Replication {
         match self.queues.are_idle() && self.hints.is_settled(&others) {
             true => Ok(()),
             false => Err(ClusterError::Refused(
-                "others have not yet all the copies that this node makes for them".into(),
+                "some replicas have not reached their peers yet".into(),
             )),
         }
     }

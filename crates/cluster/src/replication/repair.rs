@@ -105,7 +105,7 @@ impl Repair {
                 true
             }
             Err(why) => {
-                tracing::warn!(why, "it is not known how many copies blocks are to have");
+                tracing::warn!(why, "cannot determine the replication policy");
                 false
             }
         }
@@ -165,11 +165,11 @@ impl Repair {
             {
                 Ok(fetched) => {
                     if fetched > 0 {
-                        tracing::info!(%node, fetched, "blocks that were missing here were fetched");
+                        tracing::info!(%node, fetched, "fetched missing blocks");
                     }
                     self.compared.insert(node.clone());
                 }
-                Err(error) => tracing::debug!(%node, %error, "its blocks cannot be compared now"),
+                Err(error) => tracing::debug!(%node, %error, "cannot compare blocks with the peer"),
             }
         }
         // The replicas of members that are out were reassigned.
@@ -199,12 +199,12 @@ impl Repair {
         match stripes::rebuild(replication, &self.store, self.options.get().bytes_per_second).await {
             Ok((made, failed)) => {
                 if made > 0 {
-                    tracing::info!(made, "pieces of stripes that were lost were made anew");
+                    tracing::info!(made, "rebuilt lost shards");
                 }
                 failed == 0
             }
             Err(error) => {
-                tracing::warn!(%error, "pieces of stripes that were lost could not be made anew");
+                tracing::warn!(%error, "cannot rebuild lost shards");
                 false
             }
         }
@@ -224,10 +224,10 @@ impl Repair {
                 self.trimmed = Some((epoch.number, Instant::now()));
                 if given > 0 {
                     replication.progress.gave_up(given);
-                    tracing::info!(given, "copies that other nodes hold were given up");
+                    tracing::info!(given, "dropped surplus replicas");
                 }
             }
-            Err(error) => tracing::debug!(%error, "nothing is given up now"),
+            Err(error) => tracing::debug!(%error, "cannot drop surplus replicas now"),
         }
     }
 }

@@ -98,7 +98,7 @@ async fn from_sleepers(
     if left.is_empty() {
         return None;
     }
-    tracing::info!(%cid, "a block is needed that only nodes may have that sleep: they are woken");
+    tracing::info!(%cid, "waking sleeping nodes that may store a required block");
     replication.call(cards).await;
     let asking = async {
         while !left.is_empty() {
@@ -137,7 +137,7 @@ async fn fetch_from(replication: &Replication, node: NodeId, cid: Cid) -> Option
     let (_, bytes) = blocks.into_iter().find(|(name, _)| *name == cid)?;
     let is_right = cids::verify(&cid, &bytes);
     if !is_right {
-        tracing::warn!(%node, %cid, "a node gave other bytes than the block's, which are not used");
+        tracing::warn!(%node, %cid, "discarding a block from a peer: the data does not match its CID");
     }
     is_right.then_some(bytes)
 }

@@ -102,7 +102,7 @@ pub(super) async fn hand_over(
     match lacking(stripes, have).next() {
         None => Ok(()),
         Some((lacks, _)) => Err(BlockError::Elsewhere(format!(
-            "{lacks} pieces of a stripe are missing on other nodes"
+            "{lacks} shards of a stripe are missing on other nodes"
         ))),
     }
 }
@@ -238,11 +238,11 @@ async fn others_of(
 fn restore((cid, stripe): &(Cid, Stripe), wanted: &Cid, pieces: &[(usize, Bytes)]) -> Option<Bytes> {
     match stripe.restore(wanted, pieces) {
         Ok(bytes) => {
-            tracing::info!(block = %wanted, stripe = %cid, "a block was made anew from the others of its stripe");
+            tracing::info!(block = %wanted, stripe = %cid, "rebuilt a block from its stripe");
             Some(bytes)
         }
         Err(error) => {
-            tracing::warn!(block = %wanted, stripe = %cid, %error, "a block cannot be made anew now");
+            tracing::warn!(block = %wanted, stripe = %cid, %error, "cannot rebuild a block now");
             None
         }
     }

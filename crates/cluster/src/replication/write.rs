@@ -174,9 +174,9 @@ impl<'a> Waiting<'a> {
         let Need { have, enough, .. } = need;
         Some(BlockError::Elsewhere(match need.far {
             Some(false) if need.near >= *enough => {
-                format!("{have} nodes have a copy, and none of them is at another site than this one")
+                format!("{have} nodes have a replica, but none is at another site")
             }
-            _ => format!("{have} nodes have a copy and {enough} are needed"),
+            _ => format!("{have} of {enough} required replicas were written"),
         }))
     }
 }
@@ -240,12 +240,12 @@ fn begin(
                 // These do not count towards the quorum. The read marked them as lost, so the next write stores them
                 // again.
                 Ok(lost) => {
-                    tracing::error!(%node, lost, "blocks cannot be read here, and were not copied");
+                    tracing::error!(%node, lost, "cannot replicate blocks that are unreadable on this node");
                     None
                 }
                 Err(error) => {
                     // The mesh already warns about offline nodes.
-                    tracing::debug!(%error, "a copy was not made; it will be when that node is back");
+                    tracing::debug!(%error, "replication failed; will retry when the peer is online");
                     shared.hints.note(&node, &names);
                     None
                 }

@@ -87,7 +87,7 @@ where
         if Instant::now() >= until {
             return Err(error);
         }
-        tracing::warn!(%error, "taking over another node's log is tried again");
+        tracing::warn!(%error, "retrying the snapshot installation");
         tokio::time::sleep(PAUSE).await;
         tries += 1;
     }

@@ -330,7 +330,7 @@ fn read_one(file: &std::fs::File, at: Location, index: u64) -> Result<Entry, Str
                     tracing::warn!(
                         index,
                         offset = at.offset,
-                        "mended one flipped bit in a write-ahead log record"
+                        "corrected a flipped bit in a write-ahead log record"
                     );
                     header
                 }
@@ -353,8 +353,7 @@ pub(crate) fn entry_to_wire(entry: &Entry) -> io::Result<(u8, Bytes)> {
 
 /// The entry that another node sent.
 pub(crate) fn entry_from_wire((term, index): (u64, u64), kind: u8, body: Bytes) -> Result<Entry, String> {
-    let kind =
-        Kind::from_number(kind.into()).ok_or_else(|| format!("an entry of kind {kind} is not known"))?;
+    let kind = Kind::from_number(kind.into()).ok_or_else(|| format!("unknown entry kind {kind}"))?;
     let payload = payload(kind, body)?;
     Ok(Entry {
         log_id: log_id(term, index),

@@ -138,10 +138,10 @@ pub enum Why {
 impl std::fmt::Display for Why {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::Header => "its header's checksum does not fit",
+            Self::Header => "header checksum mismatch",
             Self::Misplaced => "it belongs to another file",
-            Self::Cut => "the file ends within it",
-            Self::Body(_) => "its content's checksum does not fit",
+            Self::Cut => "it is truncated",
+            Self::Body(_) => "content checksum mismatch",
         })
     }
 }

@@ -66,7 +66,7 @@ struct Scan {
 /// Opens the files in `options.dir`, making them where there are none.
 pub fn recover(options: &WalOptions) -> Result<Recovered, ClusterError> {
     let dir = &options.dir;
-    std::fs::create_dir_all(dir).map_err(ClusterError::io(format!("cannot make {}", dir.display())))?;
+    std::fs::create_dir_all(dir).map_err(ClusterError::io(format!("cannot create {}", dir.display())))?;
     // Its own name too is to survive a power cut: without it a voter would come back without what it acknowledged.
     if let Some(parent) = dir.parent().filter(|parent| parent.is_dir()) {
         crate::fs::sync_dir(parent).map_err(ClusterError::io(format!("cannot sync {}", parent.display())))?;
@@ -232,12 +232,12 @@ fn mended(segment: &Segment, bytes: &mut [u8], offset: usize, read_only: bool) -
         return Ok(true);
     }
     let byte = offset + bit / 8;
-    tracing::warn!(file = %segment.path.display(), byte, bit = bit % 8, "mended a flipped bit in the write-ahead log");
+    tracing::warn!(file = %segment.path.display(), byte, bit = bit % 8, "corrected a flipped bit in the write-ahead log");
     let written = segment.file.write_all_at(&bytes[byte..=byte], byte as u64);
     written
         .and_then(|()| segment.file.sync_data())
         .map_err(ClusterError::io(format!(
-            "cannot mend {}",
+            "cannot repair {}",
             segment.path.display()
         )))?;
     Ok(true)
@@ -266,7 +266,7 @@ fn cut_torn_tail(scan: &mut Scan) -> Result<Option<(usize, u64)>, ClusterError> 
         erase(&scan.segments[segment], from)?;
     }
     let file = scan.segments[at].path.display();
-    tracing::warn!(%file, offset, %why, dropped, "cut off the end of the write-ahead log, which was being written");
+    tracing::warn!(%file, offset, %why, dropped, "truncated an incomplete write at the end of the write-ahead log");
     Ok(Some((at, offset)))
 }
 
@@ -282,7 +282,10 @@ fn erase(segment: &Segment, from: u64) -> Result<(), ClusterError> {
     let written = segment.file.write_all_at(&bytes, from);
     written
         .and_then(|()| segment.file.sync_data())
-        .map_err(ClusterError::io(format!("cannot cut {}", segment.path.display())))
+        .map_err(ClusterError::io(format!(
+            "cannot truncate {}",
+            segment.path.display()
+        )))
 }
 
 /// Puts the records into a state, in order.
@@ -326,7 +329,7 @@ fn fold(scan: &Scan, options: &WalOptions) -> Result<State, ClusterError> {
             tracing::warn!(
                 from = expected,
                 to = opens - 1,
-                "damaged entries are durable elsewhere: dropped"
+                "dropped damaged entries that are already checkpointed"
             );
             state = State::new(options.recent_bytes);
             state.purged = Some(durable);
@@ -381,9 +384,8 @@ fn damage(scan: &Scan, at: usize, index: u64, options: &WalOptions) -> Damage {
         .map_or_else(|| "nothing".into(), |id| format!("entries up to {}", id.index));
     let advice = if options.member {
         // A voter that forgets what it has acknowledged can help one to the lead that never had it.
-        "Acknowledged writes from that entry on are in this file and at the other nodes, which could lose them if this \
-         one went on without: leave the file where it is. Remove this node from its cluster (`stead node remove NAME` at \
-         another), and let it in anew with an empty directory."
+        "Do not delete this file: starting without it could lose acknowledged writes across the cluster. \
+         Run `stead node remove NAME` on another member, then rejoin with an empty data directory."
             .to_owned()
     } else {
         format!(
@@ -434,7 +436,7 @@ fn tail(
     if segments.is_empty() {
         let size = options.segment_bytes.min(FIRST_SEGMENT_BYTES);
         let made = segment::create(&options.dir, 1, size, size);
-        segments.push(made.map_err(ClusterError::io("cannot make the first write-ahead log file"))?);
+        segments.push(made.map_err(ClusterError::io("cannot create the first write-ahead log file"))?);
     }
     for index in state.first()..state.end() {
         let number = state.location(index).map(|at| at.segment);

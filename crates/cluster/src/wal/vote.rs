@@ -53,7 +53,7 @@ impl VoteFile {
                 file: path,
                 offset: 0,
                 index: None,
-                why: "both slots' checksums do not fit".into(),
+                why: "checksum mismatch in both slots".into(),
                 advice: "If this node is the only voter, remove this file and start again.".into(),
             }));
         }
@@ -80,7 +80,7 @@ impl VoteFile {
         let body = serde_ipld_dagcbor::to_vec(vote).map_err(std::io::Error::other)?;
         if body.len() > SLOT - 24 {
             return Err(std::io::Error::other(format!(
-                "the vote does not fit {}",
+                "the vote is too large for {}",
                 self.path.display()
             )));
         }

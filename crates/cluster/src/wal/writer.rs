@@ -352,7 +352,7 @@ impl Writer {
                 return result;
             }
             if !told {
-                tracing::warn!("the disk is full: the write-ahead log waits for room");
+                tracing::warn!("the disk is full; the write-ahead log is waiting for free space");
                 told = true;
             }
             self.metrics.stalled.store(true, Ordering::SeqCst);

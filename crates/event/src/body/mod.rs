@@ -164,7 +164,7 @@ impl Body {
         match serde_ipld_dagjson::from_slice::<Ipld>(&written) {
             Ok(read) if read == ext.body => Ok(()),
             Ok(_) => Err(EventError::Malformed(format!(
-                "ext of {}: its body reads back changed",
+                "ext of {}: the body changes when encoded and decoded",
                 ext.owner
             ))),
             Err(e) => Err(EventError::Malformed(format!("ext of {}: {e}", ext.owner))),

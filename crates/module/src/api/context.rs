@@ -81,7 +81,7 @@ impl ApiContext {
     /// The writable log. Fails offline.
     pub fn write(&self) -> Result<&WriteContext, ApiError> {
         self.inner.write.as_ref().ok_or_else(|| {
-            let message = "no node runs on this directory, so nothing can be changed in it";
+            let message = "this operation requires a running node";
             ApiError::new(StatusCode::SERVICE_UNAVAILABLE, codes::NOT_RUNNING, message)
                 .next("start it with `stead up`, then repeat the command")
         })

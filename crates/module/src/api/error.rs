@@ -41,9 +41,7 @@ impl ApiError {
             status,
             body: Box::new(wire::Problem {
                 kind: explain_url(&code),
-                title: page
-                    .map_or("Something unexpected happened", |page| page.title)
-                    .to_owned(),
+                title: page.map_or("Internal error", |page| page.title).to_owned(),
                 status: status.as_u16(),
                 detail,
                 code,
@@ -72,7 +70,7 @@ impl ApiError {
 
     /// The request needs a running node, but the data directory was opened offline.
     pub fn not_running(data: &std::path::Path) -> Self {
-        let message = format!("no node runs on {}", data.display());
+        let message = format!("no node is running on {}", data.display());
         Self::new(StatusCode::SERVICE_UNAVAILABLE, codes::NOT_RUNNING, message)
             .next(format!("start it with `stead up --data {}`", data.display()))
     }

@@ -162,7 +162,7 @@ impl Spec {
             .filter_map(|segment| segment.strip_prefix('{')?.strip_suffix('}'))
             .map(|name| {
                 let key = name.strip_prefix('*');
-                let note = key.map_or("", |_| "A key; its slashes stay slashes.");
+                let note = key.map_or("", |_| "An object key. Slashes are not escaped.");
                 let kind = if matches!(name, "position" | "number") {
                     "integer"
                 } else {
@@ -251,8 +251,8 @@ pub(super) fn document<'a>(routes: impl Iterator<Item = &'a Spec>) -> Value {
         "info": {
             "title": "Stead",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "Stead's own HTTP API. Errors are problem documents (RFC 9457) with Stead's codes; \
-                lists come in pages (`cursor`, `limit`, `next`).",
+            "description": "The Stead HTTP API. Errors are problem documents (RFC 9457) with stable codes. Lists are \
+             paginated (`cursor`, `limit`, `next`).",
             "license": { "name": "Apache-2.0 OR MIT", "identifier": "Apache-2.0 OR MIT" },
         },
         "servers": [{ "url": "/" }],
@@ -261,7 +261,7 @@ pub(super) fn document<'a>(routes: impl Iterator<Item = &'a Spec>) -> Value {
         "components": {
             "schemas": schemas,
             "responses": { "Problem": {
-                "description": "What failed, why, and what to do",
+                "description": "An error with its cause and next step",
                 "content": { "application/problem+json": { "schema": problem } },
             } },
             "securitySchemes": {
@@ -271,7 +271,7 @@ pub(super) fn document<'a>(routes: impl Iterator<Item = &'a Spec>) -> Value {
                 },
                 "tokenInUrl": {
                     "type": "apiKey", "in": "query", "name": "token",
-                    "description": "The same, for GET and HEAD where no header can be set",
+                    "description": "A token in the query string, for GET and HEAD requests that cannot set headers",
                 },
                 "signature": {
                     "type": "apiKey", "in": "header", "name": "Authorization",

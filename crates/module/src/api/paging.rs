@@ -36,7 +36,7 @@ pub fn place<T: DeserializeOwned>(cursor: Option<&str>) -> Result<Option<T>, Api
     let Some(cursor) = cursor.filter(|cursor| !cursor.is_empty()) else {
         return Ok(None);
     };
-    let wrong = || ApiError::invalid("the cursor is not one that this list answered");
+    let wrong = || ApiError::invalid("invalid cursor for this list");
     let bytes = BASE64.decode(cursor).map_err(|_| wrong())?;
     serde_json::from_slice(&bytes).map(Some).map_err(|_| wrong())
 }

@@ -32,15 +32,15 @@ pub fn resolve_tenant(context: &ReadContext, tenant: Option<Tenant>) -> Result<T
         return Ok(tenant);
     }
     let names: Vec<_> = logs.iter().map(Tenant::as_str).collect();
-    let message = format!("there is no tenant {tenant}");
+    let message = format!("tenant {tenant} does not exist");
     Err(ApiError::new(StatusCode::NOT_FOUND, codes::INVALID, message)
-        .next(format!("name one that has a log: {}", names.join(", "))))
+        .next(format!("choose from: {}", names.join(", "))))
 }
 
 /// The signed checkpoint in a request body, or `None` if the body is blank.
 pub async fn checkpoint_text(headers: &HeaderMap, body: Body) -> Result<Option<String>, ApiError> {
     let text = String::from_utf8(body::whole(headers, body).await?.to_vec()).map_err(|_| {
-        ApiError::invalid("the checkpoint is not text").next("send what `stead log checkpoint` printed")
+        ApiError::invalid("the checkpoint is not text").next("send the output of `stead log checkpoint`")
     })?;
     Ok(Some(text).filter(|text| !text.trim().is_empty()))
 }

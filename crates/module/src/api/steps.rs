@@ -61,7 +61,7 @@ async fn next_update(updates: &mut watch::Receiver<wire::Progress>) -> wire::Pro
 
 fn line<T: Serialize>(step: &wire::Step<T>) -> Bytes {
     let mut text = serde_json::to_vec(step).unwrap_or_else(|e| {
-        let error = ApiError::internal(format!("the result cannot be written: {e}"));
+        let error = ApiError::internal(format!("cannot encode the result: {e}"));
         serde_json::to_vec(&wire::Step::<()>::Error(*error.body)).unwrap_or_default()
     });
     text.push(b'\n');

@@ -41,7 +41,7 @@ async fn checkpoint(node: NodeRef, Query(query): Query<TenantQuery>) -> Result<S
         .map(|checkpoint| checkpoint.to_line() + "\n")
         .ok_or_else(|| {
             ApiError::invalid(format!("the log of {tenant} is empty: there is nothing to sign"))
-                .next("make a bucket or store something first; `stead log --tenant system` is never empty")
+                .next("create a bucket or store an object first; `stead log --tenant system` is never empty")
         })
 }
 

@@ -27,13 +27,13 @@ pub(crate) async fn run(node: &NodeState, options: wire::Collect) -> Result<wire
     // First of all: a node that is cut off is to change nothing.
     let uploading = running.raft.uploading().await.map_err(|error| {
         ApiError::from(stead_objects::ObjectError::from(error))
-            .next("nothing was deleted: try again when `stead node list` shows most nodes as up")
+            .next("nothing was deleted; try again when `stead node list` shows a majority of nodes online")
     })?;
     module_state::require_roots(&node.read.views.names()?, "GC")?;
     if uploading > grace {
         tracing::info!(
             ?uploading,
-            "younger blocks are kept, whatever the grace: uploads through other nodes may be about to name them"
+            "keeping recent blocks despite the grace period: uploads on other nodes may reference them"
         );
     }
     let pruned = !options.dry_run && prune(node, &running.write, before).await?;
@@ -121,7 +121,7 @@ fn roots(
 ) -> Box<dyn Iterator<Item = Result<stead_event::Cid, BlockError>>> {
     let unreadable = |error: stead_view::ViewError| {
         BlockError::io(
-            "read what must be kept from the views",
+            "read the GC roots from the views",
             std::io::Error::other(error.to_string()),
         )
     };

@@ -29,7 +29,7 @@ pub(crate) async fn set(
     let new = schema.parse(&wanted.document, Scope::Shared).map_err(refused)?;
     if wanted.message.len() > MESSAGE_BYTES || wanted.message.chars().any(char::is_control) {
         return Err(refused(format!(
-            "a message is one line of {MESSAGE_BYTES} bytes at most"
+            "the message must be one line of at most {MESSAGE_BYTES} bytes"
         )));
     }
     let now = write.views.config()?.now()?;

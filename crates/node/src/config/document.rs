@@ -118,9 +118,9 @@ impl Schema {
         let table = name.split_once('.').map_or(name, |(table, _)| table);
         let siblings: Vec<_> = names().filter(|known| in_table(known, table)).collect();
         match nearest(name, names()) {
-            Some(near) => format!("there is no setting {name}; did you mean {near}?"),
-            None if siblings.is_empty() => format!("there is no setting {name}"),
-            None => format!("there is no setting {name}; choose from: {}", siblings.join(", ")),
+            Some(near) => format!("unknown setting {name}; did you mean {near}?"),
+            None if siblings.is_empty() => format!("unknown setting {name}"),
+            None => format!("unknown setting {name}; choose from: {}", siblings.join(", ")),
         }
     }
 

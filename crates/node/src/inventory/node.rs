@@ -40,8 +40,8 @@ pub(super) fn cables(node: &NodeMachine) -> usize {
 /// Its table.
 pub(super) fn write(text: &mut String, node: &NodeMachine, (spot, places): (&Spot, &Places)) {
     text.push_str(match node.machine {
-        Some(_) => "\n# This machine, as far as it says itself.\n[[node]]\n",
-        None => "\n# This one did not answer: what it is has to be filled in.\n[[node]]\n",
+        Some(_) => "\n# Hardware detected on this machine.\n[[node]]\n",
+        None => "\n# This node did not respond. Fill in its hardware.\n[[node]]\n",
     });
     let mut line = |it: std::fmt::Arguments<'_>| {
         // Writing to a String does not fail.
@@ -70,11 +70,7 @@ pub(super) fn write(text: &mut String, node: &NodeMachine, (spot, places): (&Spo
         let speed = card
             .mbit_per_second
             .map_or(String::new(), |speed| format!(", {speed} Mbit/s"));
-        let linked = if card.linked {
-            "a cable in it"
-        } else {
-            "no cable in it"
-        };
+        let linked = if card.linked { "link up" } else { "link down" };
         line(format_args!(
             "# Network card {}: {linked}{speed}.",
             quoted(&card.name)
@@ -87,7 +83,7 @@ pub(super) fn write(text: &mut String, node: &NodeMachine, (spot, places): (&Spo
     ));
     if node.machine.is_none() && node.capacity_bytes > 0 && !node.witness {
         let size = (node.capacity_bytes as f64 / BYTES_PER_GB).round().max(1.0);
-        line(format_args!("# It said that it holds {size} GB:"));
+        line(format_args!("# Reported capacity: {size} GB."));
         line(format_args!("# disk = [{{ kind = \"ssd\", size_gb = {size} }}]"));
     }
     for disk in &machine.disks {
@@ -100,25 +96,25 @@ fn model(machine: &Machine, line: &mut impl FnMut(std::fmt::Arguments<'_>)) {
     let part = part(machine);
     match (&machine.product, part) {
         (Some(product), Some(part)) => {
-            line(format_args!("# It calls itself {}.", quoted(product)));
+            line(format_args!("# Detected model: {}.", quoted(product)));
             line(format_args!("part = {}", quoted(part)));
         }
         (Some(product), None) => {
             line(format_args!(
-                "# It calls itself {}, which the catalogue does not have.",
+                "# Detected model: {} (not in the catalogue).",
                 quoted(product)
             ));
         }
-        (None, _) => line(format_args!("# It does not say what it is: part = \"…\"")),
+        (None, _) => line(format_args!("# Model not detected. Set part = \"…\"")),
     }
     if part.is_none() {
-        line(format_args!("# Measure it at the plug, with its disks:"));
+        line(format_args!("# Measure power at the outlet, including disks:"));
         line(format_args!("# idle_w = 10"));
         line(format_args!("# stress_w = 40"));
     }
     if machine.rapl {
         line(format_args!(
-            "# Its processor counts its own energy (RAPL); the rest of the machine is not in that."
+            "# The CPU reports its energy use (RAPL), which excludes the rest of the machine."
         ));
     }
 }
@@ -129,7 +125,7 @@ fn disk_table(disk: &MachineDisk) -> String {
         .as_ref()
         .map_or(String::new(), |model| format!("  # {}", quoted(model)));
     let size = match disk.kind.as_str() {
-        "hdd-3.5" => "  # or \"hdd-2.5\": the system does not say which",
+        "hdd-3.5" => "  # or \"hdd-2.5\": form factor not detected",
         _ => "",
     };
     format!(

@@ -1,17 +1,17 @@
 //! The words of an inventory that is an example, too.
 
 /// Before everything.
-pub(super) const HEAD: &str = r#"# A lab: what there is, what feeds it, what connects it. `stead plan check` says what follows.
-# Units are in the names of fields. A figure may be a number, or [least, most]. What is not known is left out.
-# Names are unique in the whole file, so that a plug or a cable can name its other end.
+pub(super) const HEAD: &str = r#"# Lab inventory: devices, power and network. Analyze it with `stead plan check`.
+# Field names include units. A value is a number or [min, max]. Omit unknown values.
+# Names must be unique in the file, because power and network connections refer to them.
 
 name = "my lab"
 currency = "EUR"
 tariff_per_kwh = 0.30
-# The built-in catalogue's prices are in dollars; with this they count here.
+# The built-in catalogue's prices are in US dollars. Set an exchange rate to use them.
 # price_per_usd = 0.90
 
-# What data there is, and how it is kept: "3" copies, "2 strict" (both written before an answer), "4+2" pieces.
+# Data and its redundancy: "3" replicas, "2 strict" (writes wait for both), or "4+2" erasure coding.
 [[data]]
 name = "everything"
 redundancy = "3"
@@ -20,10 +20,10 @@ redundancy = "3"
 
 /// Before the first circuit.
 pub(super) const CIRCUIT: &str =
-    "\n# A breaker. 80 % of it may be taken for hours; `continuous_percent` says otherwise.";
+    "\n# A circuit breaker. The continuous load limit is 80% unless `continuous_percent` is set.";
 
 /// In the first circuit.
-pub(super) const OTHERS: &str = "# What others take of it:\n# other_load_w = [0, 200]\n";
+pub(super) const OTHERS: &str = "# Load from other devices:\n# other_load_w = [0, 200]\n";
 
 /// Behind the outlets.
 pub(super) const BATTERY: &str = r#"
@@ -31,7 +31,7 @@ pub(super) const BATTERY: &str = r#"
 # name = "ups"
 # power = ["wall"]
 # max_w = 360
-# battery_wh = [100, 120]     # what arrives at its plugs: less than its label says
+# battery_wh = [100, 120]     # usable energy, less than the nominal capacity
 # plugs = 4
 
 # [[pdu]]
@@ -43,16 +43,15 @@ pub(super) const BATTERY: &str = r#"
 # A rack of 10 or 19 inches, or a shelf."#;
 
 /// Before the first switch.
-pub(super) const SWITCH: &str =
-    "\n# A switch or router. One that gives power over Ethernet can be named in `power` of what it feeds.";
+pub(super) const SWITCH: &str = "\n# A switch or router. Devices that use PoE can list it in `power`.";
 
 /// After everything.
 pub(super) const TAIL: &str = r#"
-# Another machine, with a part of the catalogue:
+# Another machine, using a part from the catalogue:
 # [[node]]
 # name = "pi"
 # part = "Raspberry Pi 5 model B"
-# role = "storage"          # or "witness": votes, holds no data; or "other"
+# role = "storage"          # or "witness": votes, stores no data; or "other"
 # power = ["strip"]
 # network = ["switch"]
 # rack = "shelf"
@@ -61,13 +60,13 @@ pub(super) const TAIL: &str = r#"
 # price = 90
 # disk = [{ kind = "nvme", size_gb = 1000, price = 70 }]
 
-# A cable between switches, or one more from a machine:
+# A cable between switches, or a second link from a machine:
 # [[cable]]
 # from = "switch"
 # to = "pi"
 # mbit_per_second = 1000
 
-# A part that the catalogue does not have, with where its figures are from:
+# A part that is not in the catalogue, with the source of its data:
 # [[part]]
 # name = "my board"
 # kind = "node"

@@ -73,7 +73,7 @@ impl Place {
         for (name, value) in said {
             if value.as_ref().is_some_and(|text| !fits(text, NAME)) {
                 return Err(format!(
-                    "node.{name} has to be a name of 1 to {NAME} bytes; leave it out where it is not known"
+                    "node.{name} must be 1 to {NAME} bytes long; omit it if unknown"
                 ));
             }
         }
@@ -98,11 +98,11 @@ impl Placed {
             let node = &place.node;
             if !fits(node, NAMES) {
                 return Err(format!(
-                    "each [[place]] has to name its node, in 1 to {NAMES} bytes"
+                    "each [[place]] requires a node name of 1 to {NAMES} bytes"
                 ));
             }
             if places[..at].iter().any(|other| other.node == *node) {
-                return Err(format!("there is more than one [[place]] of the node {node:?}"));
+                return Err(format!("duplicate [[place]] for node {node:?}"));
             }
             let wrong = place
                 .said()
@@ -110,7 +110,7 @@ impl Placed {
                 .find(|(_, value)| value.is_some_and(|text| !fits(text, NAMES)));
             if let Some((name, _)) = wrong {
                 return Err(format!(
-                    "{name} of the [[place]] of {node:?} has to be a name of 1 to {NAMES} bytes"
+                    "{name} in the [[place]] for {node:?} must be 1 to {NAMES} bytes long"
                 ));
             }
         }

@@ -80,14 +80,16 @@ impl NodeState {
     /// line is there says nothing of those before it unless each names the next.
     async fn check(&self, text: String, progress: Progress) -> Result<wire::CheckpointVerdict, ApiError> {
         let checkpoint = Checkpoint::from_line(&text).map_err(|e| {
-            ApiError::invalid(format!("the file does not hold a checkpoint: {e}"))
-                .next("give a file that `stead log checkpoint` wrote, unchanged")
+            ApiError::invalid(format!("invalid checkpoint file: {e}"))
+                .next("use the unmodified output of `stead log checkpoint`")
         })?;
         let (tail, of) = (self.read.tail.clone(), checkpoint.clone());
         let held = blocking(move || of.against(&tail)).await;
         let why = match held {
             Ok(()) => None,
-            Err(CheckpointError::Log(error)) => Some(format!("the log cannot be read there: {error}")),
+            Err(CheckpointError::Log(error)) => {
+                Some(format!("cannot read the log at that position: {error}"))
+            }
             Err(error) => Some(error.to_string()),
         };
         let why = match why {
@@ -122,7 +124,7 @@ impl NodeState {
         .await;
         let broken = verified.err()?;
         Some(format!(
-            "its own line is as it was signed, but the chain below it is broken: {broken}"
+            "the signed line matches, but the hash chain before it is broken: {broken}"
         ))
     }
 }

@@ -113,7 +113,7 @@ impl Objects {
             .authorize_bucket(&identity, Action::PutBucketVersioning, bucket)?;
         let bucket = bucket.to_owned();
         if state == Versioning::Off {
-            let why = "versioning cannot be turned off again, only suspended";
+            let why = "versioning can be suspended but not disabled";
             return Err(ObjectError::Invalid(why.into()));
         }
         let require = vec![Precondition::BucketExists(bucket.clone())];

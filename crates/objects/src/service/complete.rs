@@ -268,8 +268,7 @@ fn check_checksum(request: &CompleteRequest, computed: Option<&Checksum>) -> Res
     };
     let Some(computed) = computed.filter(|computed| computed.algorithm == algorithm.name()) else {
         return Err(ObjectError::Invalid(format!(
-            "the parts have no {algorithm} checksums that one of the whole follows from; name the algorithm when the \
-             upload is created"
+            "the parts have no {algorithm} checksums to combine; specify the algorithm when you create the upload"
         )));
     };
     let bare = |text: &str| text.split('-').next().unwrap_or_default().to_owned();

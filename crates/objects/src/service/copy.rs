@@ -291,7 +291,7 @@ pub(super) fn source_name(bucket: &str, key: &str, version: Option<&str>) -> Str
 pub(super) fn check_source_etag(expected: Option<&str>, etag: &str) -> Result<(), ObjectError> {
     match expected {
         Some(expected) if expected != etag => Err(ObjectError::Precondition(format!(
-            "the source is not at ETag {expected}"
+            "the source does not match ETag {expected}"
         ))),
         _ => Ok(()),
     }

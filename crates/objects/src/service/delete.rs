@@ -29,7 +29,7 @@ impl Objects {
         } = request;
         match self.delete_many(&bucket, vec![target], caller).await?.pop() {
             Some(done) => done,
-            None => Err(ObjectError::Internal("a delete had no outcome".into())),
+            None => Err(ObjectError::Internal("a delete returned no result".into())),
         }
     }
 
@@ -291,7 +291,7 @@ fn check_expect(
         Ok(())
     } else {
         Err(ObjectError::Precondition(format!(
-            "{bucket}/{key} is not what the client expects"
+            "{bucket}/{key} does not match the request's conditions"
         )))
     }
 }

@@ -84,7 +84,7 @@ impl Lanes {
         }
         match done.await {
             Ok(state) => state,
-            Err(_) => panic!("the thread that hashes has panicked"),
+            Err(_) => panic!("the hashing thread panicked"),
         }
     }
 

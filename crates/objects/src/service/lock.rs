@@ -62,7 +62,7 @@ impl LockConfig {
     /// From a kept document. One that does not parse locks without a default.
     fn read(document: &str) -> Self {
         serde_json::from_str(document).unwrap_or_else(|error| {
-            tracing::warn!(%error, "a bucket's object lock configuration is not understood");
+            tracing::warn!(%error, "cannot parse a bucket's Object Lock configuration");
             Self::default()
         })
     }

@@ -311,7 +311,7 @@ fn checksum_kind(
     };
     let wrong = |kind| {
         ObjectError::Invalid(format!(
-            "{algorithm} has no {kind} checksum of a multipart object"
+            "{algorithm} does not support {kind} checksums for multipart objects"
         ))
     };
     match (algorithm, composite) {

@@ -270,7 +270,7 @@ pub(super) fn check_tags(limits: &Limits, tags: &TextMap) -> Result<(), ObjectEr
     }
     for (name, value) in tags {
         if !(1..=128).contains(&name.chars().count()) || value.chars().count() > 256 {
-            let why = "a tag's name has 1 to 128 characters and its value at most 256";
+            let why = "a tag key must be 1 to 128 characters, and its value at most 256";
             return Err(ObjectError::Invalid(why.into()));
         }
     }

@@ -61,8 +61,10 @@ impl Restriping {
             }
             match self.pass().await {
                 Ok(0) => {}
-                Ok(changed) => tracing::info!(changed, "objects are kept as their buckets want it now"),
-                Err(error) => tracing::warn!(%error, "not all objects are kept as their buckets want it"),
+                Ok(changed) => tracing::info!(changed, "converted objects to their bucket's redundancy"),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot convert all objects to their bucket's redundancy")
+                }
             }
             done = Some((revision, Instant::now()));
         }
@@ -100,7 +102,9 @@ impl Restriping {
                 match self.version(bucket, &key, &record, scheme).await {
                     Ok(true) => changed += 1,
                     Ok(false) => {}
-                    Err(error) => tracing::warn!(bucket, key, %error, "it stays as it is kept"),
+                    Err(error) => {
+                        tracing::warn!(bucket, key, %error, "cannot convert the object; keeping its current redundancy")
+                    }
                 }
             }
             let Some((key, version)) = page.next else {

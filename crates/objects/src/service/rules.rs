@@ -34,19 +34,19 @@ fn bucket_fault(name: &str) -> Option<&'static str> {
         return Some("it must begin and end with a letter or a digit");
     }
     if name.contains("..") {
-        return Some("two dots may not stand side by side");
+        return Some("it must not contain consecutive dots");
     }
     if name.contains(".-") || name.contains("-.") {
-        return Some("what stands between two dots must begin and end with a letter or a digit");
+        return Some("each dot-separated label must begin and end with a letter or a digit");
     }
     if name.parse::<Ipv4Addr>().is_ok() {
-        return Some("it may not look like an IP address");
+        return Some("it must not look like an IP address");
     }
     if RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-        return Some("its beginning is reserved by S3");
+        return Some("its prefix is reserved by S3");
     }
     if RESERVED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) {
-        return Some("its end is reserved by S3");
+        return Some("its suffix is reserved by S3");
     }
     None
 }
@@ -68,7 +68,7 @@ pub fn key(key: &str) -> Result<(), ObjectError> {
     }
     if climbs(key) {
         return Err(ObjectError::KeyName {
-            why: "its `..` segments climb above the bucket's root",
+            why: "its `..` segments escape the bucket",
         });
     }
     Ok(())

@@ -21,7 +21,7 @@ impl Core {
         let taken = self.take_over(next, marker);
         if let Err(error) = &taken {
             // Lines without their marker: a checkpoint must not make them durable.
-            self.broken = Some(format!("taking over another node's log failed: {error}"));
+            self.broken = Some(format!("snapshot installation failed: {error}"));
         }
         taken
     }
@@ -34,7 +34,7 @@ impl Core {
                 Err(MachineError::Damaged(why)) => return Err(ViewError::Diverged(why)),
                 Err(error) => {
                     return Err(ViewError::Io {
-                        what: "take over another node's log".into(),
+                        what: "install a snapshot".into(),
                         source: std::io::Error::other(error.to_string()),
                     });
                 }

@@ -89,7 +89,7 @@ impl Core {
         match self.apply_batch(entries) {
             // Views can always be folded anew; then the batch meets them whole.
             Err(error) if error.is_of_database() => {
-                tracing::warn!(%error, "the view database failed in a write; it is repaired from the log");
+                tracing::warn!(%error, "a write to the view database failed; rebuilding it from the log");
                 if self.shared.remember(&error) == Trouble::None {
                     self.shared.remember(&ViewError::Damaged(error.to_string()));
                 }
@@ -106,7 +106,7 @@ impl Core {
         for entry in entries {
             if entry.marker.index <= last {
                 let what = format!(
-                    "the driver brings entry {} behind entry {last}",
+                    "received entry {} out of order after entry {last}",
                     entry.marker.index
                 );
                 return Err(ViewError::Diverged(what));
@@ -218,7 +218,7 @@ impl Core {
         // What no driver should hand over is turned away rather than stopping everything behind it.
         let impossible = || Ok(Err(Rejection(Precondition::LogAt(before.head.seq))));
         if let Err(error) = append.check() {
-            tracing::error!(%error, "an append is not valid; it is rejected");
+            tracing::error!(%error, "rejected an invalid append");
             return impossible();
         }
         let node = append.node.clone().unwrap_or_else(|| self.options.node.clone());
@@ -228,7 +228,7 @@ impl Core {
             match writer.push(draft.clone(), &node) {
                 Ok(event) => events.push(event),
                 Err(SegmentError::Event(error)) => {
-                    tracing::error!(%error, "an event cannot be written as a line; its append is rejected");
+                    tracing::error!(%error, "rejected an append: cannot encode an event");
                     writer.rollback(before).map_err(ViewError::log(&append.tenant))?;
                     return impossible();
                 }
@@ -326,7 +326,7 @@ impl Drop for Core {
             Trouble::Closed | Trouble::Damaged => Err(ViewError::Rebuilding),
         };
         if let Err(error) = checkpoint {
-            tracing::warn!(%error, "no checkpoint at the end; the next start replays the write-ahead log");
+            tracing::warn!(%error, "the shutdown checkpoint failed; the next start replays the write-ahead log");
             if let Ok(database) = self.shared.database() {
                 std::mem::forget(database);
             }

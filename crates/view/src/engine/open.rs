@@ -69,7 +69,7 @@ pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) 
     };
     if let Some((database, progress, outdated)) = open_views(&paths, &modules, options.cache_bytes)? {
         if behind(&progress) {
-            tracing::warn!("the views are older than the log's last checkpoint; they are folded anew");
+            tracing::warn!("the views are older than the last checkpoint; rebuilding them");
         } else {
             match open_writers(&paths, &tail, &progress.points, &options) {
                 Ok(writers) => {
@@ -83,7 +83,7 @@ pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) 
                     return Ok(core(options, paths, store, shared, progress, writers));
                 }
                 Err(ViewError::Log { tenant, source }) if is_short(&source) => {
-                    tracing::warn!(%tenant, error = %source, "the log ends before the views do");
+                    tracing::warn!(%tenant, error = %source, "the views are ahead of the log");
                 }
                 Err(error) => return Err(error),
             }
@@ -145,11 +145,11 @@ fn open_views(
     match opened {
         Ok(Some(found)) => Ok(Some(found)),
         Ok(None) => {
-            tracing::warn!("the view database is of another format; it is folded anew from the log");
+            tracing::warn!("the view database has a different format; rebuilding it from the log");
             Ok(None)
         }
         Err(error) if error.is_of_database() => {
-            tracing::warn!(%error, "the view database cannot be opened; it is folded anew from the log");
+            tracing::warn!(%error, "cannot open the view database; rebuilding it from the log");
             Ok(None)
         }
         Err(error) => Err(error),
@@ -203,9 +203,9 @@ fn progress_of_log(paths: &Paths, tail: &Tail) -> Result<Progress, ViewError> {
         return Ok(progress);
     }
     Err(ViewError::Diverged(format!(
-        "{} and {} are both missing, so it is not known how much of {} the log holds already. Restore one \
-         of the two; or, where the log is complete, move {} away and start again: consensus then begins \
-         anew after the log",
+        "{} and {} are both missing, so the applied position in {} is unknown. Restore one of them. \
+         Alternatively, if the log is complete, move {} away and start again to reinitialize consensus from \
+         the log",
         paths.applied.display(),
         paths.database.display(),
         paths.raft.display(),

@@ -100,7 +100,7 @@ impl Core {
     /// Returns when the database is good, repairing it where it was found not to be.
     pub(crate) fn ready(&mut self) -> Result<(), ViewError> {
         if let Some(why) = &self.broken {
-            let what = format!("a failed write could not be taken back, so nothing more is written: {why}");
+            let what = format!("writes are disabled because a failed write could not be rolled back: {why}");
             return Err(ViewError::Diverged(what));
         }
         let trouble = self.shared.trouble();
@@ -117,7 +117,7 @@ impl Core {
                     return Ok(());
                 }
                 Err(error) if error.is_full() || !error.is_of_database() => return Err(error),
-                Err(error) => tracing::warn!(%error, "the view database cannot be opened again"),
+                Err(error) => tracing::warn!(%error, "cannot reopen the view database"),
             }
         }
         let progress = self.progress();
@@ -131,7 +131,7 @@ impl Core {
         )?;
         self.record_durable(progress)?;
         self.shared.replace(database);
-        tracing::info!("the views were folded anew from the log");
+        tracing::info!("rebuilt the views from the log");
         Ok(())
     }
 
@@ -152,7 +152,7 @@ impl Core {
     }
 
     fn catch_up(&mut self, database: &Arc<Database>) -> Result<(), ViewError> {
-        let damaged = || ViewError::Damaged("it does not say how far it is folded".into());
+        let damaged = || ViewError::Damaged("it has no applied position".into());
         let then = database::progress(database.clone())?.ok_or_else(damaged)?;
         fold(
             database,
@@ -173,7 +173,7 @@ impl Core {
 pub(crate) fn rebuild(shared: &Arc<Shared>, on_progress: OnProgress<'_>) -> Result<RebuildReport, ViewError> {
     let _one = shared.rebuild.lock();
     let Some(core) = shared.core() else {
-        return Err(ViewError::Diverged("no engine runs on these views".into()));
+        return Err(ViewError::Diverged("the view engine is not running".into()));
     };
     let (snapshot, then, paths, cache_bytes) = {
         let mut core = core.lock();

@@ -97,10 +97,7 @@ pub(super) fn gone_bucket(name: &str, id: u64) -> Vec<u8> {
 }
 
 fn damaged(row: &[u8]) -> ViewError {
-    ViewError::Damaged(format!(
-        "a row of the names tables has a key of {} bytes that does not parse",
-        row.len()
-    ))
+    ViewError::Damaged(format!("invalid key of {} bytes in the names tables", row.len()))
 }
 
 fn text(bytes: Vec<u8>, row: &[u8]) -> Result<String, ViewError> {

@@ -77,12 +77,11 @@ pub struct Index {
 }
 
 fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, ViewError> {
-    serde_ipld_dagcbor::to_vec(value).map_err(|e| ViewError::Damaged(format!("a row does not encode: {e}")))
+    serde_ipld_dagcbor::to_vec(value).map_err(|e| ViewError::Damaged(format!("cannot encode a row: {e}")))
 }
 
 fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, ViewError> {
-    serde_ipld_dagcbor::from_slice(bytes)
-        .map_err(|e| ViewError::Damaged(format!("a row does not decode: {e}")))
+    serde_ipld_dagcbor::from_slice(bytes).map_err(|e| ViewError::Damaged(format!("cannot decode a row: {e}")))
 }
 
 impl Index {
@@ -92,7 +91,7 @@ impl Index {
         let path = state.join("published.redb");
         let database = match database::open_file(&path, CACHE).and_then(prepare) {
             Err(error) if error.is_of_database() => {
-                tracing::warn!(%error, "the index of what is public is made anew");
+                tracing::warn!(%error, "rebuilding the index of published blocks");
                 remove(&path)?;
                 database::open_file(&path, CACHE).and_then(prepare)?
             }

@@ -263,7 +263,7 @@ impl Published {
 }
 
 fn publication(key: &[u8], stored: StoredPublication) -> Result<Publication, ViewError> {
-    let damaged = || ViewError::Damaged("a publication's row has no place".into());
+    let damaged = || ViewError::Damaged("a publication row has an invalid key".into());
     let text = std::str::from_utf8(key).map_err(|_| damaged())?;
     let (bucket, prefix) = text.split_once('\0').ok_or_else(damaged)?;
     Ok(stored.record(bucket, prefix))

@@ -105,7 +105,7 @@ impl References<'_, '_> {
         let (count, open) = ((stored >> 1) as i64 + delta, stored & 1 == 1);
         if count < 0 {
             return Err(ViewError::Damaged(format!(
-                "fewer than no references to {}",
+                "negative reference count for {}",
                 cid_of(key)
             )));
         }
@@ -129,7 +129,7 @@ impl References<'_, '_> {
                 return Err(ViewError::Block(error));
             }
             Err(error) if opens => {
-                tracing::warn!(%cid, %error, "a public block cannot be read; what is below it is not public");
+                tracing::warn!(%cid, %error, "cannot read a published block; its descendants are not served");
                 let stored = self.counts.get(key.as_slice())?.map_or(0, |value| value.value());
                 self.counts.insert(key.as_slice(), stored & !1)?;
                 return Ok(Vec::new());

@@ -6,13 +6,13 @@ use stead_module::api::{Access, Paging, delete, get, post};
 
 pub(super) fn keys() -> Vec<Route> {
     let routes = [
-        get("/api/v1/keys", "access", "Access keys", keys::list)
+        get("/api/v1/keys", "access", "Lists access keys", keys::list)
             .query::<Paging>()
             .json::<wire::Page<wire::Key>>(),
         post(
             "/api/v1/keys",
             "access",
-            "Makes an access key; its secret is told this once",
+            "Creates an access key; its secret is returned only once",
             keys::create,
         )
         .takes::<wire::CreateKey>()
@@ -27,7 +27,7 @@ pub(super) fn keys() -> Vec<Route> {
         post(
             "/api/v1/tokens",
             "access",
-            "Makes a short-lived token",
+            "Creates a short-lived token",
             tokens::create,
         )
         .access(Access::Authenticated)
@@ -36,7 +36,7 @@ pub(super) fn keys() -> Vec<Route> {
         post(
             "/api/v1/presign",
             "objects",
-            "A URL that works without a key",
+            "Creates a presigned URL",
             crate::presign::presign,
         )
         .access(Access::Authenticated)

@@ -10,7 +10,7 @@ pub(super) fn buckets() -> Vec<Route> {
         get(
             "/api/v1/buckets",
             "buckets",
-            "The buckets that the caller may see",
+            "Lists the buckets visible to the caller",
             buckets::list,
         )
         .access(Access::Authenticated)
@@ -19,7 +19,7 @@ pub(super) fn buckets() -> Vec<Route> {
         put(
             "/api/v1/buckets/{bucket}",
             "buckets",
-            "Makes a bucket",
+            "Creates a bucket",
             buckets::create,
         )
         .access(Access::Authenticated)
@@ -38,7 +38,7 @@ pub(super) fn buckets() -> Vec<Route> {
         put(
             "/api/v1/buckets/{bucket}/copies",
             "buckets",
-            "Says how many nodes are to have a bucket's blocks",
+            "Sets a bucket's replica count or erasure coding",
             buckets::copies,
         )
         .takes::<wire::BucketCopies>()
@@ -46,7 +46,7 @@ pub(super) fn buckets() -> Vec<Route> {
         put(
             "/api/v1/buckets/{bucket}/writes",
             "buckets",
-            "Says when a bucket's writers are answered",
+            "Sets a bucket's write quorum",
             buckets::writes,
         )
         .takes::<wire::BucketWrites>()
@@ -54,7 +54,7 @@ pub(super) fn buckets() -> Vec<Route> {
         get(
             "/api/v1/timeline/{bucket}",
             "buckets",
-            "Between which moments a bucket can be looked at",
+            "The time range of a bucket's history",
             time::timeline,
         )
         .access(Access::Authenticated)
@@ -79,7 +79,7 @@ pub(super) fn objects() -> Vec<Route> {
         get(
             "/api/v1/objects/{bucket}/{*key}",
             "objects",
-            "The bytes of an object; `Range` is honoured",
+            "Downloads an object; supports `Range`",
             objects::get,
         )
         .guard(guards::read)
@@ -99,7 +99,7 @@ pub(super) fn objects() -> Vec<Route> {
         delete(
             "/api/v1/objects/{bucket}/{*key}",
             "objects",
-            "Deletes an object, or one version of it for good",
+            "Deletes an object, or permanently deletes one version",
             objects::delete,
         )
         .guard(guards::delete_object)
@@ -109,7 +109,7 @@ pub(super) fn objects() -> Vec<Route> {
         post(
             "/api/v1/copy",
             "objects",
-            "Copies an object, also from the past",
+            "Copies a current or historical object",
             objects::copy,
         )
         .label("CopyObject")
@@ -118,7 +118,7 @@ pub(super) fn objects() -> Vec<Route> {
         post(
             "/api/v1/undelete",
             "objects",
-            "Brings a deleted object back",
+            "Restores a deleted object",
             restore::undelete,
         )
         .label("CopyObject")
@@ -130,12 +130,22 @@ pub(super) fn objects() -> Vec<Route> {
 
 pub(super) fn archives() -> Vec<Route> {
     let routes = [
-        get("/api/v1/zip", "objects", "Many objects as one zip", zip::get)
-            .query::<zip::Asked>()
-            .bytes("application/zip"),
-        post("/api/v1/zip", "objects", "Many objects as one zip", zip::post)
-            .takes::<wire::Zip>()
-            .bytes("application/zip"),
+        get(
+            "/api/v1/zip",
+            "objects",
+            "Downloads objects as a ZIP archive",
+            zip::get,
+        )
+        .query::<zip::Asked>()
+        .bytes("application/zip"),
+        post(
+            "/api/v1/zip",
+            "objects",
+            "Downloads objects as a ZIP archive",
+            zip::post,
+        )
+        .takes::<wire::Zip>()
+        .bytes("application/zip"),
     ];
     routes
         .map(|route| route.access(Access::Authenticated).label("Zip"))
@@ -147,7 +157,7 @@ pub(super) fn uploads() -> Vec<Route> {
         post(
             "/api/v1/uploads",
             "uploads",
-            "Starts an upload in parts",
+            "Starts a multipart upload",
             uploads::start,
         )
         .takes::<wire::StartUpload>()
@@ -155,7 +165,7 @@ pub(super) fn uploads() -> Vec<Route> {
         get(
             "/api/v1/uploads/{upload}",
             "uploads",
-            "The parts that arrived",
+            "Lists the uploaded parts",
             uploads::parts,
         )
         .query::<uploads::Target>()
@@ -163,7 +173,7 @@ pub(super) fn uploads() -> Vec<Route> {
         post(
             "/api/v1/uploads/{upload}",
             "uploads",
-            "Joins the parts",
+            "Completes a multipart upload",
             uploads::complete,
         )
         .query::<uploads::Target>()
@@ -172,7 +182,7 @@ pub(super) fn uploads() -> Vec<Route> {
         delete(
             "/api/v1/uploads/{upload}",
             "uploads",
-            "Gives an upload up",
+            "Aborts a multipart upload",
             uploads::abort,
         )
         .query::<uploads::Target>()

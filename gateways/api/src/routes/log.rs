@@ -10,7 +10,7 @@ pub(super) fn log() -> Vec<Route> {
         get(
             "/api/v1/log",
             "log",
-            "Lines of the log; as they are stored with `Accept: application/x-ndjson`",
+            "Lists log lines; `Accept: application/x-ndjson` returns them as stored",
             log::read,
         )
         .label("Log")
@@ -19,13 +19,13 @@ pub(super) fn log() -> Vec<Route> {
         get(
             "/api/v1/log/{position}",
             "log",
-            "A line, and what proves its place",
+            "A log line and its inclusion proof",
             proof::proven,
         )
         .label("Log")
         .query::<TenantQuery>()
         .json::<wire::Proven>(),
-        get("/api/v1/at", "log", "The position of a moment", time::at)
+        get("/api/v1/at", "log", "The log position at a given time", time::at)
             .label("Log")
             .query::<time::When>()
             .json::<wire::At>(),
@@ -48,7 +48,7 @@ pub(super) fn history() -> Vec<Route> {
         get(
             "/api/v1/meta/{bucket}/{*key}",
             "objects",
-            "Everything known about an object",
+            "An object's metadata and versions",
             meta::meta,
         )
         .guard(guards::history)
@@ -57,7 +57,7 @@ pub(super) fn history() -> Vec<Route> {
         get(
             "/api/v1/history/{bucket}",
             "log",
-            "What happened to a bucket itself",
+            "A bucket's history",
             provenance::bucket_history,
         )
         .guard(guards::history)
@@ -75,7 +75,7 @@ pub(super) fn history() -> Vec<Route> {
         get(
             "/api/v1/why",
             "log",
-            "Which event made something, and what came before and after",
+            "The event that created an object or CID, and related events",
             provenance::why,
         )
         .query::<provenance::About>()

@@ -6,18 +6,18 @@ use stead_module::api::{Access, Paging, get};
 
 pub(super) fn public() -> Vec<Route> {
     let routes = [
-        get("/healthz", "node", "Whether the node answers", probes::healthz).text(),
+        get("/healthz", "node", "Liveness probe", probes::healthz).text(),
         get(
             "/readyz",
             "node",
-            "Whether the node serves requests now, also on a full disk; answered within 2 s",
+            "Readiness probe; responds within 2 s, and passes on a full disk",
             probes::readyz,
         )
         .text(),
         get(
             "/metrics",
             "node",
-            "Metrics in OpenMetrics' text form",
+            "Metrics in the OpenMetrics text format",
             probes::metrics,
         )
         .text(),
@@ -25,7 +25,7 @@ pub(super) fn public() -> Vec<Route> {
         get(
             "/api/v1/explain/{code}",
             "node",
-            "The page of an error code",
+            "Explains an error code",
             explain::explain,
         )
         .json::<wire::Explanation>(),
@@ -37,13 +37,13 @@ pub(super) fn public() -> Vec<Route> {
 
 pub(super) fn overview() -> Vec<Route> {
     let routes = [
-        get("/api/v1/guides", "node", "The guides there are", guides::list)
+        get("/api/v1/guides", "node", "Lists the guides", guides::list)
             .access(Access::Authenticated)
             .json::<Vec<wire::GuideSummary>>(),
         get(
             "/api/v1/guides/{guide}",
             "node",
-            "A guide; that of outages with what is so now",
+            "A guide; the outage guide includes live cluster state",
             guides::one,
         )
         .access(Access::Authenticated)
@@ -51,7 +51,7 @@ pub(super) fn overview() -> Vec<Route> {
         get(
             "/api/v1/overview",
             "node",
-            "What a person wants to see first",
+            "A summary of the node",
             overview::overview,
         )
         .access(Access::Authenticated)
@@ -59,7 +59,7 @@ pub(super) fn overview() -> Vec<Route> {
         get(
             "/api/v1/series",
             "node",
-            "Figures over time, from memory, a day back",
+            "In-memory time series for the last day",
             overview::series,
         )
         .access(Access::Monitor)
@@ -74,7 +74,7 @@ pub(super) fn settings() -> Vec<Route> {
         get(
             "/api/v1/config/history",
             "config",
-            "Every document that there was, the newest first",
+            "Lists revisions of the shared settings, newest first",
             config::history,
         )
         .query::<Paging>()
@@ -82,7 +82,7 @@ pub(super) fn settings() -> Vec<Route> {
         get(
             "/api/v1/config/revisions/{revision}",
             "config",
-            "One document that there was",
+            "One revision of the shared settings",
             config::at,
         )
         .json::<wire::ConfigRevision>(),

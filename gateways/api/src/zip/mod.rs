@@ -36,19 +36,18 @@ const MOST: usize = 100_000;
 /// Keys listed at once.
 const PAGE: usize = 1000;
 
-/// The query of a zip that is fetched by its URL. Only described by this: it is read by hand, because
-/// `key` and `prefix` may come more than once.
+/// The query parameters of a ZIP download. Parsed manually, because `key` and `prefix` may be repeated.
 #[derive(Deserialize, JsonSchema)]
 #[allow(dead_code)]
 pub(crate) struct Asked {
     bucket: String,
-    /// Authorizer come more than once.
+    /// May be repeated.
     #[serde(default)]
     key: Vec<String>,
-    /// Authorizer come more than once.
+    /// May be repeated.
     #[serde(default)]
     prefix: Vec<String>,
-    /// A position of the log, or a moment (RFC 3339).
+    /// A log position or an RFC 3339 timestamp.
     at: Option<String>,
 }
 
@@ -140,7 +139,7 @@ fn plan(
     wanted: &wire::Zip,
 ) -> Result<(Vec<Item>, Position), ApiError> {
     if wanted.keys.is_empty() && wanted.prefixes.is_empty() {
-        return Err(ApiError::invalid("name keys or prefixes that are to go in"));
+        return Err(ApiError::invalid("specify the keys or prefixes to include"));
     }
     let past = wanted.at.is_some();
     let at = position(shared, wanted.at.as_deref())?;
@@ -217,7 +216,7 @@ fn push(
     }
     if items.len() == MOST {
         return Err(ApiError::invalid(format!(
-            "more than {MOST} objects; take them in parts"
+            "more than {MOST} objects; split the download into several archives"
         )));
     }
     items.push(Item {
@@ -255,7 +254,7 @@ impl Making {
                 Err(error) => {
                     // Broken off: the length that was announced is not reached.
                     own.done = true;
-                    tracing::warn!(%error, "a zip was broken off");
+                    tracing::warn!(%error, "a ZIP download was aborted");
                     Some((Err(error), own))
                 }
             }

@@ -36,7 +36,7 @@ pub fn smallest_moved(asked: Option<TransitionDefaultMinimumObjectSize>) -> S3Re
         Some(size @ Size::VARIES_BY_STORAGE_CLASS) => Ok(Some(size.to_owned())),
         Some(other) => Err(s3_error!(
             InvalidRequest,
-            "The default minimum object size {other:?} is not known."
+            "Unknown default minimum object size {other:?}."
         )),
     }
 }
@@ -83,7 +83,7 @@ fn rule_of(rule: LifecycleRule, new_id: &mut impl FnMut() -> String) -> S3Result
             // To take it and never carry it out would be a promise that is not kept.
             return Err(s3_error!(
                 InvalidStorageClass,
-                "There is one storage class, STANDARD: objects do not move to another one."
+                "Transitions are not supported: STANDARD is the only storage class."
             ));
         }
         Ok(())

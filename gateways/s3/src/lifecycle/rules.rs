@@ -150,7 +150,7 @@ impl Rules {
     /// rules: nothing is deleted by what is not understood.
     pub fn read(document: &str) -> Self {
         serde_json::from_str(document).unwrap_or_else(|error| {
-            tracing::warn!(%error, "a bucket's lifecycle rules are not understood; none is carried out");
+            tracing::warn!(%error, "cannot parse a bucket's lifecycle rules; skipping them");
             Self::default()
         })
     }

@@ -64,10 +64,10 @@ impl Lifecycle {
                     aborted: 0,
                 }) => {}
                 Ok(Report { deleted, aborted }) => {
-                    tracing::info!(deleted, aborted, "lifecycle rules were carried out");
+                    tracing::info!(deleted, aborted, "applied lifecycle rules");
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "lifecycle rules could not be carried out; again at the next midnight");
+                    tracing::warn!(%error, "cannot apply lifecycle rules; will retry at midnight");
                 }
             }
             self.wait_until(next).await;

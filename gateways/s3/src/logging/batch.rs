@@ -69,7 +69,7 @@ impl Batches {
     pub fn take(&mut self) -> Vec<Batch> {
         let dropped = std::mem::take(&mut self.dropped);
         if dropped > 0 {
-            tracing::warn!(dropped, "lines of access logs had no room in memory");
+            tracing::warn!(dropped, "dropped access log lines: the buffer is full");
         }
         self.bytes = 0;
         self.batches.drain().map(|(_, batch)| batch).collect()

@@ -66,7 +66,9 @@ impl AccessLogs {
             }
         }
         let found = read(context, bucket)
-            .inspect_err(|error| tracing::warn!(bucket, %error, "whether a bucket is logged cannot be read"))
+            .inspect_err(
+                |error| tracing::warn!(bucket, %error, "cannot read a bucket's logging configuration"),
+            )
             .ok()?
             .map(Arc::new);
         let mut known = self.0.known.write().unwrap_or_else(PoisonError::into_inner);
@@ -97,7 +99,7 @@ impl AccessLogs {
         for batch in batches {
             if let Err(error) = batch.deliver(objects).await {
                 let bucket = &batch.logged.bucket;
-                tracing::warn!(bucket, %error, "access logs are not delivered");
+                tracing::warn!(bucket, %error, "cannot deliver access logs");
                 if matches!(
                     error,
                     ObjectError::Busy | ObjectError::Full | ObjectError::Unavailable(_)

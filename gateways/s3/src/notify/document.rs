@@ -77,7 +77,7 @@ impl Notification {
         name: impl Fn() -> String,
     ) -> S3Result<Self> {
         if document.event_bridge_configuration.is_some() {
-            return Err(s3_error!(NotImplemented, "There is no EventBridge here."));
+            return Err(s3_error!(NotImplemented, "EventBridge is not supported."));
         }
         let mut targets = Vec::new();
         let mut add = |kind, id: Option<String>, arn: String, events, filter| {

@@ -113,7 +113,7 @@ impl Webhooks {
                 Ok(pump) => {
                     context.tasks.spawn(TaskKind::Background, "notify", pump.run());
                 }
-                Err(why) => tracing::error!(webhook = webhook.name, why, "a webhook is not usable"),
+                Err(why) => tracing::error!(webhook = webhook.name, why, "invalid webhook configuration"),
             }
         }
     }

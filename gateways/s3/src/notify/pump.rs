@@ -104,7 +104,7 @@ impl Pump {
         let mut position = loop {
             match self.begin() {
                 Ok(position) => break position,
-                Err(error) => self.trouble("where it was cannot be read", &error).await,
+                Err(error) => self.trouble("cannot read the delivery position", &error).await,
             }
         };
         while self.objects.context().leads() {
@@ -114,7 +114,7 @@ impl Pump {
             match self.step(position).await {
                 Ok(Some(next)) => position = next,
                 Ok(None) => self.wait(position).await,
-                Err(error) => self.trouble("the log cannot be read on", &error).await,
+                Err(error) => self.trouble("cannot read the log", &error).await,
             }
             let now = self.objects.context().clock.instant();
             if now.duration_since(self.remembered) >= REMEMBER {
@@ -128,7 +128,7 @@ impl Pump {
     }
 
     async fn trouble(&self, what: &str, error: &ObjectError) {
-        tracing::warn!(webhook = self.name, %error, "notifications: {what}; trying again");
+        tracing::warn!(webhook = self.name, %error, "notifications: {what}; retrying");
         tokio::time::sleep(REMEMBER).await;
     }
 
@@ -243,12 +243,7 @@ impl Pump {
         while let Err(why) = self.sender.post(message.clone()).await {
             self.webhooks.update(&self.name, |state| failed(state, &why));
             self.metrics().webhook_retried(&self.name);
-            tracing::warn!(
-                webhook = self.name,
-                why,
-                ?pause,
-                "a webhook does not take its messages"
-            );
+            tracing::warn!(webhook = self.name, why, ?pause, "webhook delivery failed");
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
@@ -286,7 +281,7 @@ impl Pump {
                 }
                 Err(error) => {
                     // Not lost: what is told twice at worst is told twice.
-                    tracing::warn!(webhook = self.name, bucket, %error, "how far it came is not written down");
+                    tracing::warn!(webhook = self.name, bucket, %error, "cannot save the delivery position");
                     self.told.insert(bucket);
                 }
             }

@@ -36,10 +36,10 @@ impl WebhookUrl {
             _ => return Err(format!("{url:?} must begin with http:// or https://")),
         };
         let (Some(authority), Some(host)) = (uri.authority(), uri.host()) else {
-            return Err(format!("{url:?} names no host"));
+            return Err(format!("{url:?} has no host"));
         };
         if authority.as_str().contains('@') || host.is_empty() {
-            return Err(format!("{url:?} must not name a user"));
+            return Err(format!("{url:?} must not contain a user name"));
         }
         Ok(Self {
             authority: authority.to_string(),
@@ -94,13 +94,13 @@ impl Sender {
             .map_err(|_| format!("request timed out after {} seconds", REQUEST_TIMEOUT.as_secs()))??;
         match status {
             status if status.is_success() => Ok(()),
-            status if status.is_redirection() => {
-                Err(format!("it answered {status}; redirects are not followed"))
-            }
+            status if status.is_redirection() => Err(format!(
+                "the server returned {status}; redirects are not followed"
+            )),
             StatusCode::GONE | StatusCode::NOT_FOUND => {
-                Err(format!("it answered {status}: is the URL right?"))
+                Err(format!("the server returned {status}; check the URL"))
             }
-            status => Err(format!("it answered {status}")),
+            status => Err(format!("the server returned {status}")),
         }
     }
 

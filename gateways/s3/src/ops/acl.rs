@@ -149,7 +149,7 @@ impl S3Gateway {
         match (acl::is_asked(facts), document) {
             (true, Some(_)) => Err(s3_error!(
                 UnexpectedContent,
-                "This request does not support content: the list is in its headers already."
+                "This request does not support content: the ACL is already specified in its headers."
             )),
             (true, None) => self.list_asked(facts),
             (false, Some(document)) => acl::in_document(document, owner, &*self.users()?),

@@ -181,7 +181,7 @@ fn check_namespace(headers: &HeaderMap) -> S3Result<()> {
         None | Some(b"global") => Ok(()),
         Some(b"account-regional") => Err(s3_error!(
             NotImplemented,
-            "There are no namespaces of accounts: every bucket is in the global one."
+            "Account namespaces are not supported: all buckets are in the global namespace."
         )),
         Some(_) => Err(s3_error!(
             InvalidArgument,

@@ -179,10 +179,7 @@ impl Seen {
         let size = text("x-amz-if-match-size").map(|size| size.parse::<i64>().ok());
         let changed = text("x-amz-if-match-last-modified-time").map(dates::parse_http);
         if size == Some(None) || changed == Some(None) {
-            return Err(s3_error!(
-                InvalidArgument,
-                "A condition of the delete cannot be read."
-            ));
+            return Err(s3_error!(InvalidArgument, "A delete condition is invalid."));
         }
         Ok(Self {
             size: size.flatten(),

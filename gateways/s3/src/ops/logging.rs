@@ -68,11 +68,11 @@ impl S3Gateway {
             .check_owner(who, &logging.target)
             .map_err(failed)?;
         if target.requester_pays {
-            return Err(bad_target("must not be one whose requesters pay"));
+            return Err(bad_target("must not have Requester Pays enabled"));
         }
         let locks = self.objects.lock_config(&logging.target).map_err(failed)?;
         if locks.is_some_and(|locks| locks.default.is_some()) {
-            return Err(bad_target("must not lock objects by default"));
+            return Err(bad_target("must not have a default Object Lock retention"));
         }
         if !logging.grants.is_empty() && !target.owns().has_lists() {
             return Err(failed(ObjectError::ListsOff(logging.target.clone())));

@@ -267,7 +267,7 @@ fn of_parts(named: Option<Algorithm>) -> S3Result<Option<Algorithm>> {
         {
             Err(s3_error!(
                 NotImplemented,
-                "Uploads in parts have checksums by CRC32, CRC32C, CRC64NVME, SHA1 and SHA256 only."
+                "Multipart uploads support only CRC32, CRC32C, CRC64NVME, SHA1 and SHA256 checksums."
             ))
         }
         named => Ok(named),

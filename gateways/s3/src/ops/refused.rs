@@ -112,7 +112,7 @@ impl S3Gateway {
             }
             Some(BucketAccelerateStatus::ENABLED) => Err(s3_error!(
                 NotImplemented,
-                "There is no transfer acceleration: this node is where it is."
+                "Transfer Acceleration is not supported."
             )),
             _ => Err(s3_error!(MalformedXML)),
         }

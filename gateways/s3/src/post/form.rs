@@ -72,7 +72,7 @@ impl Form {
             if !name.starts_with("x-amz-meta-") {
                 return Err(s3_error!(
                     InvalidArgument,
-                    "The field {name:?} stands in the form more than once."
+                    "The field {name:?} appears in the form more than once."
                 ));
             }
             // As headers of one name, and so the policy sees them.
@@ -156,7 +156,7 @@ pub fn failed(error: &multer::Error) -> S3Error {
 enum Broken {
     #[error("{0}")]
     Body(BodyError),
-    #[error("too much before the file")]
+    #[error("the fields before the file are too large")]
     TooMuch,
 }
 

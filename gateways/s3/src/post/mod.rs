@@ -151,14 +151,9 @@ fn headers(form: &Form, browser: &HeaderMap) -> S3Result<HeaderMap> {
             name if name.starts_with("x-amz-") || CONTENT.contains(&name) => (name, value.clone()),
             _ => continue,
         };
-        let bad = || {
-            s3_error!(
-                InvalidArgument,
-                "The field {name:?} has a value that no header can have."
-            )
-        };
+        let bad = || s3_error!(InvalidArgument, "The field {name:?} is not a valid header value.");
         let header = HeaderName::try_from(name)
-            .map_err(|_| s3_error!(InvalidArgument, "The field {name:?} cannot be kept."))?;
+            .map_err(|_| s3_error!(InvalidArgument, "The field {name:?} cannot be stored."))?;
         let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| bad())?;
         headers.insert(header, value);
     }

@@ -94,7 +94,7 @@ impl Policy {
                 match operator.to_ascii_lowercase().as_str() {
                     operator @ ("eq" | "starts-with") => {
                         let (Some(field), Some(value)) = (first.as_str(), second.as_str()) else {
-                            return Err(wrong(condition, "field and value must be texts"));
+                            return Err(wrong(condition, "field and value must be strings"));
                         };
                         self.conditions.push(Condition {
                             field: field.strip_prefix('$').unwrap_or(field).to_ascii_lowercase(),
@@ -115,7 +115,7 @@ impl Policy {
     /// Where several ranges are given, all must hold.
     fn narrow(&mut self, condition: &Value, first: &Value, second: &Value) -> S3Result<()> {
         let (Some(low), Some(high)) = (bytes(first), bytes(second)) else {
-            return Err(wrong(condition, "a length must be a number that is not negative"));
+            return Err(wrong(condition, "a length must be a non-negative number"));
         };
         if low > high {
             return Err(wrong(condition, "the range is empty"));

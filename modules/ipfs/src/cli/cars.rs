@@ -20,7 +20,7 @@ fn told(global: &Global, done: &wire::IpfsImported) {
         return;
     }
     for root in &done.roots {
-        output::line(format_args!("kept {root}"));
+        output::line(format_args!("pinned {root}"));
     }
     output::line(format_args!(
         "{}, {}; {}",
@@ -74,7 +74,7 @@ pub(super) async fn unpin(global: &Global, cid: String, place: &str) -> Result<(
     if global.json {
         output::json(&done);
     } else {
-        output::line(format_args!("{} is not kept any more", wanted.cid));
+        output::line(format_args!("unpinned {}", wanted.cid));
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use stead_module::failure::{self, Failure};
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
-    /// Make buckets public to IPFS and back
+    /// Publish, pin, import and export IPFS content
     #[command(
         subcommand,
         after_help = "Examples:\n  stead ipfs publish photos\n  stead ipfs ls"
@@ -52,10 +52,10 @@ async fn publish(global: &Global, text: &str) -> Result<(), Failure> {
     }
     let root = match &done.cid {
         Some(cid) => format!("/ipfs/{cid}"),
-        None => "its directory is being made; `stead ipfs ls` shows it then".to_owned(),
+        None => "still being built; see `stead ipfs ls`".to_owned(),
     };
     output::line(format_args!(
-        "{}/{} is public\n\n  now     {root}\n  always  /ipns/{}",
+        "{}/{} is public\n\n  current  {root}\n  stable   /ipns/{}",
         done.bucket, done.prefix, done.ipns
     ));
     if done.filtered {
@@ -71,10 +71,10 @@ async fn unpublish(global: &Global, text: &str) -> Result<(), Failure> {
     if global.json {
         output::json(&done);
     } else if done.done {
-        output::line(format_args!("{text} is not public any more"));
+        output::line(format_args!("{text} is no longer public"));
     } else {
         output::line(format_args!(
-            "{text} is being taken back; some of it may be given for a moment"
+            "unpublishing {text}; some content may still be served briefly"
         ));
     }
     Ok(())
@@ -99,7 +99,7 @@ async fn list(global: &Global, client: &Client) -> Result<(), Failure> {
             format!("{}/{}", publication.bucket, publication.prefix),
             match publication.suspended {
                 true => "suspended by Block Public Access".into(),
-                false => publication.cid.clone().unwrap_or_else(|| "being made".into()),
+                false => publication.cid.clone().unwrap_or_else(|| "building".into()),
             },
             publication.ipns.clone(),
             publication
@@ -125,7 +125,7 @@ async fn list(global: &Global, client: &Client) -> Result<(), Failure> {
     }
     pins.print();
     if answer.published.is_empty() && output::is_terminal() {
-        output::line("nothing is public: `stead ipfs publish BUCKET` makes a bucket so");
+        output::line("nothing is published; use `stead ipfs publish BUCKET`");
     }
     Ok(())
 }

@@ -58,7 +58,10 @@ pub(super) async fn acquire(client: &Client, name: &str, how: &LockHow) -> Resul
                 return renewed(client, &clock, lock, until, how.ttl).await;
             }
             Ok(Err(failure)) => failure,
-            Err(_) => Failure::new(codes::UNAVAILABLE, format!("no answer came about lock {name}")),
+            Err(_) => Failure::new(
+                codes::UNAVAILABLE,
+                format!("no response to the request for lock {name}"),
+            ),
         };
         let left = end.map(|end| end.saturating_duration_since(clock.instant()));
         let again = failure.is(codes::LOCK_TAKEN) || failure.is(codes::UNAVAILABLE);

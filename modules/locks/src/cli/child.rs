@@ -42,7 +42,7 @@ impl Running {
     pub(super) fn start(words: &[String], environment: [(&str, String); 2]) -> Result<Self, Failure> {
         let (program, arguments) = words
             .split_first()
-            .ok_or_else(|| Failure::usage("which command is to run?"))?;
+            .ok_or_else(|| Failure::usage("a command is required"))?;
         let grouped = !std::io::stdin().is_terminal();
         let mut command = Command::new(program);
         command.args(arguments).envs(environment).kill_on_drop(true);
@@ -52,14 +52,14 @@ impl Running {
         bind_to_parent(&mut command);
         let child = command
             .spawn()
-            .map_err(|error| Failure::io(format_args!("{program} does not start"), &error))?;
+            .map_err(|error| Failure::io(format_args!("cannot start {program}"), &error))?;
         Ok(Self { child, grouped })
     }
 
     /// Returns when it has ended.
     pub(super) async fn ended(&mut self) -> Result<ExitStatus, Failure> {
         let waited = self.child.wait().await;
-        waited.map_err(|error| Failure::io("the command cannot be waited for", &error))
+        waited.map_err(|error| Failure::io("cannot wait for the command", &error))
     }
 
     /// Sends it a signal; nothing where it has ended.

@@ -20,7 +20,7 @@ fn url(name: &str) -> Url {
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
-    /// Locks for programs, held by a lease
+    /// Manage distributed locks
     #[command(
         subcommand,
         after_help = "Examples:\n  stead lock run backup -- restic backup /home\n  stead lock list"
@@ -108,7 +108,7 @@ async fn show(global: &Global, name: &str) -> Result<u8, Failure> {
     let lock: wire::Lock = match client.get(url(name)).await {
         Ok(lock) => lock,
         Err(failure) if failure.is(codes::NO_SUCH_LOCK) && !global.json => {
-            output::line(format_args!("nobody holds lock {name}"));
+            output::line(format_args!("lock {name} is not held"));
             return Ok(failure::FAILED);
         }
         Err(failure) => return Err(failure),

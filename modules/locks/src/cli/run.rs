@@ -38,7 +38,8 @@ struct Signals([(tokio::signal::unix::Signal, Signal); 3]);
 
 impl Signals {
     fn receive() -> Result<Self, Failure> {
-        let receive = |kind| signal(kind).map_err(|error| Failure::io("signals cannot be received", &error));
+        let receive =
+            |kind| signal(kind).map_err(|error| Failure::io("cannot install signal handlers", &error));
         Ok(Self([
             (receive(SignalKind::terminate())?, Signal::TERM),
             (receive(SignalKind::interrupt())?, Signal::INT),
@@ -105,7 +106,7 @@ async fn guard(
         }
     };
     let (failure, until) = lost;
-    output::aside(format_args!("{}: the command is asked to end", failure.message));
+    output::aside(format_args!("{}: terminating the command", failure.message));
     running.signal(Signal::TERM);
     let clock = Clock::system();
     tokio::select! {
@@ -126,13 +127,13 @@ async fn keep(client: &Client, held: Held) -> (Failure, Instant) {
     let margin = ttl.mul_f64(END).min(GRACE);
     let pause = ttl.mul_f64(RENEW);
     let mut next = clock.shared_instant() + pause;
-    let mut why = String::from("no node answers");
+    let mut why = String::from("no node is reachable");
     loop {
         let end = until - margin;
         clock.reach(next.min(end)).await;
         let asked = clock.shared_instant();
         if asked >= end {
-            let message = format!("lock {} cannot be kept: {why}", lock.name);
+            let message = format!("cannot renew lock {}: {why}", lock.name);
             return (Failure::new(codes::LOCK_LOST, message), until);
         }
         let token = lock.token;
@@ -167,9 +168,9 @@ async fn release(client: &Client, name: &str, token: u64) {
     let why = match released {
         Ok(Ok(())) => return,
         Ok(Err(failure)) => failure.message,
-        Err(_) => "no node answered in time".to_owned(),
+        Err(_) => "the request timed out".to_owned(),
     };
     output::aside(format_args!(
-        "warning: lock {name} was not released ({why}); it runs out by itself"
+        "warning: lock {name} was not released ({why}); its lease will expire"
     ));
 }

@@ -79,16 +79,16 @@ pub(super) fn parse(element: Json, variables: bool, users: &Users) -> Result<Vec
             return Err(fault(format!("Invalid policy syntax: {name} is not an object.")));
         };
         if keys.is_empty() {
-            return Err(fault(format!("Invalid policy syntax: {name} names no key.")));
+            return Err(fault(format!(
+                "Invalid policy syntax: {name} has no condition key."
+            )));
         }
         for (key, wanted) in keys {
             let known = Key::parse(&key)
                 .ok_or_else(|| fault(format!("Policy has an invalid condition key: {key}")))?;
-            let wanted = wanted.scalars().ok_or_else(|| {
-                fault(format!(
-                    "Invalid policy syntax: {key} has no value that can be compared."
-                ))
-            })?;
+            let wanted = wanted
+                .scalars()
+                .ok_or_else(|| fault(format!("Invalid policy syntax: {key} has no valid value.")))?;
             let operands = wanted
                 .iter()
                 .map(|text| operator.operand(&known.plain(text, users), variables))

@@ -67,7 +67,7 @@ impl<'de> Visitor<'de> for Reader {
         let mut map: Vec<(String, Json)> = Vec::new();
         while let Some((name, value)) = entries.next_entry::<String, Json>()? {
             if map.iter().any(|(known, _)| *known == name) {
-                return Err(A::Error::custom(format!("{name:?} stands there twice")));
+                return Err(A::Error::custom(format!("duplicate field {name:?}")));
             }
             map.push((name, value));
         }

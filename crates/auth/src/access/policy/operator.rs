@@ -150,7 +150,11 @@ impl Operator {
 
     /// A value that it can compare with.
     pub(super) fn operand(self, text: &str, variables: bool) -> Result<Operand, PolicyError> {
-        let wrong = || fault(format!("The condition value {text:?} does not fit its operator."));
+        let wrong = || {
+            fault(format!(
+                "The condition value {text:?} is invalid for its operator."
+            ))
+        };
         let pattern = |text: &str, wildcards| Pattern::parse(text, Syntax { wildcards, variables });
         Ok(match self.kind {
             Kind::Text { like, .. } => Operand::Text(pattern(text, like)?),

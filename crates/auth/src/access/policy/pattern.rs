@@ -151,7 +151,7 @@ fn variable(text: &str) -> Result<Piece, PolicyError> {
     };
     match Key::parse(name) {
         Some(key) => Ok(Piece::Variable(key, default)),
-        None => Err(fault(format!("The policy variable {name:?} is not known."))),
+        None => Err(fault(format!("Unknown policy variable {name:?}."))),
     }
 }
 

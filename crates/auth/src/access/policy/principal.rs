@@ -40,7 +40,7 @@ pub(super) fn parse(element: Json, not: bool, users: &Users) -> Result<Either<Pr
     }
     if not && list.contains(&Principal::Everyone) {
         return Err(fault(
-            "Invalid principal in policy: NotPrincipal cannot be everybody",
+            "Invalid principal in policy: NotPrincipal cannot be a wildcard",
         ));
     }
     Ok(Either { not, list })
