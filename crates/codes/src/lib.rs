@@ -3,12 +3,15 @@
 //!
 //! Numbers: 1–29 the data directory, 30–49 damage, 50–69 the disk and the node, 70–99 settings and the
 //! command line, 100–199 objects and buckets, 200–249 who asks, 250–299 how they ask, 300–349 IPFS.
+//! Modules [`register`] theirs: 400–419 TLS, 420–429 alerts, 430–439 import, 440–449 the system service, 500–549 mirrors.
 
 mod pages;
 
 pub use pages::*;
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// A stable error code: `STEAD-0001`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,19 +48,32 @@ pub fn explain(code: &str) -> Option<&'static Page> {
 
 /// The page of a code.
 pub fn page(code: Code) -> Option<&'static Page> {
-    pages().iter().find(|page| page.code == code)
+    let built_in = PAGES.iter().find(|page| page.code == code);
+    built_in.or_else(|| registered().get(&code).copied())
 }
 
-/// Every page, by code.
+/// Makes a module's page known to this process. The first page for a code wins.
+pub fn register(page: Page) {
+    registered()
+        .entry(page.code)
+        .or_insert_with(|| Box::leak(Box::new(page)));
+}
+
+fn registered() -> MutexGuard<'static, BTreeMap<Code, &'static Page>> {
+    static REGISTERED: Mutex<BTreeMap<Code, &'static Page>> = Mutex::new(BTreeMap::new());
+    REGISTERED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The built-in pages, by code.
 pub fn pages() -> &'static [Page] {
     PAGES
 }
 
 pub use explain as find;
 
-/// [`pages`] as a list of references.
+/// The built-in pages, followed by those of modules.
 pub fn all() -> Vec<&'static Page> {
-    PAGES.iter().collect()
+    PAGES.iter().chain(registered().values().copied()).collect()
 }
 
 /// The next step on a code's page; empty for an unknown code.

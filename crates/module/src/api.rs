@@ -56,9 +56,10 @@ impl crate::Manifest {
         routes.into_iter().fold(self, Self::declare)
     }
 
-    /// Declares the page of one of the module's own error codes, for `/api/v1/explain`.
+    /// Declares the page of one of the module's own error codes, for `stead explain` and as the default next step.
     #[must_use]
     pub fn error_page(self, page: crate::codes::Page) -> Self {
+        crate::codes::register(page);
         self.declare(page)
     }
 }

@@ -1,9 +1,8 @@
 //! The OpenAPI document and the pages of error codes.
 
-use crate::gateway::Shared;
 use crate::router::Document;
 use crate::{ApiError, wire};
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use http::StatusCode;
@@ -20,21 +19,8 @@ pub(crate) async fn openapi(Extension(document): Extension<Arc<Document>>) -> Re
 }
 
 /// `GET /api/v1/explain/{code}`
-pub(crate) async fn explain(
-    State(shared): State<Arc<Shared>>,
-    Path(code): Path<String>,
-) -> Result<Json<wire::Explanation>, ApiError> {
-    let mut declared = shared
-        .api
-        .registry()
-        .declared::<codes::Page>()
-        .map(|(_, page)| page);
-    let number = code
-        .trim()
-        .to_ascii_lowercase()
-        .trim_start_matches("stead-")
-        .parse();
-    let Some(page) = codes::explain(&code).or_else(|| declared.find(|page| Ok(page.code.0) == number)) else {
+pub(crate) async fn explain(Path(code): Path<String>) -> Result<Json<wire::Explanation>, ApiError> {
+    let Some(page) = codes::explain(&code) else {
         return Err(ApiError::invalid("there is no such code").status(StatusCode::NOT_FOUND));
     };
     Ok(Json(wire::Explanation {
