@@ -7,6 +7,8 @@ use std::time::Duration;
 
 /// Lines shown from the log of a failed step.
 const LOG_LINES: usize = 400;
+/// Lines repeated in the summary, because CI systems often show only the end of the output.
+const SUMMARY_LINES: usize = 30;
 
 /// The test counts and times of a finished step.
 #[derive(Default)]
@@ -15,6 +17,8 @@ pub struct StepResult {
     counts: Counts,
     wall: Duration,
     cpu: Duration,
+    /// The end of the log, if the step failed.
+    failure: Option<String>,
 }
 
 impl StepResult {
@@ -54,6 +58,7 @@ pub fn step(session: &Session, error: Option<String>, wall: Duration, cpu: Durat
         counts,
         wall,
         cpu,
+        failure: (counts.failed > 0).then(|| process::tail(&session.log, SUMMARY_LINES)),
     };
     result.print();
     result
@@ -77,6 +82,11 @@ pub fn summary(results: &[StepResult], excluded: &[(&str, &str)], wall: Duration
     for (name, reason) in excluded {
         println!("{name:<NAMES$} not run: {reason}");
         total.counts.not_run += 1;
+    }
+    for result in results {
+        if let Some(log) = &result.failure {
+            println!("---- {} failed ----\n{log}", result.name);
+        }
     }
     total.print();
     println!("{} passed, {} failed", total.counts.passed, total.counts.failed);
