@@ -81,3 +81,13 @@ def test_restore_overrides_bitswap_only_if_the_original_used_it(cluster, tmp_pat
         restored = cluster.new()
         restored.run("backup", "restore", backup)
         assert ("bitswap = false" in pathlib.Path(restored.data, "stead.toml").read_text()) == used
+
+
+def test_enable_fails_if_the_module_does_not_start(cluster):
+    node = cluster.found()
+    node.stop()
+    # A documentation address, which no interface has.
+    pathlib.Path(node.data, "stead.toml").write_text('ipfs.bitswap_listen = ["/ip4/192.0.2.1/tcp/7304"]\n')
+    refused = node.start().run("module", "enable", "bitswap", check=False)
+    assert refused.returncode == 1 and "has not started" in refused.stderr
+    assert "bitswap is enabled but not running" in node.run("doctor", check=False).stdout

@@ -2,12 +2,17 @@
 
 use super::config;
 use crate::args::ModuleCommand;
+use std::time::Duration;
 use stead_cli::Global;
-use stead_cli::client::{Needs, Url, find};
+use stead_cli::client::{Client, Needs, Url, find};
 use stead_cli::output::{self, Align, Table};
 use stead_client::wire::{ModuleStatus, Page};
+use stead_module::codes;
 use stead_module::failure::{self, Failure};
 use toml_edit::Array;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const START_POLLS: u32 = 75;
 
 pub(super) async fn run(global: &Global, command: ModuleCommand) -> Result<u8, Failure> {
     match command {
@@ -71,10 +76,30 @@ async fn set_enabled(global: &Global, name: &str, enable: bool) -> Result<u8, Fa
     names.fmt();
     document.entry("modules").or_insert_with(toml_edit::table)["enable"] = toml_edit::value(names);
     let message = format!("{} module {name}", if enable { "enable" } else { "disable" });
-    config::change(
+    let exit = config::change(
         global,
         &client,
         config::wanted(&current, document.to_string(), &message),
     )
-    .await
+    .await?;
+    if enable && exit == failure::OK {
+        wait_until_running(&client, name).await?;
+    }
+    Ok(exit)
+}
+
+async fn wait_until_running(client: &Client, name: &str) -> Result<(), Failure> {
+    for _ in 0..START_POLLS {
+        let modules: Page<ModuleStatus> = client.all(Url::new("/api/v1/modules")).await?;
+        if modules
+            .items
+            .iter()
+            .any(|module| module.name == name && module.running)
+        {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    let message = format!("module {name:?} is enabled, but has not started on this node");
+    Err(Failure::new(codes::START, message).next("`stead doctor` shows the cause; the node keeps retrying"))
 }
