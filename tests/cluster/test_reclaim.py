@@ -224,3 +224,14 @@ def test_an_upload_may_exceed_the_free_space_of_the_data_directory(cluster, disk
     content = random.Random(0).randbytes(30 * MIB)
     s3.put_object(Bucket="box", Key="large", Body=content)
     assert s3.get_object(Bucket="box", Key="large")["Body"].read() == content
+
+
+def test_a_tiny_disk_refuses_writes_and_still_deletes(cluster, disk):
+    path = disk(1, mib=100)
+    node = cluster.found()
+    keys = store(node, 4)
+    leave_free(path, 14)
+    with pytest.raises(ClientError, match="stead gc --free-now"):
+        node.s3().put_object(Bucket="box", Key="new", Body=b"x")
+    kept, _ = delete_every(2, node, keys)
+    assert_intact(node, kept)

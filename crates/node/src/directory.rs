@@ -387,13 +387,11 @@ fn hold(path: &Path, file: &mut File) -> Result<(), Failure> {
 
 /// Raises a locked directory to format 2. Older releases must refuse it: they would ignore the preconditions of module
 /// events and collect their blocks.
-pub(crate) fn require_module_support(path: &Path) -> Result<(), Failure> {
-    if read_format(path)? >= Some(2) {
+pub(crate) fn require_module_support(path: &Path) -> io::Result<()> {
+    if read_format(path).is_ok_and(|format| format >= Some(2)) {
         return Ok(());
     }
-    let file = path.join(FORMAT_FILE);
-    write_private(&file, b"2\n")
-        .map_err(|error| Failure::io(format_args!("cannot write {}", file.display()), &error))
+    write_private(&path.join(FORMAT_FILE), b"2\n")
 }
 
 /// The directory's format; `None` where it has none yet.

@@ -3,6 +3,7 @@
 use crate::CORE;
 use crate::config::{Live, legacy};
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use stead_cluster::RaftLog;
 use stead_module::state::{FEATURE, Schema, feature};
@@ -17,6 +18,12 @@ pub(crate) fn schemas(registry: &Registry) -> Result<Modules, Failure> {
         .map(|(name, schema)| (name, schema.clone()));
     Modules::new(schemas)
         .map_err(|error| Failure::usage(error.to_string()).next("correct the module's manifest"))
+}
+
+/// Like [`schemas`], and raises the directory's format when it first holds module state.
+pub(crate) fn writable_schemas(registry: &Registry, data: &Path) -> Result<Modules, Failure> {
+    let data = data.to_owned();
+    Ok(schemas(registry)?.on_first_event(move || crate::directory::require_module_support(&data)))
 }
 
 /// The features that this program reports to the other members.
@@ -42,6 +49,10 @@ pub(crate) fn attach(registry: &Registry, raft: &RaftLog, views: &Views, live: A
         kinds
             .chain(legacy::required_feature(live.schema(), &log))
             .collect()
+    }));
+    let log = views.clone();
+    raft.require_feature_reports(Box::new(move || {
+        log.module_status().is_ok_and(|modules| !modules.is_empty())
     }));
     let views = views.clone();
     registry.add_check(CORE, move || {

@@ -10,16 +10,20 @@ use stead_block::{BlockError, BlockStore, LocalOptions};
 use stead_cluster::{ClusterError, ClusterOptions, RaftLog, Together};
 use stead_log::SegmentError;
 use stead_module::failure::{self, Failure};
-use stead_module::state::Schema;
 use stead_module::{Registry, codes};
 use stead_runtime::{blocking, free_bytes};
 use stead_view::{Engine, EngineOptions, ViewError};
+
+/// Deletes, and applying the log at all, need this much free space.
+const MIN_RESERVE: u64 = 16 << 20;
 
 /// Free space that client writes may not use, in bytes. On a small file system a tenth of it will do.
 pub(super) fn reserve(data: &Path, settings: &Settings) -> u64 {
     let wanted = settings.storage.reserve_mib << 20;
     let whole = rustix::fs::statvfs(data).map(|stat| stat.f_blocks.saturating_mul(stat.f_frsize));
-    whole.map_or(wanted, |whole| wanted.min(whole / 10))
+    whole
+        .map_or(wanted, |whole| wanted.min(whole / 10))
+        .max(MIN_RESERVE)
 }
 
 pub(super) async fn open_store(
@@ -65,16 +69,10 @@ pub(super) async fn open_engine(
         space: ambient.space.clone(),
         tasks: ambient.tasks.clone(),
     };
-    let schemas = crate::module_state::schemas(registry)?;
-    let opened = blocking(move || Engine::open_with(options, store, schemas))
+    let schemas = crate::module_state::writable_schemas(registry, data)?;
+    blocking(move || Engine::open_with(options, store, schemas))
         .await
-        .map_err(|error| engine_failure(data, &error))?;
-    // Once the node has reported its event kinds, other members may write them while it is offline.
-    let in_log = opened.1.module_status().is_ok_and(|modules| !modules.is_empty());
-    if in_log || registry.declared::<Schema>().next().is_some() {
-        crate::directory::require_module_support(data)?;
-    }
-    Ok(opened)
+        .map_err(|error| engine_failure(data, &error))
 }
 
 /// The error for a log or views that cannot be opened.

@@ -25,6 +25,7 @@ pub(crate) struct Features {
     /// `None` until the node reports. The stored report applies until then.
     own: Mutex<Option<BTreeSet<String>>>,
     pub required: Hook<RequiredFeatures>,
+    pub reports_required: Hook<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 impl Features {

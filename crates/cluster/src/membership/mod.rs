@@ -88,5 +88,6 @@ impl Membership {
     pub(crate) fn release(&self) {
         self.peer_handler.clear();
         self.features.required.clear();
+        self.features.reports_required.clear();
     }
 }

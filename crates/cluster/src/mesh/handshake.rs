@@ -139,6 +139,14 @@ impl Mesh {
         process: Incarnation,
         connection: &Connection,
     ) -> Result<(), String> {
+        if !process.supports_features()
+            && self
+                .service
+                .get()
+                .is_some_and(|service| service.requires_feature_reports())
+        {
+            return Err("the cluster uses features of a newer release; upgrade this node".into());
+        }
         let known = self.met.0.lock().get(node).cloned();
         let previous = known.filter(|(known, _)| *known != process);
         let verified = self

@@ -36,6 +36,11 @@ pub(crate) trait Service: Send + Sync + 'static {
     /// Another process counts as this node; a member says why.
     fn superseded(&self, by: &NodeId, why: &str);
 
+    /// Whether the log has entries that a release without feature reports would misapply.
+    fn requires_feature_reports(&self) -> bool {
+        false
+    }
+
     /// Start count and id of the last run of `node` that passed verification.
     fn last_verified_run(&self, _node: &NodeId) -> Option<(u64, u64)> {
         None
@@ -178,7 +183,7 @@ async fn serve_request(
                 Reply::Handshake(mesh.incarnation)
             }
             Err(why) => {
-                tracing::error!(%from, why, "two processes say to be one node");
+                tracing::error!(%from, why, "refused a peer's handshake");
                 Reply::Superseded(why)
             }
         },

@@ -81,6 +81,12 @@ impl RaftLog {
         self.membership.require_features(required)
     }
 
+    /// Refuses handshakes with releases without feature reports while `required` is true. This catches a member that was
+    /// downgraded while offline, and would apply the log differently.
+    pub fn require_feature_reports(&self, required: Box<dyn Fn() -> bool + Send + Sync>) {
+        self.membership.features.reports_required.set(required);
+    }
+
     /// The id and label of every member that has not reported `feature`. Performs no I/O.
     pub fn members_lacking(&self, feature: &str) -> Vec<(NodeId, String)> {
         self.membership.members_lacking(feature)

@@ -310,6 +310,14 @@ impl Service for RpcHandler {
         }
     }
 
+    fn requires_feature_reports(&self) -> bool {
+        let required = self
+            .membership
+            .upgrade()
+            .and_then(|membership| membership.features.reports_required.get());
+        required.is_some_and(|required| required())
+    }
+
     fn last_verified_run(&self, node: &NodeId) -> Option<(u64, u64)> {
         self.membership
             .upgrade()?

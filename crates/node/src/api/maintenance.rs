@@ -75,7 +75,7 @@ impl NodeState {
             Some(_) => self.read.views.rebuild(notify).await?,
             None => {
                 let (data, mut notify) = (self.data.clone(), notify);
-                let schemas = crate::module_state::schemas(&self.registry)?;
+                let schemas = crate::module_state::writable_schemas(&self.registry, &data)?;
                 blocking(move || stead_view::rebuild_offline_with(&data, &schemas, &mut notify)).await?
             }
         };

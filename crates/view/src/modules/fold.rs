@@ -8,6 +8,7 @@ use crate::tables::{AnyTable, Read, Snapshot, TableId, Tables};
 use redb::Database;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::Arc;
 use stead_event::body::{Envelope, Ext};
 use stead_event::{Body, Event, Tenant};
@@ -15,7 +16,10 @@ use stead_log::Append;
 
 /// The schemas of a program's modules. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct Modules(Arc<BTreeMap<&'static str, Schema>>);
+pub struct Modules {
+    schemas: Arc<BTreeMap<&'static str, Schema>>,
+    on_first_event: Option<Arc<dyn Fn() -> io::Result<()> + Send + Sync>>,
+}
 
 /// The condition of a module's tables for one tenant.
 #[derive(Clone, Debug)]
@@ -58,7 +62,17 @@ impl Modules {
             };
             return Err(StateError::Invalid(format!("module {name} {problem}")));
         }
-        Ok(Self(Arc::new(modules)))
+        Ok(Self {
+            schemas: Arc::new(modules),
+            on_first_event: None,
+        })
+    }
+
+    /// Runs `prepare` before the first event of each module is folded. If it fails, the event is not applied.
+    #[must_use]
+    pub fn on_first_event(mut self, prepare: impl Fn() -> io::Result<()> + Send + Sync + 'static) -> Self {
+        self.on_first_event = Some(Arc::new(prepare));
+        self
     }
 
     /// Sorted by module and tenant, like the rows of every section.
@@ -81,7 +95,7 @@ impl Modules {
         let status = self.status(&Snapshot::begin(database, None)?)?;
         Ok(status
             .iter()
-            .any(|status| status.problem.is_some() && self.0.contains_key(&*status.module)))
+            .any(|status| status.problem.is_some() && self.schemas.contains_key(&*status.module)))
     }
 
     fn describe(&self, stored: StoredStatus) -> ModuleStatus {
@@ -92,7 +106,7 @@ impl Modules {
             version,
             failure,
         } = stored;
-        let problem = match self.0.get(&*module) {
+        let problem = match self.schemas.get(&*module) {
             None => Some(format!(
                 "module {module} has state in the log, but this program does not include it"
             )),
@@ -124,9 +138,13 @@ impl Projection for Modules {
             Body::Ext(ext) if ext.is_module() => ext,
             _ => return Ok(()),
         };
-        let (scope, schema) = (Scope::new(&ext.owner, tenant), self.0.get(&*ext.owner));
+        let (scope, schema) = (Scope::new(&ext.owner, tenant), self.schemas.get(&*ext.owner));
         let key = scope.key(Section::Status, &[]);
         let before = tables.value::<StoredStatus>(AnyTable::Modules, &key)?;
+        if let (None, Some(prepare)) = (&before, &self.on_first_event) {
+            let what = "prepare for module state".into();
+            prepare().map_err(|source| ViewError::Io { what, source })?;
+        }
         let mut status = before.clone().unwrap_or_else(|| StoredStatus {
             module: ext.owner.clone(),
             tenant: tenant.clone(),

@@ -104,3 +104,44 @@ async fn an_older_node_understands_what_a_newer_one_answers_to_its_greeting() {
         assert!(format!("{reply:?}").starts_with(good), "{request:?}: {reply:?}");
     }
 }
+
+struct WithModuleState;
+
+#[async_trait::async_trait]
+impl crate::mesh::Service for WithModuleState {
+    fn is_member(&self, _node: &NodeId) -> bool {
+        true
+    }
+
+    fn refused(&self) {}
+
+    fn superseded(&self, _by: &NodeId, _why: &str) {}
+
+    fn requires_feature_reports(&self) -> bool {
+        true
+    }
+
+    async fn answer(&self, _from: NodeId, _request: Request) -> Reply {
+        Reply::Done
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_node_gets_no_requests_once_the_log_has_module_state() {
+    let older = endpoint(11).await;
+    let name = NodeId::from_public_key(older.id().as_bytes());
+    let new = mesh(12).await;
+    new.serve(Arc::new(WithModuleState));
+    new.learn(&name, older.bound_sockets());
+    let serving = async {
+        while let Some(incoming) = older.accept().await {
+            answer(incoming.await.expect("connects")).await;
+        }
+    };
+    tokio::select! {
+        () = serving => panic!("the endpoint closed"),
+        reply = new.request(&name, &Request::List(None), LIMIT) => {
+            assert!(format!("{reply:?}").contains("upgrade this node"), "{reply:?}");
+        }
+    }
+}
