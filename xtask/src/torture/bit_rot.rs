@@ -273,9 +273,8 @@ fn damage_state(prepared: &mut Prepared) -> Outcome {
 fn state_stopped(prepared: &mut Prepared) -> Outcome {
     for _ in 0..3 {
         damage_state(prepared)?;
-        let server = start(prepared)?;
-        all_good(&server, &prepared.objects)?;
-        goes_on(&server, &mut prepared.random)?;
+        let mut server = start(prepared)?;
+        wait_for_rebuild(&mut server, prepared)?;
         server.stop(STOP)?;
     }
     Ok(())
@@ -284,26 +283,31 @@ fn state_stopped(prepared: &mut Prepared) -> Outcome {
 fn state_running(prepared: &mut Prepared) -> Outcome {
     let mut server = start(prepared)?;
     damage_state(prepared)?;
+    wait_for_rebuild(&mut server, prepared)?;
+    server.stop(STOP)?;
+    wait_for_rebuild(&mut start(prepared)?, prepared)
+}
+
+/// Waits until every object reads back and a write succeeds. A damaged page is detected when it is first read,
+/// even after a restart, and requests then get 503 until the views are rebuilt. Wrong data fails at once.
+fn wait_for_rebuild(server: &mut Server, prepared: &mut Prepared) -> Outcome {
     let begin = Instant::now();
     loop {
-        let found = survey(&server, &prepared.objects);
+        let found = survey(server, &prepared.objects);
         if !found.wrong.is_empty() {
             return Err(format!("served as good: {:?}", found.wrong).into());
         }
         if !server.alive() {
             return Err("the process ended".into());
         }
-        if found.refused.is_empty() && goes_on(&server, &mut prepared.random).is_ok() {
-            break;
+        if found.refused.is_empty() && goes_on(server, &mut prepared.random).is_ok() {
+            return Ok(());
         }
         if begin.elapsed() > Duration::from_secs(60) {
             return Err(format!("not healed after a minute: {:?}", found.refused.first()).into());
         }
         std::thread::sleep(Duration::from_millis(500));
     }
-    server.stop(STOP)?;
-    let server = start(prepared)?;
-    all_good(&server, &prepared.objects)
 }
 
 /// The write-ahead log's file with the most in it, and how much that is: files are made long beforehand.
