@@ -39,6 +39,8 @@ pub struct AssignedProject {
     pub siblings: Vec<Sibling>,
     /// The node syncs at once when this exceeds the last request that it completed.
     pub sync_request: u64,
+    /// The latest `sync_request` that must skip the freshness check.
+    pub full_sync_request: u64,
     /// The [`PendingDeletion::id`](crate::PendingDeletion::id) that an operator confirmed.
     pub confirmed_deletion: Option<String>,
 }
