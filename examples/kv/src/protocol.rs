@@ -8,7 +8,6 @@ use stead_node::module::auth::{Caller, Identity};
 use stead_node::module::net::listen::Peer;
 use stead_node::module::{Failure, codes};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// The longest request, not counting its value.
@@ -17,7 +16,7 @@ const MAX_COMMAND_BYTES: usize = 1024;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serves one connection until the client leaves or the module stops.
-pub(crate) async fn serve(store: &Store, stream: TcpStream, peer: Peer) -> io::Result<()> {
+pub(crate) async fn serve(store: &Store, stream: stead_node::module::net::Stream, peer: Peer) -> io::Result<()> {
     let mut stream = BufReader::new(stream);
     let mut shutdown = store.host.tasks().shutdown_signal();
     let mut caller = Caller::new(Identity::anonymous(), via("kv", peer));
@@ -43,6 +42,7 @@ pub(crate) async fn serve(store: &Store, stream: TcpStream, peer: Peer) -> io::R
             Err(failure) => format!("ERR {} {}\n", failure.code, failure.message.replace('\n', " ")),
         };
         timeout(TIMEOUT, stream.write_all(response.as_bytes())).await??;
+        timeout(TIMEOUT, stream.flush()).await??;
         if size > limit {
             return Ok(());
         }

@@ -54,6 +54,33 @@ impl TcpEndpoint {
         }
     }
 
+    /// The server of an `http://` or `https://` URL. The path and query are ignored, and credentials are refused.
+    pub fn from_url(url: &str) -> Result<Self> {
+        let invalid = || {
+            Error::new(
+                ErrorKind::InvalidInput,
+                "expected https://HOST[:PORT] or http://HOST[:PORT]",
+            )
+        };
+        let uri: Uri = url.parse().map_err(|_| invalid())?;
+        let (Some(scheme @ ("http" | "https")), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
+            return Err(invalid());
+        };
+        let endpoint = Self {
+            tls: scheme == "https",
+            ..Self::new(authority.as_str())
+        };
+        if endpoint.authority.contains('@') || endpoint.host_and_port()?.0.is_empty() {
+            return Err(invalid());
+        }
+        Ok(endpoint)
+    }
+
+    /// The scheme and authority, as a URL.
+    pub fn origin(&self) -> String {
+        format!("{}://{}", if self.tls { "https" } else { "http" }, self.authority)
+    }
+
     /// The host, without brackets, and the port.
     pub(super) fn host_and_port(&self) -> Result<(&str, u16)> {
         let authority = self.authority.as_str();
@@ -136,7 +163,9 @@ impl Endpoint {
         stream.set_nodelay(true)?;
         if tcp.tls {
             let stream = tls::connect(stream, host, tcp.ca.clone()).await;
-            return Ok(Box::new(stream.map_err(Error::other)?));
+            return Ok(Box::new(
+                stream.map_err(|reason| Error::new(ErrorKind::InvalidData, reason))?,
+            ));
         }
         Ok(Box::new(stream))
     }

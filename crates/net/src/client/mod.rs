@@ -57,7 +57,7 @@ where
         Self { endpoint, pool }
     }
 
-    /// Checks that the endpoint accepts a connection.
+    /// Checks that the endpoint accepts a connection. A TLS failure has the kind `InvalidData`.
     pub async fn probe(&self) -> std::io::Result<()> {
         self.endpoint.connect().await.map(drop)
     }

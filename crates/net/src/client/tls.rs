@@ -2,10 +2,12 @@
 //!
 //! The CA file is read for each connection, so renewing it needs no restart.
 
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
-use std::path::{Path, PathBuf};
+use crate::tls::{parse_chain, provider, read_pem};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_runtime::blocking;
@@ -32,12 +34,12 @@ pub async fn connect(
 ) -> Result<TlsStream<TcpStream>, String> {
     let name =
         ServerName::try_from(host.to_owned()).map_err(|_| format!("{host} cannot be in a certificate"))?;
-    let roots = blocking(move || authorities(ca.as_deref())).await?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider)
+    let verifier = blocking(move || Verifier::load(ca)).await?;
+    let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|why| format!("TLS: {why}"))?
-        .with_root_certificates(roots)
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
     let shaken = timeout(
         HANDSHAKE,
@@ -45,27 +47,92 @@ pub async fn connect(
     )
     .await;
     shaken
-        .map_err(|_| format!("{host} does not finish the TLS handshake in time"))?
-        .map_err(|why| format!("TLS with {host}: {why}"))
+        .map_err(|_| format!("the TLS handshake with {host} timed out"))?
+        .map_err(
+            |error| match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+                Some(Error::InvalidMessage(_)) => format!("{host} does not use TLS on this port"),
+                Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+                    format!("TLS with {host}: invalid peer certificate: its issuer is not trusted")
+                }
+                _ => format!("TLS with {host}: {error}"),
+            },
+        )
 }
 
-/// The certificates of a file, or of the system's.
-fn authorities(ca: Option<&Path>) -> Result<RootCertStore, String> {
-    let system = || SYSTEM.iter().map(Path::new).find(|file| file.is_file());
-    let file = ca.or_else(system).ok_or_else(|| {
-        "there is no file of trusted authorities: install the package ca-certificates, or name a file as ca".to_owned()
-    })?;
-    let shown = file.display();
-    let read = CertificateDer::pem_file_iter(file).map_err(|why| format!("{shown}: {why}"))?;
-    let mut roots = RootCertStore::empty();
-    for certificate in read {
-        let certificate = certificate.map_err(|why| format!("{shown}: {why}"))?;
-        // Systems have some that are too old to be understood; those are trusted by nobody.
-        let _ = roots.add(certificate);
+/// Standard verification that also accepts a server certificate that is itself in the CA file.
+///
+/// `openssl req -x509` marks self-signed certificates as CAs. curl accepts them from a server, but webpki does not.
+#[derive(Debug)]
+struct Verifier {
+    webpki: Arc<WebPkiServerVerifier>,
+    trusted: Vec<CertificateDer<'static>>,
+}
+
+impl Verifier {
+    /// Trusts `ca`, or else `SSL_CERT_FILE`, or else the system's bundle.
+    fn load(ca: Option<PathBuf>) -> Result<Self, String> {
+        let file = ca
+            .or_else(|| {
+                std::env::var_os("SSL_CERT_FILE")
+                    .filter(|path| !path.is_empty())
+                    .map(PathBuf::from)
+            })
+            .or_else(|| SYSTEM.iter().map(PathBuf::from).find(|file| file.is_file()))
+            .ok_or("no trusted certificate authorities: install ca-certificates, or specify a CA file")?;
+        let pem = read_pem(&file).map_err(|error| error.to_string())?;
+        let trusted = parse_chain(&pem).map_err(|error| format!("{}: {error}", file.display()))?;
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(trusted.iter().cloned());
+        let webpki = WebPkiServerVerifier::builder_with_provider(roots.into(), provider())
+            .build()
+            .map_err(|error| format!("{}: {error}", file.display()))?;
+        Ok(Self { webpki, trusted })
     }
-    match roots.is_empty() {
-        true => Err(format!("there is no certificate in {shown}")),
-        false => Ok(roots),
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let pinned = self.trusted.contains(leaf)
+            && x509_parser::parse_x509_certificate(leaf).is_ok_and(|(_, parsed)| {
+                let validity = parsed.validity();
+                (validity.not_before.timestamp()..=validity.not_after.timestamp())
+                    .contains(&(now.as_secs() as i64))
+            });
+        match pinned {
+            true => verify_server_name(&leaf.try_into()?, name).map(|()| ServerCertVerified::assertion()),
+            false => self
+                .webpki
+                .verify_server_cert(leaf, intermediates, name, ocsp, now),
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.webpki.verify_tls12_signature(message, leaf, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.webpki.verify_tls13_signature(message, leaf, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.webpki.supported_verify_schemes()
     }
 }
 
@@ -95,7 +162,8 @@ mod tests {
     ) -> Result<String, String> {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
-        let certificate = params.signed_by(&key, &by.0, &by.1).unwrap();
+        let issuer = rcgen::Issuer::from_ca_cert_der(by.0.der(), &by.1).unwrap();
+        let certificate = params.signed_by(&key, &issuer).unwrap();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -1,6 +1,7 @@
 //! Bound addresses: TCP, or a Unix socket that only the owner can open.
 
 use super::TrustedProxies;
+use crate::tls::ServerTls;
 use std::fs::Permissions;
 use std::io;
 use std::net::SocketAddr;
@@ -14,7 +15,7 @@ const BACKLOG: u32 = 4096;
 
 /// A bound address.
 #[derive(Debug)]
-pub struct Listener(Kind, TrustedProxies);
+pub struct Listener(Kind, TrustedProxies, Option<ServerTls>);
 
 #[derive(Debug)]
 enum Kind {
@@ -41,6 +42,7 @@ impl Listener {
         Ok(Self(
             Kind::Tcp(socket.listen(BACKLOG)?),
             TrustedProxies::default(),
+            None,
         ))
     }
 
@@ -65,6 +67,7 @@ impl Listener {
         Ok(Self(
             Kind::Unix(listener, path.to_owned()),
             TrustedProxies::default(),
+            None,
         ))
     }
 
@@ -75,7 +78,20 @@ impl Listener {
         self
     }
 
-    pub(super) fn proxies(&self) -> &TrustedProxies {
+    /// Requires TLS on every TCP connection.
+    #[must_use]
+    pub fn with_tls(mut self, tls: ServerTls) -> Self {
+        self.2 = Some(tls);
+        self
+    }
+
+    /// The certificates, if the listener requires TLS.
+    pub fn tls(&self) -> Option<&ServerTls> {
+        self.2.as_ref()
+    }
+
+    /// The proxies whose forwarding headers are accepted.
+    pub fn proxies(&self) -> &TrustedProxies {
         &self.1
     }
 

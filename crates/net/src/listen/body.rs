@@ -1,9 +1,9 @@
 //! A request's body with a patience: it fails when no byte comes for too long, or too few on average.
 
+use super::source::Source;
 use bytes::Bytes;
 use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
@@ -35,8 +35,8 @@ pub enum BodyError {
 #[derive(Debug)]
 pub struct Body {
     /// There until the body is dropped.
-    inner: Option<Incoming>,
-    unwanted: Option<oneshot::Sender<Incoming>>,
+    inner: Option<Source>,
+    unwanted: Option<oneshot::Sender<Source>>,
     clock: Clock,
     stall: Duration,
     rate: u64,
@@ -47,7 +47,7 @@ pub struct Body {
 }
 
 impl Body {
-    pub(super) fn new(inner: Incoming, clock: Clock, stall: Duration, rate: u64) -> Self {
+    pub(super) fn new(inner: Source, clock: Clock, stall: Duration, rate: u64) -> Self {
         Self {
             inner: Some(inner),
             unwanted: None,
@@ -128,7 +128,7 @@ impl http_body::Body for Body {
                 self.unwanted = None;
                 Poll::Ready(None)
             }
-            Poll::Ready(Some(Err(e))) => Poll::Ready(Some(Err(BodyError::Interrupted(Box::new(e))))),
+            Poll::Ready(Some(Err(e))) => Poll::Ready(Some(Err(BodyError::Interrupted(e)))),
             Poll::Ready(Some(Ok(frame))) => {
                 let arrived = self.arrived(frame.data_ref().map_or(0, Bytes::len));
                 Poll::Ready(Some(arrived.map(|()| frame)))
@@ -137,11 +137,11 @@ impl http_body::Body for Body {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.inner.as_ref().is_none_or(Incoming::is_end_stream)
+        self.inner.as_ref().is_none_or(Source::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.inner.as_ref().map(Incoming::size_hint).unwrap_or_default()
+        self.inner.as_ref().map(Source::size_hint).unwrap_or_default()
     }
 }
 
@@ -159,7 +159,7 @@ impl Drop for Body {
 /// The end of a body that nobody read.
 #[derive(Debug)]
 pub(super) struct Leftover {
-    body: oneshot::Receiver<Incoming>,
+    body: oneshot::Receiver<Source>,
     /// Whether reading it is cheaper than a new connection.
     drain: bool,
 }

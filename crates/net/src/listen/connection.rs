@@ -86,6 +86,11 @@ impl Marks {
         self.writing.store(waits, Ordering::Release);
     }
 
+    /// Whether a write is blocked on the client.
+    pub(super) fn is_writing(&self) -> bool {
+        self.writing.load(Ordering::Acquire)
+    }
+
     /// A request's head is complete. The answer's body holds what this returns.
     pub(super) fn request(self: &Arc<Self>) -> InRequest {
         if !self.enter(HEAD, BUSY) {
@@ -164,9 +169,13 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Marked<T> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // hyper flushes the socket only after it has emptied its own buffer.
-        self.marks.unflushed.store(false, Ordering::Release);
-        Pin::new(&mut self.inner).poll_flush(cx)
+        // hyper flushes only after it has emptied its own buffer, but TLS may still hold records.
+        let polled = Pin::new(&mut self.inner).poll_flush(cx);
+        self.marks.writing.store(polled.is_pending(), Ordering::Release);
+        if polled.is_ready() {
+            self.marks.unflushed.store(false, Ordering::Release);
+        }
+        polled
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

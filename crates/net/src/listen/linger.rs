@@ -13,7 +13,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const BUFFER_BYTES: usize = 16 << 10;
 
 /// Discards input until the client closes the connection or a limit is reached.
-pub(super) async fn linger(stream: impl AsyncRead + Unpin) {
+pub(crate) async fn linger(stream: impl AsyncRead + Unpin) {
     let mut stream = stream.take(MAX_BYTES);
     let mut buffer = vec![0; BUFFER_BYTES];
     let discard = async { while let Ok(Ok(1..)) = timeout(IDLE_TIMEOUT, stream.read(&mut buffer)).await {} };

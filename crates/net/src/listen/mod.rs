@@ -1,25 +1,30 @@
-//! Server loops: HTTP/1.1 over TCP and Unix sockets, and [plain TCP](serve_tcp).
+//! Server loops: HTTP/1.1 over TCP, TLS and Unix sockets, HTTP/2 over TLS, and [other protocols](serve_tcp).
 //!
 //! Promises: small answers leave in one write, without Nagle's delay; a connection, a head, a body and an
 //! answer that do not move are ended after a bound; no more than a set number of connections is open; at
 //! shutdown requests in flight are finished, within a bound.
 //! Never: interprets a request beyond its forwarding headers. The [`Service`] produces the response.
 
+mod address;
 mod bind;
 mod body;
 mod connection;
+mod http2;
 mod linger;
 mod loopback;
 mod proxy;
 mod serve;
+mod source;
 mod tcp;
 
+pub use address::parse_address;
 pub use bind::Listener;
 pub use body::{Body, BodyError};
+pub(crate) use linger::linger;
 pub use loopback::loopback;
 pub use proxy::{SECURE_TRANSPORT, TrustedProxies, is_secure, scheme};
 pub use serve::serve;
-pub use tcp::serve_tcp;
+pub use tcp::{Stream, serve_raw_tcp, serve_tcp};
 
 use bytes::Bytes;
 use http::{Request, Response};

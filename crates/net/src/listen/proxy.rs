@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Once};
 
-/// Marks a request that reached a trusted proxy over TLS. The listener removes it from all incoming requests.
+/// Marks a request that the client sent over TLS. The listener removes it from all incoming requests.
 pub const SECURE_TRANSPORT: HeaderName = HeaderName::from_static("x-stead-secure-transport");
 
 /// Headers that some clients sign and proxies remove, with the values that those clients send.
@@ -78,6 +78,14 @@ impl TrustedProxies {
         restore_host(headers).ok_or("X-Forwarded-Host must be a host name with an optional port")?;
         restore_signed(headers);
         Ok(Peer { remote: Some(client) })
+    }
+
+    /// Marks a request from a TLS connection as secure, unless a trusted proxy reports the client's own scheme.
+    pub(super) fn mark_secure(&self, peer: Peer, headers: &mut HeaderMap) {
+        let trusted = peer.remote.is_some_and(|remote| self.contains(remote.ip()));
+        if !(trusted && headers.contains_key("x-forwarded-proto")) {
+            headers.insert(SECURE_TRANSPORT, HeaderValue::from_static("true"));
+        }
     }
 }
 

@@ -3,13 +3,16 @@
 use super::bind::Accepted;
 use super::connection::{InRequest, Marked, Marks, Patience};
 use super::linger::linger;
+use super::source::Source;
+use super::tcp::handshake;
 use super::{Body, ListenOptions, Listener, Peer, Runtime, Service, TrustedProxies};
+use super::{Stream, http2};
+use crate::tls::Acceptor;
 use bytes::Bytes;
 use http::header::{CONNECTION, EXPECT, HeaderValue};
 use http::{Request, Response, StatusCode};
 use http_body::{Frame, SizeHint};
-use http_body_util::{Either, Full};
-use hyper::body::Incoming;
+use http_body_util::{BodyExt, Either, Full};
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -23,6 +26,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use stead_runtime::TaskKind;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
 const TOO_MANY: &[u8] =
@@ -39,6 +43,9 @@ struct Connections {
     gauge: Gauge,
     draining: AtomicBool,
     proxies: TrustedProxies,
+    acceptor: Option<Acceptor>,
+    http2_requests: Arc<Semaphore>,
+    options: ListenOptions,
 }
 
 /// By number, and the last number given.
@@ -92,6 +99,11 @@ pub async fn serve<S: Service>(listener: Listener, service: S, options: ListenOp
         gauge: runtime.metrics.connections(options.name),
         draining: AtomicBool::new(false),
         proxies: listener.proxies().clone(),
+        acceptor: listener.tls().map(|tls| tls.acceptor(&["h2", "http/1.1"])),
+        http2_requests: Arc::new(Semaphore::new(
+            options.max_connections.min(Semaphore::MAX_PERMITS),
+        )),
+        options: options.clone(),
     });
     let mut shutdown = runtime.tasks.shutdown_signal();
     let mut sweep = tokio::time::interval(SWEEP_EVERY);
@@ -159,62 +171,24 @@ fn admit<S: Service>(
         runtime.metrics.refused(options.name);
         // One try: whoever does not take it at once gets only the close.
         let _ = match &accepted {
+            Accepted::Tcp(..) if connections.acceptor.is_some() => Ok(0),
             Accepted::Tcp(stream, _) => stream.try_write(TOO_MANY),
             Accepted::Unix(stream) => stream.try_write(TOO_MANY),
         };
         return;
     }
-    match accepted {
-        Accepted::Tcp(stream, remote) => {
-            spawn(
-                stream,
-                Peer { remote: Some(remote) },
-                service,
-                options,
-                runtime,
-                connections,
-            );
-        }
-        Accepted::Unix(stream) => {
-            spawn(
-                stream,
-                Peer { remote: None },
-                service,
-                options,
-                runtime,
-                connections,
-            );
-        }
-    }
-}
-
-fn spawn<T, S>(
-    stream: T,
-    peer: Peer,
-    service: &S,
-    options: &ListenOptions,
-    runtime: &Runtime,
-    connections: &Arc<Connections>,
-) where
-    T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    S: Service,
-{
+    let remote = match &accepted {
+        Accepted::Tcp(_, remote) => Some(*remote),
+        Accepted::Unix(_) => None,
+    };
     let marks = Marks::new(runtime.clock.clone());
     let answering = Answering {
         service: service.clone(),
-        peer,
+        peer: Peer { remote },
         marks: marks.clone(),
         connections: connections.clone(),
         runtime: runtime.clone(),
-        head_bytes: options.head_bytes,
-        stall: options.body_stall,
-        rate: options.body_rate,
     };
-    let io = Marked {
-        inner: stream,
-        marks: marks.clone(),
-    };
-    let head_bytes = options.head_bytes;
     // The lock is held until the task is on the list; a task that ends at once waits for it.
     let mut open = connections.open.lock();
     open.last += 1;
@@ -229,26 +203,54 @@ fn spawn<T, S>(
         .spawn(TaskKind::Connection, options.name, async move {
             let _entry = entry;
             // What a client does to its own connection is its own affair.
-            if let Err(error) = connection(io, answering, head_bytes).await {
+            if let Err(error) = connection(accepted, answering).await {
                 tracing::trace!(%error, "a connection ended");
             }
         });
     open.by_id.insert(id, (marks, task.abort_handle()));
 }
 
-async fn connection<T, S>(
-    mut io: Marked<T>,
-    answering: Answering<S>,
-    head_bytes: usize,
-) -> Result<(), hyper::Error>
+/// Performs the TLS handshake, if any, and serves the negotiated protocol.
+async fn connection<S: Service>(accepted: Accepted, answering: Answering<S>) -> Result<(), http2::Error> {
+    let connections = answering.connections.clone();
+    let (options, marks) = (&connections.options, answering.marks.clone());
+    let inner = match accepted {
+        Accepted::Unix(inner) => return Ok(serve_http1(Marked { inner, marks }, answering).await?),
+        Accepted::Tcp(stream, _) => {
+            handshake(stream, connections.acceptor.as_ref(), options.head_timeout).await?
+        }
+    };
+    let io = Marked { inner, marks };
+    if !matches!(&io.inner, Stream::Right(tls) if tls.get_ref().1.alpn_protocol() == Some(b"h2")) {
+        return Ok(serve_http1(io, answering).await?);
+    }
+    let server = http2::Server {
+        options: options.clone(),
+        clock: answering.runtime.clock.clone(),
+        tasks: answering.runtime.tasks.clone(),
+        requests: connections.http2_requests.clone(),
+        handler: Box::new(move |request| {
+            let answering = answering.clone();
+            Box::pin(async move { answering.answer(request).await.map(BodyExt::boxed_unsync) })
+        }),
+    };
+    Box::pin(server.serve(io, &|| patience(options, connections.count()).idle)).await
+}
+
+async fn serve_http1<T, S>(mut io: Marked<T>, answering: Answering<S>) -> Result<(), hyper::Error>
 where
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     S: Service,
 {
-    let service = hyper::service::service_fn(move |request| {
+    let head_bytes = answering.connections.options.head_bytes;
+    let service = hyper::service::service_fn(move |request: Request<_>| {
         let answering = answering.clone();
         // On the heap while it is answered: hyper keeps room for it otherwise, tens of KiB in every idle connection.
-        Box::pin(async move { Ok::<_, Infallible>(answering.answer(request).await) })
+        Box::pin(async move {
+            let _in_request = answering.marks.request();
+            let response = answering.answer(request.map(Source::Http1)).await;
+            Ok::<_, Infallible>(response.map(|inner| Tracked { inner, _in_request }))
+        })
     });
     http1::Builder::new()
         .max_buf_size(head_bytes)
@@ -268,9 +270,6 @@ struct Answering<S> {
     marks: Arc<Marks>,
     connections: Arc<Connections>,
     runtime: Runtime,
-    head_bytes: usize,
-    stall: Duration,
-    rate: u64,
 }
 
 type Answer<B> = Either<B, Full<Bytes>>;
@@ -298,20 +297,31 @@ fn reject<B>(status: StatusCode, message: &'static str) -> Response<Answer<B>> {
 }
 
 impl<S: Service> Answering<S> {
-    async fn answer(self, request: Request<Incoming>) -> Response<Tracked<Answer<S::Body>>> {
-        let in_request = self.marks.request();
+    async fn answer(self, request: Request<Source>) -> Response<Answer<S::Body>> {
+        let Connections {
+            options,
+            proxies,
+            acceptor,
+            ..
+        } = &*self.connections;
         let clock = self.runtime.clock.clone();
-        let mut request = request.map(|body| Body::new(body, clock, self.stall, self.rate));
+        let mut request = request.map(|body| Body::new(body, clock, options.body_stall, options.body_rate));
         let waits = request.headers().contains_key(EXPECT);
         let leftover = request.body_mut().leftover(waits);
-        let mut response = if head_bytes(&request) <= self.head_bytes {
-            match self.connections.proxies.resolve(self.peer, request.headers_mut()) {
-                Ok(client) => self.service.call(client, request).await.map(Either::Left),
-                Err(message) => reject(StatusCode::BAD_REQUEST, message),
-            }
-        } else {
-            reject(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "")
-        };
+        let mut response =
+            if head_bytes(&request) <= options.head_bytes && request.headers().len() <= HEADERS_MAX {
+                match proxies.resolve(self.peer, request.headers_mut()) {
+                    Ok(client) => {
+                        if acceptor.is_some() {
+                            proxies.mark_secure(self.peer, request.headers_mut());
+                        }
+                        self.service.call(client, request).await.map(Either::Left)
+                    }
+                    Err(message) => reject(StatusCode::BAD_REQUEST, message),
+                }
+            } else {
+                reject(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "")
+            };
         let reusable = match leftover {
             Some(leftover) => leftover.read().await,
             None => true,
@@ -321,10 +331,7 @@ impl<S: Service> Answering<S> {
                 .headers_mut()
                 .insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        response.map(|inner| Tracked {
-            inner,
-            _in_request: in_request,
-        })
+        response
     }
 }
 

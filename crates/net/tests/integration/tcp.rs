@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Sends the client's port, then echoes.
-async fn echo(mut stream: TcpStream, peer: Peer) {
+async fn echo(mut stream: stead_net::Stream, peer: Peer) {
     stream.write_u16(peer.remote.unwrap().port()).await.unwrap();
     while let Ok(byte) = stream.read_u8().await {
         stream.write_u8(byte).await.unwrap();
