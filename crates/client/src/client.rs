@@ -13,6 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::path::Path;
 use std::sync::Arc;
+use stead_net::client::TcpEndpoint;
 
 /// The error of a body, whatever it came through.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -48,7 +49,23 @@ impl Client {
 
     /// The node at `HOST:PORT`, asked with a key, if it answers.
     pub async fn at_address(authority: &str, key: Key) -> std::io::Result<Self> {
-        Self::at(Address::Tcp(authority.to_owned(), key.signer())).await
+        Self::at(Address::Tcp(TcpEndpoint::new(authority), key.signer())).await
+    }
+
+    /// Connects to `https://HOST[:PORT]` or `http://HOST[:PORT]`. `ca` is a PEM file that replaces the system's CAs.
+    ///
+    /// # Errors
+    /// The kind is `InvalidInput` for a bad URL, and `InvalidData` for a TLS failure.
+    pub async fn at_url(url: &str, key: Key, ca: Option<&Path>) -> std::io::Result<Self> {
+        let mut server = TcpEndpoint::from_url(url)?;
+        if !server.origin().eq_ignore_ascii_case(url.trim_end_matches('/')) {
+            return Err(std::io::Error::new(
+                std::io::ErrorKind::InvalidInput,
+                "the URL must not have a path or query",
+            ));
+        }
+        server.ca = ca.map(Path::to_owned);
+        Self::at(Address::Tcp(server, key.signer())).await
     }
 
     async fn at(address: Address) -> std::io::Result<Self> {
@@ -191,6 +208,9 @@ pub async fn bytes_of(response: Response<Answer>) -> Result<Bytes, Error> {
 
 async fn refusal(response: Response<Answer>) -> Error {
     let status = response.status();
+    if response.headers().contains_key(stead_net::tls::REQUIRED_HEADER) {
+        return Error::Invalid("the node requires TLS: use an https:// URL".into());
+    }
     match bytes_of(response)
         .await
         .map(|bytes| serde_json::from_slice::<Problem>(&bytes))

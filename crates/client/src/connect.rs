@@ -1,4 +1,4 @@
-//! The transport to a node: its Unix socket, or TCP with signed requests.
+//! The transport to a node: its Unix socket, or HTTP or HTTPS with signed requests.
 
 use crate::{Answer, Body, BodyError, Error, Transport};
 use futures::future::BoxFuture;
@@ -8,7 +8,7 @@ use http_body::Body as _;
 use http_body_util::BodyExt;
 use std::path::PathBuf;
 use stead_event::{Timestamp, cids};
-use stead_net::client::{Endpoint, HttpClient, HttpError};
+use stead_net::client::{Endpoint, HttpClient, HttpError, TcpEndpoint};
 use stead_runtime::{Clock, Tasks};
 use stead_sigv4::{Signer, UNSIGNED_PAYLOAD};
 
@@ -16,8 +16,8 @@ use stead_sigv4::{Signer, UNSIGNED_PAYLOAD};
 pub(crate) enum Address {
     /// A Unix socket.
     Socket(PathBuf),
-    /// `HOST:PORT` and the request signer.
-    Tcp(String, Signer),
+    /// The server and the request signer.
+    Tcp(TcpEndpoint, Signer),
 }
 
 /// Pooled connections to one node.
@@ -31,7 +31,7 @@ impl Connections {
     pub(crate) fn new(address: Address) -> Self {
         let endpoint = match &address {
             Address::Socket(path) => Endpoint::Unix(path.clone()),
-            Address::Tcp(authority, _) => Endpoint::tcp(authority),
+            Address::Tcp(server, _) => Endpoint::Tcp(server.clone()),
         };
         Self {
             address,
@@ -59,7 +59,7 @@ impl Connections {
     fn name(&self) -> String {
         match &self.address {
             Address::Socket(path) => path.display().to_string(),
-            Address::Tcp(authority, _) => format!("http://{authority}"),
+            Address::Tcp(server, _) => server.origin(),
         }
     }
 
@@ -69,7 +69,7 @@ impl Connections {
         if let Some(size) = size {
             request.headers_mut().insert(CONTENT_LENGTH, size.into());
         }
-        let Address::Tcp(host, signer) = &self.address else {
+        let Address::Tcp(TcpEndpoint { authority: host, .. }, signer) = &self.address else {
             return Ok(());
         };
         let host =

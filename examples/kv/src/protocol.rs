@@ -16,7 +16,11 @@ const MAX_COMMAND_BYTES: usize = 1024;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serves one connection until the client leaves or the module stops.
-pub(crate) async fn serve(store: &Store, stream: stead_node::module::net::Stream, peer: Peer) -> io::Result<()> {
+pub(crate) async fn serve(
+    store: &Store,
+    stream: stead_node::module::net::Stream,
+    peer: Peer,
+) -> io::Result<()> {
     let mut stream = BufReader::new(stream);
     let mut shutdown = store.host.tasks().shutdown_signal();
     let mut caller = Caller::new(Identity::anonymous(), via("kv", peer));

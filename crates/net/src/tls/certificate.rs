@@ -1,5 +1,6 @@
 //! Parses and validates a certificate chain with its private key.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -78,6 +79,18 @@ impl Certificate {
             not_before: leaf.validity().not_before,
             not_after: leaf.validity().not_after,
         })
+    }
+
+    /// The chain as PEM, without anything else that its file contained.
+    pub fn chain_pem(&self) -> String {
+        let encode = |der: &CertificateDer<'_>| {
+            let lines: String = der
+                .chunks(48)
+                .map(|line| BASE64_STANDARD.encode(line) + "\n")
+                .collect();
+            format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
+        };
+        self.key.cert.iter().map(encode).collect()
     }
 
     /// The lowercase host names, wildcards and IP addresses. Never empty.

@@ -16,6 +16,8 @@ use std::sync::Arc;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
+/// Marks the response to a plaintext request on a TLS port.
+pub const REQUIRED_HEADER: &str = "x-stead-tls-required";
 /// The first byte of every TLS connection.
 const HANDSHAKE_RECORD: u8 = 22;
 /// Without a buffer, rustls makes a system call for every 4 KiB that it reads.
@@ -89,7 +91,7 @@ impl Acceptor {
         if stream.peek(&mut first).await? > 0 && first != [HANDSHAKE_RECORD] {
             let response = format!(
                 "HTTP/1.1 400 TLS Required\r\nconnection: close\r\ncontent-type: text/plain\r\n\
-                 content-length: {}\r\n\r\n{PLAINTEXT_MESSAGE}",
+                 {REQUIRED_HEADER}: true\r\ncontent-length: {}\r\n\r\n{PLAINTEXT_MESSAGE}",
                 PLAINTEXT_MESSAGE.len()
             );
             stream.write_all(response.as_bytes()).await?;
