@@ -1,5 +1,6 @@
 //! The configuration that the cluster sends to one node.
 
+use crate::route::FAR_KM;
 use crate::selection::group;
 use crate::{Acme, Fleet, LOCAL_NODE, Node, Project, Projects, Selection, Selections, Site};
 use schemars::JsonSchema;
@@ -93,12 +94,14 @@ impl Fleet {
             .get(name)
             .cloned()
             .or_else(|| self.is_local(name).then(Node::default))?;
-        let others: Vec<_> = self
+        let mut others: Vec<_> = self
             .nodes
             .iter()
             .filter(|(other, _)| *other != name)
             .map(|(name, node)| (name, node, self.selections(name, placement)))
             .collect();
+        others
+            .sort_by_key(|(_, other, _)| node.location.distance_km(&other.location).unwrap_or(FAR_KM) as u64);
         let mut projects = BTreeMap::new();
         for (key, selection) in self.selections(name, placement) {
             let mut project = self.projects.get(&key)?.clone();

@@ -3,16 +3,28 @@
 //! Nothing here opens a file or a socket, or reads a clock. Times are seconds since the Unix epoch.
 
 mod assignment;
+mod budget;
+mod diff;
+mod error;
+mod filter;
 mod fleet;
 mod node;
+mod parse;
 mod project;
 mod report;
+pub mod route;
 mod selection;
+pub mod status;
 mod units;
+mod validate;
 
 pub use assignment::{AssignedProject, Assignment, Placement, Sibling};
+pub use budget::Sizes;
+pub use diff::{Change, diff};
+pub use error::{Error, PAGES};
 pub use fleet::{Acme, Fleet, LOCAL_NODE, Site};
 pub use node::{Location, Network, Node, Projects};
+pub use parse::MAX_FILE_BYTES;
 pub use project::{Apt, Freshness, Project, Variant};
 pub use report::{
     Certificate, Disk, PendingDeletion, ProjectReport, Report, Sample, SyncError, SyncState, Traffic,

@@ -92,3 +92,11 @@ pub(crate) fn is_within(path: &str, directory: &str) -> bool {
     path.strip_prefix(directory)
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
+
+/// The inverse of [`group`].
+pub(crate) fn entries(selections: &Selections) -> Vec<String> {
+    selections
+        .iter()
+        .flat_map(|(project, selection)| selection.entries(project))
+        .collect()
+}

@@ -1,0 +1,456 @@
+//! Rules for the values of a fleet file. Values reach command lines, headers and generated
+//! configuration files, so each has a restricted syntax.
+
+use crate::error::unknown;
+use crate::parse::MAX_PROBLEMS;
+use crate::selection::is_within;
+use crate::{Apt, Fleet, Location, Network, Node, Project, Projects, Selection};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+const MAX_PROJECTS: usize = 5000;
+const MAX_NODES: usize = 500;
+const MAX_SUBTREES: usize = 2000;
+
+/// Routes of the `mirror` endpoint, keywords of `projects`, and rsyncd's global section.
+const RESERVED: &[&str] = &[
+    "status",
+    "api",
+    "edge",
+    "metalink",
+    "mirrorlist",
+    "trigger",
+    "auto",
+    "all",
+    "global",
+];
+
+pub(crate) const CONTINENTS: [(&str, &str); 7] = [
+    ("AF", "Africa"),
+    ("AN", "Antarctica"),
+    ("AS", "Asia"),
+    ("EU", "Europe"),
+    ("NA", "North America"),
+    ("OC", "Oceania"),
+    ("SA", "South America"),
+];
+
+/// Returns each problem with the path of its key.
+pub(crate) fn problems(fleet: &Fleet) -> Vec<(Vec<String>, String)> {
+    let mut check = Checker::default();
+    check.require(
+        "project",
+        fleet.projects.len() <= MAX_PROJECTS,
+        format_args!("the limit is {MAX_PROJECTS} projects"),
+    );
+    check.require(
+        "node",
+        fleet.nodes.len() <= MAX_NODES,
+        format_args!("the limit is {MAX_NODES} nodes"),
+    );
+    check.values("fleet.name", &fleet.site.name, text);
+    check.values("fleet.url", &fleet.site.url, web_url);
+    check.values("fleet.contact", &fleet.site.contact, email);
+    if let Some(acme) = &fleet.acme {
+        check.values("acme.directory", [&acme.directory], |value| {
+            url(value, &["https"])
+        });
+        check.values("acme.email", &acme.email, email);
+        let is_pem =
+            |pem: &String| pem.contains("-----BEGIN CERTIFICATE-----") && !pem.contains("PRIVATE KEY");
+        check.require(
+            "acme.ca",
+            acme.ca.as_ref().is_none_or(is_pem),
+            "expected the text of a PEM certificate, without a key",
+        );
+    }
+    for (key, project) in &fleet.projects {
+        check.table = vec!["project".into(), key.clone()];
+        check.values("", [key], name);
+        check.require(
+            "",
+            !RESERVED.contains(&key.to_lowercase().as_str()),
+            "this name is reserved",
+        );
+        check.project(project);
+    }
+    let mut urls = BTreeMap::new();
+    for (key, node) in &fleet.nodes {
+        check.table = vec!["node".into(), key.clone()];
+        check.values("", [key], name);
+        check.node(node);
+        if let Some(other) = urls.insert(node.http_url().to_lowercase(), key) {
+            check.require(
+                "hostname",
+                node.hostname.is_empty(),
+                format_args!("node {other:?} has the same host name and port"),
+            );
+        }
+        if let Projects::Listed(list) = &node.projects
+            && let Err(problem) = entries(fleet, list)
+        {
+            check.require("projects", false, problem);
+        }
+    }
+    check.problems
+}
+
+/// Checks that the entries of a `projects` list exist and do not overlap.
+pub(crate) fn entries(fleet: &Fleet, list: &[String]) -> Verdict {
+    let mut paths = Vec::new();
+    for (name, part) in list.iter().map(|entry| Selection::parse(entry)) {
+        let project = fleet
+            .projects
+            .get(name)
+            .ok_or_else(|| unknown("project", name, fleet.projects.keys()))?;
+        if let Some(variant) = part
+            .variant
+            .filter(|variant| !project.variants.contains_key(variant))
+        {
+            return Err(unknown("variant", &variant, project.variants.keys()));
+        }
+        paths.push(match part.subtrees.first() {
+            Some(_) if project.apt.is_some() => return Err(APT_SUBTREES.into()),
+            Some(subtree) => path(subtree).map(|()| format!("{name}/{subtree}"))?,
+            None => name.to_owned(),
+        });
+    }
+    disjoint(&paths)
+}
+
+const APT_SUBTREES: &str =
+    "an apt repository cannot be split into subtrees; filter it by suite or architecture";
+
+#[derive(Default)]
+struct Checker {
+    table: Vec<String>,
+    problems: Vec<(Vec<String>, String)>,
+}
+
+impl Checker {
+    fn require(&mut self, key: &str, condition: bool, message: impl ToString) {
+        if !condition && self.problems.len() < MAX_PROBLEMS {
+            let path = self
+                .table
+                .iter()
+                .cloned()
+                .chain(key.split_terminator('.').map(String::from));
+            self.problems.push((path.collect(), message.to_string()));
+        }
+    }
+
+    fn values<'a>(
+        &mut self,
+        key: &str,
+        values: impl IntoIterator<Item = &'a String>,
+        rule: impl Fn(&str) -> Verdict,
+    ) {
+        for problem in values.into_iter().filter_map(|value| rule(value).err()) {
+            self.require(key, false, problem);
+        }
+    }
+
+    fn project(&mut self, project: &Project) {
+        self.require(
+            "upstream",
+            !project.upstreams.is_empty(),
+            "required, for example \"rsync://mirror.example.org/debian\"",
+        );
+        self.values("upstream", &project.upstreams, upstream);
+        let over_http = project.upstreams.iter().any(|url| url.starts_with("http"));
+        match &project.apt {
+            Some(apt) => self.apt(apt, over_http),
+            None => self.require(
+                "upstream",
+                !over_http,
+                "only apt repositories sync over HTTP; set apt.suites and apt.signing_key, or use rsync://",
+            ),
+        }
+        self.values("description", &project.description, text);
+        self.values("include", &project.include, pattern);
+        self.values("exclude", &project.exclude, pattern);
+        self.require(
+            "include",
+            project.include.is_empty() || !project.exclude.is_empty() || !project.variants.is_empty(),
+            "has no effect without `exclude`, because it lists exceptions",
+        );
+        self.values("freshness.file", &project.freshness.file, path);
+        self.require(
+            "max_delete_percent",
+            project.max_delete_percent <= 100,
+            "must be from 0 to 100",
+        );
+        self.values("variant", project.variants.keys(), name);
+        self.values(
+            "variant",
+            project.variants.values().flat_map(|variant| &variant.exclude),
+            pattern,
+        );
+
+        let subtrees = &project.subtrees;
+        self.values("subtrees", subtrees.keys(), path);
+        self.require(
+            "subtrees",
+            subtrees.len() <= MAX_SUBTREES,
+            format_args!("the limit is {MAX_SUBTREES} per project"),
+        );
+        self.require(
+            "subtrees",
+            subtrees.is_empty() || project.apt.is_none(),
+            APT_SUBTREES,
+        );
+        let total = subtrees.values().map(|size| size.0).fold(0, u64::saturating_add);
+        self.require(
+            "subtrees",
+            project.size.is_none_or(|size| total <= size.0),
+            "their sizes exceed the project's `size`",
+        );
+        if let Err(problem) = disjoint(subtrees.keys()) {
+            self.require("subtrees", false, problem);
+        }
+    }
+
+    fn apt(&mut self, apt: &Apt, over_http: bool) {
+        self.require(
+            "apt.suites",
+            !over_http || !apt.suites.is_empty(),
+            "required, for example [\"stable\"]",
+        );
+        self.values("apt.suites", &apt.suites, path);
+        self.values("apt.components", &apt.components, path);
+        self.values("apt.architectures", &apt.architectures, name);
+        let key = &apt.signing_key;
+        let armored = key
+            .trim_start()
+            .starts_with("-----BEGIN PGP PUBLIC KEY BLOCK-----")
+            && !key.contains("PRIVATE KEY");
+        self.require(
+            "apt.signing_key",
+            armored || (key.starts_with('/') && text(key).is_ok()),
+            "expected the output of `gpg --export --armor`, or the absolute path of a keyring",
+        );
+    }
+
+    fn node(&mut self, node: &Node) {
+        self.values("hostname", [&node.hostname], hostname);
+        self.values("sponsor", &node.sponsor, text);
+        self.values("sponsor_url", &node.sponsor_url, web_url);
+        self.require("http_port", node.http_port != 0, "must be from 1 to 65535");
+        let mut ports = BTreeSet::from([node.http_port]);
+        for (key, port) in [("https_port", node.https_port), ("rsync_port", node.rsync_port)] {
+            self.require(
+                key,
+                port == 0 || ports.insert(port),
+                format_args!("port {port} is used twice"),
+            );
+        }
+        for prefix in &node.prefixes {
+            self.require(
+                "prefixes",
+                *prefix == prefix.trunc(),
+                format_args!("{prefix} has host bits set; did you mean {}?", prefix.trunc()),
+            );
+        }
+        self.require("asn", !node.asn.contains(&0), "AS 0 is reserved");
+        self.require(
+            "disk",
+            node.disk.is_some() || node.projects != Projects::Auto,
+            "required with projects = \"auto\"",
+        );
+        self.location(&node.location);
+        self.network(&node.network);
+    }
+
+    fn location(&mut self, location: &Location) {
+        self.values("location.continent", &location.continent, |value| {
+            expect(
+                CONTINENTS
+                    .iter()
+                    .any(|(code, _)| code.eq_ignore_ascii_case(value)),
+                value,
+                "AF, AN, AS, EU, NA, OC or SA",
+            )
+        });
+        self.values("location.country", &location.country, |value| {
+            expect(
+                value.len() == 2 && value.bytes().all(|byte| byte.is_ascii_alphabetic()),
+                value,
+                "a two-letter code such as \"US\"",
+            )
+        });
+        self.values("location.region", &location.region, text);
+        self.values("location.city", &location.city, text);
+        let valid = match (location.latitude, location.longitude) {
+            (Some(latitude), Some(longitude)) => latitude.abs() <= 90.0 && longitude.abs() <= 180.0,
+            (latitude, longitude) => latitude.is_none() && longitude.is_none(),
+        };
+        self.require(
+            "location",
+            valid,
+            "expected both a latitude (-90 to 90) and a longitude (-180 to 180)",
+        );
+    }
+
+    fn network(&mut self, network: &Network) {
+        self.values("network.interface", &network.interface, |value| {
+            expect(is_word(value, "-_.:"), value, "an interface name or MAC address")
+        });
+        for net in &network.addresses {
+            // Both addresses of a /31 are hosts (RFC 3021).
+            let reserved = net.addr().is_ipv4()
+                && net.prefix_len() < 31
+                && [net.network(), net.broadcast()].contains(&net.addr());
+            self.require(
+                "network.addresses",
+                !reserved,
+                format_args!("{net} is a network or broadcast address"),
+            );
+        }
+        let mut families = BTreeSet::new();
+        for gateway in &network.gateways {
+            let key = "network.gateway";
+            let link_local = matches!(gateway, IpAddr::V6(address) if address.is_unicast_link_local());
+            let reachable = network.addresses.iter().any(|net| {
+                net.addr().is_ipv4() == gateway.is_ipv4()
+                    && (link_local || net.contains(gateway) || net.prefix_len() == net.max_prefix_len())
+            });
+            self.require(
+                key,
+                reachable,
+                format_args!("{gateway} is outside the subnets in network.addresses"),
+            );
+            self.require(
+                key,
+                network.addresses.iter().all(|net| net.addr() != *gateway),
+                format_args!("{gateway} is the node's own address"),
+            );
+            self.require(
+                key,
+                families.insert(gateway.is_ipv4()),
+                "expected at most one gateway per address family",
+            );
+        }
+    }
+}
+
+type Verdict = Result<(), String>;
+
+fn expect(valid: bool, value: &str, expected: &str) -> Verdict {
+    if valid {
+        return Ok(());
+    }
+    Err(format!(
+        "expected {expected}, found {:?}",
+        value.chars().take(80).collect::<String>()
+    ))
+}
+
+fn is_word(value: &str, punctuation: &str) -> bool {
+    value.len() <= 63
+        && value.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && value
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+}
+
+fn name(value: &str) -> Verdict {
+    expect(
+        is_word(value, "-_"),
+        value,
+        "up to 63 letters, digits, `-` or `_`, starting with a letter or digit",
+    )
+}
+
+fn hostname(value: &str) -> Verdict {
+    let is_name = value.len() <= 253 && value.split('.').all(|label| is_word(label, "-_"));
+    expect(
+        is_name || value.parse::<IpAddr>().is_ok(),
+        value,
+        "a DNS name or IP address without a scheme or port",
+    )
+}
+
+fn text(value: &str) -> Verdict {
+    expect(
+        (1..=500).contains(&value.len()) && !value.contains(char::is_control),
+        value,
+        "one line of 1 to 500 bytes",
+    )
+}
+
+fn email(value: &str) -> Verdict {
+    let valid = value
+        .split_once('@')
+        .is_some_and(|(user, host)| is_word(user, "-_.+'") && hostname(host).is_ok());
+    expect(valid, value, "an email address")
+}
+
+fn pattern(value: &str) -> Verdict {
+    text(value)?;
+    expect(
+        value != "!" && !value.starts_with("+ ") && !value.starts_with("- "),
+        value,
+        "an rsync pattern without a rule prefix",
+    )
+}
+
+fn path(value: &str) -> Verdict {
+    text(value)?;
+    let valid = value.split('/').all(|part| !matches!(part, "" | "." | ".."))
+        && !value.contains(['*', '?', '[', '\\']);
+    expect(
+        valid,
+        value,
+        "a relative path without `..`, wildcards or a trailing slash",
+    )
+}
+
+fn disjoint<'a>(paths: impl IntoIterator<Item = &'a String>) -> Verdict {
+    let mut paths: Vec<_> = paths.into_iter().collect();
+    paths.sort_by(|a, b| a.split('/').cmp(b.split('/')));
+    match paths.windows(2).find(|pair| is_within(pair[1], pair[0])) {
+        Some(pair) => Err(format!("{:?} overlaps {:?}", pair[1], pair[0])),
+        None => Ok(()),
+    }
+}
+
+fn web_url(value: &str) -> Verdict {
+    url(value, &["https", "http"])
+}
+
+fn upstream(value: &str) -> Verdict {
+    url(value, &["rsync", "https", "http"])?;
+    if value.contains(['?', '#']) {
+        return Err("the URL must not have a query or fragment".into());
+    }
+    let has_module = value
+        .strip_prefix("rsync://")
+        .is_none_or(|rest| rest.trim_end_matches('/').contains('/'));
+    expect(has_module, value, "rsync://HOST/MODULE")
+}
+
+fn url(value: &str, schemes: &[&str]) -> Verdict {
+    let (scheme, rest) = value.split_once("://").unwrap_or(("", value));
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    if authority.contains('@') {
+        return Err("the URL must not contain credentials, because it is logged and published".into());
+    }
+    expect(
+        schemes.contains(&scheme),
+        value,
+        &format!("a URL that starts with {}://", schemes.join(":// or ")),
+    )?;
+    let host = authority
+        .rsplit_once(':')
+        .filter(|(_, port)| port.parse::<u16>().is_ok())
+        .map_or(authority, |(host, _)| host);
+    let plain = value.len() <= 500
+        && value
+            .chars()
+            .all(|c| c.is_ascii_graphic() && !"\"<>\\`".contains(c));
+    expect(
+        plain && hostname(host.trim_matches(['[', ']'])).is_ok(),
+        value,
+        "a valid URL",
+    )
+}
