@@ -82,3 +82,19 @@ fn authorities_are_split_into_host_and_port() {
         assert_eq!(TcpEndpoint::new(authority).host_and_port().ok(), expected);
     }
 }
+
+#[test]
+fn urls_select_the_transport_or_are_refused() {
+    let endpoint = TcpEndpoint::from_url("https://[::1]/path?query").unwrap();
+    assert_eq!(endpoint.host_and_port().unwrap(), ("::1", 443));
+    for url in [
+        "a:1",
+        "ftp://a",
+        "http://",
+        "http://:1",
+        "http://user@a",
+        "http://a:65536",
+    ] {
+        assert!(TcpEndpoint::from_url(url).is_err(), "{url}");
+    }
+}

@@ -35,6 +35,7 @@ pub struct Certificate {
     names: Arc<[String]>,
     issuer: Arc<str>,
     serial: Arc<str>,
+    private_ca: Option<Arc<str>>,
     not_before: ASN1Time,
     not_after: ASN1Time,
 }
@@ -74,11 +75,24 @@ impl Certificate {
         Ok(Self {
             key: Arc::new(key),
             names,
+            private_ca: None,
             issuer: leaf.issuer().to_string().into(),
             serial: leaf.serial.to_str_radix(16).into(),
             not_before: leaf.validity().not_before,
             not_after: leaf.validity().not_after,
         })
+    }
+
+    /// Records the PEM certificate of the private CA that issued this one.
+    #[must_use]
+    pub fn with_private_ca(mut self, pem: &str) -> Self {
+        self.private_ca = Some(pem.into());
+        self
+    }
+
+    /// The CA that clients must be given, if [`Self::with_private_ca`] recorded one.
+    pub fn private_ca(&self) -> Option<&str> {
+        self.private_ca.as_deref()
     }
 
     /// The chain as PEM, without anything else that its file contained.

@@ -1,6 +1,8 @@
 //! Server TLS: certificates that can be replaced while listeners run, and the handshake.
 
 mod certificate;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use certificate::parse_chain;
 pub use certificate::{Certificate, CertificateError, read_pem};
