@@ -10,7 +10,7 @@ use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::fmt::format::debug_fn;
 
 /// What other commands than [`node`]'s log where nobody says otherwise.
-pub const COMMAND: &str = "error,openraft=off";
+pub const COMMAND: &str = "error,openraft=off,stead_mirror_=info";
 
 /// What `up` logs where nobody says otherwise. `s3s` would log every refused request as an error.
 pub fn node() -> String {

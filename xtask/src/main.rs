@@ -62,6 +62,7 @@ cargo xtask <chore>
   bench copies [--only erasure|repair|many]... [--rounds N] [--gib N] [--nodes N]
                                            pieces beside copies; a lost node replaced (31 GiB of disk); 44 nodes
   bench console [--rounds N]               the overview in Chromium: first paint, transfer
+  bench mirror [--part NAME]...            mirror serving, sync and placement against nginx and rsync
   fuzz [TARGET] [--seconds N]              the targets in fuzz/, by cargo-fuzz
 
   STEAD_BIN=PATH uses that binary instead of building one.

@@ -8,6 +8,7 @@ mod content;
 mod copies;
 mod ipfs;
 mod load;
+mod mirror;
 mod notifications;
 mod page;
 mod peers;
@@ -45,10 +46,11 @@ pub fn run(mut args: Args) -> Outcome {
         Some("cluster") => return cluster::run(args),
         Some("copies") => return copies::run(args),
         Some("ipfs") => return ipfs::run(args),
+        Some("mirror") => return mirror::run(args),
         Some("notifications") => return notifications::run(args),
         _ => {
             return Err(
-                "there are `cargo xtask bench s3`, `ipfs`, `notifications`, `sse`, `console`, `cluster` and `copies`"
+                "there are `cargo xtask bench s3`, `ipfs`, `mirror`, `notifications`, `sse`, `console`, `cluster` and `copies`"
                     .into(),
             );
         }

@@ -85,7 +85,7 @@ impl Drop for Peer {
 }
 
 /// A port that was free a moment ago.
-fn free_port() -> Outcome<u16> {
+pub(super) fn free_port() -> Outcome<u16> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
@@ -115,14 +115,14 @@ fn install(name: &str, version: &str, features: &[&str]) -> Outcome<PathBuf> {
     }
 }
 
-fn spawn(command: &mut Command, log: &Path) -> Outcome<Child> {
+pub(super) fn spawn(command: &mut Command, log: &Path) -> Outcome<Child> {
     let out = File::create(log)?;
     let err = out.try_clone()?;
     let child = command.stdin(Stdio::null()).stdout(out).stderr(err).spawn();
     child.map_err(|why| format!("{}: {why}", command.get_program().to_string_lossy()).into())
 }
 
-fn listening(address: SocketAddr, log: &Path) -> Outcome {
+pub(super) fn listening(address: SocketAddr, log: &Path) -> Outcome {
     let until = Instant::now() + Duration::from_secs(30);
     while TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_err() {
         if Instant::now() > until {

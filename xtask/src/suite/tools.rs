@@ -31,6 +31,7 @@ const PACKAGES: &[(&str, &str)] = &[
     ("faketime", "faketime"),
     ("openssl", "openssl"),
     ("unzip", "unzip"),
+    ("wrk", "wrk"),
     ("rclone", "rclone"),
     ("restic", "restic"),
     ("s3cmd", "s3cmd"),

@@ -1,0 +1,42 @@
+//! `cargo xtask bench mirror`: serving, syncing and placement.
+
+mod serve;
+
+use super::page::Section;
+use crate::args::Args;
+use crate::server::{Build, binary};
+use crate::{Outcome, paths};
+use std::path::Path;
+
+/// Adds rows to the section. The paths are the `stead` binary and an empty directory.
+type Part = fn(&Path, &Path, &mut Section) -> Outcome;
+
+const PARTS: &[(&str, Part)] = &[("serve", serve::run)];
+
+const ABOUT: &str = "`cargo xtask bench mirror`. An edge and nginx serve the same cached files to wrk over \
+    loopback, each on one core. Figures are per second of server CPU time, and the median of three alternating \
+    rounds. HTTPS is TLS 1.3 with AES-128-GCM.";
+
+/// `cargo xtask bench mirror [--part NAME]...`. Only a run of all parts updates docs/benchmarks.md.
+pub fn run(mut args: Args) -> Outcome {
+    let chosen = args.values("--part")?;
+    args.done()?;
+    let names: Vec<&str> = PARTS.iter().map(|(name, _)| *name).collect();
+    if let Some(unknown) = chosen.iter().find(|name| !names.contains(&name.as_str())) {
+        return Err(format!("unknown part {unknown}; choose from {}", names.join(", ")).into());
+    }
+    let stead = binary(Build::Release)?;
+    let mut section = Section::new("Mirrors", ABOUT);
+    for (name, part) in PARTS {
+        if chosen.is_empty() || chosen.iter().any(|chosen| chosen == name) {
+            let dir = paths::scratch("bench-mirror")?;
+            part(&stead, &dir, &mut section)?;
+            std::fs::remove_dir_all(&dir)?;
+        }
+    }
+    if chosen.is_empty() {
+        section.write()
+    } else {
+        Ok(())
+    }
+}
