@@ -23,3 +23,16 @@ def test_errors_name_the_cause(cluster):
             stopped.run("up", "--listen", "127.0.0.1:0", check=False),
         ):
             assert done.returncode != 0 and cause in done.stderr, done
+
+
+def test_errors_do_not_quote_secrets(cluster):
+    node = cluster.found()
+    file = pathlib.Path(node.data, "stead.toml")
+    for line in ('secret = "hunter2', "secret = hunter2", 'secret\u00a0= "hunter2"', 'secret = "hunter2\\q"'):
+        file.write_text(f"[[webhook]]\n{line}\n")
+        for command in (["config", "apply", file], ["plan", "check", file], ["doctor"]):
+            done = node.run(*command, check=False)
+            assert "hunter2" not in done.stdout + done.stderr, done
+    node.stop()
+    done = node.run("up", "--listen", "127.0.0.1:0", check=False)
+    assert "line 2" in done.stderr and "hunter2" not in done.stderr, done

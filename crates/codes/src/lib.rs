@@ -5,6 +5,7 @@
 //! command line, 100–199 objects and buckets, 200–249 who asks, 250–299 how they ask, 300–349 IPFS.
 //! Modules [`register`] theirs: 400–419 TLS, 420–429 alerts, 430–439 import, 440–449 the system service, 500–549 mirrors.
 
+pub mod characters;
 mod pages;
 
 pub use pages::*;

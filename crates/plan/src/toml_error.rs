@@ -3,11 +3,16 @@
 //! Shared by every TOML file that users write. Only failed parses are examined, so these characters remain valid in
 //! strings and comments.
 
+use stead_codes::characters;
 use toml::de::{DeTable, Error};
 
-/// The parser's message, followed by the [`hint`] if there is one.
+/// The position, the parser's message and the [`hint`]. The source line is omitted because it may hold a secret.
 pub fn describe(text: &str, error: &Error) -> String {
-    let message = error.to_string().trim_end().to_owned();
+    let mut message = error.message().trim_end().to_owned();
+    if let Some(span) = error.span() {
+        let (line, column) = characters::position(text, span.start);
+        message = format!("TOML parse error at line {line}, column {column}: {message}");
+    }
     match hint(text, error) {
         Some(hint) => format!("{message}\n{hint}"),
         None => message,
@@ -30,40 +35,13 @@ pub fn hint(text: &str, error: &Error) -> Option<String> {
             (None, '"' | '\'') => quote = Some(character),
             (None, '#') => break,
             (None, _) => {
-                if let Some((name, fix)) = look_alike(character) {
-                    let code = u32::from(character);
-                    return Some(format!(
-                        "Line {number}, column {column} has {name} (U+{code:04X}). {fix}."
-                    ));
+                if let Some(description) = characters::describe(character) {
+                    return Some(format!("Line {number}, column {column} has {description}."));
                 }
             }
         }
     }
     None
-}
-
-fn look_alike(character: char) -> Option<(&'static str, &'static str)> {
-    const SPACE: &str = "Replace it with a normal space";
-    Some(match character {
-        '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", SPACE),
-        '\u{feff}' => ("a byte order mark", "Delete it"),
-        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' => {
-            ("an invisible character", "Delete it")
-        }
-        '\u{2018}'..='\u{201f}' | '\u{ab}' | '\u{bb}' => {
-            ("a typographic quote", "Replace it with a straight quote")
-        }
-        '\u{2010}'..='\u{2015}' | '\u{2212}' => ("a typographic dash", "Replace it with a hyphen"),
-        '\u{ff01}'..='\u{ff5e}' => ("a full-width character", "Replace it with its ASCII form"),
-        '`' => ("a backtick", "Remove the Markdown code fence"),
-        '\r' => (
-            "a lone carriage return",
-            "Save the file with LF or CRLF line endings",
-        ),
-        _ if character.is_whitespace() && !character.is_ascii() => ("a Unicode space", SPACE),
-        _ if character.is_control() && character != '\t' => ("a control character", "Delete it"),
-        _ => return None,
-    })
 }
 
 #[cfg(test)]

@@ -92,7 +92,9 @@ pub async fn json<T: serde::de::DeserializeOwned>(headers: &HeaderMap, body: Bod
         bytes
     };
     serde_json::from_slice(&bytes).map_err(|e| {
-        ApiError::invalid(format!("the body is not what it must be: {e}"))
-            .next("send the JSON document that this endpoint takes: the message names the field")
+        let hint = stead_codes::characters::json_hint(&String::from_utf8_lossy(&bytes), e.line(), e.column());
+        let next = hint.as_deref().filter(|_| e.is_syntax());
+        ApiError::invalid(format!("invalid request body: {e}"))
+            .next(next.unwrap_or("see /api/v1/openapi.json for this endpoint's JSON schema"))
     })
 }

@@ -4,6 +4,7 @@ use super::json::Json;
 use super::pattern::{Pattern, Syntax};
 use super::{Either, POLICY_MAX, Policy, PolicyError, Statement, condition, fault, principal};
 use crate::access::{Action, On, Users};
+use stead_codes::characters;
 
 /// `bucket` or `bucket/key` of a resource's name, which has no region and no account. `*` alone is every
 /// resource there is, which here is the bucket and what is in it.
@@ -17,6 +18,24 @@ fn resource(text: &str) -> Option<&str> {
     (none(region) && none(account)).then_some(name)
 }
 
+/// Names the pasted character that makes a policy invalid: in the JSON syntax, or invisible inside a string.
+fn character_hint(text: &str, is_valid: impl Fn(&str) -> bool) -> Option<String> {
+    /// Each candidate costs one parse.
+    const MAX_CANDIDATES: usize = 8;
+    if let Err(error) = serde_json::from_str::<Json>(text) {
+        return characters::json_hint(text, error.line(), error.column()).filter(|_| error.is_syntax());
+    }
+    let invisible = |c| c != '\r' && characters::is_invisible(c);
+    let mut candidates = text.match_indices(invisible).take(MAX_CANDIDATES).peekable();
+    let valid_if_cleaned_from =
+        |at: usize| is_valid(&(text[..at].to_owned() + &text[at..].replace(invisible, "")));
+    candidates
+        .peek()
+        .filter(|(first, _)| valid_if_cleaned_from(*first))?;
+    let (offset, _) = candidates.find(|(at, found)| !valid_if_cleaned_from(at + found.len()))?;
+    characters::hint_at(text, offset)
+}
+
 impl Policy {
     /// Reads the policy of a bucket. `users` are those whom it may name.
     ///
@@ -26,6 +45,15 @@ impl Policy {
         if text.len() > POLICY_MAX {
             return Err(fault("Policy exceeds the maximum allowed document size."));
         }
+        Self::parse_json(text, bucket, users).map_err(|error| {
+            match character_hint(text, |text| Self::parse_json(text, bucket, users).is_ok()) {
+                Some(hint) => fault(format!("{}. {hint}.", error.0.trim_end_matches('.'))),
+                None => error,
+            }
+        })
+    }
+
+    fn parse_json(text: &str, bucket: &str, users: &Users) -> Result<Self, PolicyError> {
         let json: Json = match serde_json::from_str(text) {
             Ok(json @ Json::Map(_)) => json,
             Ok(_) => {
