@@ -13,6 +13,7 @@ mod guide;
 mod log;
 mod module;
 mod plan;
+mod service;
 mod upkeep;
 
 pub use backup::BackupCommand;
@@ -29,6 +30,7 @@ pub use plan::{
     PlanApply, PlanCheck, PlanCommand, PlanDesign, PlanDiff, PlanDraw, PlanExport, PlanImport, PlanInit,
     PlanLose, PlanParts, PlanPicture, PlanReport, PlanTheme, PlanWhatIf,
 };
+pub use service::{ServiceCommand, ServiceInstall};
 pub use upkeep::{
     Approve, ClusterCommand, Completions, Explain, Gc, Join, KeyCommand, Man, NEARBY, NodeCommand, Scrub, Up,
     ViewCommand,
@@ -61,9 +63,10 @@ const ABOUT: &str =
 /// The parser of the core's commands and those of all modules.
 pub fn parser(modules: &Registry) -> clap::Command {
     let core = Command::augment_subcommands(Global::augment_args(clap::Command::new("stead")));
-    modules
+    let program = modules
         .declared::<Commands>()
-        .fold(core, |program, (_, commands)| commands.add_to(program))
+        .fold(core, |program, (_, commands)| commands.add_to(program));
+    crate::help::grouped(program, modules)
         .about(ABOUT)
         .long_about(None)
         .version(env!("CARGO_PKG_VERSION"))
@@ -78,6 +81,21 @@ pub fn parser(modules: &Registry) -> clap::Command {
 pub enum Command {
     /// Start a node: one process, one directory
     Up(Up),
+    /// Stop a node after its running requests finish
+    #[command(after_help = "\
+Examples:
+  stead stop
+  stead stop --data /srv/stead
+
+Waits until a local node has released its data directory. To stop every node,
+use `stead cluster stop`.")]
+    Stop,
+    /// Install or remove the systemd service
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  sudo stead service install\n  sudo stead service uninstall"
+    )]
+    Service(ServiceCommand),
     /// Start a node as one more of a cluster: `up --join` in fewer words
     Join(Join),
     /// Show how the node is
@@ -138,7 +156,10 @@ pub enum Command {
     )]
     Node(NodeCommand),
     /// Ask about the cluster as a whole
-    #[command(subcommand, after_help = "Example:\n  stead cluster can-lose")]
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  stead cluster status\n  stead cluster can-lose"
+    )]
     Cluster(ClusterCommand),
     /// Try what is forecast to be safe: a node, a switch, a breaker fails for a while
     Drill(Drill),
@@ -193,6 +214,9 @@ pub enum Command {
     Guide(Guide),
     /// Explain an error code
     Explain(Explain),
+    /// Print the version and the supported data formats
+    #[command(after_help = "Examples:\n  stead version\n  stead version --json")]
+    Version,
     /// Print shell completions
     Completions(Completions),
     /// Print the manual page

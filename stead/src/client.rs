@@ -2,6 +2,7 @@
 
 pub use stead_cli::client::*;
 
+use crate::service;
 use futures::future::BoxFuture;
 use http::{Method, Request, Response};
 use http_body_util::BodyExt;
@@ -36,7 +37,7 @@ impl Transport for Local {
 
 /// The data directory, for commands that cannot work through `--server`.
 pub fn local_directory(global: &Global) -> Result<PathBuf, Failure> {
-    Ok(given_directory(global)?.unwrap_or_else(directory::default_path))
+    Ok(given_directory(global)?.unwrap_or_else(service::default_directory))
 }
 
 /// The program's [`ConnectLocal`].
@@ -46,10 +47,11 @@ pub fn connect_local(global: &Global, needs: Needs) -> BoxFuture<'_, Result<Clie
 
 async fn in_directory(global: &Global, path: &Path, needs: Needs) -> Result<Client, Failure> {
     if !directory::is_stead(path)? {
-        return Err(Failure::new(
+        let failure = Failure::new(
             codes::NO_DIRECTORY,
             format!("no Stead data in {}", path.display()),
-        ));
+        );
+        return Err(service::suggest(failure, path));
     }
     let identity = path
         .canonicalize()
@@ -72,13 +74,13 @@ async fn in_directory(global: &Global, path: &Path, needs: Needs) -> Result<Clie
                 .next("run the command as the user who runs the node"));
         }
         Err(_) if needs == Needs::Node => {
-            return Err(
-                Failure::new(codes::NOT_RUNNING, format!("no node runs on {}", path.display()))
-                    .next(format!("start it with `stead up --data {}`", path.display())),
-            );
+            let failure = Failure::new(codes::NOT_RUNNING, format!("no node runs on {}", path.display()))
+                .next(format!("start it with `stead up --data {}`", path.display()));
+            return Err(service::suggest(failure, path));
         }
         Err(_) => {}
     }
+    service::run_as_owner(path)?;
     let held = Directory::open(path).map_err(|failure| {
         if failure.is(codes::LOCKED) {
             Failure {

@@ -9,6 +9,7 @@ mod bucket;
 mod cat;
 mod clock;
 mod cluster;
+mod cluster_status;
 mod config;
 mod console;
 mod cp;
@@ -29,10 +30,13 @@ mod reclaim;
 mod recover;
 mod rm;
 mod scrub;
+mod service;
 mod shell;
 mod status;
+mod stop;
 mod up;
 mod upkeep;
+mod version;
 mod versions;
 
 use crate::args::{BenchCommand, Command, Global, LogSubcommand, Up, parser};
@@ -51,6 +55,9 @@ pub async fn run(modules: &Registry, global: &Global, matches: &ArgMatches) -> R
     match Command::from_arg_matches(matches).map_err(|error| Failure::usage(error.to_string()))? {
         Command::Up(args) => up::run(global, &args).await,
         Command::Join(args) => up::run(global, &Up::from(args)).await,
+        Command::Stop => stop::run(global).await,
+        Command::Service(command) => service::run(global, command, matches).await,
+        Command::Version => Ok(version::run(global)),
         Command::Status => status::run(global).await,
         Command::Backup(command) => backup::run(global, command).await,
         Command::Bucket(command) => bucket::run(global, command).await,

@@ -6,11 +6,14 @@
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))]
 
 mod args;
+mod argument_hint;
 mod client;
 mod commands;
+mod help;
 mod logging;
 mod modules;
 mod process;
+mod service;
 mod when;
 
 use clap::{ArgMatches, FromArgMatches};
@@ -22,6 +25,7 @@ use stead_node::{directory, inventory, machine};
 
 fn main() -> ExitCode {
     process::tune_memory();
+    codes::register(service::ERROR);
     let modules = modules::registry().expect("the built-in modules have valid manifests");
     // A usage error ends here, with exit code 2.
     let matches = args::parser(&modules)
@@ -29,7 +33,7 @@ fn main() -> ExitCode {
         .unwrap_or_else(|error| exit_with(&error));
     let mut global = Global::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
     global.connect_local = Some(client::connect_local);
-    match start(&modules, &global, &matches) {
+    match start(&modules, &global, &matches).map_err(argument_hint::add_to) {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
             match global.json {
@@ -47,6 +51,9 @@ fn exit_with(error: &clap::Error) -> ! {
         error.exit();
     }
     output::aside(error.render().to_string().trim_end());
+    if let Some(hint) = argument_hint::for_parse_error(error) {
+        output::aside(hint);
+    }
     std::process::exit(error.exit_code())
 }
 

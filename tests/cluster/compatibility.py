@@ -34,7 +34,7 @@ def commands(node, words=()):
         text = re.sub(r"Common options:\n(.+\n)+", "", text)
     for flags in re.findall(r"^ {2,6}(?:(-\w), )?(--[\w-]+)", text, re.MULTILINE):
         yield from (f"{name} {flag}" for flag in flags if flag not in ("", "-h", "--help"))
-    section = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    section = "".join(re.findall(r"^(?:\w+ c|C)ommands:\n((?:.+\n)+)", text, re.MULTILINE))
     for word in re.findall(r"^  ([\w-]+)", section, re.MULTILINE):
         if word != "help":
             yield from commands(node, (*words, word))

@@ -79,7 +79,7 @@ def test_commands_that_are_shown_exist(guide):
         words = shlex.split(line)[1:]
         path, rest = (), list(words)
         while rest and not rest[0].startswith("-") and not rest[0].isupper():
-            listed = re.search(r"^Commands:\n((?: +.*\n)+)", usage(path) or "", re.M)
+            listed = re.search(r"^(?:\w+ c|C)ommands:\n((?: +.*\n)+)", usage(path) or "", re.M)
             if not listed:
                 break
             assert usage((*path, rest[0])) is not None, f"`{line}`: there is no `{' '.join((*path, rest[0]))}`"

@@ -9,5 +9,5 @@ pub mod output;
 pub mod path;
 pub mod progress;
 
-pub use commands::Commands;
+pub use commands::{Commands, Group};
 pub use global::{Global, Secret};

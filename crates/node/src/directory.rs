@@ -354,6 +354,11 @@ fn lock_to_read(path: &Path) -> Result<Option<File>, Failure> {
     }
 }
 
+/// Blocks until no process holds the directory.
+pub fn wait_until_unlocked(path: &Path) -> io::Result<()> {
+    File::open(path.join(LOCK_FILE))?.lock_shared()
+}
+
 fn open_lock(path: &Path) -> io::Result<File> {
     OpenOptions::new()
         .read(true)

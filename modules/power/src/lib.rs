@@ -33,7 +33,7 @@ impl Module for PowerModule {
             .settings::<Power>()
             .routes(routes::all())
             .declare(WakeFacts(settings::wake_facts))
-            .declare(stead_cli::Commands::new(cli::run))
+            .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Monitoring))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

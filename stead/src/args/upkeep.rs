@@ -188,6 +188,9 @@ While a node that runs holds what no other node holds, that is refused:
 /// `cluster`
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
+    /// Show the cluster's health, quorum and members
+    #[command(after_help = "Examples:\n  stead cluster status\n  stead cluster status --json | jq .can_lose")]
+    Status,
     /// Say how many nodes may be lost now, and what bounds it
     #[command(after_help = "Example:\n  stead cluster can-lose")]
     CanLose,

@@ -133,8 +133,13 @@ async fn list(global: &Global) -> Result<u8, Failure> {
     let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
     if global.json {
         output::json(&cluster);
-        return Ok(failure::OK);
+    } else {
+        print_nodes(&cluster);
     }
+    Ok(failure::OK)
+}
+
+pub(super) fn print_nodes(cluster: &wire::Cluster) {
     let mut table = Table::new(&[
         ("NODE", Align::Left),
         ("NAME", Align::Left),
@@ -159,7 +164,7 @@ async fn list(global: &Global) -> Result<u8, Failure> {
         ]);
     }
     table.print();
-    if let Some(why) = unsure(&cluster) {
+    if let Some(why) = unsure(cluster) {
         output::line(why);
     }
     for waiting in &cluster.waiting {
@@ -170,7 +175,6 @@ async fn list(global: &Global) -> Result<u8, Failure> {
             waiting.code
         ));
     }
-    Ok(failure::OK)
 }
 
 /// Why it is not known whether nodes run; nothing where it is.
@@ -362,6 +366,7 @@ async fn remove_with(
 
 pub(super) async fn cluster(global: &Global, command: ClusterCommand) -> Result<u8, Failure> {
     match command {
+        ClusterCommand::Status => super::cluster_status::run(global).await,
         ClusterCommand::CanLose => can_lose(global).await,
         ClusterCommand::Stop => stop(global).await,
         ClusterCommand::Recover {
@@ -428,7 +433,7 @@ async fn can_lose(global: &Global) -> Result<u8, Failure> {
 }
 
 /// How many nodes may be lost, and what bounds it.
-fn spare(cluster: &wire::Cluster) -> String {
+pub(super) fn spare(cluster: &wire::Cluster) -> String {
     format!("{}: {}", output::count(cluster.can_lose, "node"), cluster.because)
 }
 

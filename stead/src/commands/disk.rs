@@ -18,7 +18,9 @@ pub(super) async fn disk(global: &Global, command: DiskCommand) -> Result<u8, Fa
 }
 
 async fn claim(global: &Global) -> Result<u8, Failure> {
-    let claimed = stead_node::disks::claim(&local_directory(global)?, &crate::modules::registry()?).await?;
+    let data = local_directory(global)?;
+    crate::service::run_as_owner(&data)?;
+    let claimed = stead_node::disks::claim(&data, &crate::modules::registry()?).await?;
     let paths: Vec<_> = claimed.iter().map(|path| path.display().to_string()).collect();
     if global.json {
         output::json(&serde_json::json!({ "claimed": paths }));

@@ -5,7 +5,6 @@ use super::ls::printable;
 use super::progress;
 use crate::args::Global;
 use crate::codes;
-use crate::directory;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table, count, moment, size};
 use stead_event::NodeId;
@@ -17,7 +16,11 @@ const SHOWN: usize = 5;
 const SURE: &str = "stead cluster recover --i-have-lost-quorum";
 
 pub(super) async fn run(global: &Global, sure: bool, dry_run: bool) -> Result<u8, Failure> {
-    let data = global.data.clone().unwrap_or_else(directory::default_path);
+    let data = global
+        .data
+        .clone()
+        .unwrap_or_else(crate::service::default_directory);
+    crate::service::run_as_owner(&data)?;
     let held = recovery::hold(&data)?;
     let bar = progress::count("looking", 0, global.json);
     let told = bar.clone();

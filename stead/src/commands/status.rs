@@ -91,7 +91,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     Ok(failure::OK)
 }
 
-fn health_rows(status: &wire::Status, row: &mut impl FnMut(&str, String)) {
+pub(super) fn health_rows(status: &wire::Status, row: &mut impl FnMut(&str, String)) {
     if let Some(health) = status.health {
         row("health", health.to_string());
     }

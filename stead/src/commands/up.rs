@@ -1,9 +1,9 @@
 //! `up` and `join`: start a node and run it until it is told to stop.
 
 use crate::args::{Global, NEARBY, Up};
-use crate::directory;
 use crate::failure::{self, Failure};
-use crate::{output, process};
+use crate::{output, process, service};
+use sd_notify::NotifyState;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -28,13 +28,19 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     };
     if global.json {
         ready_line(&node);
+    } else if service::hides_secrets() {
+        output::line(
+            "Stead is up. `stead key create NAME` creates an access key; `stead console` prints a sign-in link.",
+        );
     } else {
         screen(&node);
     }
+    service::notify(&[NotifyState::Ready, NotifyState::Status("Running")]);
     let signal = tokio::select! {
         signal = signals.next() => signal,
         () = node.stop_requested() => "none",
     };
+    service::notify(&[NotifyState::Stopping, NotifyState::Status("Stopping")]);
     tracing::info!(signal, "stopping: running requests may end");
     if !global.json && output::is_terminal() {
         output::line("\nStopping; running requests may end. Ctrl-C again stops at once.");
@@ -53,9 +59,9 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     }
 }
 
-fn builder(global: &Global, args: &Up) -> Result<Builder, Failure> {
+pub(super) fn builder(global: &Global, args: &Up) -> Result<Builder, Failure> {
     let (data, how) = (
-        global.data.clone().unwrap_or_else(directory::default_path),
+        global.data.clone().unwrap_or_else(service::default_directory),
         &args.how,
     );
     let mut builder = how
@@ -106,6 +112,7 @@ fn console_link(node: &Node) -> String {
 
 /// What somebody has to type at a member before this node goes on.
 fn show_code(json: bool, code: &str) {
+    service::notify(&[NotifyState::Status(&format!("{}{code}", service::WAITING))]);
     if json {
         output::json(&serde_json::json!({ "waiting": true, "code": code }));
     } else {
@@ -143,19 +150,22 @@ struct Ready<'a> {
     ready: bool,
     endpoints: &'a BTreeMap<String, String>,
     access_key: &'a str,
-    secret_key: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret_key: Option<&'a str>,
     /// Signs a browser in to the console, once, within ten minutes.
-    console_link: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    console_link: Option<String>,
     data: &'a Path,
 }
 
 fn ready_line(node: &Node) {
+    let show_secrets = !service::hides_secrets();
     output::json(&Ready {
         ready: true,
         endpoints: &node.endpoints(),
         access_key: &node.root().credential.access_key,
-        secret_key: &node.root().credential.secret_key,
-        console_link: &console_link(node),
+        secret_key: show_secrets.then_some(node.root().credential.secret_key.as_str()),
+        console_link: show_secrets.then(|| console_link(node)),
         data: node.data(),
     });
 }
@@ -194,7 +204,7 @@ fn screen(node: &Node) {
             "\nThe first access key is {key}; its secret is in {data}/root.json.\n"
         ));
     }
-    let flag = if directory::default_path() == node.data() {
+    let flag = if service::default_directory() == node.data() {
         String::new()
     } else {
         format!(" --data {data}")

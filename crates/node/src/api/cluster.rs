@@ -36,6 +36,13 @@ pub(super) fn routes() -> Vec<Route> {
         )
         .json::<wire::Stopped>(),
         post(
+            "/api/v1/node/stop",
+            "node",
+            "Stops this node after its running requests finish",
+            stop_node,
+        )
+        .status(202),
+        post(
             "/api/v1/cluster/drill",
             "cluster",
             "Starts a failure drill, if the cluster is forecast to survive it",
@@ -126,6 +133,11 @@ async fn show(node: NodeRef) -> Result<Json<wire::Cluster>, ApiError> {
 
 async fn machines(node: NodeRef) -> Result<Json<Vec<wire::NodeMachine>>, ApiError> {
     Ok(Json(crate::machine::members(&node.running()?.host).await))
+}
+
+async fn stop_node(node: NodeRef) -> Result<StatusCode, ApiError> {
+    node.running()?.host.request_stop();
+    Ok(StatusCode::ACCEPTED)
 }
 
 async fn stop(node: NodeRef) -> Result<Json<wire::Stopped>, ApiError> {

@@ -12,7 +12,6 @@ mod watts;
 
 use super::progress;
 use crate::args::{BenchHost, Global};
-use crate::directory;
 use crate::failure::{self, Failure};
 use crate::output;
 use std::path::{Path, PathBuf};
@@ -87,7 +86,10 @@ pub(super) async fn host(global: &Global, args: &BenchHost) -> Result<u8, Failur
 
 /// The data directory, or here.
 fn place(global: &Global) -> PathBuf {
-    let data = global.data.clone().unwrap_or_else(directory::default_path);
+    let data = global
+        .data
+        .clone()
+        .unwrap_or_else(crate::service::default_directory);
     if data.is_dir() { data } else { PathBuf::from(".") }
 }
 

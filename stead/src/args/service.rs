@@ -1,0 +1,42 @@
+//! Arguments of `service`.
+
+use super::Up;
+use clap::{Args, Subcommand};
+use std::path::PathBuf;
+
+/// `service`
+#[derive(Debug, Subcommand)]
+pub enum ServiceCommand {
+    /// Install, enable and start the systemd service
+    #[command(after_help = "\
+Examples:
+  sudo stead service install
+  sudo stead service install --listen 10.0.0.2:7300 --join 10.0.0.1
+  sudo stead service install --data /srv/stead --writable /mnt/disk2/stead
+  stead service install --dry-run
+
+Creates the user `stead` and /etc/systemd/system/stead.service, and passes the
+options of `stead up` to the node. Repeating the command replaces all options
+except --data, and restarts the node. A binary in a home or temporary directory
+is copied to /usr/local/bin.")]
+    Install(Box<ServiceInstall>),
+    /// Stop and remove the service, keeping its data and user
+    #[command(after_help = "Example:\n  sudo stead service uninstall")]
+    Uninstall,
+}
+
+/// `service install`
+#[derive(Debug, Args)]
+pub struct ServiceInstall {
+    #[command(flatten)]
+    pub up: Up,
+    /// Another directory that the node may write to, such as one in storage.blocks; repeatable
+    #[arg(long, value_name = "DIR")]
+    pub writable: Vec<PathBuf>,
+    /// Enable the service without starting it
+    #[arg(long)]
+    pub no_start: bool,
+    /// Print the unit and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+}

@@ -1,0 +1,295 @@
+//! `service install` and `service uninstall`.
+
+use super::{progress, up};
+use crate::args::{Global, ServiceCommand, ServiceInstall, Up};
+use crate::client::given_directory;
+use crate::failure::{self, Failure};
+use crate::service::{self, unit};
+use crate::{directory, output};
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
+use serde_json::json;
+use std::fs::{self, File, Permissions};
+use std::io::{self, Read};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+const USER: &str = "stead";
+const UNIT: &str = "stead.service";
+const SYSTEM_BINARY: &str = "/usr/local/bin/stead";
+
+pub(super) async fn run(
+    global: &Global,
+    command: ServiceCommand,
+    matches: &ArgMatches,
+) -> Result<u8, Failure> {
+    let given = given_directory(global)?;
+    let data = given
+        .or_else(unit::data_directory)
+        .unwrap_or_else(|| unit::STATE_DIRECTORY.into());
+    match command {
+        ServiceCommand::Install(args) => {
+            install(global, &args, &data, &node_options(global, matches)).await?
+        }
+        ServiceCommand::Uninstall => uninstall(global, &data)?,
+    }
+    Ok(failure::OK)
+}
+
+/// The options of `stead up` that were given, as typed.
+fn node_options(global: &Global, mut matches: &ArgMatches) -> Vec<String> {
+    while let Some((_, inner)) = matches.subcommand() {
+        matches = inner;
+    }
+    let mut options = Vec::from_iter(global.log.as_ref().map(|filter| format!("--log={filter}")));
+    for arg in Up::augment_args(clap::Command::new("up")).get_arguments() {
+        let id = arg.get_id().as_str();
+        let given = matches.value_source(id) == Some(ValueSource::CommandLine);
+        let Some(long) = arg.get_long().filter(|_| given) else {
+            continue;
+        };
+        if arg.get_action().takes_values() {
+            let values = matches.get_raw(id).into_iter().flatten();
+            options.extend(values.map(|value| format!("--{long}={}", value.display())));
+        } else {
+            options.push(format!("--{long}"));
+        }
+    }
+    options
+}
+
+async fn install(
+    global: &Global,
+    args: &ServiceInstall,
+    data: &Path,
+    options: &[String],
+) -> Result<(), Failure> {
+    // Reject invalid options now, not when the service starts.
+    up::builder(global, &args.up).map(drop)?;
+    let binary =
+        std::env::current_exe().map_err(|error| Failure::io("cannot locate this program", &error))?;
+    let program = if unit::is_hidden(&binary) {
+        Path::new(SYSTEM_BINARY)
+    } else {
+        &binary
+    };
+    let text = unit::render(program, options, data, &args.writable)?;
+    if args.dry_run {
+        match global.json {
+            true => output::json(&json!({ "unit": unit::PATH, "text": text })),
+            false => output::print(&text),
+        }
+        return Ok(());
+    }
+    check_host()?;
+    if !args.no_start && !is_booted() {
+        return Err(
+            error("systemd is not running").next("use --no-start to prepare an image, or run `stead up`")
+        );
+    }
+    let directories: Vec<&Path> = args.writable.iter().map(AsRef::as_ref).chain([data]).collect();
+    prepare_directories(&directories)?;
+    if program != binary {
+        File::open(&binary)
+            .and_then(|source| replace_file(program, source, 0o755))
+            .map_err(|error| Failure::io(format_args!("cannot write {SYSTEM_BINARY}"), &error))?;
+    }
+    replace_file(Path::new(unit::PATH), text.as_bytes(), 0o644)
+        .map_err(|error| Failure::io(format_args!("cannot write {}", unit::PATH), &error))?;
+    // This also reloads systemd, and replaces a link to the package's unit.
+    execute("systemctl", &["reenable", UNIT])?;
+    if !global.json {
+        output::line(format!(
+            "Installed {}. The data directory is {}.",
+            unit::PATH,
+            data.display()
+        ));
+    }
+    let code = if args.no_start { None } else { start(global).await? };
+    let (state, next) = match &code {
+        _ if args.no_start => (
+            "enabled",
+            "Start the node with:\n\n  sudo systemctl restart stead".to_owned(),
+        ),
+        Some(code) => (
+            "waiting",
+            format!("The node is waiting to join. On a member, run:\n\n  sudo stead approve {code}"),
+        ),
+        None => (
+            "running",
+            "The node is running. Next:\n\n  sudo stead status\n  sudo stead key create NAME".to_owned(),
+        ),
+    };
+    match global.json {
+        true => output::json(&json!({ "unit": unit::PATH, "data": data, "state": state, "code": code })),
+        false => output::line(next),
+    }
+    Ok(())
+}
+
+fn uninstall(global: &Global, data: &Path) -> Result<(), Failure> {
+    check_host()?;
+    if unit::data_directory().is_none() {
+        return Err(
+            error("the service is not installed").next("`stead stop` stops a node that runs in a terminal")
+        );
+    }
+    execute("systemctl", &["disable", UNIT])?;
+    if is_booted() {
+        execute("systemctl", &["stop", UNIT])?;
+    }
+    if Path::new(unit::PATH).exists() {
+        fs::remove_file(unit::PATH)
+            .map_err(|error| Failure::io(format_args!("cannot remove {}", unit::PATH), &error))?;
+    }
+    if is_booted() {
+        execute("systemctl", &["daemon-reload"])?;
+    }
+    match global.json {
+        true => output::json(&json!({ "data": data, "state": "removed" })),
+        false => output::line(format!(
+            "Removed the service. Its data remains in {}.",
+            data.display()
+        )),
+    }
+    Ok(())
+}
+
+fn check_host() -> Result<(), Failure> {
+    if !rustix::process::geteuid().is_root() {
+        return Err(error("this command requires root").next("run it with sudo"));
+    }
+    if fs::read(unit::PATH).is_ok_and(|text| !unit::is_generated(&String::from_utf8_lossy(&text))) {
+        return Err(error(format!("{} was not written by Stead", unit::PATH))
+            .next("move that file away, and pass its --data and other options to `stead service install`"));
+    }
+    execute("systemctl", &["--version"]).map(drop)
+}
+
+fn is_booted() -> bool {
+    sd_notify::booted().unwrap_or(false)
+}
+
+/// Creates the user and its directories. Never changes the owner of existing data.
+fn prepare_directories(directories: &[&Path]) -> Result<(), Failure> {
+    let uid: Option<u32> = execute("id", &["-u", USER])
+        .ok()
+        .and_then(|uid| uid.trim().parse().ok());
+    let mut new = Vec::new();
+    for path in directories {
+        if path.metadata().is_ok_and(|metadata| Some(metadata.uid()) == uid) {
+            continue;
+        }
+        let mut entries = fs::read_dir(path).into_iter().flatten().flatten();
+        if path.is_file() || entries.any(|entry| entry.file_name() != "lost+found") {
+            let mut next = "choose a new or empty directory".to_owned();
+            if directory::is_stead(path)?
+                || path.join("stead.toml").exists()
+                || path.join("stead-blocks.json").exists()
+            {
+                let create = if uid.is_none() {
+                    "useradd --system --user-group stead; "
+                } else {
+                    ""
+                };
+                next = format!(
+                    "stop any node that uses it, then run: {create}chown -R stead: '{}'",
+                    path.display()
+                );
+            }
+            return Err(error(format!(
+                "{} is not empty and belongs to another user",
+                path.display()
+            ))
+            .next(next));
+        }
+        new.push(path.to_string_lossy());
+    }
+    if uid.is_none() {
+        let home = unit::STATE_DIRECTORY;
+        execute(
+            "useradd",
+            &[
+                "--system",
+                "--user-group",
+                "--home-dir",
+                home,
+                "--shell",
+                "/usr/sbin/nologin",
+                USER,
+            ],
+        )?;
+    }
+    for path in new {
+        execute("install", &["-d", "-m", "0700", "-o", USER, "-g", USER, &path])?;
+    }
+    Ok(())
+}
+
+/// Restarts the service, and waits until it is ready or has an approval code.
+async fn start(global: &Global) -> Result<Option<String>, Failure> {
+    let spinner = progress::spinner("starting", global.json);
+    execute("systemctl", &["stop", UNIT])?;
+    let previous = execute("systemctl", &["show", "--value", "--property=ExecMainPID", UNIT])?;
+    execute("systemctl", &["start", "--no-block", UNIT])?;
+    let outcome = loop {
+        tokio::time::sleep(Duration::from_millis(250)).await;
+        let properties = execute("systemctl", &["show", UNIT])?;
+        let get = |name: &str| {
+            properties
+                .lines()
+                .find_map(|line| line.strip_prefix(name))
+                .unwrap_or_default()
+        };
+        match (
+            get("SubState="),
+            get("StatusText=").strip_prefix(service::WAITING),
+        ) {
+            ("running", _) => break Ok(None),
+            ("start", Some(code)) => break Ok(Some(code.to_owned())),
+            ("start", None) => {}
+            // The start job is still queued, for example behind the network.
+            _ if !get("Job=").is_empty() && get("ExecMainPID=") == previous.trim() => {}
+            _ => {
+                let log =
+                    execute("journalctl", &["--unit", UNIT, "--lines=8", "--output=cat"]).unwrap_or_default();
+                break Err(error(format!("the service failed to start:\n{}", log.trim_end())));
+            }
+        }
+    };
+    spinner.finish_and_clear();
+    outcome
+}
+
+/// Replaces a file atomically, even if it is a running program.
+fn replace_file(path: &Path, mut content: impl Read, mode: u32) -> io::Result<()> {
+    let parent = path.parent().unwrap_or(path);
+    fs::create_dir_all(parent)?;
+    let mut file = tempfile::NamedTempFile::new_in(parent)?;
+    io::copy(&mut content, file.as_file_mut())?;
+    file.as_file().set_permissions(Permissions::from_mode(mode))?;
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    Ok(())
+}
+
+fn execute(program: &str, arguments: &[&str]) -> Result<String, Failure> {
+    let done = Command::new(program).args(arguments).output().map_err(|cause| {
+        error(format!("cannot run {program}: {cause}")).next("install it, or add its directory to PATH")
+    })?;
+    if !done.status.success() {
+        let cause = String::from_utf8_lossy(&done.stderr);
+        return Err(error(format!(
+            "`{program} {}` failed: {}",
+            arguments.join(" "),
+            cause.trim()
+        )));
+    }
+    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+}
+
+fn error(message: impl Into<String>) -> Failure {
+    Failure::new(service::ERROR.code, message)
+}

@@ -1,0 +1,90 @@
+//! Running under systemd: readiness, keeping secrets out of logs, and finding the service's data directory.
+
+pub mod unit;
+
+use crate::codes::{Code, Page};
+use crate::directory;
+use crate::failure::Failure;
+use rustix::process::geteuid;
+use sd_notify::NotifyState;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The error page of `stead service`.
+pub const ERROR: Page = Page {
+    code: Code(440),
+    title: "The system service cannot be set up",
+    meaning: "`stead service` could not install, start or remove the systemd unit. It requires root and systemd.",
+    next: "Check `systemctl status stead` and `journalctl -u stead`, then repeat the command.",
+};
+
+/// The service's status text while it waits to join; the approval code follows.
+pub const WAITING: &str = "Waiting for approval: stead approve ";
+
+/// Sends a state change to the service manager, if there is one.
+pub fn notify(state: &[NotifyState]) {
+    if let Err(error) = sd_notify::notify(state) {
+        tracing::warn!(%error, "cannot notify the service manager");
+    }
+}
+
+/// Whether standard output goes to a log, which must not receive the root secret or a sign-in link.
+pub fn hides_secrets() -> bool {
+    // Child processes inherit JOURNAL_STREAM, so it counts only if it identifies this process's output.
+    let journal = std::env::var("JOURNAL_STREAM").is_ok_and(|stream| {
+        rustix::fs::fstat(std::io::stdout())
+            .is_ok_and(|stat| stream == format!("{}:{}", stat.st_dev, stat.st_ino))
+    });
+    journal || std::env::var_os("STEAD_HIDE_SECRETS").is_some_and(|value| !value.is_empty() && value != "0")
+}
+
+/// The data directory without `--data`: the service's for root and for the service's user, else the user's own.
+pub fn default_directory() -> PathBuf {
+    unit::data_directory()
+        .filter(|data| geteuid().is_root() || directory::is_own(data))
+        .unwrap_or_else(directory::default_path)
+}
+
+/// Restarts the command as the service's user if root is about to open the service's directory.
+/// The service could not read files that root creates there.
+pub fn run_as_owner(data: &Path) -> Result<(), Failure> {
+    let is_service = geteuid().is_root() && unit::data_directory().is_some_and(|service| service == data);
+    let Some(owner) = data
+        .metadata()
+        .ok()
+        .filter(|owner| is_service && owner.uid() != 0)
+    else {
+        return Ok(());
+    };
+    let kept = [
+        "STEAD_DATA",
+        "SUDO_USER",
+        "RUST_LOG",
+        "PATH",
+        "TERM",
+        "TZ",
+        "NO_COLOR",
+    ];
+    let error = Command::new("/proc/self/exe")
+        .arg0("stead")
+        .args(std::env::args_os().skip(1))
+        .env_clear()
+        .envs(std::env::vars_os().filter(|(name, _)| kept.iter().any(|kept| name == kept)))
+        .uid(owner.uid())
+        .gid(owner.gid())
+        .exec();
+    Err(Failure::io("cannot switch to the service's user", &error))
+}
+
+/// Replaces the next step of a failure to find a node in `data`, if this machine runs Stead as a service.
+pub fn suggest(failure: Failure, data: &Path) -> Failure {
+    match unit::data_directory().filter(|service| service.exists()) {
+        Some(service) if service == data => failure.next("start it with `sudo systemctl start stead`"),
+        Some(_) if !geteuid().is_root() && data == directory::default_path() => {
+            failure.next("to use this machine's Stead service, run the command with sudo")
+        }
+        _ => failure,
+    }
+}

@@ -1,0 +1,99 @@
+"""Grouped help, `stop`, `version`, `cluster status`, and errors that name pasted characters."""
+
+import json
+import re
+import subprocess
+
+import pytest
+from botocore.exceptions import ClientError
+from nodes import BINARY, wait_for
+
+
+def stead(*arguments):
+    return subprocess.run([BINARY, *arguments], capture_output=True, text=True, timeout=60, check=False)
+
+
+def test_every_command_is_in_one_help_group():
+    sections = re.findall(r"^(\w+) commands:\n((?:.+\n)+)", stead("--help").stdout, re.MULTILINE)
+    groups = {name: re.findall(r"^  ([\w-]+)", text, re.MULTILINE) for name, text in sections}
+    in_manual = set(re.findall(r"^stead-([\w-]+)\(1\)", stead("man").stdout.replace("\\", ""), re.MULTILINE))
+    assert sorted(name for names in groups.values() for name in names) == sorted(in_manual - {"help"})
+    assert "cp" in groups["Data"] and "power" in groups["Monitoring"] and "lock" in groups["Module"]
+
+
+def test_version():
+    version = json.loads(stead("version", "--json").stdout)["version"]
+    assert stead("--version").stdout.split() == stead("version").stdout.split()[:2] == ["stead", version]
+
+
+def test_stop_releases_the_directory_and_requires_an_administrator(cluster):
+    node = cluster.found()
+    assert node.json("stop") == {"state": "stopped"}
+    assert not node.status()["running"]
+    assert node.process.wait(60) == 0
+    assert node.run("stop", check=False).returncode == 1
+
+    def stop_with(key):
+        server = node.ready["endpoints"]["api"]
+        return stead("stop", "--server", server, "--access-key", key["access_key"], f"--secret-key={key['secret_key']}")
+
+    node.start()
+    assert stop_with(node.json("key", "create", "user")).returncode == 1
+    assert node.status()["running"]
+    assert "stopping" in stop_with(node.ready).stdout
+    assert node.process.wait(60) == 0
+
+
+def test_cluster_status_follows_the_quorum(three):
+    first, second, third = three.nodes
+    assert "3/3 online (quorum 2)" in first.run("cluster", "status").stdout
+    third.run("stop")
+    wait_for(lambda: first.json("cluster", "status")["voters_online"] == 2)
+    second.run("stop")
+    wait_for(lambda: first.json("cluster", "status")["voters_online"] in (None, 1))
+    assert first.json("cluster", "status")["health"] != "healthy"
+    first.run("stop")
+
+
+def test_pasted_characters_in_arguments_are_named(cluster):
+    node = cluster.found()
+    ticket = node.ticket()
+    for arguments, cause in (
+        (["bucket\u00a0list"], "Character 7 of argument 3 is a no-break space (U+00A0)"),
+        (["status", "\u2013json"], "typographic dash"),
+        (["status\r"], "carriage return"),
+        (["cp", "a\u00a0b/c"], "no-break space"),
+        (["scrub", "--rate", "5\u200b"], "zero-width space"),
+        (["gc", "--grace", "1h\u200b"], "zero-width space"),
+        (["bucket", "create", "photos\u200b"], "zero-width space"),
+        (["config", "set", "gc.retention_days\u00a0", "7"], "no-break space"),
+        (["config", "set", "gc.retention_days", "7\u00a0"], "no-break space"),
+        (["join", f"{ticket[:20]}\u00ad{ticket[20:]}"], "soft hyphen"),
+        (["up", f"--join=\ufeff{ticket}"], "byte order mark"),
+        (["node", "address", f"{ticket}\u200b"], "zero-width space"),
+    ):
+        done = node.run(*arguments, check=False)
+        assert done.returncode != 0 and cause in done.stderr, done
+    for arguments in (["cat", "none/a\u00a0b", "--wrong"], ["cp", "it\u2019s missing", "none/"]):
+        done = node.run(*arguments, check=False)
+        assert done.returncode != 0 and "U+" not in done.stderr, done
+
+
+def test_pasted_characters_in_policies_are_named(cluster):
+    s3 = cluster.found().s3()
+    s3.create_bucket(Bucket="site")
+    policy = (
+        '{"Statement": [{"Resource": "arn:aws:s3:::site/a\u00a0b",\r\n'
+        '"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}]}'
+    )
+    s3.put_bucket_policy(Bucket="site", Policy=policy)
+    for old, new, cause in (
+        (' "Allow"', '\u00a0"Allow"', "Line 2, column 10 has a no-break space"),
+        ('"Allow"', "\u201cAllow\u201d", "typographic quote"),
+        ('{"Statement', '\ufeff{"Statement', "byte order mark"),
+        ("Allow", "Allow\u200b", "Line 2, column 17 has an invisible zero-width space"),
+        ("Allow", "Permit", r"^(?!.*U\+)"),
+    ):
+        with pytest.raises(ClientError, match=cause) as raised:
+            s3.put_bucket_policy(Bucket="site", Policy=policy.replace(old, new))
+        assert raised.value.response["Error"]["Code"] == "MalformedPolicy"
