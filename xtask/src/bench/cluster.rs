@@ -146,14 +146,14 @@ pub fn run(mut args: Args) -> Outcome {
     std::fs::remove_dir_all(&dir)?;
     let about = format!(
         "`cargo xtask bench cluster`: three nodes of Stead and three of Garage {} (replication factor 3) on one machine \
-         and disk, by turns, through one node that need not lead; {rounds} rounds, {losses} lost leaders.",
+         and disk, alternating, through one node that may be a follower; {rounds} rounds, {losses} leader failures.",
         peers::GARAGE
     );
     let mut section = Section::new("A cluster of three", &about);
     let over = |mine: &Figure, theirs: &Figure| mine.median() / theirs.median();
     let times = |ratio: f64| format!("**{} ×**", number(ratio));
     section.row(&bar(
-        "bare directories to three nodes that may lose one, seconds",
+        "empty directories to a fault-tolerant cluster, seconds",
         "≤ 30 s",
         format!("**{}**", number(cluster.formed.as_secs_f64())),
         cluster.formed.as_secs_f64() <= 30.0,
@@ -168,7 +168,7 @@ pub fn run(mut args: Args) -> Outcome {
     ));
     let ratio = over(&mine.rate, &plain.rate);
     section.row(&bar(
-        "4 KiB PUT × 32 against Garage without",
+        "4 KiB PUT × 32 against Garage without fsync",
         "≥ 2 ×",
         times(ratio),
         ratio >= 2.0,
@@ -185,24 +185,24 @@ pub fn run(mut args: Args) -> Outcome {
     }
     section.row(&said("4 KiB PUT × 32, per second", &mine.rate, &plain.rate));
     section.row(&said(
-        "the same against Garage with fsync",
+        "4 KiB PUT × 32, per second, Garage with fsync",
         &mine.rate,
         &synced.rate,
     ));
     section.row(&bar(
-        "leader killed: seconds until another node stores something, median (least–most)",
+        "leader killed: seconds until writes resume, median (min–max)",
         "≤ 3 s p99",
         format!("**{}**", stopped.spread()),
         stopped.most() <= 3.0,
     ));
     section.row(&bar(
-        "idle: processor time of a node, per cent of a core, the most of three",
+        "highest idle CPU of a node, % of a core",
         "≤ 1 %",
         format!("**{}**", number(idle_cpu)),
         idle_cpu <= 1.0,
     ));
     section.row(&bar(
-        "idle: resident memory of a node, MiB, the most of three",
+        "highest idle resident memory of a node, MiB",
         "≤ 60 MiB",
         format!("**{}**", number(idle_memory)),
         idle_memory <= 60.0,

@@ -63,13 +63,13 @@ fn section(answer: &Value, rounds: u64) -> Section {
         met: Some(paint <= PAINT_MS),
     });
     section.row(&Row {
-        what: "all that it transfers".to_owned(),
+        what: "total transfer size".to_owned(),
         bar: format!("≤ {TRANSFER_KIB} KiB"),
         figure: format!("**{kib:.0} KiB** in {:.0} requests", of("requests", "median")),
         met: Some(kib <= TRANSFER_KIB),
     });
     section.row(&Row {
-        what: "until its figures are there, median (worst)".to_owned(),
+        what: "time until data is shown, median (worst)".to_owned(),
         bar: String::new(),
         figure: format!(
             "{:.0} ms ({:.0})",

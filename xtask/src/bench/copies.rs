@@ -99,7 +99,7 @@ fn measure(
     if let Err(why) = made.and_then(|()| part(dir, &mut section)) {
         println!("{why}\nThe nodes' logs are in {}", dir.display());
         let why = one_line(&why);
-        bar(&mut section, "it did not come to its end", "", &why, false);
+        bar(&mut section, "the benchmark did not finish", "", &why, false);
     }
     section.write().map_err(|why| format!("{heading}: {why}"))
 }

@@ -63,19 +63,18 @@ pub fn run(mut args: Args) -> Outcome {
     server.stop(Duration::from_secs(30))?;
     std::fs::remove_dir_all(&dir)?;
     let about = format!(
-        "`cargo xtask bench notifications`: {rounds} rounds of {puts} puts by {CLIENTS} clients, told to one webhook \
-         that answers at once; every record is counted, and its sequencer is compared with the one before."
+        "`cargo xtask bench notifications`: {rounds} rounds of {puts} puts by {CLIENTS} clients, sent to one webhook \
+         that responds immediately; every record is counted, and its sequencer is checked for order."
     );
     let mut section = Section::new("Notifications", &about);
     section.row(&Row {
-        what: "records taken by one webhook in order, from the first put to the last record, per second"
-            .into(),
+        what: "records delivered in order, from the first put to the last record, per second".into(),
         bar: format!("≥ {} /s", number(BAR)),
         figure: format!("**{}**", rate.spread()),
         met: Some(rate.median() >= BAR),
     });
     section.row(&Row {
-        what: "puts meanwhile, per second".into(),
+        what: "concurrent PUTs per second".into(),
         bar: String::new(),
         figure: written.spread(),
         met: None,

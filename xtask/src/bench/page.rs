@@ -28,7 +28,7 @@ impl Section {
     pub fn new(heading: &'static str, about: &str) -> Self {
         let date = sign::amz_date(std::time::SystemTime::now());
         let text = format!(
-            "## {heading}\n\n{about} {}-{}-{}, {} UTC, load {}.\n\n| what | bar | reached | |\n|---|---|---|---|\n",
+            "## {heading}\n\n{about} {}-{}-{}, {} UTC, load {}.\n\n| Measurement | Target | Result | |\n|---|---|---|---|\n",
             &date[..4],
             &date[4..6],
             &date[6..8],
@@ -62,7 +62,7 @@ impl Section {
         println!("written: {} ({})", path.display(), self.heading);
         match self.missed {
             0 => Ok(()),
-            missed => Err(format!("{missed} of the bars missed").into()),
+            missed => Err(format!("{missed} targets missed").into()),
         }
     }
 }

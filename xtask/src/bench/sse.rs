@@ -123,8 +123,8 @@ fn report(plan: &Plan, rate: f64, mut latencies: Vec<u64>, more: u64) -> Outcome
     let (p50, p99, mib) = (at(0.5), at(0.99), more as f64 / f64::from(1 << 20));
     let about = format!(
         "`cargo xtask bench sse`: {} subscribers in one process beside the node, {WRITERS} writers, {} s; each subscriber \
-         checks that it gets every position in order. Latency is from the moment that an event carries to the moment that \
-         its bytes are read.",
+         checks that it gets every position in order. Latency is from an \
+         event's timestamp to its arrival.",
         plan.subscribers, plan.seconds
     );
     let mut section = Section::new("Live events", &about);
@@ -139,7 +139,7 @@ fn report(plan: &Plan, rate: f64, mut latencies: Vec<u64>, more: u64) -> Outcome
         });
     };
     row(
-        &format!("events a second of {} offered, none missed by anybody", plan.rate),
+        &format!("events per second of {} offered, with none lost", plan.rate),
         "≥ 95 %".to_owned(),
         format!("**{rate:.0}**"),
         Some(rate >= plan.rate as f64 * 0.95),
@@ -151,7 +151,7 @@ fn report(plan: &Plan, rate: f64, mut latencies: Vec<u64>, more: u64) -> Outcome
         Some(p99 <= BAR_MS),
     );
     row(
-        "resident memory more, MiB",
+        "additional resident memory, MiB",
         format!("≤ {BAR_MIB:.0} MiB"),
         format!("**{}**", number(mib)),
         Some(mib <= BAR_MIB),

@@ -21,7 +21,7 @@ const OVERHEAD: f64 = 1.52;
 pub fn about(rounds: u64) -> String {
     format!(
         "`cargo xtask bench copies --only erasure`: three nodes on one machine and disk; {ROUND} objects of 64 MiB a \
-         round, one after the other through one node, {rounds} rounds by turns."
+         round, written sequentially through one node, {rounds} alternating rounds."
     )
 }
 
@@ -55,7 +55,7 @@ pub fn measure(binary: &Path, dir: &Path, rounds: u64, section: &mut Section) ->
     let (pieces, copies) = (pieces.spread(), copies.spread());
     bar(
         section,
-        "64 MiB PUT as 2+1 against three copies",
+        "64 MiB PUT as 2+1 against three replicas",
         "≥ 0.8 ×",
         &format!("{} × ({pieces} and {copies} MiB/s)", number(ratio)),
         ratio >= 0.8,
@@ -63,7 +63,7 @@ pub fn measure(binary: &Path, dir: &Path, rounds: u64, section: &mut Section) ->
     let overhead = overhead(&cluster)?;
     bar(
         section,
-        "what 2+1 stores of a byte",
+        "storage overhead of 2+1",
         &format!("≤ {OVERHEAD} ×"),
         &format!("{overhead:.3} ×"),
         (1.5..=OVERHEAD).contains(&overhead),

@@ -14,7 +14,7 @@ const WRITES: usize = 20;
 /// How it is measured.
 pub fn about(nodes: u64) -> String {
     format!(
-        "`cargo xtask bench copies --only many`: {nodes} nodes on one machine and disk, let in one after the other."
+        "`cargo xtask bench copies --only many`: {nodes} nodes on one machine and disk, joined one at a time."
     )
 }
 
@@ -46,7 +46,7 @@ pub fn measure(binary: &Path, dir: &Path, nodes: usize, section: &mut Section) -
     };
     bar(
         section,
-        &format!("{nodes} nodes, until all are up and five vote, seconds"),
+        &format!("{nodes} nodes, until all are online with five voters, seconds"),
         "≤ 120 s",
         &figure,
         formed.is_ok() && seconds <= 120.0,
@@ -60,13 +60,9 @@ pub fn measure(binary: &Path, dir: &Path, nodes: usize, section: &mut Section) -
     }
     bar(
         section,
-        "resident memory of a node among them, MiB, the most",
+        "highest resident memory of a node, MiB",
         "≤ 60 MiB",
-        &format!(
-            "{}; {} where the program, which all share, is counted once",
-            number(memory),
-            number(own)
-        ),
+        &format!("{}; {} proportional set size", number(memory), number(own)),
         memory <= 60.0,
     );
     let mut client = cluster.server(there.saturating_sub(1))?.client();
@@ -77,7 +73,7 @@ pub fn measure(binary: &Path, dir: &Path, nodes: usize, section: &mut Section) -
     let each = begin.elapsed().as_secs_f64() * 1e3 / WRITES as f64;
     bar(
         section,
-        "writes of 4 KiB through the last one, milliseconds each",
+        "4 KiB writes through the last node, milliseconds each",
         "accepted",
         &format!("{written} of {WRITES}, {}", number(each)),
         written == WRITES,

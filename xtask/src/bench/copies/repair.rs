@@ -25,10 +25,10 @@ const QUIET: Duration = Duration::from_secs(20);
 /// How it is measured.
 pub fn about(gib: u64) -> String {
     format!(
-        "`cargo xtask bench copies --only repair`: three nodes hold {gib} GiB each; one is lost for good and removed, \
-         and the time counts from the start of another that joins until it has all. Every byte is read from the one disk \
-         and written to it, so the bar is what copying a file of {PLAIN_GIB} GiB there reaches in the same run, fsync \
-         included; the link is loopback, and faster. `copies.mib_per_second` is set so high that it bounds nothing (200 \
+        "`cargo xtask bench copies --only repair`: three nodes hold {gib} GiB each; one is killed and removed, \
+         and its replacement is timed from startup until it is in sync. Every byte is read from the one disk \
+         and written to it, so the baseline is a file copy of {PLAIN_GIB} GiB in the same run, fsync \
+         included; the link is loopback, and faster. `copies.mib_per_second` is raised so that it does not limit repair (200 \
          by default)."
     )
 }
@@ -85,10 +85,10 @@ pub fn measure(binary: &Path, dir: &Path, gib: u64, section: &mut Section) -> Ou
     let Seen { asked, refused, .. } = during;
     bar(
         section,
-        "a client's p99 meanwhile against quiet, 4 KiB PUT and GET",
+        "client p99 during repair against idle, 4 KiB PUT and GET",
         "≤ 3 ×",
         &format!(
-            "{} × ({during_said} and {before_said} ms; {refused} of {asked} had no good answer)",
+            "{} × ({during_said} and {before_said} ms; {refused} of {asked} failed)",
             number(slower)
         ),
         // Who is refused more often than one time in a hundred has no p99.

@@ -45,7 +45,7 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
         let what = format!("raw block GET, {name} × {CLIENTS}, per second");
         section.row(&share(what, BAR, ipfs.rate.median(), s3.rate.median()));
         section.row(&Row {
-            what: "the same: per second; server CPU, µs each; p99, µs".to_owned(),
+            what: "requests per second; server CPU, µs each; p99, µs".to_owned(),
             bar: String::new(),
             figure: format!(
                 "{}; {}; {} (S3: {}; {}; {})",

@@ -64,7 +64,7 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
     );
     section.row(&share(what, BAR, mib / car.median(), mib / s3.median()));
     section.row(&Row {
-        what: "the same: seconds of the CAR, of S3; MiB of resident memory more during the CAR".to_owned(),
+        what: "CAR seconds; S3 seconds; additional resident MiB".to_owned(),
         bar: String::new(),
         figure: format!("{}; {}; {}", car.spread(), s3.spread(), number(most.median())),
         met: None,

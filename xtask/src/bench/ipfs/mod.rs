@@ -57,7 +57,7 @@ pub fn run(mut args: Args) -> Outcome {
     };
     args.done()?;
     let about = format!(
-        "`cargo xtask bench ipfs`: one node, {} rounds, S3 and IPFS by turns, medians (least–most), every byte \
+        "`cargo xtask bench ipfs`: one node, {} rounds, alternating S3 and IPFS, medians (min–max), every byte \
          compared; the load tool runs on the same two cores.",
         scale.rounds
     );

@@ -70,7 +70,7 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
     let extra = each(&with.rooted) - each(&without.seconds);
     section.row(&Row {
         what: format!(
-            "put into a published bucket of {keys} keys: extra until a root has it, for each of {}, ms",
+            "put into a published bucket of {keys} keys: added time per PUT until published, over {}, ms",
             scale.puts
         ),
         bar: format!("≤ {BAR_MS} ms"),
@@ -86,7 +86,7 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
         });
     };
     say(
-        "the same: seconds for all of them without; with; with, until a root has the last",
+        "total seconds: private; published; until the last PUT is in a root",
         format!(
             "{}; {}; {}",
             without.seconds.spread(),
@@ -95,17 +95,17 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
         ),
     );
     say(
-        "the same: server CPU for each put, µs, without; with, its directory included",
+        "server CPU per PUT, µs: private; published",
         format!("{}; {}", without.cpu_us.spread(), with.cpu_us.spread()),
     );
     say(
-        "the same: p50 of a put, µs, without; with",
+        "PUT p50, µs: private; published",
         format!("{}; {}", without.p50_us.spread(), with.p50_us.spread()),
     );
-    say("one put alone: until a root has it, ms", lag.spread());
+    say("publication delay of a single PUT, ms", lag.spread());
     let more = highest.saturating_sub(before) as f64 / 1_048_576.0;
     say(
-        "the first publication of the bucket: seconds; MiB of resident memory more",
+        "first publication: seconds; additional resident MiB",
         format!("{}; {}", number(first), number(more)),
     );
     Ok(())
