@@ -1,1 +1,60 @@
 //! Serves mirror trees over HTTP, HTTPS and rsync, and counts traffic.
+//!
+//! A [`Server`] only reads the trees, and exposes only the projects of its assignment. It logs and stores no client
+//! address.
+
+mod http;
+mod limits;
+mod rsync;
+#[cfg(test)]
+mod tests;
+mod traffic;
+mod trees;
+
+pub use self::http::{HEALTH_PATH, Hook, PROBE_USER_AGENT, check_request_parser};
+pub use traffic::{Counters, History};
+
+use arc_swap::ArcSwap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use stead_mirror_fleet::Assignment;
+use stead_net::Runtime;
+use trees::Trees;
+
+/// The state that all listeners of one node share.
+pub struct Server {
+    assignment: ArcSwap<Assignment>,
+    trees: Arc<Trees>,
+    rsync: rsync::Daemon,
+    traffic: Counters,
+    runtime: Runtime,
+}
+
+impl Server {
+    /// Creates a server for `trees/PROJECT`. The rsync listener writes its configuration to `rsync_config`.
+    pub fn new(trees: &Path, rsync_config: PathBuf, runtime: Runtime) -> io::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            assignment: ArcSwap::default(),
+            trees: Arc::new(Trees::new(trees)?),
+            rsync: rsync::Daemon::new(rsync_config),
+            traffic: Counters::new(runtime.clock.clone()),
+            runtime,
+        }))
+    }
+
+    /// Replaces the assignment for new requests.
+    pub fn assign(&self, assignment: Assignment) {
+        self.assignment.store(Arc::new(assignment));
+    }
+
+    /// The assignment in effect.
+    pub fn assignment(&self) -> Arc<Assignment> {
+        self.assignment.load_full()
+    }
+
+    /// The traffic of all listeners.
+    pub fn traffic(&self) -> &Counters {
+        &self.traffic
+    }
+}

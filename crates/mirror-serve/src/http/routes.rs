@@ -1,0 +1,87 @@
+//! Chooses the response to a request.
+
+use super::request::Head;
+use super::response::Response;
+use super::{Endpoint, HEALTH_PATH, UNBUDGETED_BYTES, index};
+use crate::trees::TreePath;
+use bytes::Bytes;
+use http::StatusCode;
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use stead_net::Peer;
+use stead_runtime::Threads;
+use tokio::sync::OwnedSemaphorePermit;
+
+/// Separate from the threads for downloads, which crawlers would otherwise delay.
+static LISTINGS: Threads = Threads::new(2);
+
+/// An index page, which counts against the memory budget until it is sent.
+struct Page {
+    html: String,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Page {
+    fn as_ref(&self) -> &[u8] {
+        self.html.as_bytes()
+    }
+}
+
+impl Endpoint {
+    /// Serves a path inside an assigned project.
+    pub(super) async fn serve_tree(&self, head: &Head) -> Response {
+        self.open(head).await.unwrap_or_else(|error| match error.kind() {
+            ErrorKind::NotFound => Response::error(StatusCode::NOT_FOUND),
+            ErrorKind::PermissionDenied => Response::error(StatusCode::FORBIDDEN),
+            _ => {
+                tracing::warn!(%error, project = head.path.project(), "cannot read a mirror tree");
+                Response::error(StatusCode::INTERNAL_SERVER_ERROR)
+            }
+        })
+    }
+
+    async fn open(&self, head: &Head) -> io::Result<Response> {
+        let (file, metadata) = self.server.trees.open(&head.path).await?;
+        match head.parts.uri.path().ends_with('/') {
+            false if metadata.is_file() => Ok(Response::file(head, file, &metadata)),
+            false if metadata.is_dir() => {
+                let location = format!("/{}/", index::encode_path(head.path.as_bytes()));
+                Ok(Response::new(StatusCode::MOVED_PERMANENTLY).header("Location", location))
+            }
+            true if metadata.is_dir() => self.list(head.path.clone(), file).await,
+            _ => Err(ErrorKind::NotFound.into()),
+        }
+    }
+
+    async fn list(&self, path: TreePath, directory: File) -> io::Result<Response> {
+        let server = self.server.clone();
+        let html = LISTINGS
+            .run(move || index::directory(&server.assignment(), &server.trees, &path, directory))
+            .await?;
+        let cost = html.len().saturating_sub(UNBUDGETED_BYTES) as u32;
+        Ok(match self.page_budget.clone().try_acquire_many_owned(cost) {
+            Ok(_permit) => Response::page(Bytes::from_owner(Page { html, _permit })),
+            Err(_) => Response::error(StatusCode::SERVICE_UNAVAILABLE).header("Retry-After", 5),
+        })
+    }
+
+    /// Serves everything outside the assigned projects.
+    pub(super) async fn serve_other(&self, peer: Peer, head: &Head, body: Bytes) -> Response {
+        if let Some(hook) = &self.hook
+            && let Some(response) = hook(peer, http::Request::from_parts(head.parts.clone(), body)).await
+        {
+            return response.into();
+        }
+        let assignment = self.server.assignment();
+        match head.parts.uri.path() {
+            _ if !head.is_read() => {
+                Response::error(StatusCode::METHOD_NOT_ALLOWED).header("Allow", "GET, HEAD")
+            }
+            "/" => Response::page(index::root(&assignment)),
+            HEALTH_PATH => Response::new(StatusCode::OK)
+                .header("Cache-Control", "no-store")
+                .text(assignment.name.clone()),
+            _ => Response::error(StatusCode::NOT_FOUND),
+        }
+    }
+}
