@@ -44,21 +44,20 @@ use stead_module::Registry;
 
 const AFTER: &str = "\
 Examples:
-  stead up                                 start a node here; Ctrl-C ends it
+  stead up                                 start a node in the foreground
   stead bucket create photos
-  stead cp -r Pictures photos/2026         store a folder
+  stead cp -r Pictures photos/2026         upload a directory
   stead ls photos/2026/
-  stead history photos/2026/cat.jpg        what happened to it
+  stead history photos/2026/cat.jpg        show an object's history
   stead cat --at '2026-11-20 09:00' photos/notes.txt
 
-A command finds its node by --data DIR or STEAD_DATA (the running node's socket
-is in that directory), or by --server URL with an access key. Where no node
-runs, commands that only read work on the directory.
+Commands connect to a local node through --data DIR or STEAD_DATA, or to a
+remote node with --server URL and an access key. If the node is stopped,
+read-only commands use its data directory directly.
 
-Exit codes: 0 done, 1 failed, 2 not understood.";
+Exit codes: 0 success, 1 failure, 2 usage error.";
 
-const ABOUT: &str =
-    "A datacenter of your own in one binary: S3 storage that remembers how everything got there";
+const ABOUT: &str = "A private datacenter in one binary: S3 storage with a verifiable history";
 
 /// The parser of the core's commands and those of all modules.
 pub fn parser(modules: &Registry) -> clap::Command {
@@ -79,7 +78,7 @@ pub fn parser(modules: &Registry) -> clap::Command {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Start a node: one process, one directory
+    /// Start a node
     Up(Up),
     /// Stop a node after its running requests finish
     #[command(after_help = "\
@@ -96,18 +95,18 @@ use `stead cluster stop`.")]
         after_help = "Examples:\n  sudo stead service install\n  sudo stead service uninstall"
     )]
     Service(ServiceCommand),
-    /// Start a node as one more of a cluster: `up --join` in fewer words
+    /// Start a node and join a cluster (same as `up --join`)
     Join(Join),
-    /// Show how the node is
+    /// Show the node's status
     #[command(after_help = "Examples:\n  stead status\n  stead status --json | jq .free_bytes")]
     Status,
-    /// Make, list and delete buckets
+    /// Create, list, configure and delete buckets
     #[command(
         subcommand,
         after_help = "Examples:\n  stead bucket create photos --versioned\n  stead bucket list"
     )]
     Bucket(BucketCommand),
-    /// List buckets, or what is in one
+    /// List buckets or objects
     Ls(Ls),
     /// Copy files to, from and within Stead
     Cp(Cp),
@@ -115,11 +114,11 @@ use `stead cluster stop`.")]
     Cat(Cat),
     /// Delete objects
     Rm(Rm),
-    /// Show the log of everything that happened; verify it; sign a checkpoint
+    /// Show or verify the event log, or sign a checkpoint
     Log(LogCommand),
-    /// Show all that happened to an object
+    /// Show the history of an object or bucket
     History(History),
-    /// Explain how an object came to be, with the proof
+    /// Show the event that created an object, with a proof
     Why(Why),
     /// Create, verify and restore backups of the whole cluster
     #[command(
@@ -127,25 +126,25 @@ use `stead cluster stop`.")]
         after_help = "Examples:\n  stead backup create /mnt/usb/stead\n  stead backup verify /mnt/usb/stead\n  stead backup restore /mnt/usb/stead --data /srv/restored"
     )]
     Backup(BackupCommand),
-    /// Make, list and revoke access keys
+    /// Manage access keys
     #[command(
         subcommand,
         after_help = "Examples:\n  stead key create backup\n  stead key list"
     )]
     Key(KeyCommand),
-    /// Print a ticket, with which another machine joins this cluster
+    /// Print a ticket for joining this cluster
     #[command(
-        after_help = "Example:\n  stead ticket\n\nThe ticket lets nobody in by itself: the new node shows a code, which `stead\napprove CODE` lets in."
+        after_help = "Example:\n  stead ticket\n\nA ticket alone does not grant membership. The new node prints a code, which you\nconfirm with `stead approve CODE`."
     )]
     Ticket,
-    /// Let the node in that shows this code
+    /// Approve a node's request to join
     Approve(Approve),
-    /// Make this node no member of its cluster any more, if others have what it holds
+    /// Remove this node from its cluster
     #[command(
-        after_help = "Example:\n  stead leave\n\nWhile it holds what no other node holds, that is refused: `stead node drain`\nhas it give that up first."
+        after_help = "Example:\n  stead leave\n\nThe command fails if this node has the only replica of any data. Run\n`stead node drain` first."
     )]
     Leave {
-        /// Leave all the same: what only this node holds is lost to the others
+        /// Leave even if the cluster loses data stored only on this node
         #[arg(long)]
         force: bool,
     },
@@ -155,27 +154,27 @@ use `stead cluster stop`.")]
         after_help = "Examples:\n  stead node list\n  stead node remove 3f9a1c"
     )]
     Node(NodeCommand),
-    /// Ask about the cluster as a whole
+    /// Inspect, stop or recover the cluster
     #[command(
         subcommand,
         after_help = "Examples:\n  stead cluster status\n  stead cluster can-lose"
     )]
     Cluster(ClusterCommand),
-    /// Try what is forecast to be safe: a node, a switch, a breaker fails for a while
+    /// Simulate the failure of a node, switch or circuit
     Drill(Drill),
     /// Show the clocks, or confirm the time after a jump or long downtime
     Clock(Clock),
-    /// Plan a lab: what it takes, costs and holds, from one inventory file
+    /// Plan power, cost and capacity from an inventory file
     #[command(
         subcommand,
         after_help = "Examples:\n  stead plan init\n  stead plan check lab.toml"
     )]
     Plan(PlanCommand),
-    /// Verify every block, and name objects with missing blocks
+    /// Verify all blocks and report damaged objects
     Scrub(Scrub),
-    /// Free the blocks that nothing reaches any more
+    /// Delete unreferenced blocks to free space
     Gc(Gc),
-    /// Settings that all nodes share
+    /// Show and change settings
     #[command(
         subcommand,
         after_help = "Examples:\n  stead config show\n  stead config set gc.retention_days 7"
@@ -187,30 +186,30 @@ use `stead cluster stop`.")]
         after_help = "Examples:\n  stead module list\n  stead module enable bitswap"
     )]
     Module(ModuleCommand),
-    /// The disks that a node keeps blocks on
+    /// Manage a node's storage disks
     #[command(
         subcommand,
         after_help = "Examples:\n  stead disk list\n  stead disk empty /mnt/disk2"
     )]
     Disk(DiskCommand),
-    /// Work on views
+    /// Rebuild the views derived from the log
     #[command(subcommand, after_help = "Example:\n  stead view rebuild")]
     View(ViewCommand),
-    /// Examine the directory, the disk, the clock, the log, the views
+    /// Run health checks
     #[command(after_help = "Examples:\n  stead doctor\n  stead doctor --data /srv/stead --json")]
     Doctor,
-    /// Print a link that opens the web console, signed in
+    /// Print a sign-in link for the web console
     #[command(
-        after_help = "Examples:\n  stead console\n  xdg-open \"$(stead console --json | jq -r .url)\"\n\nThe link works once, within ten minutes, for whoever has it."
+        after_help = "Examples:\n  stead console\n  xdg-open \"$(stead console --json | jq -r .url)\"\n\nAnyone with the link can sign in. It works once and expires in ten minutes."
     )]
     Console,
-    /// Measure this machine
+    /// Benchmark this machine
     #[command(
         subcommand,
         after_help = "Examples:\n  stead bench host\n  stead bench host --compare docs/showcases"
     )]
     Bench(BenchCommand),
-    /// Show guides: what to do, step by step, and in an outage
+    /// Read the built-in guides
     Guide(Guide),
     /// Explain an error code
     Explain(Explain),

@@ -74,8 +74,11 @@ async fn in_directory(global: &Global, path: &Path, needs: Needs) -> Result<Clie
                 .next("run the command as the user who runs the node"));
         }
         Err(_) if needs == Needs::Node => {
-            let failure = Failure::new(codes::NOT_RUNNING, format!("no node runs on {}", path.display()))
-                .next(format!("start it with `stead up --data {}`", path.display()));
+            let failure = Failure::new(
+                codes::NOT_RUNNING,
+                format!("no node is running on {}", path.display()),
+            )
+            .next(format!("start it with `stead up --data {}`", path.display()));
             return Err(service::suggest(failure, path));
         }
         Err(_) => {}
@@ -84,7 +87,7 @@ async fn in_directory(global: &Global, path: &Path, needs: Needs) -> Result<Clie
     let held = Directory::open(path).map_err(|failure| {
         if failure.is(codes::LOCKED) {
             Failure {
-                message: format!("{}, which does not answer on its socket", failure.message),
+                message: format!("{}, which is not responding on its socket", failure.message),
                 ..failure
             }
             .next("if it is starting, wait a moment; if it hangs, stop it, then repeat the command")
@@ -109,7 +112,7 @@ async fn answers(global: &Global, client: &stead_client::Client, path: &Path) ->
     }
     // Who asks for JSON reads JSON on standard error, too.
     if !global.json {
-        output::aside("the node does not answer yet: it is starting, or waits to be let in");
+        output::aside("waiting for the node: it is starting or awaiting join approval");
     }
     if tokio::time::timeout(START_TIMEOUT, asked).await.is_ok() {
         return Ok(());
@@ -117,11 +120,9 @@ async fn answers(global: &Global, client: &stead_client::Client, path: &Path) ->
     Err(Failure::new(
         codes::NOT_RUNNING,
         format!(
-            "the node on {} does not answer: it is starting, or waits to be let in",
+            "the node on {} is not responding: it is starting or awaiting join approval",
             path.display()
         ),
     )
-    .next(
-        "where it waits, `stead approve CODE` on a machine of the cluster lets it in; else look at its log",
-    ))
+    .next("if it is joining, run `stead approve CODE` on a member; otherwise check its log"))
 }

@@ -25,6 +25,7 @@ mod key;
 mod log;
 mod ls;
 mod module;
+mod node_names;
 mod plan;
 mod reclaim;
 mod recover;

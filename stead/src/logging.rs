@@ -21,8 +21,8 @@ pub fn node() -> String {
 pub fn start(filter: Option<&str>, default: &str) -> Result<(), Failure> {
     let from_environment = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
     let text = filter.or(from_environment.as_deref()).unwrap_or(default);
-    let filter = EnvFilter::try_new(text)
-        .map_err(|e| Failure::usage(format!("the log filter {text:?} is not understood: {e}")))?;
+    let filter =
+        EnvFilter::try_new(text).map_err(|e| Failure::usage(format!("invalid log filter {text:?}: {e}")))?;
     let terminal = std::io::stderr().is_terminal();
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)

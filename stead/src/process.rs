@@ -55,7 +55,7 @@ pub fn raise_open_files() -> Option<u64> {
             maximum: limit.maximum,
         };
         if let Err(e) = setrlimit(Resource::Nofile, raised) {
-            tracing::warn!(error = %e, "the limit of open files stays as it was");
+            tracing::warn!(error = %e, "cannot raise the open file limit");
         }
     }
     getrlimit(Resource::Nofile).current

@@ -36,8 +36,8 @@ fn parse(text: &str, now: Timestamp) -> Result<String, Failure> {
         format!("{text}T23:59:59.999999Z"),
     ];
     candidates.iter().find_map(|text| text.parse::<Timestamp>().ok()).map(|at| at.to_string()).ok_or_else(|| {
-        Failure::usage(format!("{text:?} is neither a moment nor a position"))
-            .next("give a time in UTC (2026-11-20, '2026-11-20 09:00', RFC 3339), how long ago (90m, 3h, 2d), or a position (1842)")
+        Failure::usage(format!("{text:?} is not a time or a log position"))
+            .next("use a UTC time (2026-11-20, '2026-11-20 09:00', RFC 3339), an age (90m, 3h, 2d) or a position (1842)")
     })
 }
 
@@ -45,7 +45,7 @@ fn parse(text: &str, now: Timestamp) -> Result<String, Failure> {
 pub fn duration(text: &str) -> Result<Duration, Failure> {
     span(text.trim()).ok_or_else(|| {
         Failure::usage(format!("{text:?} is not a duration"))
-            .next("give a number and a unit: 90s, 90m, 12h, 7d, 2w")
+            .next("use a number and a unit: 90s, 90m, 12h, 7d, 2w")
     })
 }
 

@@ -208,7 +208,7 @@ def test_a_command_runs_while_the_lock_is_held(local, name):
     local.refused("GET", f"/api/v1/locks/{name}", 404)
     assert stead("lock", "run", name, "--", "sh", "-c", "kill -9 $$").returncode == 137
     missing = stead("lock", "run", name, "--", "/no/such/program")
-    assert missing.returncode == 1 and "does not start" in missing.stderr
+    assert missing.returncode == 1 and "cannot start" in missing.stderr
     local.refused("GET", f"/api/v1/locks/{name}", 404)
 
 

@@ -152,7 +152,7 @@ def test_the_guide_of_outages_tells_how_the_node_is_only_to_who_oversees_it(ana,
     assert {"name": "outage", "room": "Ops"}.items() <= next(one for one in listed if one["name"] == "outage").items()
     assert "live" not in ana.get("/api/v1/guides/outage")
     told = local.get("/api/v1/guides/outage")["live"]
-    assert any("leads, and writes are accepted" in fact for fact in told["facts"]), told
+    assert any("is the leader, and writes are accepted" in fact for fact in told["facts"]), told
     assert "live" not in local.get("/api/v1/guides/first-node")
     problem = local.refused("GET", "/api/v1/guides/outrage", 404)
     assert "outage" in problem["next"]

@@ -25,7 +25,7 @@ def test_a_copy_that_is_started_beside_the_node_stops_and_the_node_goes_on(three
     three.settle()
     copy.start("--mesh-listen", "127.0.0.2:0", wait=False)
     try:
-        assert "this process must not go on" in ends_by_itself(copy)
+        assert "stopping: this node" in ends_by_itself(copy)
         three.settle()
         s3 = victim.s3()
         s3.create_bucket(Bucket="box")

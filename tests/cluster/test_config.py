@@ -79,7 +79,7 @@ def test_what_needs_a_restart_says_so_and_counts_after_it(three):
     shown = setting(second, "s3.domains")
     assert shown["running"] == ["s3.localhost", "localhost"] and not shown["live"]
     assert second.json("config", "show")["waiting"] == ["s3.domains"]
-    assert "started anew for: s3.domains" in second.run("config", "show").stdout
+    assert "restart this node to apply: s3.domains" in second.run("config", "show").stdout
     assert second.stop() == 0
     second.start()
     assert second.json("config", "show")["waiting"] == []
@@ -169,7 +169,7 @@ def test_an_earlier_document_comes_back_and_what_differs_is_shown(three):
     assert told.returncode == 1 and json.loads(told.stdout)["diff"] == differs.stdout
     assert first.run("config", "diff", "3").stdout == ""
     said = first.run("config", "rollback", "1").stdout
-    assert "revision 4 counts" in said
+    assert "revision 4 is active" in said
     wait_value(three.nodes, "gc.retention_days", 7)
     assert first.run("config", "diff", "1", "4").stdout == ""
     assert first.json("config", "history")[0]["message"] == "back to revision 1"

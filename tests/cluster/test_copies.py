@@ -176,7 +176,7 @@ def test_the_last_that_holds_data_is_not_drained(cluster):
     cluster.found()
     refused = cluster.nodes[0].run("node", "drain", cluster.nodes[0].status()["node"], check=False)
     assert refused.returncode == 1
-    assert "no other node is there to hold the data" in refused.stderr
+    assert "no other node can store the data" in refused.stderr
 
 
 def test_a_bucket_may_want_fewer_copies_or_more(cluster):
@@ -258,7 +258,7 @@ def test_what_may_fail_is_said_truly_and_happens_so(cluster):
     # One copy of something: no node that has it may be lost.
     one.run("bucket", "set", "box", "--copies", "1")
     said = wait_for(lambda: (s := one.json("cluster", "can-lose"))["can_lose"] == 0 and s, 30, "it was not noticed")
-    assert "one copy" in said["because"]
+    assert "only 1 replica" in said["because"]
     assert not loss_of(one, "node", "n3")["data_stays"]
     one.run("bucket", "set", "box", "--copies", "3")
     wait_level(cluster, 3 * 12)
@@ -271,4 +271,4 @@ def test_what_may_fail_is_said_truly_and_happens_so(cluster):
     one.s3().put_object(Bucket="box", Key="more", Body=b"x")
     assert not loss_of(one, "node", "n2")["service_goes_on"]
     text = one.run("cluster", "can-lose").stdout
-    assert "circuit left" in text and "stops: 1 of 2 votes" in text
+    assert "circuit left" in text and "no quorum: 1 of 2 votes" in text

@@ -160,7 +160,7 @@ def test_what_cannot_be_a_disk_keeps_the_node_from_starting(alone, tmp_path, pat
     other = Node(tmp_path / "other", 2)
     for named, why in (
         ([paths[0]], "another node"),
-        (["relative/path"], "begin with /"),
+        (["relative/path"], "absolute"),
         ([str(tmp_path / "a"), str(tmp_path / "a")], "twice"),
     ):
         name_disks(other, *named)
@@ -171,4 +171,4 @@ def test_what_cannot_be_a_disk_keeps_the_node_from_starting(alone, tmp_path, pat
     refused = alone.run("disk", "empty", "/nowhere", check=False)
     assert refused.returncode == 1 and "stead disk list" in refused.stderr
     refused = alone.run("disk", "empty", f"{alone.data}/blocks", check=False)
-    assert refused.returncode == 1 and "stays" in refused.stderr
+    assert refused.returncode == 1 and "cannot be emptied" in refused.stderr

@@ -62,7 +62,7 @@ def test_a_node_that_is_cut_off_for_a_drill_is_away_to_the_others_and_says_so(cl
         # While one is away, losing another one would stop everything: refused.
         third = ({"n1", "n2", "n3"} - {who, leader(cluster)}).pop()
         refused = asked.run("drill", third, check=False)
-        assert refused.returncode == 1 and "nothing can be written" in refused.stderr, refused.stderr
+        assert refused.returncode == 1 and "would break the quorum" in refused.stderr, refused.stderr
         live = asked.run("plan", "what-if", "--live", f"{third} dies", check=False)
         assert live.returncode == 1 and "is away now" in live.stdout, live.stdout
         # The stop button.
@@ -87,7 +87,7 @@ def test_a_drill_that_another_began_is_stopped(cluster):
     try:
         state = lambda: next(node["state"] for node in asked.status()["nodes"] if node["name"] == who)  # noqa: E731
         wait_for(lambda: state() == "away", 60, "it was never away")
-        assert "over" in asked.run("drill", "--stop").stdout
+        assert "all drills stopped" in asked.run("drill", "--stop").stdout
         wait_for(lambda: state() == "up", 30, "it is not back")
         assert time.monotonic() - begun < 200
         # Whoever began it goes on looking whether all is well, until the time is over or it is told to end.
@@ -105,9 +105,9 @@ def test_what_is_not_safe_is_not_tried(cluster):
     first = cluster.nodes[0]
     # Two of three behind one switch; and this node itself.
     for what, why in (
-        ("left", "nothing can be written"),
-        ("n1", "ask another one"),
-        ("nothing-of-that-name", "nothing here is called"),
+        ("left", "would break the quorum"),
+        ("n1", "run it from another node"),
+        ("nothing-of-that-name", "no node or failure domain is named"),
         ("n2", "5 to 600"),
     ):
         seconds = "3" if why == "5 to 600" else "10"

@@ -187,7 +187,7 @@ def test_pieces_that_cannot_be_are_refused(cluster):
         refused = first.run("bucket", "set", "box", "--erasure", pieces, check=False)
         assert refused.returncode != 0 and "STEAD-" in refused.stderr, (pieces, refused.stderr)
     few = first.run("bucket", "set", "box", "--erasure", "4+2", check=False)
-    assert few.returncode == 1 and "6 nodes" in few.stderr, few.stderr
+    assert few.returncode == 1 and "6 storage nodes" in few.stderr, few.stderr
     both = first.run("bucket", "set", "box", "--erasure", "2+1", "--copies", "3", check=False)
     assert both.returncode == 2
     with pytest.raises(KeyError):

@@ -106,13 +106,13 @@ def test_two_of_three_lost_nothing_is_accepted_and_it_says_why(three):
     with pytest.raises(ClientError) as refused:
         s3.put_object(Bucket="box", Key="k", Body=b"w")
     assert refused.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
-    assert "members" in refused.value.response["Error"]["Message"]
+    assert "quorum" in refused.value.response["Error"]["Message"]
     with pytest.raises(ClientError) as refused:
         s3.get_object(Bucket="box", Key="k")
     assert refused.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
     assert "nothing was read or changed" in refused.value.response["Error"]["Message"]
     assert three.nodes[0].status()["can_lose"] == 0
-    wait_for(lambda: "1 of 3 voters answer" in consensus(three.nodes[0], "fail"), otherwise="doctor finds nothing")
+    wait_for(lambda: "1/3 voters online" in consensus(three.nodes[0], "fail"), otherwise="doctor finds nothing")
     start_all(three.nodes[1:])
     three.settle()
     put_until(s3, "box", "k", b"x")

@@ -38,7 +38,7 @@ def test_three_commands_and_two_approvals_make_a_cluster_that_has_the_first_node
     assert len(status["nodes"]) == 3 and len(status["voters"]) == 3
     first.wait_can_lose(1)
     assert first.json("cluster", "can-lose")["can_lose"] == 1
-    assert "3 of 3 nodes up" in first.run("status").stdout
+    assert "3/3 nodes online" in first.run("status").stdout
     print(f"three nodes in {took:.1f} s")
 
 
@@ -68,8 +68,8 @@ def test_a_node_that_takes_long_over_what_there_is(cluster):
             assert written < 300, node.log()
     with open(f"{node.data}.log") as log:
         said = log.read()
-    assert said.count("taking over another node's log") == 1, "it began again for what was written meanwhile"
-    assert "this node takes over what the others have" in said, "it does not say how far it is"
+    assert said.count("installing a snapshot") == 1, "it began again for what was written meanwhile"
+    assert "snapshot transfer in progress" in said, "it does not say how far it is"
     own = node.s3()
     assert own.get_object(Bucket="box", Key="film")["Body"].read() == body
     assert own.get_object(Bucket="box", Key=f"meanwhile{written - 1}")["Body"].read() == b"%d" % (written - 1)
@@ -78,7 +78,7 @@ def test_a_node_that_takes_long_over_what_there_is(cluster):
     late = cluster.new().start("--join", first.ticket(), wait=False)
     cluster.nodes.append(late)
     first.run("approve", late.wait_code())
-    wait_for(lambda: "taking over another node's log" in late.log())
+    wait_for(lambda: "installing a snapshot" in late.log())
     first.run("cluster", "stop")
     for one in cluster.nodes:
         assert one.process.wait(timeout=60) == 0, one.log()
@@ -124,7 +124,7 @@ def test_a_command_to_a_node_that_waits_says_so_and_is_answered_once_it_is_in(cl
     command = [BINARY, "--data", node.data, "status"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as asked:
         try:
-            assert "does not answer yet" in asked.stderr.readline()
+            assert "waiting for the node" in asked.stderr.readline()
             first.run("approve", code)
             said, more = asked.communicate(timeout=PATIENCE)
             assert asked.returncode == 0 and "up for" in said and not more, (said, more)
@@ -136,7 +136,7 @@ def test_a_ticket_that_no_other_machine_can_use_says_so(cluster):
     first = cluster.found()
     made = first.run("ticket")
     assert made.stdout.startswith("stead1-") and len(made.stdout.splitlines()) == 1
-    assert "only this machine can use this ticket" in made.stderr
+    assert "this ticket works only on this machine" in made.stderr
     assert not first.run("ticket", "--json").stderr
 
 
@@ -154,7 +154,7 @@ def test_a_member_that_does_not_answer_is_not_taken_for_one_where_nobody_waits(t
     next(node for node in three.nodes if node is not asked).pause()
     refused = asked.run("approve", "AAAAAA", check=False)
     assert refused.returncode == 1
-    assert "did not answer" in refused.stderr and "AAAAAA" in refused.stderr, refused.stderr
+    assert "did not respond" in refused.stderr and "AAAAAA" in refused.stderr, refused.stderr
 
 
 def test_a_directory_with_data_of_its_own_does_not_join(cluster):
@@ -162,7 +162,7 @@ def test_a_directory_with_data_of_its_own_does_not_join(cluster):
     other = Node(cluster.directory / "other", 2).start()
     other.stop()
     done = other.run("up", "--listen", "127.0.0.1:0", "--join", first.ticket(), check=False)
-    assert done.returncode == 1 and "data of its own" in done.stderr
+    assert done.returncode == 1 and "already contains data" in done.stderr
     assert len(first.status()["nodes"]) == 1
 
 
@@ -202,7 +202,7 @@ def test_a_plain_address_is_enough_to_join(cluster):
     port = free_port()
     first = cluster.found("--mesh-listen", f"127.0.0.1:{port}")
     # Only this machine reaches it, so its port is opened when somebody asks for a ticket.
-    assert "nobody answers" in refusal(cluster, f"127.0.0.1:{port}")
+    assert "cannot connect to" in refusal(cluster, f"127.0.0.1:{port}")
     first.ticket()
     second = cluster.new().start("--join", f"127.0.0.1:{port}", wait=False)
     cluster.nodes.append(second)
@@ -275,7 +275,7 @@ def test_a_member_that_is_not_announced_says_nothing_and_its_ticket_joins(cluste
     first = cluster.found("--mesh-listen", f"127.0.0.1:{port}")
     first.ticket()
     said = refusal(cluster, f"127.0.0.1:{port}")
-    assert "nobody answers" in said and "mesh.announce" in said, said
+    assert "cannot connect to" in said and "mesh.announce" in said, said
     cluster.add()
 
 
@@ -295,8 +295,8 @@ def test_whatever_else_is_at_an_address_is_refused_and_named(cluster):
 
     threading.Thread(target=shout, daemon=True).start()
     try:
-        assert "does not say who it is" in refusal(cluster, f"127.0.0.1:{web.server_port}")
-        assert "something else than a member" in refusal(cluster, f"127.0.0.1:{loud.getsockname()[1]}")
+        assert "handshake timed out" in refusal(cluster, f"127.0.0.1:{web.server_port}")
+        assert "unexpected response" in refusal(cluster, f"127.0.0.1:{loud.getsockname()[1]}")
     finally:
         web.shutdown()
         web.server_close()
@@ -337,7 +337,7 @@ def test_a_copy_of_a_directory_from_before_it_was_let_in_is_not_let_in(cluster, 
     try:
         # Beside the node itself it is answered nothing.
         early.start("--join", ticket, wait=False)
-        wait_for(lambda: "two processes say to be one node" in first.log(), otherwise="nobody notices")
+        wait_for(lambda: "refused a peer's handshake" in first.log(), otherwise="nobody notices")
         with pytest.raises(queue.Empty):
             early.wait_code(1)
         early.end()
@@ -394,7 +394,7 @@ def test_a_node_that_was_removed_while_it_was_away_is_told_so(three):
     wait_for(lambda: len(stays.status()["nodes"]) == 2)
     gone.start()
     assert "this node was removed" in gone.log(), gone.log()
-    assert "no other member answers" not in gone.log() and "catches up" not in gone.log(), gone.log()
+    assert "no other member is reachable" not in gone.log() and "catching up" not in gone.log(), gone.log()
     refused = gone.run("bucket", "create", "late", check=False)
     assert refused.returncode == 1 and "this node was removed" in refused.stderr, refused.stderr
     checks = json.loads(gone.run("doctor", "--json", check=False).stdout)["checks"]
@@ -413,7 +413,7 @@ def test_who_was_let_in_while_another_was_away_is_not_taken_for_removed(cluster)
     new.start(wait=False)
     new.wait_ready(90)
     refused = new.run("bucket", "create", "late", check=False)
-    assert refused.returncode == 1 and "too few members" in refused.stderr, refused.stderr
+    assert refused.returncode == 1 and "quorum" in refused.stderr, refused.stderr
     with open(f"{new.data}.log") as log:
         assert "was removed" not in log.read()
     first.start()

@@ -152,11 +152,11 @@ def test_a_lost_node_is_replaced_by_another(three):
     three.nodes.remove(gone)
     three.nodes[0], three.nodes[1] = here
     wrong = here[0].run("approve", "AAAAAA", "--instead-of", name, check=False)
-    assert wrong.returncode == 2 and "it answers" in wrong.stderr
+    assert wrong.returncode == 2 and "it is online" in wrong.stderr
     gone.kill()
     wait_for(lambda: any(node["state"] == "away" for node in here[0].status()["nodes"]))
     leader = three.leader()
-    wait_for(lambda: "a node does not answer" in leader.log())
+    wait_for(lambda: "peer is not responding" in leader.log())
     for number in range(20):
         s3.put_object(Bucket="box", Key=f"without-{number}", Body=b"v" * 100_000)
         time.sleep(0.1)

@@ -42,7 +42,7 @@ def test_an_inventory_has_every_machine_of_the_cluster(cluster, tmp_path):
     # Of one that is away, what it had said is there, and the rest to be filled in.
     last.kill()
     text = first.run("plan", "init", "-").stdout
-    assert 'name = "shed"' in text and "did not answer" in text
+    assert 'name = "shed"' in text and "did not respond" in text
 
 
 def test_the_cluster_goes_by_the_inventory(cluster, tmp_path):

@@ -93,5 +93,5 @@ def test_without_multicast_a_person_says_where_they_are_and_only_a_key_is_believ
     has_moved(hosts)
     # A ticket says who and where at once.
     ticket = third.ticket()
-    assert "is there" in second.run("node", "address", ticket).stdout
+    assert "updated the address of node" in second.run("node", "address", ticket).stdout
     assert second.json("node", "address", ticket)["node"] == keys[third.number]

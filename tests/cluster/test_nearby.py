@@ -72,7 +72,7 @@ def test_a_node_that_only_this_machine_reaches_is_not_announced(cluster, hosts):
     alone.start("--join", wait=False)
     hosts.nodes.append(alone)
     wait_for(lambda: alone.process.poll() is not None, 60, "it goes on looking")
-    assert "no cluster was found nearby" in alone.log()
+    assert "no cluster found on the local network" in alone.log()
 
 
 def test_a_member_that_was_started_anew_shows_another_code(hosts):

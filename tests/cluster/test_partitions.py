@@ -32,10 +32,10 @@ def test_a_leader_that_is_cut_off_decides_nothing_and_the_others_go_on(three_hos
     wait_for(lambda: put(others[0], "k", b"during").returncode == 0, otherwise="the majority does not go on")
     print(f"the majority went on after {time.monotonic() - began:.1f} s")
     refused = put(leader, "alone", b"never")
-    assert refused.returncode == 1 and "members" in refused.stderr, refused.stderr
+    assert refused.returncode == 1 and "quorum" in refused.stderr, refused.stderr
     stale = get(leader, "k")
     assert stale.returncode == 1 or stale.stdout == "during", "something old was answered as if it were current"
-    assert "1 of 3 voters answer" in leader.run("doctor", check=False, limit=90).stdout
+    assert "1/3 voters online" in leader.run("doctor", check=False, limit=90).stdout
 
     leader.host.heal()
     three_hosts.settle()

@@ -129,4 +129,4 @@ def test_a_node_that_was_always_alone_has_nothing_to_recover_from(cluster):
     assert busy.returncode == 1, "a node that runs is not recovered under its feet"
     first.stop()
     done = first.run("cluster", "recover", "--i-have-lost-quorum", check=False)
-    assert done.returncode == 1 and "never one of several" in done.stderr
+    assert done.returncode == 1 and "never been part of a multi-node cluster" in done.stderr

@@ -51,7 +51,7 @@ def test_a_block_that_is_not_what_it_is_called_is_refused_and_taken_from_another
     with pytest.raises(ClientError) as refused:
         s3.get_object(Bucket="box", Key="k")["Body"].read()
     assert refused.value.response["ResponseMetadata"]["HTTPHeaders"]["x-stead-code"] == "STEAD-0033"
-    assert "other bytes than the block's" in reader.log()
+    assert "discarding a block from a peer" in reader.log()
 
     honest.start()
     assert wait_for(lambda: reads(reader, "k")) == body
@@ -59,7 +59,7 @@ def test_a_block_that_is_not_what_it_is_called_is_refused_and_taken_from_another
 
     # The checksum did hold where the bytes were changed; the hash finds it, and the others mend it.
     found = json.loads(liar.run("scrub", "--json", check=False).stdout)["damaged"]
-    assert [damage["why"] for damage in found] == ["the bytes do not hash to the block's name"]
+    assert [damage["why"] for damage in found] == ["the data does not match the block's CID"]
     assert wait_for(lambda: reads(liar, "k")) == body
 
 

@@ -47,8 +47,8 @@ def test_a_slip_is_understood_and_words_are_found():
     assert "did you mean `stead guide outage`" in wrong.stderr and not wrong.stdout
     found = json.loads(stead("guide", "--search", "nut battery", "--json").stdout)
     assert [one["guide"]["name"] for one in found] == ["power-and-ups"] or found[0]["guide"]["name"] == "power-and-ups"
-    assert "two forms" in stead("guide", "outage", "--markdown", "--json", code=2).stderr
-    assert "no guide has" in stead("guide", "--search", "zzzz").stdout
+    assert "cannot be combined" in stead("guide", "outage", "--markdown", "--json", code=2).stderr
+    assert "no guide contains" in stead("guide", "--search", "zzzz").stdout
 
 
 def test_recommendations_come_with_their_sources():
@@ -80,20 +80,20 @@ def test_of_an_outage_what_is_there_comes_first():
             def asked():
                 return stead("guide", "outage", "--data", str(attic.data)).stdout
 
-            well = wait_for(lambda: (text := asked()) and "No symptom" in text and text, 30, "it is not well")
-            assert first_section(well) == "Nothing answers" and "attic" in well
+            well = wait_for(lambda: (text := asked()) and "No problems detected" in text and text, 30, "it is not well")
+            assert first_section(well) == "No node responds" and "attic" in well
             shed.lose_power()
-            away = wait_for(lambda: (text := asked()) and "A node is away: no answer from shed" in text and text, 30, "shed is not missed")
-            assert first_section(away) == "A node is away"
+            away = wait_for(lambda: (text := asked()) and "A node is offline: no response from shed" in text and text, 30, "shed is not missed")
+            assert first_section(away) == "A node is offline"
             assert "writes are accepted" in away
             cellar.lose_power()
-            none = wait_for(lambda: (text := asked()) and "of 3 voters answer, and 2 have to" in text and text, 60, "it has a quorum")
-            assert first_section(none) == "Nothing can be written" and "writes are accepted" not in none
+            none = wait_for(lambda: (text := asked()) and "/3 voters online (quorum 2)" in text and text, 60, "it has a quorum")
+            assert first_section(none) == "Writes fail" and "writes are accepted" not in none
             live = json.loads(stead("guide", "outage", "--json", "--data", str(attic.data)).stdout)["live"]
-            assert live["present"][0]["section"] == "Nothing can be written"
+            assert live["present"][0]["section"] == "Writes fail"
             attic.lose_power()
             gone = asked()
-            assert first_section(gone) == "Nothing answers" and "no node runs" in gone
+            assert first_section(gone) == "No node responds" and "the node is not running" in gone
         finally:
             home.end()
 
@@ -101,9 +101,9 @@ def test_of_an_outage_what_is_there_comes_first():
 def test_an_outage_is_explained_where_there_is_nothing_at_all():
     with tempfile.TemporaryDirectory() as empty:
         text = stead("guide", "outage", "--data", empty + "/none").stdout
-        assert first_section(text) == "Nothing answers" and "no Stead data" in text
+        assert first_section(text) == "No node responds" and "no Stead data" in text
     refused = stead("guide", "outage", "--server", "http://127.0.0.1:1", "--access-key", "A", "--secret-key", "B")
-    assert first_section(refused.stdout) == "Nothing answers"
+    assert first_section(refused.stdout) == "No node responds"
 
 
 def test_a_machine_is_measured_and_nothing_is_left(tmp_path):
@@ -119,7 +119,7 @@ def test_a_machine_is_measured_and_nothing_is_left(tmp_path):
     assert "power" not in own or own["power"]["source"] in ("rapl", "hwmon")
 
     # It is not written over, and what is no showcase is named.
-    assert "there already" in stead("bench", "host", "--write", str(file), code=2).stderr
+    assert "already exists" in stead("bench", "host", "--write", str(file), code=2).stderr
     beside = stead("bench", "host", "--quick", "--dir", str(place), "--compare", str(ROOT / "docs/showcases"), "--json")
     compared = json.loads(beside.stdout)["compared"]
     assert compared and all(len(one["rows"]) >= 5 for one in compared)
@@ -146,7 +146,7 @@ def test_another_node_is_timed(tmp_path):
         finally:
             home.end()
     refused = stead("bench", "host", "--quick", "--dir", str(tmp_path), "--peer", "http://127.0.0.1:7300", code=1)
-    assert "no node answers" in refused.stderr
+    assert "cannot connect to the node" in refused.stderr
 
 
 @pytest.mark.parametrize("bad", ["https://127.0.0.1:1", "nowhere"])

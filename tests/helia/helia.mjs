@@ -123,7 +123,7 @@ await step('a peer that lies is believed neither by helia nor by Stead', async (
   await fails(cat(helia, wanted.toString(), undefined, REFUSED_MS), 'a block that is another');
   await helia.stop();
   const told = await beside('ipfs', 'pin', wanted.toString(), 'private/lie', '--from', address);
-  holds(!told.ok && /STEAD-0307.* not its bytes/s.test(told.stderr), told.stderr);
+  holds(!told.ok && /STEAD-0307.* does not match its CID/s.test(told.stderr), told.stderr);
   equal(steadJson('ls', 'private/').objects.length, 1, 'objects after a lie');
   await liar.stop();
 });

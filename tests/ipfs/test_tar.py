@@ -89,7 +89,7 @@ def test_names_that_look_relative_but_stay_inside(node):
 
 def test_names_that_lead_outside_are_refused(node):
     answer = node.get(f"/ipfs/{node.roots['outside-root'][0]}?format=tar")
-    assert answer.status == 400 and b"leads out of the archive" in answer.body
+    assert answer.status == 400 and b"escapes the archive" in answer.body
 
 
 def test_names_made_to_do_harm(node, tmp_path):

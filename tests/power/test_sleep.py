@@ -88,8 +88,7 @@ def test_the_cluster_is_stopped_while_a_node_sleeps(short_timers, four, night):
     a = four[0]
     night.touch()
     name, sleeper, _ = asleep(four)
-    key = next(one["id"] for one in a.json("node", "list")["nodes"] if one["name"] == name)
-    assert key[:12] in a.run("cluster", "stop").stdout
+    assert f"skipped sleeping nodes: {name}" in a.run("cluster", "stop").stdout
     for node in four:
         if node is not sleeper:
             assert node.process.wait(timeout=60) == 0, node.log()
@@ -114,7 +113,7 @@ def test_a_sleeping_node_that_is_to_go_is_woken_and_compared_with(four, cards, n
         wakes(cards, name, node)
     night.touch()
     name, sleeper, _ = asleep(four)
-    assert "holds nothing that others do not hold" in a.run("node", "drain", name, limit=120).stdout
+    assert "is drained" in a.run("node", "drain", name, limit=120).stdout
     assert address(name) in cards.called
     assert not stopped(sleeper)
 

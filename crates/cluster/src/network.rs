@@ -70,6 +70,7 @@ impl Link {
     pub fn reachable(&self, member: &Member) -> NodeId {
         let node = NodeId(member.name.clone());
         if let Some(mesh) = self.get() {
+            mesh.set_name(&node, &member.label);
             mesh.learn(&node, member.addresses.iter().copied());
         }
         node

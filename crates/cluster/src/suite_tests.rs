@@ -111,6 +111,6 @@ async fn a_snapshot_of_nobodys_is_refused_with_a_clear_error() {
         .install_snapshot(&snapshot.meta, snapshot.snapshot)
         .await
         .expect_err("says of no node that it has the lines");
-    assert!(refused.to_string().contains("nobody"), "{refused}");
+    assert!(refused.to_string().contains("no source node"), "{refused}");
     assert!(machine.get_current_snapshot().await.expect("reads").is_none());
 }

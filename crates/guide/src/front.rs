@@ -101,7 +101,7 @@ mod tests {
                 .expect_err("wrong")
                 .to_string()
         };
-        assert!(wrong("---\ntitle", "title").contains("between"));
+        assert!(wrong("---\ntitle", "title").contains("enclosed"));
         assert!(wrong("room: Ops", "room: Attic").contains("`room`"));
         assert!(wrong("minutes: 5", "minutes: 0").contains("`minutes`"));
         assert!(wrong("needs: nothing\n", "").contains("lacks `needs`"));

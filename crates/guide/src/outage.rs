@@ -203,8 +203,8 @@ fn name(node: &ClusterNode) -> &str {
 fn nodes(nodes: &[ClusterNode]) -> String {
     let group = |state: &str| names(nodes, |node| node.state == state);
     let groups = [
-        ("up", group("up")),
-        ("away", group("away")),
+        ("online", group("up")),
+        ("offline", group("away")),
         ("asleep", group("asleep")),
         ("unknown", group("unknown")),
     ];
@@ -354,8 +354,8 @@ mod tests {
             &[],
         );
         assert_eq!(live.present, []);
-        assert_eq!(live.facts[0], "Nodes up: attic, shed.");
-        assert_eq!(live.facts[1], "shed leads, and writes are accepted.");
+        assert_eq!(live.facts[0], "Nodes online: attic, shed.");
+        assert_eq!(live.facts[1], "shed is the leader, and writes are accepted.");
         assert_eq!(live.facts[3], "12.3 GB free in /srv/stead on this node.");
     }
 
@@ -382,14 +382,14 @@ mod tests {
             sections(&told),
             ["A disk is full", "A node is offline", "Replicas are missing"]
         );
-        assert_eq!(told.present[2].what, "cellar fetches 7 blocks, 3 s left");
+        assert_eq!(told.present[2].what, "cellar is fetching 7 blocks, 3 s left");
         // One that led goes on saying so when the others are away.
         let mut voters = nodes.clone();
         voters.iter_mut().for_each(|node| node.voter = true);
         let cut_off = live(&status(voters.clone(), Some("cellar")), &[]);
         assert_eq!(sections(&cut_off)[0], "Writes fail");
         assert!(
-            cut_off.facts[1].starts_with("1 of 2 voters answer, and 2 have to"),
+            cut_off.facts[1].starts_with("1/2 voters online (quorum 2)"),
             "{:?}",
             cut_off.facts
         );
@@ -400,7 +400,7 @@ mod tests {
         assert!(!sections(&live(&status(voters, Some("cellar")), &[])).contains(&"Writes fail"));
         let alone = live(&status(nodes, None), &[]);
         assert_eq!(sections(&alone)[0], "Writes fail");
-        assert!(alone.facts[1].starts_with("Nobody leads"));
+        assert!(alone.facts[1].starts_with("No leader"));
         assert_eq!(sections(&silent("no node answers")), ["No node responds"]);
         let mut stopped = status(Vec::new(), None);
         stopped.running = false;
@@ -414,7 +414,7 @@ mod tests {
             spans: vec![stead_client::wire::GuideSpan::Plain { text: title.into() }],
         };
         let blocks = crate::blocks(
-            "Above.\n\n## Nothing answers\n\na\n\n## A disk is full\n\nb\n\n## A node is away\n\nc\n",
+            "Above.\n\n## No node responds\n\na\n\n## A disk is full\n\nb\n\n## A node is offline\n\nc\n",
         );
         let seen = |symptom: Symptom| (symptom, String::new());
         let live = said(Vec::new(), vec![seen(Symptom::Away), seen(Symptom::Full)]);
@@ -451,7 +451,7 @@ mod tests {
         });
         let facts = live(&status, &[]).facts;
         assert!(
-            facts.contains(&"UPS rack is fed by battery low, 9 % charged, lasts 2 min.".to_owned()),
+            facts.contains(&"UPS rack status: battery low, 9 % charged, 2 min remaining.".to_owned()),
             "{facts:?}"
         );
         assert!(facts.contains(&"This node stops in 30 s.".to_owned()));

@@ -378,7 +378,7 @@ mod tests {
                 .expect_err("refused")
                 .to_string()
         };
-        assert!(refused("format = 1", "format = 2").contains("format is 2"));
+        assert!(refused("format = 1", "format = 2").contains("unsupported format 2"));
         assert!(refused("name =", "nom =").contains("nom"));
         assert!(refused("median = 400.0", "median = -1.0").contains("hashing, one thread"));
         assert!(refused("median = 400.0", "median = 900.0").contains("outside"));

@@ -21,7 +21,7 @@ pub fn select<'a, T>(
     let found: Vec<_> = members.iter().filter(matches).collect();
     match found[..] {
         [member] => Ok(member),
-        [] => Err(format!("no node is named {selector:?}")),
+        [] => Err(format!("no node is called {selector:?}")),
         _ => {
             let ids: Vec<_> = found
                 .iter()

@@ -197,7 +197,7 @@ impl Directory {
                 format!("{} is readable by others (mode {mode:o})", path.display()),
             )
             .next(format!(
-                "run `chmod 600 {}`, and think about who may have read it",
+                "run `chmod 600 {}`, and check whether the key was exposed",
                 path.display()
             )));
         }
@@ -207,7 +207,7 @@ impl Directory {
             .map_err(|_| {
                 Failure::new(
                     codes::KEY_FILE,
-                    format!("{} does not hold 64 hexadecimal digits", path.display()),
+                    format!("{} does not contain 64 hexadecimal digits", path.display()),
                 )
             })
     }
@@ -232,7 +232,7 @@ pub fn is_stead(path: &Path) -> Result<bool, Failure> {
             if fs::metadata(path).is_ok() {
                 check_owner(path)?;
             }
-            let message = format!("{} may not be looked into by this user: {e}", path.display());
+            let message = format!("this user cannot access {}: {e}", path.display());
             Err(Failure::new(codes::OWNER, message))
         }
         Err(_) => Ok(false),
@@ -306,7 +306,7 @@ fn check_owner(path: &Path) -> Result<(), Failure> {
             ),
         )
         .next(format!(
-            "run stead as that user, or hand the directory over: chown -R {me} {}",
+            "run stead as that user, or change the owner: chown -R {me} {}",
             path.display()
         )));
     }
@@ -333,7 +333,7 @@ fn lock(path: &Path) -> Result<File, Failure> {
         .and_then(|()| file.write_all(format!("{}\n", std::process::id()).as_bytes()));
     // The number is a courtesy to whoever is refused; the lock holds without it.
     if let Err(e) = written {
-        tracing::debug!(error = %e, "the lock file does not say who holds it");
+        tracing::debug!(error = %e, "cannot record the PID in the lock file");
     }
     Ok(file)
 }
@@ -412,7 +412,7 @@ fn read_format(path: &Path) -> Result<Option<u32>, Failure> {
         Ok(found) if found > FORMAT => Err(Failure::new(
             codes::NEWER_FORMAT,
             format!(
-                "{} has format {found}, and this release (stead {}) knows formats up to {FORMAT}",
+                "{} has format {found}, but this release (stead {}) supports formats up to {FORMAT}",
                 path.display(),
                 env!("CARGO_PKG_VERSION")
             ),
@@ -420,7 +420,7 @@ fn read_format(path: &Path) -> Result<Option<u32>, Failure> {
         _ => Err(Failure::new(
             codes::FORMAT_FILE,
             format!(
-                "{} does not say a format version: {:?}",
+                "{} does not contain a format version: {:?}",
                 at.display(),
                 text.trim()
             ),
@@ -437,7 +437,7 @@ fn check_empty(path: &Path) -> Result<(), Failure> {
             return Err(Failure::new(
                 codes::NOT_EMPTY,
                 format!(
-                    "{} is not empty (it holds {name:?}) and not a Stead data directory",
+                    "{} is not empty (it contains {name:?}) and is not a Stead data directory",
                     path.display()
                 ),
             ));

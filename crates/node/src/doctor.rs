@@ -214,7 +214,7 @@ async fn consensus(node: &NodeState) -> Check {
     }
     fail(
         "consensus",
-        format!("{}: writes are unavailable", voting(&votes, "have to")),
+        format!("{}: writes are unavailable", voting(&votes)),
         "run `stead node list` and start the offline nodes",
     )
 }
@@ -255,13 +255,18 @@ fn raft(node: &NodeState) -> Check {
         );
     }
     let status = running.raft.status();
+    let leader_name = running
+        .raft
+        .leader_name()
+        .map(|id| running.raft.display_name(&id));
     match status.leader {
         Some(leader) => ok(
             "consensus",
             format!(
-                "term {}, leader {leader}, {} voters",
+                "term {}, leader {}, {}",
                 status.term,
-                status.voters.len()
+                leader_name.unwrap_or_else(|| leader.to_string()),
+                stead_module::text::count(status.voters.len() as u64, "voter")
             ),
         ),
         None => fail(

@@ -344,12 +344,12 @@ fn can_lose(nodes: &[NodeStatus], survival: &Survival) -> (u64, String) {
         return (0, "a single node has no redundancy".into());
     }
     let Some(votes) = survival.spare_votes else {
-        let voting = voting(&survival.votes, "are needed");
+        let voting = voting(&survival.votes);
         return (0, format!("{voting}: writes are unavailable"));
     };
     let copies = survival.spare_copies;
     let because = if votes <= copies {
-        format!("{}, to decide anything", voting(&survival.votes, "have to"))
+        voting(&survival.votes)
     } else if let Some(behind) = nodes.iter().find(|node| survival.behind.contains(&node.node)) {
         format!("the replicas on {} are not verified yet", behind.label)
     } else {
@@ -361,11 +361,11 @@ fn can_lose(nodes: &[NodeStatus], survival: &Survival) -> (u64, String) {
     (votes.min(copies) as u64, because)
 }
 
-/// How many voters answer, and how many `have to`; of the old ones and of the new ones while they change.
-pub(super) fn voting(votes: &[(usize, usize)], have_to: &str) -> String {
+/// Describes the online voters and the quorum, for both voter sets during a membership change.
+pub(super) fn voting(votes: &[(usize, usize)]) -> String {
     let of = |(up, all): (usize, usize), who: &str| {
         let quorum = quorum(all);
-        format!("{up} of {all} {who} answer and {quorum} {have_to}")
+        format!("{up}/{all} {who} online (quorum {quorum})")
     };
     match *votes {
         [old, new] => format!(
@@ -472,16 +472,20 @@ mod tests {
         assert_eq!(of(&[node(1, true, true, false)], Some(0), 0).0, 0);
         let three: Vec<_> = (1..=3).map(|n| node(n, true, true, false)).collect();
         let (count, because) = of(&three, Some(1), 2);
-        assert_eq!((count, because.contains("3 of 3 voters")), (1, true), "{because}");
+        assert_eq!((count, because.contains("3/3 voters")), (1, true), "{because}");
         let (count, because) = of(&three, Some(1), 0);
-        assert_eq!((count, because.contains("one copy")), (0, true), "{because}");
+        assert_eq!(
+            (count, because.contains("only 1 replica")),
+            (0, true),
+            "{because}"
+        );
         let mut away = three.clone();
         for node in &mut away[1..] {
             node.up = Some(false);
         }
         let (count, because) = of(&away, None, 0);
         assert_eq!(
-            (count, because.contains("nothing can be written")),
+            (count, because.contains("writes are unavailable")),
             (0, true),
             "{because}"
         );
@@ -499,15 +503,12 @@ mod tests {
             behind: Vec::new(),
         };
         let (count, because) = can_lose(&nodes, &survival(&[(2, 3), (3, 3)], Some(0)));
-        let wanted = "the voters are changing: 2 of 3 old ones answer and 2 have to, and 3 of 3 new ones answer and 2 \
-                      have to, to decide anything";
+        let wanted =
+            "the voters are changing: 2/3 old voters online (quorum 2), and 3/3 new voters online (quorum 2)";
         assert_eq!((count, because.as_str()), (0, wanted));
         let (_, because) = can_lose(&nodes, &survival(&[(1, 3), (2, 3)], None));
-        assert!(
-            because.contains("1 of 3 old ones answer and 2 are needed"),
-            "{because}"
-        );
-        assert!(because.ends_with(": nothing can be written"), "{because}");
+        assert!(because.contains("1/3 old voters online (quorum 2)"), "{because}");
+        assert!(because.ends_with(": writes are unavailable"), "{because}");
     }
 
     #[test]

@@ -46,8 +46,8 @@ pub(super) async fn open_store(
         .map_err(|e| match e {
             BlockError::Full => full(data),
             e @ BlockError::Directory { .. } => Failure::new(codes::SETTINGS, format!("storage.blocks: {e}"))
-                .next("name directories that are this node's, or new ones, each once"),
-            e => Failure::new(codes::START, format!("the block store does not open: {e}")),
+                .next("list each directory once; it must be new or belong to this node"),
+            e => Failure::new(codes::START, format!("cannot open the block store: {e}")),
         })
 }
 
@@ -79,7 +79,7 @@ pub(super) async fn open_engine(
 pub(super) fn engine_failure(data: &Path, error: &ViewError) -> Failure {
     let failure = Failure::new(
         codes::START,
-        format!("the log and its views do not open: {error}"),
+        format!("cannot open the log and its views: {error}"),
     );
     match error {
         _ if error.is_full() => full(data),
@@ -127,11 +127,10 @@ pub(super) async fn start_raft(
 fn full(data: &Path) -> Failure {
     let free = free_bytes(data).map_or_else(|_| "little".to_owned(), stead_module::text::size);
     let message = format!(
-        "the disk of {} is full ({free} free): what was acknowledged last cannot be put in place",
+        "the disk of {} is full ({free} free): cannot apply the latest acknowledged writes",
         data.display()
     );
     Failure::new(codes::DISK_FULL, message).next(
-        "free 16 MiB on that disk and start again; until then commands that read (`stead ls`, `cat`, `cp`) work on \
-         the directory itself",
+        "free 16 MiB on that disk and start again; `stead ls`, `cat` and `cp` can still read the directory offline",
     )
 }

@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn who_holds_what_no_other_holds_does_not_go() {
         assert_eq!(said(node("b"), true, &["b"]), "");
-        let wanted = "b holds what no other node holds: `stead node drain b` first";
+        let wanted = "b stores data that no other node has: run `stead node drain b` first";
         assert_eq!(said(node("b"), false, &[]), wanted);
         let asleep = NodeStatus {
             up: Some(false),
@@ -180,7 +180,7 @@ mod tests {
         assert_eq!(said(asleep, false, &[]), wanted);
         let comparing = said(node("b"), false, &["a"]);
         assert!(
-            comparing.starts_with("copies are still being compared") && comparing.ends_with(';'),
+            comparing.starts_with("replicas are still syncing") && comparing.ends_with(';'),
             "{comparing}"
         );
     }
@@ -205,10 +205,7 @@ mod tests {
             up: None,
             ..node("b")
         };
-        assert_eq!(
-            said(unknown, false, &[]),
-            "no leader: nobody can remove a node now;"
-        );
+        assert_eq!(said(unknown, false, &[]), "no leader: cannot remove a node now;");
     }
 
     #[test]

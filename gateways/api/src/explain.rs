@@ -21,7 +21,7 @@ pub(crate) async fn openapi(Extension(document): Extension<Arc<Document>>) -> Re
 /// `GET /api/v1/explain/{code}`
 pub(crate) async fn explain(Path(code): Path<String>) -> Result<Json<wire::Explanation>, ApiError> {
     let Some(page) = codes::explain(&code) else {
-        return Err(ApiError::invalid("there is no such code").status(StatusCode::NOT_FOUND));
+        return Err(ApiError::invalid("unknown error code").status(StatusCode::NOT_FOUND));
     };
     Ok(Json(wire::Explanation {
         code: page.code.to_string(),

@@ -33,13 +33,13 @@ pub fn classify(error: &StdError) -> BodyError {
     if text.contains("Sha256Mismatch") {
         return BodyError::Malformed(errors::SHA256_MISMATCH.into());
     }
-    if text.contains("no byte of the body arrived") || text.contains("bytes a second") {
+    if text.contains("timed out waiting for body data") || text.contains("bytes per second") {
         return BodyError::TooSlow(text);
     }
-    if text.contains("Incomplete") || text.contains("cut short") || text.contains("LengthMismatch") {
-        return BodyError::Interrupted("The body ended before its announced length.".into());
+    if text.contains("Incomplete") || text.contains("body was truncated") || text.contains("LengthMismatch") {
+        return BodyError::Interrupted("The body is shorter than its declared length.".into());
     }
-    BodyError::Malformed("The body is not in the encoding that its headers announce.".into())
+    BodyError::Malformed("The body does not match its declared encoding.".into())
 }
 
 /// A body as the object layer takes it.

@@ -159,7 +159,7 @@ mod tests {
                 "in the future",
             ),
             (vec![(HOLD, "on")], "Legal Hold"),
-            (vec![(HeaderName::from_static(EVENT_HOLD), "ON")], "event holds"),
+            (vec![(HeaderName::from_static(EVENT_HOLD), "ON")], "Event holds"),
         ] {
             let error = read(&pairs).unwrap_err();
             assert!(error.contains(said), "{error}");

@@ -59,11 +59,14 @@ impl Module for S3Module {
 fn check_webhook((name, state): (String, State)) -> (Code, Check) {
     let name = format!("webhook {name}");
     let check = match state.failing {
-        None => health::ok(&name, format!("took {} records since the start", state.delivered)),
+        None => health::ok(
+            &name,
+            format!("delivered {} records since startup", state.delivered),
+        ),
         Some((times, why)) => health::warn(
             &name,
-            format!("did not take its messages {times} times in a row: {why}"),
-            "check the receiver and its URL in stead.toml; no message is lost meanwhile",
+            format!("delivery failed {times} times in a row: {why}"),
+            "check the receiver and its URL in stead.toml; undelivered messages are retried",
         ),
     };
     (codes::WEBHOOK_FAILING, check)

@@ -208,7 +208,7 @@ impl Service {
     fn fenced(&self, named: &HeaderValue) -> S3Result<Self> {
         let fence = named
             .to_str()
-            .map_err(|_| s3_error!(InvalidRequest, "x-stead-lock is no text"));
+            .map_err(|_| s3_error!(InvalidRequest, "x-stead-lock is not valid text"));
         let fence = Fence::parse(fence?).map_err(errors::from_object)?;
         Ok(Self::of(Arc::new(self.gateway.fenced(fence))))
     }
@@ -332,7 +332,7 @@ impl Service {
                 }
             }
             Err(error) => {
-                tracing::error!(?error, "an answer could not be written");
+                tracing::error!(?error, "cannot encode the response");
                 errors::answer(s3_error!(InternalError))
             }
         }
@@ -484,10 +484,10 @@ fn log(about: &About<'_>, status: u16) {
         ..
     } = *about;
     match status {
-        503 | 507 => tracing::warn!(request, %method, path, status, "a request could not be served now"),
-        501 => tracing::debug!(request, %method, path, status, "a request asked for what is not implemented"),
-        500.. => tracing::error!(request, %method, path, status, "a request failed"),
-        _ => tracing::debug!(request, %method, path, status, "a request was answered"),
+        503 | 507 => tracing::warn!(request, %method, path, status, "request failed: service unavailable"),
+        501 => tracing::debug!(request, %method, path, status, "request failed: not implemented"),
+        500.. => tracing::error!(request, %method, path, status, "request failed"),
+        _ => tracing::debug!(request, %method, path, status, "request completed"),
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 /// `bench`
 #[derive(Debug, Subcommand)]
 pub enum BenchCommand {
-    /// Measure what this machine can: hashing, disk, network, watts
+    /// Measure hashing, disk, network and power use
     Host(BenchHost),
 }
 
@@ -15,32 +15,31 @@ pub enum BenchCommand {
 #[command(after_help = "\
 Examples:
   stead bench host
-  stead bench host --write attic.toml      a showcase that others can compare
+  stead bench host --write attic.toml      save the results as a showcase
   stead bench host --compare docs/showcases
   stead bench host --dir /mnt/new --quick
   stead bench host --peer http://10.0.0.2:7300
 
-It takes about ten seconds, and a file of up to 256 MiB that has no name and is
-gone when it ends. For figures that mean something, stop what else the machine
-does. Watts are what the machine says itself (RAPL, as root, or its sensors);
-what cannot be read stays unknown.")]
+The benchmark takes about ten seconds and uses a temporary file of up to 256
+MiB. Run it on an idle machine. Power is read from RAPL (requires root) or
+hardware sensors, if available.")]
 pub struct BenchHost {
-    /// Where the disk is measured [default: the data directory, or here where there is none]
+    /// Directory for the disk test [default: the data directory if it exists, otherwise the current one]
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
-    /// Shorter runs, and a file of 64 MiB: about three seconds, and wider spreads
+    /// Run a shorter, less precise test: about three seconds and 64 MiB
     #[arg(long)]
     pub quick: bool,
-    /// What to call this machine [default: its name]
+    /// Machine name in the results [default: the host name]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
-    /// Write the showcase into a new file
+    /// Save the results to a new showcase file
     #[arg(long, value_name = "FILE")]
     pub write: Option<PathBuf>,
-    /// Compare with a showcase, or with all in a directory
+    /// Compare with a showcase file, or a directory of them
     #[arg(long, value_name = "FILE|DIR")]
     pub compare: Option<PathBuf>,
-    /// Another node: how long until it answers
+    /// Measure the round-trip time to this node
     #[arg(long, value_name = "URL")]
     pub peer: Option<String>,
 }

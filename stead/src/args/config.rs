@@ -6,55 +6,55 @@ use std::path::PathBuf;
 /// `config`
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Show every setting of this node, and where its value is from
+    /// Show this node's settings and the source of each value
     #[command(after_help = "\
 Examples:
   stead config show
-  stead config show gc                     settings that begin so
+  stead config show gc                     settings with this prefix
   stead config show --document > shared.toml
   stead config show --revision 3
 
-A node's own stead.toml wins over what all nodes share.")]
+A node's stead.toml overrides the shared settings.")]
     Show(ConfigShow),
     /// Describe every setting, as a Markdown table or JSON
     #[command(after_help = "Examples:\n  stead config reference\n  stead config reference --json")]
     Reference,
-    /// Change the shared document in an editor
+    /// Edit the shared settings in a text editor
     #[command(after_help = "\
 Example:
   EDITOR=nano stead config edit
 
-A document that is refused is opened again, with the reason in its first lines;
-save it unchanged to give up.")]
+If the settings are invalid, the editor reopens with the error at the top. Save
+the file unchanged to cancel.")]
     Edit(ConfigMessage),
-    /// Share the settings of a file
+    /// Replace the shared settings with a file
     #[command(after_help = "\
 Examples:
   stead config apply shared.toml --message \"a week is enough\"
   stead config apply - --dry-run < shared.toml")]
     Apply(ConfigApply),
-    /// Share one setting
+    /// Change a shared setting
     #[command(after_help = "\
 Examples:
   stead config set gc.retention_days 7
   stead config set s3.domains '[\"s3.example.org\"]'")]
     Set(ConfigSet),
-    /// Share one setting no more: its default counts, or each node's own
+    /// Remove a shared setting, restoring its default or local value
     #[command(after_help = "Example:\n  stead config unset gc.retention_days")]
     Unset(ConfigUnset),
-    /// Show what differs between two documents
+    /// Compare the shared settings with a file or revision
     #[command(after_help = "\
 Examples:
-  stead config diff shared.toml            what applying it would change
-  stead config diff 3                      since revision 3
+  stead config diff shared.toml            preview the changes in a file
+  stead config diff 3                      changes since revision 3
   stead config diff 3 5
 
-Exit codes: 0 nothing differs, 1 something does.")]
+Exit codes: 0 no differences, 1 differences found.")]
     Diff(ConfigDiff),
-    /// List every document that there was
+    /// List the revisions of the shared settings
     #[command(after_help = "Example:\n  stead config history")]
     History,
-    /// Share the document of an earlier revision again
+    /// Restore an earlier revision of the shared settings
     #[command(after_help = "Example:\n  stead config rollback 3")]
     Rollback(ConfigRollback),
 }
@@ -62,21 +62,21 @@ Exit codes: 0 nothing differs, 1 something does.")]
 /// `config show`
 #[derive(Debug, Args)]
 pub struct ConfigShow {
-    /// Only settings whose names begin so
+    /// Show only settings with this prefix
     #[arg(value_name = "NAME")]
     pub name: Option<String>,
-    /// Only the shared document
+    /// Print the shared settings as TOML
     #[arg(long)]
     pub document: bool,
-    /// The shared document of this revision
+    /// Print this revision of the shared settings
     #[arg(long, value_name = "N")]
     pub revision: Option<u64>,
 }
 
-/// `config edit`, and what else has a message
+/// Options for commands that record a message.
 #[derive(Debug, Args)]
 pub struct ConfigMessage {
-    /// Why, for the history
+    /// Reason for the change, recorded in the history
     #[arg(short, long, value_name = "TEXT", default_value = "")]
     pub message: String,
 }
@@ -84,16 +84,16 @@ pub struct ConfigMessage {
 /// `config apply`
 #[derive(Debug, Args)]
 pub struct ConfigApply {
-    /// The document, TOML; - for standard input
+    /// A TOML file, or - for standard input
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Only say what would change
+    /// Show the changes without applying them
     #[arg(long)]
     pub dry_run: bool,
-    /// Only where this revision still counts
+    /// Apply only if this is still the current revision
     #[arg(long, value_name = "N")]
     pub over: Option<u64>,
-    /// Why, for the history
+    /// Reason for the change, recorded in the history
     #[arg(short, long, value_name = "TEXT", default_value = "")]
     pub message: String,
 }
@@ -101,13 +101,13 @@ pub struct ConfigApply {
 /// `config set`
 #[derive(Debug, Args)]
 pub struct ConfigSet {
-    /// The setting's whole name
+    /// The setting's full name
     #[arg(value_name = "NAME")]
     pub name: String,
-    /// Its value, as TOML has it; a text may do without quotes
+    /// A TOML value; quotes around strings are optional
     #[arg(value_name = "VALUE")]
     pub value: String,
-    /// Why, for the history
+    /// Reason for the change, recorded in the history
     #[arg(short, long, value_name = "TEXT", default_value = "")]
     pub message: String,
 }
@@ -115,10 +115,10 @@ pub struct ConfigSet {
 /// `config unset`
 #[derive(Debug, Args)]
 pub struct ConfigUnset {
-    /// The setting's whole name
+    /// The setting's full name
     #[arg(value_name = "NAME")]
     pub name: String,
-    /// Why, for the history
+    /// Reason for the change, recorded in the history
     #[arg(short, long, value_name = "TEXT", default_value = "")]
     pub message: String,
 }
@@ -126,10 +126,10 @@ pub struct ConfigUnset {
 /// `config diff`
 #[derive(Debug, Args)]
 pub struct ConfigDiff {
-    /// A file, or the number of a revision
+    /// A file or a revision number
     #[arg(value_name = "FILE|N")]
     pub from: String,
-    /// The revision to compare with [default: the one that counts]
+    /// The revision to compare with [default: the current one]
     #[arg(value_name = "N")]
     pub to: Option<u64>,
 }

@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 /// `--at`
 #[derive(Clone, Debug, Default, Args)]
 pub struct AtArg {
-    /// As of a moment (2026-11-20, '2026-11-20 09:00', RFC 3339, 90m, 3h, 2d ago) or a log position (1234)
+    /// Read as of a time (2026-11-20, '2026-11-20 09:00', RFC 3339), an age (90m, 3h, 2d) or a log position (1234)
     #[arg(long, value_name = "TIME|POSITION")]
     pub at: Option<String>,
 }
@@ -13,7 +13,7 @@ pub struct AtArg {
 /// `--version`
 #[derive(Clone, Debug, Default, Args)]
 pub struct VersionArg {
-    /// A version by its id, as `ls --versions` and `history` show it
+    /// A version id from `ls --versions` or `history`
     #[arg(long, value_name = "VERSION", conflicts_with = "at")]
     pub version: Option<String>,
 }
@@ -32,49 +32,49 @@ impl std::str::FromStr for CopiesArg {
         let copies = text.parse().ok().filter(|copies| (1..=5).contains(copies));
         copies
             .map(|copies| Self(Some(copies)))
-            .ok_or_else(|| "give 1 to 5, or `usual`".into())
+            .ok_or_else(|| "expected 1 to 5, or `usual` for the default".into())
     }
 }
 
 /// `bucket`
 #[derive(Debug, Subcommand)]
 pub enum BucketCommand {
-    /// Make a bucket
+    /// Create a bucket
     #[command(after_help = "Example:\n  stead bucket create photos")]
     Create {
         /// 3 to 63 lower-case letters, digits, dots and hyphens
         name: String,
-        /// Keep every version of every object
+        /// Enable versioning
         #[arg(long)]
         versioned: bool,
     },
     /// List buckets
     #[command(visible_alias = "ls", after_help = "Example:\n  stead bucket list --json")]
     List,
-    /// Change how a bucket is kept
+    /// Set a bucket's redundancy or write quorum
     #[command(after_help = "\
 Examples:
   stead bucket set photos --copies 5
   stead bucket set cache --copies 1
-  stead bucket set photos --copies usual     3, where there are as many nodes
-  stead bucket set films --erasure 4+2       any 4 of 6 nodes have all of it
+  stead bucket set photos --copies usual     the default: up to 3 replicas
+  stead bucket set films --erasure 4+2       4 data and 2 parity shards
   stead bucket set films --writes local      do not wait for other sites
 
-With erasure coding, blocks of bytes are put into stripes with parity: 4+2 takes
-half as much again as the data, and any two nodes may be lost. It needs as many
-nodes as there are pieces. What is there already is changed in the background.")]
+Erasure coding requires one node per shard. 4+2 uses 1.5 times the size of the
+data and survives the loss of any two nodes. Existing objects are converted in
+the background.")]
     #[command(group = clap::ArgGroup::new("how").args(["copies", "erasure", "writes"]).required(true).multiple(true))]
     Set {
         /// The bucket
         name: String,
-        /// How many nodes have its blocks: 1 to 5, or `usual`. Made and given up in the background
+        /// Replica count: 1 to 5, or `usual` for the default; applied in the background
         #[arg(long, value_name = "N")]
         copies: Option<CopiesArg>,
-        /// Data and parity pieces in place of copies: 2 to 12, and 1 to 4
+        /// Use erasure coding with 2 to 12 data shards and 1 to 4 parity shards
         #[arg(long, value_name = "K+M", conflicts_with = "copies")]
         erasure: Option<String>,
-        /// When writers are answered: `majority` of copies, two nodes of the `local` site, or `across-sites`
-        #[arg(long, value_name = "HOW", value_parser = ["majority", "local", "across-sites"])]
+        /// Write quorum: a `majority` of replicas, two nodes at the `local` site, or replicas `across-sites`
+        #[arg(long, value_name = "QUORUM", value_parser = ["majority", "local", "across-sites"])]
         writes: Option<String>,
     },
     /// Delete an empty bucket
@@ -90,17 +90,17 @@ nodes as there are pieces. What is there already is changed in the background.")
 #[command(after_help = "\
 Examples:
   stead ls                          buckets
-  stead ls photos/                  the top of a bucket
-  stead ls -r photos/2026/          everything below
-  stead ls --versions photos/a.jpg  every version of it, delete markers too
-  stead ls photos/ --at 2d          as it was two days ago")]
+  stead ls photos/                  the top level of a bucket
+  stead ls -r photos/2026/          all objects under a prefix
+  stead ls --versions photos/a.jpg  all versions and delete markers
+  stead ls photos/ --at 2d          as of two days ago")]
 pub struct Ls {
     /// BUCKET or BUCKET/PREFIX
     pub path: Option<String>,
-    /// Everything below, not only this level
+    /// List recursively
     #[arg(short, long)]
     pub recursive: bool,
-    /// Every version with its id, and delete markers
+    /// List all versions and delete markers
     #[arg(long, requires = "path", conflicts_with = "at")]
     pub versions: bool,
     #[command(flatten)]
@@ -111,34 +111,34 @@ pub struct Ls {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  stead cp cat.jpg photos/cat.jpg          store a file
+  stead cp cat.jpg photos/cat.jpg          upload a file
   stead cp cat.jpg photos/2026/            keep its name
-  stead cp photos/cat.jpg .                fetch it
-  stead cp photos/cat.jpg stead:archive/   copy inside Stead; no byte moves
-  stead cp -r Pictures photos/2026         a folder
+  stead cp photos/cat.jpg .                download an object
+  stead cp photos/cat.jpg stead:archive/   server-side copy
+  stead cp -r Pictures photos/2026         upload a directory
   tar c src | stead cp - backups/src.tar   from standard input
-  stead cp --at 3h photos/cat.jpg old.jpg  as it was three hours ago
-  stead cp --version ID photos/cat.jpg .   one version of it
+  stead cp --at 3h photos/cat.jpg old.jpg  as of three hours ago
+  stead cp --version ID photos/cat.jpg .   a specific version
 
-Which side is which: `stead:BUCKET/KEY` is always Stead; `/…`, `./…`, `../…`,
-`.` and `-` are always files. Otherwise a source that exists as a file is that
-file, and the other side is the other: from a file the target is in Stead, from
-Stead it is a file. So a copy inside Stead needs `stead:` before its target.
+`stead:BUCKET/KEY` is always an object. `/…`, `./…`, `../…`, `.` and `-` are
+always local. Otherwise the command uploads if the source exists locally, and
+downloads if it does not. For a server-side copy, prefix the destination with
+`stead:`.
 
-A large upload that was interrupted goes on where it stopped when the same
-command is given again; so does a download (into FILE.part until it is whole).")]
+Repeat the command to resume an interrupted download or large upload. Downloads
+are written to FILE.part until they are complete.")]
 pub struct Cp {
-    /// What to copy
+    /// Source file or object
     pub source: String,
-    /// Where to
+    /// Destination file or object
     pub target: String,
-    /// Folders with all that is below them
+    /// Copy directories or prefixes recursively
     #[arg(short, long)]
     pub recursive: bool,
-    /// No progress bar
+    /// Hide the progress bar
     #[arg(short, long)]
     pub quiet: bool,
-    /// Do not resume: begin again
+    /// Restart the transfer instead of resuming it
     #[arg(long)]
     pub restart: bool,
     #[command(flatten)]
@@ -152,8 +152,8 @@ pub struct Cp {
 #[command(after_help = "\
 Examples:
   stead cat notes/todo.txt
-  stead cat --at 1842 notes/todo.txt       as it was at position 1842 of the log
-  stead cat --version ID notes/todo.txt    one version of it")]
+  stead cat --at 1842 notes/todo.txt       as of log position 1842
+  stead cat --version ID notes/todo.txt    a specific version")]
 pub struct Cat {
     /// BUCKET/KEY
     #[arg(required = true)]
@@ -169,25 +169,25 @@ pub struct Cat {
 #[command(after_help = "\
 Examples:
   stead rm photos/cat.jpg
-  stead rm -r photos/2026/                 everything below
+  stead rm -r photos/2026/                 all objects under a prefix
   stead rm --version ID photos/cat.jpg     one version, or a delete marker
-  stead rm -r --versions photos/           all of it, with every version
+  stead rm -r --versions photos/           all objects and all versions
 
-What was deleted stays readable with --at until its retention has passed.")]
+Deleted objects remain readable with --at until the retention period ends.")]
 pub struct Rm {
     /// BUCKET/KEY, or with -r BUCKET/PREFIX
     #[arg(required = true)]
     pub paths: Vec<String>,
-    /// Everything below the prefix
+    /// Delete all objects under the prefix
     #[arg(short, long)]
     pub recursive: bool,
-    /// One version only, for good
+    /// Permanently delete one version
     #[arg(long, value_name = "VERSION", conflicts_with = "recursive")]
     pub version: Option<String>,
-    /// With -r: every version and delete marker too, for good
+    /// With -r, permanently delete all versions and delete markers
     #[arg(long, requires = "recursive")]
     pub versions: bool,
-    /// It is well where there is nothing to delete
+    /// Succeed even if there is nothing to delete
     #[arg(short, long)]
     pub force: bool,
 }

@@ -5,25 +5,25 @@ use clap::Subcommand;
 /// `disk`
 #[derive(Debug, Subcommand)]
 pub enum DiskCommand {
-    /// List the directories that blocks are kept in
+    /// List the block directories
     #[command(after_help = "\
 Examples:
   stead disk list
   stead disk list --json | jq -r '.[] | select(.state == \"away\").path'
 
-More are named in stead.toml, one on each disk:
+Add directories in stead.toml, one per disk:
   [storage]
   blocks = [\"/mnt/disk1\", \"/mnt/disk2\"]")]
     List,
-    /// Move all blocks out of one, so that its disk can be taken away
+    /// Move all blocks off a disk so that it can be removed
     #[command(after_help = "\
 Example:
   stead disk empty /mnt/disk2
 
-The node goes on meanwhile. Afterwards take the directory out of
-storage.blocks; the node misses nothing when it starts without it.")]
+The node stays online during the move. Afterwards, remove the directory from
+storage.blocks.")]
     Empty {
-        /// The directory, as `stead disk list` names it
+        /// A directory from `stead disk list`
         path: String,
     },
     /// Take over the disks of a node whose data directory is lost

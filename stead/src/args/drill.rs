@@ -6,29 +6,28 @@ use clap::Args;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  stead drill node-2                       30 seconds without node-2
+  stead drill node-2                       isolate node-2 for 30 seconds
   stead drill \"switch attic\" --seconds 60
-  stead drill \"circuit kitchen\" --dry-run  only the forecast
-  stead drill --stop                       end one that another terminal began
+  stead drill \"circuit kitchen\" --dry-run  show the forecast only
+  stead drill --stop                       stop a running drill
 
-Only what is forecast to be safe is tried. The nodes concerned neither answer
-the others nor ask them for that time, as if their cables were pulled, and
-then go on by themselves; Ctrl-C ends it at once. Meanwhile small objects are
-written to a bucket of the drill's own and read back, by this node.
+A drill runs only if the cluster is forecast to survive it. The affected nodes
+are isolated from their peers and reconnect automatically. Meanwhile, this node
+writes and reads small objects in a dedicated bucket. Ctrl-C stops the drill.
 
-Exit codes: 0 what happened is what was forecast, 1 it is not, or it was not
-tried.")]
+Exit codes: 0 the result matched the forecast, 1 it did not or the drill was
+refused.")]
 pub struct Drill {
-    /// What is to be as if it failed, as `stead cluster can-lose` names it
-    #[arg(value_name = "WHAT", required_unless_present = "stop")]
+    /// A node or failure domain from `stead cluster can-lose`
+    #[arg(value_name = "TARGET", required_unless_present = "stop")]
     pub what: Option<String>,
-    /// How long, 5 to 600
+    /// Duration in seconds, from 5 to 600
     #[arg(long, default_value_t = 30)]
     pub seconds: u32,
-    /// Only say what is forecast
+    /// Show the forecast without running the drill
     #[arg(long)]
     pub dry_run: bool,
-    /// End every drill
+    /// Stop all running drills
     #[arg(long, conflicts_with = "what")]
     pub stop: bool,
 }

@@ -6,26 +6,26 @@ use clap::Args;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  stead guide                      what guides there are
+  stead guide                      list the guides
   stead guide first-node
-  stead guide outage               by symptom, with what the cluster says now
+  stead guide outage               troubleshoot with live cluster status
   stead guide --search battery
-  stead guide --recommendations    machines and parts, with figures and sources
+  stead guide --recommendations    recommended hardware and software
 
-Guides are in the binary: they need no node and no network. Commands that stand
-in them were run by a test when this release was built, where they say so.
+Guides are built in and work offline. Commands marked as tested are run by the
+test suite.
 
-Exit codes: 0 shown, 2 there is no such guide.")]
+Exit codes: 0 success, 2 unknown guide.")]
 pub struct Guide {
-    /// Which; all are listed where none is named
+    /// The guide to show; omit it to list all guides
     pub name: Option<String>,
-    /// List the guides with these words in them
+    /// List guides that contain these words
     #[arg(long, value_name = "WORDS", conflicts_with_all = ["name", "markdown"])]
     pub search: Option<String>,
-    /// List machines, parts and programs that are recommended, each with its source
+    /// List recommended hardware and software, with sources
     #[arg(long, conflicts_with_all = ["name", "search", "markdown"])]
     pub recommendations: bool,
-    /// Print the guide as it was written
+    /// Print the guide's Markdown source
     #[arg(long, requires = "name")]
     pub markdown: bool,
 }

@@ -9,8 +9,8 @@ use std::path::PathBuf;
     args_conflicts_with_subcommands = true,
     after_help = "\
 Examples:
-  stead log                                the last events
-  stead log --from 1 --json | jq .kind     every event, as it is stored
+  stead log                                recent events
+  stead log --from 1 --json | jq .kind     all events, as stored
   stead log --follow --stream bucket/photos
   stead log verify
   stead log checkpoint > /usb/stead.checkpoint
@@ -26,12 +26,12 @@ pub struct LogCommand {
 /// Under `log`.
 #[derive(Debug, Subcommand)]
 pub enum LogSubcommand {
-    /// Check the whole chain; name any line that was changed, is missing, out of order or cut off
+    /// Verify the hash chain and report modified, missing, reordered or truncated lines
     Verify(LogVerify),
-    /// Sign where the log ends now; kept elsewhere, it proves later that history was not rewritten
+    /// Sign the log head; store the result elsewhere to detect rewritten history
     #[command(after_help = "Example:\n  stead log checkpoint > /usb/stead.checkpoint")]
     Checkpoint {
-        /// Whose log
+        /// The tenant whose log to use
         #[arg(long, default_value = "main")]
         tenant: String,
     },
@@ -40,16 +40,16 @@ pub enum LogSubcommand {
 /// `log` itself.
 #[derive(Debug, Args)]
 pub struct LogShow {
-    /// Go on with new events as they happen
+    /// Keep printing new events
     #[arg(short, long)]
     pub follow: bool,
-    /// From this position on [default: the last 20 events]
+    /// Start at this position [default: the last 20 events]
     #[arg(long, value_name = "POSITION")]
     pub from: Option<u64>,
     /// Only events of this stream: bucket/NAME, key/ACCESSKEY, …
     #[arg(long)]
     pub stream: Option<String>,
-    /// Whose log
+    /// The tenant whose log to use
     #[arg(long, default_value = "main")]
     pub tenant: String,
 }
@@ -72,7 +72,7 @@ pub struct LogVerify {
 pub struct History {
     /// BUCKET or BUCKET/KEY
     pub path: String,
-    /// Read the whole log, also for states whose retention has passed, tags and given-up uploads
+    /// Scan the whole log, including expired states, tags and aborted uploads
     #[arg(long)]
     pub full: bool,
 }

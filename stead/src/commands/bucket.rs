@@ -71,18 +71,18 @@ pub(super) async fn list(global: &Global, client: &Client) -> Result<(), Failure
         ("BUCKET", Align::Left),
         ("OBJECTS", Align::Right),
         ("SIZE", Align::Right),
-        ("VERSIONS", Align::Left),
+        ("VERSIONING", Align::Left),
         ("CREATED", Align::Left),
     ];
     // Most have nothing to say there.
     if answer.items.iter().any(|bucket| !kept(bucket).is_empty()) {
-        columns.push(("KEPT WITH", Align::Left));
+        columns.push(("REPLICATION", Align::Left));
     }
-    let mut table = Table::new(&columns).or("no buckets yet: `stead bucket create NAME` makes one");
+    let mut table = Table::new(&columns).or("no buckets yet; create one with `stead bucket create NAME`");
     for bucket in &answer.items {
         let versions = match bucket.versioning {
             Versioning::Off => "off",
-            Versioning::Enabled => "kept",
+            Versioning::Enabled => "enabled",
             Versioning::Suspended => "suspended",
         };
         let cells = [

@@ -1,5 +1,6 @@
 //! `ticket`, `approve`, `node`, `cluster`: the nodes that share one consensus.
 
+use super::node_names::NodeNames;
 use super::progress;
 use crate::args::{Approve, ClusterCommand, Global, NodeCommand};
 use crate::client::{Client, Needs, Url, find};
@@ -23,7 +24,8 @@ pub(super) async fn ticket(global: &Global) -> Result<u8, Failure> {
         output::line(&made.ticket);
         if is_for_this_machine(&made.ticket) {
             output::aside(
-                "only this machine can use this ticket: start the node with `--listen ADDRESS:7300` for others",
+                "this ticket works only on this machine; restart the node with `--listen ADDRESS:7300` so \
+                 that others can join",
             );
         }
     }
@@ -51,7 +53,8 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
     };
     let node: wire::NodeName = client.post(Url::new("/api/v1/cluster/approve"), &wanted).await?;
     if !global.json {
-        output::line(format!("node {} is let in", NodeId::short_of(&node.node)));
+        let names = NodeNames::fetch(&client).await;
+        output::line(format!("node {} joined", names.get(&node.node)));
     }
     // A member whose first join was interrupted joins again under its old id.
     if let Some((name, id)) = replaced.filter(|(_, id)| *id != node.node) {
@@ -70,9 +73,9 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
     } else {
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
         let soon = soon(&cluster, &node.node).map_or(String::new(), |has| {
-            format!("; the new node has yet to get {has}")
+            format!("; the new node is still waiting for {has}")
         });
-        output::line(format!("may be lost now: {}{soon}", spare(&cluster)));
+        output::line(format!("fault tolerance: {}{soon}", spare(&cluster)));
     }
     Ok(failure::OK)
 }
@@ -89,9 +92,9 @@ fn soon(cluster: &wire::Cluster, new: &str) -> Option<&'static str> {
     let is_level = known.is_some_and(|node| node.copies.as_ref().is_some_and(|copies| copies.level));
     let has_copies = is_level || known.is_some_and(|node| node.witness);
     match (has_copies, cluster.voters.len() < voters) {
-        (false, true) => Some("its copies and its vote"),
-        (false, false) => Some("its copies"),
-        (true, true) => Some("its vote"),
+        (false, true) => Some("replicas and promotion to voter"),
+        (false, false) => Some("replicas"),
+        (true, true) => Some("promotion to voter"),
         (true, false) => None,
     }
 }
@@ -121,9 +124,7 @@ pub(super) async fn leave(global: &Global, force: bool) -> Result<u8, Failure> {
     if global.json {
         output::json(&serde_json::json!({ "node": own, "left": true }));
     } else {
-        output::line(
-            "this node is no member any more: stop it, and remove its directory or keep it as a copy",
-        );
+        output::line("this node left the cluster; stop it, then delete or archive its data directory");
     }
     Ok(failure::OK)
 }
@@ -145,13 +146,13 @@ pub(super) fn print_nodes(cluster: &wire::Cluster) {
         ("NAME", Align::Left),
         ("STATE", Align::Left),
         ("ROLE", Align::Left),
-        ("COPIES", Align::Left),
+        ("REPLICAS", Align::Left),
         ("ADDRESS", Align::Left),
     ]);
     for node in &cluster.nodes {
         let state = match node.behind {
-            Some(behind) if behind > 0 && node.state == "up" => format!("up, {behind} behind"),
-            _ => node.state.clone(),
+            Some(behind) if behind > 0 && node.state == "up" => format!("online, lag {behind}"),
+            _ => state_label(&node.state).to_owned(),
         };
         let this = if node.this { " (this)" } else { "" };
         table.row([
@@ -169,7 +170,7 @@ pub(super) fn print_nodes(cluster: &wire::Cluster) {
     }
     for waiting in &cluster.waiting {
         output::line(format!(
-            "{} ({}) waits to be let in: stead approve {}",
+            "{} ({}) is waiting for approval: stead approve {}",
             NodeId::short_of(&waiting.id),
             waiting.name,
             waiting.code
@@ -184,27 +185,36 @@ fn unsure(cluster: &wire::Cluster) -> Option<String> {
     match (is_known, leader) {
         (true, _) => None,
         (false, Some(leader)) => Some(format!(
-            "unknown: {} leads and does not answer this node; only who leads knows which nodes are away",
+            "node states are unknown: the leader {} is not responding",
             label(&leader.name, &leader.id)
         )),
         (false, None) => Some(
-            "unknown: there is no leader, who would know which nodes are away. Nothing is read or written until most of \
-             those that vote answer each other: `stead doctor` says how many do"
+            "node states are unknown: there is no leader. Reads and writes are unavailable until a majority \
+             of voters is online; run `stead doctor` for details"
                 .into(),
         ),
     }
 }
 
+/// The display text for a node state of the API.
+pub(super) fn state_label(state: &str) -> &str {
+    match state {
+        "up" => "online",
+        "away" => "offline",
+        other => other,
+    }
+}
+
 fn role(node: &wire::ClusterNode) -> String {
     let role = match (node.leader, node.voter, node.witness) {
-        (true, _, _) => "leads",
-        (_, true, true) => "votes, no data",
-        (_, true, false) => "votes",
-        (_, false, _) => "follows",
+        (true, _, _) => "leader",
+        (_, true, true) => "witness",
+        (_, true, false) => "voter",
+        (_, false, _) => "learner",
     };
     match (node.draining, node.out) {
-        (true, _) => format!("{role}, drains"),
-        (_, true) => format!("{role}, out"),
+        (true, _) => format!("{role}, draining"),
+        (_, true) => format!("{role}, out of service"),
         _ => role.to_owned(),
     }
 }
@@ -223,14 +233,14 @@ async fn drain(global: &Global, node: &str, undo: bool, wait: bool) -> Result<u8
     if global.json {
         output::json(&serde_json::json!({ "node": node, "draining": !undo, "waited": !undo && wait }));
     } else if undo {
-        output::line(format!("node {node} takes its share again"));
+        output::line(format!("node {node} is back in service"));
     } else if wait {
         output::line(format!(
-            "node {node} holds nothing that others do not hold: stead node remove {node}"
+            "node {node} is drained; to remove it, run: stead node remove {node}"
         ));
     } else {
         output::line(format!(
-            "node {node} gives up its copies: `stead node list` shows how far others are"
+            "node {node} is draining; `stead node list` shows the progress"
         ));
     }
     Ok(failure::OK)
@@ -239,14 +249,18 @@ async fn drain(global: &Global, node: &str, undo: bool, wait: bool) -> Result<u8
 /// Waits until every node that takes copies has all that belongs there. The node that is asked has to know of the drain,
 /// else it would speak of the time before; and of one that is out nobody knows what only it has.
 async fn wait_for_copies(global: &Global, client: &Client, drained: &str) -> Result<(), Failure> {
-    let spinner = progress::spinner("copies", global.json);
+    let spinner = progress::spinner("replicas", global.json);
     loop {
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
         if let Some(own) = named(&cluster, drained)
             .ok()
             .filter(|own| !own.draining || own.out)
         {
-            let why = if own.out { "is away" } else { "does not drain yet" };
+            let why = if own.out {
+                "is offline"
+            } else {
+                "is not draining yet"
+            };
             progress::message(&spinner, &format!("{} {why}", own.name));
             tokio::time::sleep(std::time::Duration::from_millis(500)).await;
             continue;
@@ -272,13 +286,13 @@ fn copies_of(node: &wire::ClusterNode) -> String {
         return if node.witness {
             String::new()
         } else {
-            "not known".into()
+            "unknown".into()
         };
     };
     match (node.witness, copies.level, copies.missing) {
         (true, ..) => String::new(),
-        (_, true, _) => "all here".into(),
-        (_, false, 0) => "compares".into(),
+        (_, true, _) => "in sync".into(),
+        (_, false, 0) => "syncing".into(),
         (_, false, missing) => {
             let left = copies
                 .remaining_secs
@@ -290,6 +304,7 @@ fn copies_of(node: &wire::ClusterNode) -> String {
 
 async fn address(global: &Global, node: String, addresses: Vec<String>) -> Result<u8, Failure> {
     let ticket = node.parse::<Ticket>().ok().filter(|_| addresses.is_empty());
+    let from_ticket = ticket.is_some();
     let (node, addresses) = match ticket {
         Some(ticket) => {
             let addresses = ticket.addresses.iter().map(ToString::to_string).collect();
@@ -297,7 +312,7 @@ async fn address(global: &Global, node: String, addresses: Vec<String>) -> Resul
         }
         None if addresses.is_empty() => {
             return Err(Failure::usage(
-                "a node's name needs an address behind it; a ticket has its own",
+                "specify a node name followed by an address, or a ticket",
             ));
         }
         None => (node, addresses),
@@ -311,7 +326,9 @@ async fn address(global: &Global, node: String, addresses: Vec<String>) -> Resul
     if global.json {
         output::json(&serde_json::json!({ "node": node, "addresses": there.addresses }));
     } else {
-        output::line(format!("node {} is there", NodeId::short_of(&node)));
+        let names = NodeNames::fetch(&client).await;
+        let name = if from_ticket { names.get(&node) } else { &node };
+        output::line(format!("updated the address of node {name}"));
     }
     Ok(failure::OK)
 }
@@ -322,13 +339,13 @@ fn check_dead<'a>(cluster: &'a wire::Cluster, name: &str) -> Result<&'a wire::Cl
     let dead = named(cluster, name)
         .map_err(|reason| Failure::usage(reason).next("`stead node list` shows all names and ids"))?;
     let (does, first) = match dead.state.as_str() {
-        "up" => ("answers", String::new()),
-        "asleep" => ("sleeps", format!("wake it (stead node wake {name}), ")),
+        "up" => ("online", String::new()),
+        "asleep" => ("asleep", format!("wake it (stead node wake {name}), ")),
         _ => return Ok(dead),
     };
     Err(
-        Failure::usage(format!("node {name} is not dead, it {does}")).next(format!(
-            "{first}approve without --instead-of, then let it give up its copies: stead node drain {name}"
+        Failure::usage(format!("cannot replace node {name}: it is {does}")).next(format!(
+            "{first}approve without --instead-of, then drain the old node: stead node drain {name}"
         )),
     )
 }
@@ -379,16 +396,14 @@ pub(super) async fn cluster(global: &Global, command: ClusterCommand) -> Result<
 async fn stop(global: &Global) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let nothing = serde_json::json!({});
+    let names = NodeNames::fetch(&client).await;
     let stopped: wire::Stopped = client.post(Url::new("/api/v1/cluster/stop"), &nothing).await?;
     if global.json {
         output::json(&stopped);
     } else if stopped.deaf.is_empty() {
-        output::line("every node stops");
+        output::line("all nodes are stopping");
         if !stopped.asleep.is_empty() {
-            output::line(format!(
-                "off already, because they sleep: {}",
-                listed(&stopped.asleep)
-            ));
+            output::line(format!("skipped sleeping nodes: {}", names.list(&stopped.asleep)));
         }
     }
     if stopped.deaf.is_empty() {
@@ -397,8 +412,8 @@ async fn stop(global: &Global) -> Result<u8, Failure> {
     Err(Failure::new(
         codes::PARTIAL,
         format!(
-            "the others stop, and these could not be told: {}",
-            listed(&stopped.deaf)
+            "could not reach {}; the other nodes are stopping",
+            names.list(&stopped.deaf)
         ),
     ))
 }
@@ -411,11 +426,6 @@ pub(super) fn label<'a>(name: &'a str, key: &'a str) -> &'a str {
     }
 }
 
-fn listed(nodes: &[String]) -> String {
-    let names: Vec<&str> = nodes.iter().map(|node| NodeId::short_of(node)).collect();
-    names.join(", ")
-}
-
 async fn can_lose(global: &Global) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
@@ -426,7 +436,7 @@ async fn can_lose(global: &Global) -> Result<u8, Failure> {
             "losses": cluster.losses,
         }));
     } else {
-        output::line(spare(&cluster));
+        output::line(format!("fault tolerance: {}", spare(&cluster)));
         losses(&cluster.losses).print();
     }
     Ok(failure::OK)
@@ -434,29 +444,29 @@ async fn can_lose(global: &Global) -> Result<u8, Failure> {
 
 /// How many nodes may be lost, and what bounds it.
 pub(super) fn spare(cluster: &wire::Cluster) -> String {
-    format!("{}: {}", output::count(cluster.can_lose, "node"), cluster.because)
+    format!("{}; {}", output::count(cluster.can_lose, "node"), cluster.because)
 }
 
 /// What each single failure does.
 fn losses(losses: &[wire::NodeLoss]) -> Table {
     let mut table = Table::new(&[
-        ("IF IT FAILS", Align::Left),
+        ("FAILURE", Align::Left),
         ("DATA", Align::Left),
         ("SERVICE", Align::Left),
         ("NODES", Align::Left),
     ]);
     for loss in losses {
         let data = match (loss.data_stays, loss.kind.as_str()) {
-            (true, _) => "stays",
+            (true, _) => "safe",
             _ if loss.unverified => "unverified",
-            (false, "switch" | "circuit") => "away until it is back",
-            (false, _) => "some is lost",
+            (false, "switch" | "circuit") => "temporarily unavailable",
+            (false, _) => "partly lost",
         };
         let service = match (loss.service_goes_on, loss.votes < loss.quorum) {
-            (true, _) => "goes on".to_owned(),
-            (false, true) => format!("stops: {} of {} votes", loss.votes, loss.quorum),
+            (true, _) => "available".to_owned(),
+            (false, true) => format!("no quorum: {} of {} votes", loss.votes, loss.quorum),
             _ if loss.unverified => "unverified".to_owned(),
-            (false, false) => "some cannot be read".to_owned(),
+            (false, false) => "some reads fail".to_owned(),
         };
         table.row([
             format!("{} {}", loss.kind, loss.name),
@@ -494,15 +504,15 @@ mod tests {
             None,
             "of two, one votes"
         );
-        let all = Some("its copies and its vote");
+        let all = Some("replicas and promotion to voter");
         assert_eq!(soon(&of(&["a", "b", "c"], 1, 0), "key-of-c"), all);
         assert_eq!(soon(&of(&["a", "b"], 1, 0), "key-of-c"), all, "not heard of yet");
         assert_eq!(soon(&of(&["a", "b", "c"], 3, 1), "key-of-c"), None);
-        let copies = Some("its copies");
+        let copies = Some("replicas");
         assert_eq!(soon(&of(&["a", "b", "c", "d"], 3, 0), "key-of-d"), copies);
         let mut witnessed = of(&["a", "b", "c"], 1, 0);
         witnessed.nodes[2].witness = true;
-        assert_eq!(soon(&witnessed, "key-of-c"), Some("its vote"));
+        assert_eq!(soon(&witnessed, "key-of-c"), Some("promotion to voter"));
     }
 
     #[test]
@@ -515,7 +525,7 @@ mod tests {
         cluster.nodes = vec![node("attic", "unknown"), node("shed", "unknown")];
         assert!(unsure(&cluster).is_some_and(|why| why.contains("no leader")));
         cluster.nodes[1].leader = true;
-        assert!(unsure(&cluster).is_some_and(|why| why.contains("shed leads and does not answer")));
+        assert!(unsure(&cluster).is_some_and(|why| why.contains("the leader shed is not responding")));
     }
 
     #[test]

@@ -66,14 +66,14 @@ pub(super) async fn run(global: &Global, args: &Cp) -> Result<u8, Failure> {
     };
     let at = when::at(args.at.at.as_deref())?;
     if at.is_some() && !matches!(source, Side::Stead(_)) {
-        return Err(Failure::usage(
-            "--at is about what Stead has: the source must be in Stead",
-        ));
+        return Err(Failure::usage("--at requires a source in Stead"));
     }
     let version = args.version.version.clone();
     if version.is_some() && (args.recursive || !matches!(source, Side::Stead(_))) {
-        return Err(Failure::usage("--version is about one object that Stead has")
-            .next("give the source as BUCKET/KEY, without -r"));
+        return Err(
+            Failure::usage("--version requires a single source object in Stead")
+                .next("specify the source as BUCKET/KEY, without -r"),
+        );
     }
     let client = find(global, needs).await?;
     let quiet = args.quiet || global.json;
@@ -113,8 +113,8 @@ async fn copy(job: &Job<'_>, source: Side, target: Side, recursive: bool) -> Res
         }
         (Side::File(path), Side::Stead(place)) => {
             if path.is_dir() {
-                return Err(Failure::usage(format!("{} is a folder", path.display()))
-                    .next("add -r to copy it with all that is in it"));
+                return Err(Failure::usage(format!("{} is a directory", path.display()))
+                    .next("add -r to copy it recursively"));
             }
             let name = path.file_name().and_then(|name| name.to_str());
             upload::file(job, &path, &named(place, name)?).await
@@ -143,7 +143,10 @@ async fn copy(job: &Job<'_>, source: Side, target: Side, recursive: bool) -> Res
                 ..Copied::default()
             })
         }
-        _ => Err(Failure::usage("neither side is in Stead").next("mark the one that is: stead:BUCKET/KEY")),
+        _ => Err(
+            Failure::usage("neither the source nor the destination is in Stead")
+                .next("write the object path as stead:BUCKET/KEY"),
+        ),
     }
 }
 
@@ -182,19 +185,14 @@ fn source(text: &str) -> Result<Side, Failure> {
         let path = PathBuf::from(text);
         return match path.try_exists() {
             Ok(true) => Ok(Side::File(path)),
-            Ok(false) => Err(Failure::new(
-                codes::LOCAL_FILE,
-                format!("there is no file {text}"),
-            )),
+            Ok(false) => Err(Failure::new(codes::LOCAL_FILE, format!("no such file: {text}"))),
             Err(e) => Err(Failure::io(format_args!("cannot read {text}"), &e)),
         };
     }
     let place = place(text)?;
     if place.key.is_empty() && !text.contains('/') {
-        return Err(
-            Failure::new(codes::LOCAL_FILE, format!("there is no file {text}"))
-                .next("check its name; a whole bucket is copied with `stead cp -r BUCKET/ FOLDER`"),
-        );
+        return Err(Failure::new(codes::LOCAL_FILE, format!("no such file: {text}"))
+            .next("check the path; to download a bucket, run `stead cp -r BUCKET/ DIR`"));
     }
     Ok(Side::Stead(place))
 }
@@ -208,9 +206,9 @@ fn target(text: &str, source: &Side) -> Result<Side, Failure> {
     }
     match source {
         Side::Stream | Side::File(_) if is_path(text) => Err(Failure::usage(format!(
-            "both sides are files: {text} begins like one"
+            "the source and the destination {text} are both local paths"
         ))
-        .next("copy from files to BUCKET/KEY; `cp` without stead copies files")),
+        .next("use BUCKET/KEY as the destination, or `cp` for a local copy")),
         Side::Stream | Side::File(_) => place(text).map(Side::Stead),
         Side::Stead(_) => Ok(Side::File(PathBuf::from(text))),
     }
@@ -227,7 +225,7 @@ fn named(place: Place, name: Option<&str>) -> Result<Place, Failure> {
             ..place
         }),
         None => Err(Failure::usage(format!(
-            "{place} names no object: give BUCKET/KEY"
+            "{place} has no object key: expected BUCKET/KEY"
         ))),
     }
 }

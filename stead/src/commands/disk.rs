@@ -80,16 +80,16 @@ async fn leave(global: &Global, path: String) -> Result<u8, Failure> {
         ));
     }
     if done.stuck > 0 {
-        let stuck = count(done.stuck, "file of blocks");
+        let stuck = count(done.stuck, "pack file");
         return Err(Failure::new(
             codes::FOUND,
-            format!("{stuck} cannot be read whole and stays in {path}"),
+            format!("{stuck} could not be read completely and remained in {path}"),
         )
-        .next("run `stead scrub`, store what it names again, and empty the directory once more"));
+        .next("run `stead scrub`, upload the reported objects again, then repeat the command"));
     }
     if !global.json {
         output::line(format_args!(
-            "{path} is empty: take it out of storage.blocks in stead.toml"
+            "{path} is empty; remove it from storage.blocks in stead.toml"
         ));
     }
     Ok(failure::OK)

@@ -2,6 +2,7 @@
 
 mod probe;
 
+use super::node_names::NodeNames;
 use crate::args::{Drill, Global};
 use crate::client::{Client, Needs, Url, find};
 use crate::codes;
@@ -95,15 +96,15 @@ async fn stop(global: &Global, client: &Client) -> Result<u8, Failure> {
     if global.json {
         output::json(&stopped);
     } else if stopped.deaf.is_empty() {
-        output::line("every drill is over");
+        output::line("all drills stopped");
     }
     if stopped.deaf.is_empty() {
         return Ok(failure::OK);
     }
-    let deaf = stopped.deaf.join(", ");
+    let deaf = NodeNames::fetch(client).await.list(&stopped.deaf);
     Err(Failure::new(
         codes::PARTIAL,
-        format!("could not be told, and end theirs by themselves: {deaf}"),
+        format!("unreachable nodes, whose drills will time out: {deaf}"),
     ))
 }
 
@@ -111,26 +112,26 @@ async fn stop(global: &Global, client: &Client) -> Result<u8, Failure> {
 fn expected(drill: &wire::Drill) -> String {
     let loss = &drill.loss;
     let mut text = format!(
-        "{} {} fails for {} s: {}\n",
+        "simulated failure of {} {} for {} s: {}\n",
         loss.kind,
         loss.name,
         drill.seconds,
         loss.nodes.join(", ")
     );
     let service = match (loss.service_goes_on, drill.leader) {
-        (true, true) => "goes on, after a pause of writing: whoever leads fails with it",
-        (true, false) => "goes on",
-        (false, _) => "stops",
+        (true, true) => "available, with a write pause for leader election",
+        (true, false) => "available",
+        (false, _) => "unavailable",
     };
     let data = if loss.data_stays {
-        "all of it is readable"
+        "fully readable"
     } else if loss.unverified {
         "the other replicas are not verified yet"
     } else {
-        "some of it has no other copy"
+        "some has no other replica"
     };
     text.push_str(&format!(
-        "forecast  service {service}; {} votes are left, {} are needed\n          data: {data}\n",
+        "forecast  service {service}; {} voters remain (quorum {})\n          data: {data}\n",
         loss.votes, loss.quorum
     ));
     text
@@ -143,7 +144,7 @@ async fn watch(
     probe: &mut Probe<'_>,
     seconds: u32,
 ) -> Result<Happened, Failure> {
-    let bar = progress::spinner("drill: Ctrl-C ends it", global.json);
+    let bar = progress::spinner("drill: press Ctrl-C to stop", global.json);
     let begin = Instant::now();
     let over = tokio::time::sleep(Duration::from_secs(seconds.into()));
     tokio::pin!(over);
@@ -158,7 +159,7 @@ async fn watch(
             () = probe.step() => {}
         }
         bar.set_message(format!(
-            "drill: {} s of {seconds}, Ctrl-C ends it",
+            "drill: {} s of {seconds}, press Ctrl-C to stop",
             begin.elapsed().as_secs()
         ));
     }
@@ -167,7 +168,7 @@ async fn watch(
     }
     let mut happened = probe.so_far(begin.elapsed(), stopped);
     let ended = Instant::now();
-    bar.set_message("drill: waiting for all nodes to be back");
+    bar.set_message("drill: waiting for all nodes to recover");
     while ended.elapsed() < BACK {
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
         let back = |node: &wire::ClusterNode| {
@@ -189,18 +190,18 @@ fn compare(forecast: &wire::Drill, happened: &Happened) -> Vec<String> {
     let pause = if forecast.leader { ELECTION } else { UNTOUCHED };
     if happened.write_pause_s > pause {
         differs.push(format!(
-            "nothing could be written for {:.1} s, at most {pause} were forecast",
+            "writes paused for {:.1} s; the forecast was at most {pause} s",
             happened.write_pause_s
         ));
     }
     if happened.read_pause_s > pause {
         differs.push(format!(
-            "nothing could be read for {:.1} s, at most {pause} were forecast",
+            "reads paused for {:.1} s; the forecast was at most {pause} s",
             happened.read_pause_s
         ));
     }
     if happened.written == 0 {
-        differs.push("nothing was written at all".into());
+        differs.push("no write succeeded".into());
     }
     if happened.lost > 0 {
         differs.push(format!(
@@ -210,7 +211,7 @@ fn compare(forecast: &wire::Drill, happened: &Happened) -> Vec<String> {
     }
     if happened.back_s.is_none() {
         differs.push(format!(
-            "not all nodes are back with their copies after {} s",
+            "some nodes are still offline or syncing after {} s",
             BACK.as_secs()
         ));
     }

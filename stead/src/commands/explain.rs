@@ -13,7 +13,7 @@ pub(super) fn run(global: &Global, args: &Explain) -> Result<u8, Failure> {
             output::json(&pages.iter().map(|page| json(page)).collect::<Vec<_>>());
             return Ok(failure::OK);
         }
-        let mut table = Table::new(&[("CODE", Align::Left), ("WHAT", Align::Left)]);
+        let mut table = Table::new(&[("CODE", Align::Left), ("DESCRIPTION", Align::Left)]);
         for page in pages {
             table.row([page.code.to_string(), page.title.to_owned()]);
         }
@@ -22,7 +22,7 @@ pub(super) fn run(global: &Global, args: &Explain) -> Result<u8, Failure> {
     };
     let Some(page) = codes::find(code) else {
         return Err(
-            Failure::usage(format!("there is no error code {code:?}")).next("`stead explain` lists them all")
+            Failure::usage(format!("unknown error code {code:?}")).next("`stead explain` lists them all")
         );
     };
     if global.json {

@@ -3,9 +3,9 @@
 //! Never: says what is not in the event.
 
 use super::ls::printable;
+use super::node_names::NodeNames;
 use crate::output::{count, size};
 use serde_json::Value;
-use stead_event::NodeId;
 
 /// Characters of a client's name for itself that are shown.
 const AGENT_CHARS: usize = 40;
@@ -24,7 +24,7 @@ pub(super) fn moment(event: &Value) -> String {
 }
 
 /// What stands above the lines of the log.
-pub(super) const HEADING: &str = "POSITION  WHEN                 WHO  WHAT";
+pub(super) const HEADING: &str = "POSITION  TIME                 USER  EVENT";
 
 /// One line for the log: position, moment, who, what.
 pub(super) fn line(event: &Value) -> String {
@@ -43,13 +43,13 @@ pub(super) fn line(event: &Value) -> String {
 }
 
 /// Who did what, through what and from where, as a sentence without its full stop.
-pub(super) fn sentence(event: &Value) -> String {
+pub(super) fn sentence(event: &Value, names: &NodeNames) -> String {
     let who = printable(text(event, "/actor"));
-    format!("{who} {}{}", deed(event), route(event))
+    format!("{who} {}{}", deed(event), route(event, names))
 }
 
-/// `through s3 (aws-cli/2.1) from 10.0.0.7:5512 on node 4f2a…`
-fn route(event: &Value) -> String {
+/// `through s3 (aws-cli/2.1) from 10.0.0.7:5512 on node attic`
+fn route(event: &Value, names: &NodeNames) -> String {
     let protocol = match text(event, "/body/via/protocol") {
         "" => return String::new(),
         "cli" => "the command line",
@@ -69,7 +69,7 @@ fn route(event: &Value) -> String {
         remote => route.push_str(&format!(" from {}", printable(remote))),
     }
     let node = text(event, "/node");
-    route.push_str(&format!(" on node {}", NodeId::short_of(node)));
+    route.push_str(&format!(" on node {}", printable(names.get(node))));
     route
 }
 
@@ -114,7 +114,7 @@ fn deed(event: &Value) -> String {
             version => format!("deleted version {version} of {}", path()),
         },
         "object.tagged" => format!("changed the tags of {}", path()),
-        "upload.started" => format!("began to upload {} in parts", path()),
+        "upload.started" => format!("started a multipart upload of {}", path()),
         "upload.part" => {
             let bytes = size(number(event, "/body/size"));
             format!(
@@ -123,9 +123,9 @@ fn deed(event: &Value) -> String {
                 path()
             )
         }
-        "upload.aborted" => format!("gave up an upload of {}", path()),
+        "upload.aborted" => format!("aborted an upload of {}", path()),
         "key.created" => format!(
-            "made access key {} for {}",
+            "created access key {} for {}",
             body("access_key"),
             printable(body("name"))
         ),
@@ -139,7 +139,7 @@ fn deed(event: &Value) -> String {
             )
         }
         "ext" => extension(event),
-        other => format!("did {}", printable(other)),
+        other => format!("recorded {}", printable(other)),
     }
 }
 
@@ -167,7 +167,7 @@ fn extension(event: &Value) -> String {
         .and_then(|body| body.keys().next())
     {
         Some(what) => format!("{owner}: {}", printable(what)),
-        None => format!("{owner}: an event of its own"),
+        None => format!("a {owner} module event"),
     }
 }
 
@@ -194,7 +194,7 @@ mod tests {
             }
         });
         assert_eq!(
-            sentence(&event),
+            sentence(&event, &NodeNames::default()),
             "ana put photos/cat\u{fffd}[2J.jpg (1.5 KiB) through S3 (aws-cli/2.1) from 10.0.0.7:5512 on node 4f2a5bdeadbe"
         );
         assert_eq!(

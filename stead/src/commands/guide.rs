@@ -21,9 +21,7 @@ pub(super) async fn run(global: &Global, args: &Args) -> Result<u8, Failure> {
         return recommendations(global);
     }
     if args.markdown && global.json {
-        return Err(Failure::usage(
-            "--markdown and --json are two forms: give one of them",
-        ));
+        return Err(Failure::usage("--markdown and --json cannot be combined"));
     }
     match (&args.name, &args.search) {
         (Some(name), _) => one(global, name, args.markdown).await,
@@ -51,7 +49,7 @@ fn list(global: &Global) -> Result<u8, Failure> {
             text.push_str(&format!("  {:<widest$}  {}\n", about.name, about.summary));
         }
     }
-    text.push_str("\nstead guide NAME shows one; stead guide --search WORDS finds them.\n");
+    text.push_str("\nRead a guide with `stead guide NAME`, or use `stead guide --search WORDS`.\n");
     output::print(&text);
     Ok(failure::OK)
 }
@@ -65,7 +63,7 @@ fn search(global: &Global, words: &str) -> Result<u8, Failure> {
     }
     if found.is_empty() {
         output::line(format_args!(
-            "no guide has {words:?} in it; `stead guide` lists them all"
+            "no guide contains {words:?}; `stead guide` lists them all"
         ));
     }
     for found in &found {
@@ -108,14 +106,14 @@ fn recommendations(global: &Global) -> Result<u8, Failure> {
 fn recommended(one: &Recommendation) -> String {
     let mut figures = Vec::new();
     let watts = |name: &str, watts: Option<f64>| watts.map(|watts| format!("{watts} W {name}"));
-    figures.extend(watts("at rest", one.idle_w));
-    figures.extend(watts("at work", one.busy_w));
+    figures.extend(watts("idle", one.idle_w));
+    figures.extend(watts("under load", one.busy_w));
     figures.extend(one.price_usd.map(|price| format!("{price:.0} USD")));
     figures.extend(one.year.map(|year| year.to_string()));
     let known = match one.method {
-        Method::Metered => "metered at the plug",
-        Method::Vendor => "its maker's figures",
-        Method::Community => "owners' figures",
+        Method::Metered => "measured at the outlet",
+        Method::Vendor => "vendor specifications",
+        Method::Community => "user reports",
         Method::Tested => "run by our tests",
     };
     figures.push(known.to_owned());
@@ -135,7 +133,7 @@ async fn one(global: &Global, name: &str, markdown: bool) -> Result<u8, Failure>
             Some(meant) => format!("did you mean `stead guide {meant}`? `stead guide` lists them all"),
             None => "`stead guide` lists them all".to_owned(),
         };
-        return Err(Failure::usage(format!("there is no guide {name:?}")).next(next));
+        return Err(Failure::usage(format!("unknown guide {name:?}")).next(next));
     };
     if markdown {
         output::print(guide.markdown);
@@ -167,7 +165,7 @@ async fn live(global: &Global) -> wire::GuideLive {
     let why = match asked {
         Ok(Ok(live)) => return live,
         Ok(Err(failure)) => failure.message,
-        Err(_) => format!("no answer within {} s", PATIENCE.as_secs()),
+        Err(_) => format!("timed out after {} s", PATIENCE.as_secs()),
     };
     stead_guide::silent(&why)
 }
@@ -185,7 +183,7 @@ fn text(guide: &Guide, page: &wire::Guide) -> String {
     let about = &guide.about;
     let mut text = format!("{}\n{}\n\n", about.title, "=".repeat(about.title.chars().count()));
     text.push_str(&format!(
-        "{} About {} min. Needs: {}.\n\n",
+        "{} About {} min. Requires: {}.\n\n",
         about.summary, about.minutes, about.needs
     ));
     if let Some(live) = &page.live {
@@ -215,13 +213,13 @@ fn now(live: &wire::GuideLive) -> String {
     };
     let facts = list(live.facts.iter().map(|fact| item(fact)).collect());
     let found = if live.present.is_empty() {
-        "No symptom is seen from here.\n".to_owned()
+        "No problems detected from this node.\n".to_owned()
     } else {
         let seen = live
             .present
             .iter()
             .map(|seen| item(&format!("{}: {}", seen.section, seen.what)));
-        format!("What is wrong, the worst first:\n\n{}", list(seen.collect()))
+        format!("Problems, most severe first:\n\n{}", list(seen.collect()))
     };
     format!("Now\n---\n\n{facts}\n{found}\n")
 }

@@ -1,6 +1,7 @@
 //! `history` and `why`: where something came from, in sentences, with the proof.
 
 use super::facts::{moment, sentence};
+use super::node_names::NodeNames;
 use super::path::place;
 use crate::args::{Global, History, Why};
 use crate::client::{Needs, Url, find};
@@ -38,23 +39,24 @@ pub(super) async fn history(global: &Global, args: &History) -> Result<u8, Failu
     }
     // Where there are versions, their ids are what `cat --version` and its like take.
     let versions = history.items.iter().any(|fact| fact.version.is_some());
-    let mut columns = vec![("POSITION", Align::Right), ("WHEN", Align::Left)];
+    let mut columns = vec![("POSITION", Align::Right), ("TIME", Align::Left)];
     if versions {
         columns.push(("VERSION", Align::Left));
     }
-    columns.push(("WHAT", Align::Left));
-    let mut table = Table::new(&columns).or("nothing is known of it");
+    columns.push(("EVENT", Align::Left));
+    let mut table = Table::new(&columns).or("no history");
+    let names = NodeNames::fetch(&client).await;
     for fact in &history.items {
         let mut cells = vec![fact.position.to_string(), moment(&fact.event)];
         if versions {
             cells.push(fact.version.clone().unwrap_or_default());
         }
-        cells.push(sentence(&fact.event));
+        cells.push(sentence(&fact.event, &names));
         table.row(cells);
     }
     table.print();
     if !history.complete && output::is_terminal() {
-        output::line("\nolder states have passed their retention; --full reads all that the log knows");
+        output::line("\nolder states have expired; use --full to scan the whole log");
     }
     Ok(failure::OK)
 }
@@ -73,13 +75,13 @@ pub(super) async fn why(global: &Global, args: &Why) -> Result<u8, Failure> {
     if global.json {
         output::json(&why);
     } else {
-        output::print(&tell(&why));
+        output::print(&tell(&why, &NodeNames::fetch(&client).await));
     }
     Ok(failure::OK)
 }
 
 /// The whole answer in words.
-fn tell(why: &wire::Why) -> String {
+fn tell(why: &wire::Why, names: &NodeNames) -> String {
     let mut text = format!("{}\n", output::escape_line(&why.subject));
     let mut say = |line: String| {
         text.push_str(&line);
@@ -88,26 +90,22 @@ fn tell(why: &wire::Why) -> String {
     say(format!(
         "  On {} (UTC) {}.",
         moment(&why.fact.event),
-        sentence(&why.fact.event)
+        sentence(&why.fact.event, names)
     ));
     if let Some(object) = &why.object
         && !object.cid.is_empty()
     {
-        say(format!(
-            "  It is {} with content {}.",
-            size(object.size),
-            object.cid
-        ));
+        say(format!("  Size {}, CID {}.", size(object.size), object.cid));
     }
     if let Some(upload) = why.fact.event.pointer("/body/upload").and_then(Value::as_str) {
         say(format!("  It completed upload {upload}."));
     }
-    before(why, &mut say);
+    before(why, names, &mut say);
     for fact in &why.after {
         say(format!(
             "  Since then, on {}, {} (position {}).",
             moment(&fact.event),
-            sentence(&fact.event),
+            sentence(&fact.event, names),
             fact.position
         ));
     }
@@ -115,7 +113,7 @@ fn tell(why: &wire::Why) -> String {
         say(format!(
             "  The same content: on {}, {} (position {}).",
             moment(&fact.event),
-            sentence(&fact.event),
+            sentence(&fact.event, names),
             fact.position
         ));
     }
@@ -123,12 +121,12 @@ fn tell(why: &wire::Why) -> String {
     text
 }
 
-fn before(why: &wire::Why, say: &mut impl FnMut(String)) {
+fn before(why: &wire::Why, names: &NodeNames, say: &mut impl FnMut(String)) {
     if why.object.is_none() {
         return;
     }
     if why.before.is_empty() {
-        say("  Nothing is known of this key from before.".to_owned());
+        say("  This key has no earlier history.".to_owned());
         return;
     }
     say(format!(
@@ -140,7 +138,7 @@ fn before(why: &wire::Why, say: &mut impl FnMut(String)) {
             "    {:>8}  {}  {}",
             fact.position,
             moment(&fact.event),
-            sentence(&fact.event)
+            sentence(&fact.event, names)
         ));
     }
 }
@@ -164,8 +162,8 @@ fn proof(why: &wire::Why, say: &mut impl FnMut(String)) {
     ));
     say(format!("    line      {}", fact.cid));
     say(format!(
-        "    follows   {}",
-        fact.prev.as_deref().unwrap_or("nothing: it is the first")
+        "    previous  {}",
+        fact.prev.as_deref().unwrap_or("none (first line)")
     ));
     if let Some(place) = &fact.place
         && let Some(digest) = digest(&fact.cid)
@@ -175,14 +173,14 @@ fn proof(why: &wire::Why, say: &mut impl FnMut(String)) {
         } else {
             "cat"
         };
-        say("  Check it by hand: this prints the digest in the line's CID,".to_owned());
+        say("  To verify manually, print the digest in the line's CID:".to_owned());
         say(format!(
             "    {read} {} | sed -n {}p | tr -d '\\n' | sha256sum",
             shell(&place.file),
             place.line
         ));
         say(format!("    {digest}"));
-        say("  and the next line of the log names this one as its `prev`; `stead log verify` checks them all.".to_owned());
+        say("  The next line links to this one in `prev`; `stead log verify` checks all links.".to_owned());
     }
     let raw = why.object.as_ref().and_then(|object| {
         let cid: Cid = object.cid.parse().ok()?;
@@ -190,12 +188,12 @@ fn proof(why: &wire::Why, say: &mut impl FnMut(String)) {
     });
     if let Some(digest) = raw {
         say(format!(
-            "  The content's own digest, as `stead cat {} | sha256sum` prints it:",
+            "  Content digest, as printed by `stead cat {} | sha256sum`:",
             shell(&why.subject)
         ));
         say(format!("    {digest}"));
     } else if why.object.as_ref().is_some_and(|object| !object.cid.is_empty()) {
-        say("  The content's CID is the one that this prints for the same bytes:".to_owned());
+        say("  To compute the content's CID independently:".to_owned());
         say("    ipfs add --only-hash --cid-version=1 --raw-leaves --chunker=size-1048576 --max-file-links=1024".to_owned());
     }
 }

@@ -46,7 +46,7 @@ pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure>
         }
     }
     if !shown.any && !global.json && output::is_terminal() {
-        output::line("no events there");
+        output::line("no events");
     }
     Ok(failure::OK)
 }
@@ -115,7 +115,7 @@ fn told(data: &[u8]) -> Result<&RawValue, Failure> {
         line: &'a RawValue,
     }
     let told: Told<'_> = serde_json::from_slice(data).map_err(|e| {
-        let message = format!("the node's answer is not understood: {e}");
+        let message = format!("invalid response from the node: {e}");
         Failure::new(codes::PROTOCOL, message)
     })?;
     Ok(told.line)
@@ -163,7 +163,7 @@ pub(super) async fn verify(global: &Global, args: &LogVerify) -> Result<u8, Fail
     for log in &verified.logs {
         match &log.damage {
             None => output::line(format_args!(
-                "ok    {}: {} in {}, all in order",
+                "ok    {}: {} in {}, verified",
                 log.tenant,
                 output::count(log.position, "event"),
                 output::count(log.segments, "segment")
@@ -177,7 +177,7 @@ pub(super) async fn verify(global: &Global, args: &LogVerify) -> Result<u8, Fail
     if verified.ok {
         return Ok(failure::OK);
     }
-    let message = "the log is not what it was";
+    let message = "log verification failed";
     Err(Failure::new(codes::FOUND, message).next(codes::next_step(codes::LOG_DAMAGED)))
 }
 
@@ -186,9 +186,9 @@ fn checkpoint_in(path: &Path) -> Result<Vec<u8>, Failure> {
     let text =
         std::fs::read(path).map_err(|e| Failure::io(format_args!("cannot read {}", path.display()), &e))?;
     if String::from_utf8_lossy(&text).trim().is_empty() {
-        let message = format!("{} is empty: it holds no checkpoint", path.display());
+        let message = format!("the checkpoint file {} is empty", path.display());
         return Err(Failure::new(codes::LOCAL_FILE, message)
-            .next("give a file that `stead log checkpoint` wrote; make a new one where that is lost"));
+            .next("use the output of `stead log checkpoint`; if it is lost, create a new checkpoint"));
     }
     Ok(text)
 }
@@ -201,7 +201,7 @@ fn checkpoint_verdict(verdict: &wire::CheckpointVerdict) {
     };
     match &verdict.why {
         None => output::line(format_args!(
-            "ok    checkpoint: signed by {who} at position {}; the chain up to there is whole and unchanged",
+            "ok    checkpoint: signed by {who} at position {}; the hash chain is intact up to that position",
             verdict.position
         )),
         Some(why) => output::line(format_args!(

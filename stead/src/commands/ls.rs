@@ -13,7 +13,7 @@ pub(super) async fn run(global: &Global, args: &Ls) -> Result<u8, Failure> {
     let Some(path) = &args.path else {
         if args.at.at.is_some() {
             return Err(Failure::usage(
-                "--at needs a bucket: give `stead ls BUCKET/ --at …`",
+                "--at requires a bucket: use `stead ls BUCKET/ --at …`",
             ));
         }
         super::bucket::list(global, &client).await?;
@@ -38,11 +38,11 @@ pub(super) async fn run(global: &Global, args: &Ls) -> Result<u8, Failure> {
     let delimiter = if args.recursive { None } else { Some("/") };
     let mut pages = Pages::new(&client, &place, delimiter, at.as_deref());
     let columns = [
-        ("CHANGED", Align::Left),
+        ("MODIFIED", Align::Left),
         ("SIZE", Align::Right),
         ("KEY", Align::Left),
     ];
-    let mut table = Table::new(&columns).or("nothing there");
+    let mut table = Table::new(&columns).or("no objects");
     while let Some(page) = pages.next().await? {
         if global.json {
             output::json(&told(&page));

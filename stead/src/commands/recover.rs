@@ -22,7 +22,7 @@ pub(super) async fn run(global: &Global, sure: bool, dry_run: bool) -> Result<u8
         .unwrap_or_else(crate::service::default_directory);
     crate::service::run_as_owner(&data)?;
     let held = recovery::hold(&data)?;
-    let bar = progress::count("looking", 0, global.json);
+    let bar = progress::count("checking", 0, global.json);
     let told = bar.clone();
     let registry = crate::modules::registry()?;
     let looked = recovery::losses(&held, &registry, move |done, total| {
@@ -38,7 +38,7 @@ pub(super) async fn run(global: &Global, sure: bool, dry_run: bool) -> Result<u8
             unknown: Some(why.message),
             ..Losses::default()
         },
-        Err(why) => return Err(why.next(format!("to go on without knowing what is lost: {SURE}"))),
+        Err(why) => return Err(why.next(format!("to recover without a data loss report: {SURE}"))),
     };
     if !global.json {
         show(&losses);
@@ -55,19 +55,19 @@ pub(super) async fn run(global: &Global, sure: bool, dry_run: bool) -> Result<u8
     if global.json {
         output::json(&losses);
     } else if sure {
-        output::line("this node goes on alone when it is started: stead up");
+        output::line("recovery is prepared; start the single-node cluster with: stead up");
     }
     if sure || dry_run {
         return Ok(failure::OK);
     }
-    let message = "nothing is changed: going on alone makes this node the only member of its cluster, and the others can \
-                   only come back with empty directories";
-    Err(Failure::new(codes::CLUSTER, message).next(format!("if they are lost for good: {SURE}")))
+    let message = "nothing was changed: recovery makes this node the only member, and other nodes can rejoin only with \
+     empty data directories";
+    Err(Failure::new(codes::CLUSTER, message).next(format!("if they are permanently lost, run: {SURE}")))
 }
 
 fn show(losses: &Losses) {
     if let Some(why) = &losses.unknown {
-        output::line(format_args!("what is lost is not known: {why}"));
+        output::line(format_args!("cannot determine the data loss: {why}"));
         return;
     }
     for line in told(losses) {
@@ -78,14 +78,14 @@ fn show(losses: &Losses) {
         return;
     }
     buckets(losses).print();
-    let mut names = Table::new(&[("SIZE", Align::Right), ("AMONG THEM", Align::Left)]);
+    let mut names = Table::new(&[("SIZE", Align::Right), ("AFFECTED OBJECT", Align::Left)]);
     for name in losses.names.iter().take(SHOWN) {
         names.row([size(name.bytes), called(name)]);
     }
     names.print();
     if lost > SHOWN as u64 {
         let more = lost - SHOWN as u64;
-        output::line(format_args!("and {more} more: --json names up to {NAMES}"));
+        output::line(format_args!("and {more} more; --json lists up to {NAMES}"));
     }
 }
 
@@ -94,27 +94,27 @@ fn told(losses: &Losses) -> Vec<String> {
     let main = losses.logs.iter().find(|log| log.tenant == "main");
     let mut lines = vec![match main {
         Some(log) => format!(
-            "the log is here up to event {}, of {}",
+            "the local log ends at event {} ({})",
             log.position,
             moment(log.at)
         ),
-        None => "the log is empty here".to_owned(),
+        None => "the local log is empty".to_owned(),
     }];
     lines.push(gone(losses));
     if let Some(newer) = &losses.newer_at {
         let other = losses.others.iter().find(|other| other.id == *newer);
         let name = other.map_or_else(|| NodeId::short_of(newer), name_of);
-        lines.push(format!("{name} is known to have a newer log: it has led since"));
+        lines.push(format!("{name} has a newer log: it was leader in a later term"));
     }
     let waiting = count(losses.waiting_events, "event");
     match (losses.waiting_events, losses.undecided_events) {
         (0, _) => {}
         (_, 0) => lines.push(format!(
-            "up to {waiting} more are in the write-ahead log: they are kept, and put in place at the next start"
+            "the write-ahead log has up to {waiting} more, which will be applied at the next start"
         )),
         (_, undecided) => lines.push(format!(
-            "up to {waiting} more are in the write-ahead log, {undecided} of them never decided as far as this node \
-             knows: all are kept, and count from the next start"
+            "the write-ahead log has up to {waiting} more ({undecided} not known to be committed); all will \
+             be applied at the next start"
         )),
     }
     lines.extend(
@@ -125,12 +125,12 @@ fn told(losses: &Losses) -> Vec<String> {
     );
     for disk in &losses.disks_away {
         lines.push(format!(
-            "the disk of {disk} is away: what is on it counts as not here"
+            "the disk of {disk} is offline; its blocks are counted as missing"
         ));
     }
     lines.push(match losses.lost.objects + losses.lost.older_versions {
-        0 => "every object can be read from what is here".to_owned(),
-        _ => "not whole here, and lost unless a disk of the others comes back:".to_owned(),
+        0 => "all objects are readable from this node".to_owned(),
+        _ => "incomplete on this node, and lost unless another node's disk is recovered:".to_owned(),
     });
     lines
 }
@@ -139,17 +139,17 @@ fn told(losses: &Losses) -> Vec<String> {
 fn gone(losses: &Losses) -> String {
     let names: Vec<&str> = losses.others.iter().map(name_of).collect();
     let names = names.join(", ");
-    let lost = "what they have acknowledged without it since is lost";
+    let lost = "later writes that they acknowledged without this node are lost";
     match losses.heard_at {
-        _ if names.is_empty() => "no other node is a member any more".to_owned(),
+        _ if names.is_empty() => "the cluster has no other members".to_owned(),
         _ if !losses.others.iter().any(|other| other.voter) => {
-            format!("this node alone votes: it can decide without the others ({names}) as it is")
+            format!("this node is the only voter and already has a quorum without the others ({names})")
         }
         Some(at) => format!(
-            "this node heard of the others ({names}) at {} or later; {lost}",
+            "last contact with the other nodes ({names}) at {} or later; {lost}",
             moment(at)
         ),
-        None => format!("nothing here tells when this node last heard of the others ({names}); {lost}"),
+        None => format!("the time of the last contact with the other nodes ({names}) is unknown; {lost}"),
     }
 }
 
@@ -213,15 +213,12 @@ mod tests {
             ..Losses::default()
         };
         let lines = told(&losses);
-        assert_eq!(
-            lines[0],
-            "the log is here up to event 1842, of 2026-11-20 13:00:07"
-        );
+        assert_eq!(lines[0], "the local log ends at event 1842 (2026-11-20 13:00:07)");
         assert!(
             lines[1].contains("(attic, 2166110bd10a) at 2026-11-20 13:00:07 or later"),
             "{lines:?}"
         );
-        assert_eq!(lines[2], "every object can be read from what is here");
+        assert_eq!(lines[2], "all objects are readable from this node");
         assert_eq!(lines.len(), 3);
 
         (losses.waiting_events, losses.undecided_events) = (4, 3);
@@ -231,14 +228,17 @@ mod tests {
             ..Lost::default()
         };
         let lines = told(&losses);
-        assert_eq!(lines[2], "attic is known to have a newer log: it has led since");
-        assert!(lines[3].starts_with("up to 4 events more") && lines[3].contains("3 of them never decided"));
-        assert!(lines[4].starts_with("not whole here"), "{lines:?}");
+        assert_eq!(lines[2], "attic has a newer log: it was leader in a later term");
+        assert!(
+            lines[3].starts_with("the write-ahead log has up to 4 events more")
+                && lines[3].contains("3 not known to be committed")
+        );
+        assert!(lines[4].starts_with("incomplete on this node"), "{lines:?}");
 
         losses.others.remove(0);
         losses.heard_at = None;
-        assert!(gone(&losses).starts_with("this node alone votes"));
+        assert!(gone(&losses).starts_with("this node is the only voter"));
         losses.others.clear();
-        assert_eq!(gone(&losses), "no other node is a member any more");
+        assert_eq!(gone(&losses), "the cluster has no other members");
     }
 }

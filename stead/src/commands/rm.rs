@@ -78,11 +78,12 @@ async fn remove(client: &Client, path: &str, args: &Rm) -> Result<u64, Failure> 
 fn nothing(place: &Place, versions: bool) -> Failure {
     let what = if versions { "version" } else { "object" };
     let next = if versions {
-        "`stead ls -r --versions BUCKET/` shows what is there; with --force this is no failure"
+        "list versions with `stead ls -r --versions BUCKET/`, or use --force to ignore this error"
     } else {
-        "`stead ls -r BUCKET/` shows what is there (versions: `ls -r --versions`); with --force this is no failure"
+        "list objects with `stead ls -r BUCKET/` (versions: `ls -r --versions`), or use --force to ignore \
+         this error"
     };
-    let message = format!("there is no {what} below {place}: nothing was deleted");
+    let message = format!("no {what} found under {place}: nothing was deleted");
     Failure::new(codes::NO_SUCH_KEY, message).next(next)
 }
 

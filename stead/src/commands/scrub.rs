@@ -32,7 +32,7 @@ pub(super) async fn run(global: &Global, args: &Scrub) -> Result<u8, Failure> {
     let references = report.references.unwrap_or_default();
     print_references(&references);
     if passed {
-        output::line("every block is what was written");
+        output::line("all blocks are intact");
         return Ok(failure::OK);
     }
     let problems = [
@@ -82,7 +82,7 @@ fn print_files(report: &Scrubbed) {
     }
     for file in &report.restored {
         output::line(format_args!(
-            "mended  {file} was damaged and is written anew from its blocks"
+            "fixed {file} was damaged and has been restored from its blocks"
         ));
     }
     for lost in &report.lost {

@@ -1,6 +1,6 @@
 //! `status`.
 
-use super::cluster::label;
+use super::cluster::{label, state_label};
 use crate::args::Global;
 use crate::client::{Needs, Url, find};
 use crate::failure::{self, Failure};
@@ -19,7 +19,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     let mut row = |name: &str, value: String| table.row([name.to_owned(), value]);
     let state = match status.uptime_secs {
         Some(secs) if status.running => format!("up for {}", output::duration(secs)),
-        _ => "not running; this is what the directory holds".to_owned(),
+        _ => "not running; showing the stored state".to_owned(),
     };
     row("node", state);
     health_rows(&status, &mut row);
@@ -112,27 +112,27 @@ fn members(cluster: &wire::Cluster) -> String {
     let up = by_state.remove("up").unwrap_or_default().len();
     let others = by_state
         .iter()
-        .map(|(state, names)| format!("{state}: {}", names.join(", ")));
+        .map(|(state, names)| format!("{}: {}", state_label(state), names.join(", ")));
     let others: Vec<String> = others.collect();
     let others = match others.is_empty() {
         true => String::new(),
         false => format!(" ({})", others.join("; ")),
     };
     let (all, spare) = (cluster.nodes.len(), cluster.can_lose);
-    format!("{up} of {all} nodes up{others}; may be lost now: {spare}")
+    format!("{up}/{all} nodes online{others}; fault tolerance: {spare}")
 }
 
 /// What is drawn, and what each UPS is on.
 fn said(power: &wire::Power) -> String {
     let mut said = match power.watts {
         Some(watts) => vec![format!("{watts:.0} W")],
-        None => vec!["nothing measured".to_owned()],
+        None => vec!["no readings".to_owned()],
     };
     for ups in &power.ups {
         said.push(format!("UPS {}: {}", ups.name, ups.supply.replace('_', " ")));
     }
     if !power.failed.is_empty() {
-        said.push(format!("{} not read", count(power.failed.len() as u64, "source")));
+        said.push(format!("{} failed", count(power.failed.len() as u64, "source")));
     }
     if let Some(left) = power.stops_in_seconds {
         said.push(format!("stops in {left} s"));
@@ -158,13 +158,13 @@ mod tests {
             can_lose: 1,
             ..wire::Cluster::default()
         };
-        assert_eq!(members(&cluster), "3 of 3 nodes up; may be lost now: 1");
+        assert_eq!(members(&cluster), "3/3 nodes online; fault tolerance: 1");
         cluster.nodes[2].state = "away".into();
         cluster.nodes.push(node("", "asleep"));
         cluster.can_lose = 0;
         assert_eq!(
             members(&cluster),
-            "2 of 4 nodes up (asleep: 0123456789ab; away: shed); may be lost now: 0"
+            "2/4 nodes online (asleep: 0123456789ab; offline: shed); fault tolerance: 0"
         );
     }
 }

@@ -22,7 +22,7 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     let node = tokio::select! {
         node = builder.start() => node?,
         signal = signals.next() => {
-            tracing::info!(signal, "given up before it was up");
+            tracing::info!(signal, "startup was interrupted");
             return Ok(INTERRUPTED);
         }
     };
@@ -41,9 +41,9 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
         () = node.stop_requested() => "none",
     };
     service::notify(&[NotifyState::Stopping, NotifyState::Status("Stopping")]);
-    tracing::info!(signal, "stopping: running requests may end");
+    tracing::info!(signal, "stopping: waiting for active requests");
     if !global.json && output::is_terminal() {
-        output::line("\nStopping; running requests may end. Ctrl-C again stops at once.");
+        output::line("\nStopping after active requests finish. Press Ctrl-C again to stop immediately.");
     }
     let limit = Duration::from_secs(3600 + 60);
     tokio::select! {
@@ -53,7 +53,7 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
             Ok(failure::OK)
         }
         signal = signals.next() => {
-            tracing::warn!(signal, "stopping at once");
+            tracing::warn!(signal, "stopping immediately");
             std::process::exit(INTERRUPTED.into());
         }
     }
@@ -117,7 +117,7 @@ fn show_code(json: bool, code: &str) {
         output::json(&serde_json::json!({ "waiting": true, "code": code }));
     } else {
         output::print(&format!(
-            "This node waits to be let in. On a machine of the cluster:\n\n  stead approve {code}\n\n"
+            "This node is waiting for approval. Run this on a cluster member:\n\n  stead approve {code}\n\n"
         ));
     }
 }
@@ -184,24 +184,25 @@ fn screen(node: &Node) {
         text.push_str(&format!("  {name:<4}  {address}\n"));
     }
     text.push_str(&format!(
-        "\nThe console, signed in (works once, for ten minutes; `stead console` prints another):\n\n  {}\n",
+        "\nConsole sign-in link (single use, valid for ten minutes; `stead console` prints another):\n\n  {}\n",
         console_link(node)
     ));
     let key = &node.root().credential.access_key;
     if node.root().new {
         let secret = &node.root().credential.secret_key;
         text.push_str(&format!(
-            "\nThe first access key (shown this once; `stead key create NAME` makes more):\n\
-             \n  export AWS_ACCESS_KEY_ID={key}\
-             \n  export AWS_SECRET_ACCESS_KEY={secret}\
-             \n  export AWS_ENDPOINT_URL={s3} AWS_DEFAULT_REGION=us-east-1\n\
-             \nThen, for example:\n\
-             \n  aws s3 mb s3://photos && aws s3 sync Pictures s3://photos\
-             \n  rclone lsd \":s3,provider=Other,env_auth=true,endpoint='{s3}':\"\n"
+            "\n\
+             Root access key (shown only once; create more with `stead key create NAME`):\n\n  \
+             export AWS_ACCESS_KEY_ID={key}\n  \
+             export AWS_SECRET_ACCESS_KEY={secret}\n  \
+             export AWS_ENDPOINT_URL={s3} AWS_DEFAULT_REGION=us-east-1\n\n\
+             Then, for example:\n\n  \
+             aws s3 mb s3://photos && aws s3 sync Pictures s3://photos\n  \
+             rclone lsd \":s3,provider=Other,env_auth=true,endpoint='{s3}':\"\n"
         ));
     } else {
         text.push_str(&format!(
-            "\nThe first access key is {key}; its secret is in {data}/root.json.\n"
+            "\nThe root access key is {key}; its secret is in {data}/root.json.\n"
         ));
     }
     let flag = if service::default_directory() == node.data() {
@@ -210,7 +211,7 @@ fn screen(node: &Node) {
         format!(" --data {data}")
     };
     text.push_str(&format!(
-        "\nIn another terminal:\n\n  stead{flag} bucket create films\n  stead{flag} cp FILE films/\n  stead{flag} status\n\nCtrl-C stops it.\n"
+        "\nIn another terminal:\n\n  stead{flag} bucket create films\n  stead{flag} cp FILE films/\n  stead{flag} status\n\nPress Ctrl-C to stop the node.\n"
     ));
     output::print(&text);
 }

@@ -42,12 +42,12 @@ pub(super) async fn collect(global: &Global, args: &Gc) -> Result<u8, Failure> {
         size(done.deleted_bytes)
     ));
     output::line(format_args!(
-        "kept {} in use and {} within the grace",
+        "kept {} in use and {} within the grace period",
         count(done.reachable, "block"),
         count(done.protected, "block")
     ));
     if !done.dry_run {
-        output::line(format_args!("the disk got {} back", size(done.freed_bytes)));
+        output::line(format_args!("freed {} of disk space", size(done.freed_bytes)));
     }
     if done.unreadable == 0 {
         super::reclaim::print_history_hint(&client).await;
@@ -56,7 +56,7 @@ pub(super) async fn collect(global: &Global, args: &Gc) -> Result<u8, Failure> {
     let found = count(done.unreadable, "block");
     Err(Failure::new(
         codes::FOUND,
-        format!("{found} that lead to others cannot be read, so nothing was deleted"),
+        format!("cannot read {found} with links to other blocks, so nothing was deleted"),
     )
     .next("run `stead scrub`"))
 }
@@ -64,7 +64,7 @@ pub(super) async fn collect(global: &Global, args: &Gc) -> Result<u8, Failure> {
 pub(super) async fn view(global: &Global, command: ViewCommand) -> Result<u8, Failure> {
     let ViewCommand::Rebuild = command;
     let client = find(global, Needs::Read).await?;
-    let bar = progress::count("folding", 0, global.json);
+    let bar = progress::count("rebuilding", 0, global.json);
     let wanted = request(Method::POST, Url::new("/api/v1/view/rebuild"), empty())?;
     let report: wire::Rebuilt = client.steps(wanted, progress::follow(&bar)).await?;
     bar.finish_and_clear();
@@ -80,15 +80,15 @@ pub(super) async fn view(global: &Global, command: ViewCommand) -> Result<u8, Fa
         count(report.tables.len() as u64, "table"),
         count(report.events, "event"),
     );
-    output::line(format_args!("folded {events} into {tables}"));
+    output::line(format_args!("replayed {events} into {tables}"));
     if report.equal {
-        output::line("the views are byte for byte what they were");
+        output::line("the rebuilt views are identical to the previous ones");
         return Ok(failure::OK);
     }
     let different = report.different.join(", ");
     Err(Failure::new(
         codes::FOUND,
-        format!("the views differed from the log in {different}; they are right now"),
+        format!("the views differed from the log in {different} and have been corrected"),
     )
-    .next("keep the node's log and report it: views must never differ"))
+    .next("this is a bug; save the node's log and report it"))
 }

@@ -16,13 +16,13 @@ pub(super) async fn list(
 ) -> Result<u8, Failure> {
     let delimiter = if recursive { None } else { Some("/") };
     let mut table = Table::new(&[
-        ("CHANGED", Align::Left),
+        ("MODIFIED", Align::Left),
         ("SIZE", Align::Right),
         ("VERSION", Align::Left),
         ("STATE", Align::Left),
         ("KEY", Align::Left),
     ])
-    .or("no versions there");
+    .or("no versions");
     let mut cursor = None;
     loop {
         let page = page(client, place, delimiter, cursor.as_deref()).await?;
@@ -52,7 +52,7 @@ fn row(version: &wire::Object) -> [String; 5] {
         (true, true) => "deleted",
         (true, false) => "delete marker",
         (false, true) => "current",
-        (false, false) => "older",
+        (false, false) => "noncurrent",
     };
     let size = if version.marker {
         "-".to_owned()

@@ -189,7 +189,7 @@ fn the_past_can_be_listed_read_and_copied() {
     assert_eq!(code, 2, "{said}");
     let (code, said) = home.fails(&["cat", "notes/todo.txt", "--at", "999999"]);
     assert_eq!(code, 1);
-    assert!(said.contains("not reached"), "{said}");
+    assert!(said.contains("does not exist yet"), "{said}");
 }
 
 /// Passes bytes on to a node until so many have gone up, then breaks every connection.
@@ -334,7 +334,7 @@ fn reading_works_without_a_node_and_writing_says_why_not() {
     lock.try_lock().unwrap();
     let (_, said) = home.fails(&["ls"]);
     assert!(
-        said.contains("STEAD-0001") && said.contains("does not answer"),
+        said.contains("STEAD-0001") && said.contains("is not responding"),
         "{said}"
     );
 }

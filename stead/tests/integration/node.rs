@@ -50,7 +50,7 @@ fn a_person_sees_a_short_first_screen_and_the_secret_only_once() {
         let mut seen = String::new();
         let mut out = child.stdout.take().unwrap();
         let mut piece = [0; 4096];
-        while !seen.contains("Ctrl-C stops it.") {
+        while !seen.contains("Press Ctrl-C to stop the node.") {
             let read = out.read(&mut piece).unwrap();
             assert!(read > 0, "it ended: {seen}");
             seen.push_str(&text(&piece[..read]));
@@ -144,7 +144,7 @@ fn usage_errors_end_with_2_and_bad_settings_are_named() {
     assert!(said.contains("STEAD-0005"), "{said}");
     let (code, said) = home.fails(&["up", "--mesh-relay", "relay.example.org"]);
     assert_eq!(code, 2, "{said}");
-    assert!(said.contains("not the address of a relay"), "{said}");
+    assert!(said.contains("invalid relay URL"), "{said}");
     std::fs::create_dir(home.data()).unwrap();
     std::fs::write(
         home.data().join("stead.toml"),

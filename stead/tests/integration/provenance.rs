@@ -23,7 +23,7 @@ fn history_and_why_are_sentences_with_a_proof_that_a_shell_can_check() {
     let (home, _node) = with_history();
     let history = home.ok(&["history", "notes/todo.txt"]);
     assert_eq!(history.lines().count(), 4, "{history}");
-    assert!(history.starts_with("POSITION  WHEN"), "{history}");
+    assert!(history.starts_with("POSITION  TIME"), "{history}");
     for line in history.lines().skip(1) {
         assert!(
             line.contains("ana put notes/todo.txt (") && line.contains("through the command line"),
@@ -73,7 +73,7 @@ fn history_and_why_are_sentences_with_a_proof_that_a_shell_can_check() {
         "why",
         "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku",
     ]);
-    assert!(said.contains("no event names"), "{said}");
+    assert!(said.contains("no event references"), "{said}");
 }
 
 #[test]
@@ -126,12 +126,12 @@ fn a_flipped_byte_and_a_rewritten_history_are_found() {
     let checkpoint = home.file("checkpoint", home.ok(&["log", "checkpoint"]).as_bytes());
     assert!(
         home.ok(&["log", "verify", "--against", &checkpoint])
-            .contains("the chain up to there is whole and unchanged")
+            .contains("the hash chain is intact up to that position")
     );
     node.stop();
     let segment = files(&home.data().join("log/main")).remove(0);
     let lines = std::fs::read_to_string(&segment).unwrap();
-    assert!(home.ok(&["log", "verify"]).contains("all in order"));
+    assert!(home.ok(&["log", "verify"]).contains("verified"));
 
     let changed = lines.replacen("\"actor\":\"ana\"", "\"actor\":\"eve\"", 1);
     assert_ne!(changed, lines);
@@ -153,7 +153,7 @@ fn a_flipped_byte_and_a_rewritten_history_are_found() {
     let said = text(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{said}");
     assert!(
-        said.contains("fail  checkpoint") && said.contains("the chain below it is broken"),
+        said.contains("fail  checkpoint") && said.contains("the hash chain before it is broken"),
         "{said}"
     );
     let (_, said) = home.fails(&["view", "rebuild"]);
@@ -226,7 +226,7 @@ fn what_does_not_exist_is_refused_and_not_passed_over() {
     for blank in ["", " \n\n"] {
         let file = home.file("blank", blank.as_bytes());
         let (code, said) = home.fails(&["log", "verify", "--against", &file]);
-        assert!(code == 1 && said.contains("holds no checkpoint"), "{said}");
+        assert!(code == 1 && said.contains("is empty"), "{said}");
     }
     for args in [
         &["log", "--tenant", "nope"][..],
@@ -319,7 +319,7 @@ fn scrub_gc_rebuild_and_doctor_do_their_work() {
         assert!(
             code == 1
                 && said.contains("STEAD-0150")
-                && said.contains("dropped")
+                && said.contains("GC removed")
                 && said.contains("before 20"),
             "{args:?}: {said}"
         );
@@ -351,7 +351,7 @@ fn scrub_gc_rebuild_and_doctor_do_their_work() {
 fn codes_completions_and_the_manual_are_there() {
     let home = Home::new();
     assert!(home.ok(&["explain", "STEAD-0001"]).contains("in use"));
-    assert!(home.ok(&["explain", "82"]).contains("not what was sent"));
+    assert!(home.ok(&["explain", "82"]).contains("does not match the source"));
     assert!(home.ok(&["explain", "stead-0101"]).contains("No such object"));
     assert_eq!(home.fails(&["explain", "STEAD-9999"]).0, 2);
     assert!(home.ok(&["completions", "bash"]).contains("_stead"));
@@ -387,7 +387,7 @@ fn a_full_segment_is_sealed_and_stays_readable_and_proven() {
     }
     assert!(
         home.ok(&["log", "verify"])
-            .contains("main: 2501 events in 2 segments, all in order")
+            .contains("main: 2501 events in 2 segments, verified")
     );
     assert!(
         home.ok(&["log", "--tenant", "system"])
@@ -402,7 +402,10 @@ fn a_full_segment_is_sealed_and_stays_readable_and_proven() {
         why.contains("zstdcat") && why.contains(".jsonl.zst | sed -n 2p"),
         "{why}"
     );
-    assert!(home.ok(&["doctor"]).contains("1 sealed, each kept as blocks too"));
+    assert!(
+        home.ok(&["doctor"])
+            .contains("1 sealed, all also stored as blocks")
+    );
     assert_eq!(home.json(&["view", "rebuild"])["equal"], true);
     let kept = home.json(&["gc", "--grace", "0s"]);
     assert_eq!(kept["deleted"], 0, "the copies of segments are in use: {kept}");

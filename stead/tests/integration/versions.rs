@@ -37,10 +37,13 @@ fn versions_are_listed_read_copied_and_deleted_by_their_ids() {
     let ids = ids(&home, "kept/");
     let table = home.ok(&["ls", "--versions", "kept/"]);
     assert!(
-        table.starts_with("CHANGED") && ids.iter().all(|id| table.contains(id)),
+        table.starts_with("MODIFIED") && ids.iter().all(|id| table.contains(id)),
         "{table}"
     );
-    assert!(table.contains("deleted") && table.contains("older"), "{table}");
+    assert!(
+        table.contains("deleted") && table.contains("noncurrent"),
+        "{table}"
+    );
     let history = home.ok(&["history", "kept/a.txt"]);
     assert!(ids.iter().all(|id| history.contains(id)), "{history}");
 
@@ -120,7 +123,7 @@ fn listings_have_headings_and_empty_ones_are_empty_lists_to_programs() {
     put(&home, "some/a", &["1"]);
     for (args, heading) in [
         (&["ls"][..], "BUCKET"),
-        (&["ls", "some/"], "CHANGED"),
+        (&["ls", "some/"], "MODIFIED"),
         (&["key", "list"], "ACCESS KEY"),
         (&["log"], "POSITION"),
         (&["history", "some/a"], "POSITION"),
@@ -155,13 +158,13 @@ fn a_request_that_makes_no_sense_is_answered_with_what_to_do() {
     home.ok(&["bucket", "create", "some"]);
     let (_, said) = home.fails(&["ls", "some/", "--at", "999999"]);
     assert!(
-        said.contains("STEAD-0111") && said.contains("next step: give a position from 0 to "),
+        said.contains("STEAD-0111") && said.contains("next step: specify a position from 0 to "),
         "{said}"
     );
     let garbage = home.file("garbage", b"not a checkpoint");
     let (_, said) = home.fails(&["log", "verify", "--against", &garbage]);
     assert!(
-        said.contains("STEAD-0111") && said.contains("`stead log checkpoint` wrote"),
+        said.contains("STEAD-0111") && said.contains("output of `stead log checkpoint`"),
         "{said}"
     );
     assert!(!home.ok(&["explain", "111"]).contains("Correct the request."));

@@ -242,7 +242,7 @@ fn sealed_segment(prepared: &mut Prepared) -> Outcome {
         segment(prepared, &file, offset)?;
         let server = start(prepared)?;
         let scrubbed = stead(prepared, &["scrub"])?;
-        if !scrubbed.contains("written anew") || std::fs::read(&file)? != good {
+        if !scrubbed.contains("restored from its blocks") || std::fs::read(&file)? != good {
             return Err(format!("not restored from its blocks: {scrubbed}").into());
         }
         stead(prepared, &["log", "verify"])?;

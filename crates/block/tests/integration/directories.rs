@@ -140,8 +140,8 @@ fn what_cannot_be_a_directory_of_packs_is_refused_and_left_as_it_is() {
     let foreign = dirs.open_as(other.path(), &more[..1], 2).unwrap_err();
     assert!(foreign.to_string().contains("another node"), "{foreign}");
     assert!(refused(&dirs, &[more[0].clone(), more[0].clone()]).contains("twice"));
-    assert!(refused(&dirs, &[more[0].clone(), more[1].clone(), dirs.packs()]).contains("own"));
-    assert!(refused(&dirs, &["relative".into()]).contains("begin with /"));
+    assert!(refused(&dirs, &[more[0].clone(), more[1].clone(), dirs.packs()]).contains("primary"));
+    assert!(refused(&dirs, &["relative".into()]).contains("absolute"));
     let strange = dirs.root.path().join("strange");
     std::fs::create_dir(&strange).unwrap();
     std::fs::copy(
@@ -149,7 +149,7 @@ fn what_cannot_be_a_directory_of_packs_is_refused_and_left_as_it_is() {
         strange.join("000001.pack"),
     )
     .unwrap();
-    assert!(refused(&dirs, std::slice::from_ref(&strange)).contains("packs in it"));
+    assert!(refused(&dirs, std::slice::from_ref(&strange)).contains("contains packs"));
     assert_eq!(std::fs::read_dir(&strange).unwrap().count(), 1);
 }
 

@@ -100,8 +100,8 @@ impl DiskState {
     pub fn words(self) -> &'static str {
         match self {
             Self::InUse => "in use",
-            Self::Leaving => "leaving",
-            Self::Away => "away",
+            Self::Leaving => "draining",
+            Self::Away => "offline",
             Self::Failed => "failed",
         }
     }

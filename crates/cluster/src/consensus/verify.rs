@@ -141,7 +141,7 @@ impl Consensus {
         let stale = reply.rolled_back || reply.quarantine == Some(RolledBack);
         // A stale copy may have observed another copy of this node, so its observation is no evidence.
         if !stale && self.lacks(reply.observed) {
-            let evidence = format!("node {} has seen a newer state of it", peer.short());
+            let evidence = format!("node {} has seen a newer state of it", self.display_name(peer));
             return self.enter_quarantine(RolledBack, evidence);
         }
         let kind = match (stale, &conflict, reply.quarantine) {
@@ -151,7 +151,7 @@ impl Consensus {
             _ => Diverged,
         };
         if peers.lock().reject(peer, reply.state.run, kind) {
-            tracing::error!(%peer, conflict, "refusing a member that {}", kind.describe());
+            tracing::error!(peer = %self.display_name(peer), conflict, "refusing a member that {}", kind.describe());
         }
         if stale && !reply.rolled_back {
             peers.lock().forget_run(peer, reply.state.run);
@@ -165,8 +165,8 @@ impl Consensus {
             peers.lock().outvoted(&voters)
         });
         if outvoted && !voter_sets.is_empty() {
-            let detail =
-                conflict.map(|conflict| format!(" (compared with node {}, {conflict})", peer.short()));
+            let detail = conflict
+                .map(|conflict| format!(" (compared with node {}, {conflict})", self.display_name(peer)));
             self.enter_quarantine(
                 Diverged,
                 format!("no quorum agrees with it{}", detail.unwrap_or_default()),

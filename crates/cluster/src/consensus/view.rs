@@ -26,6 +26,18 @@ impl Consensus {
         Some(self.link.reachable(member))
     }
 
+    /// A member's display name, or its short id if the name is unknown.
+    pub(crate) fn display_name(&self, node: &NodeId) -> String {
+        match self
+            .members()
+            .into_iter()
+            .find(|(_, member)| member.name == node.0)
+        {
+            Some((_, member)) if !member.label.is_empty() => member.label.escape_debug().to_string(),
+            _ => node.short().to_owned(),
+        }
+    }
+
     /// Whether this node is the only member.
     pub(crate) fn alone(&self) -> bool {
         self.link.get().is_none() || {

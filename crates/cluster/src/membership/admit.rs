@@ -242,7 +242,7 @@ mod tests {
             unchanged(RaftError::APIError(ClientWriteError::ForwardToLeader(to))).to_string()
         };
         assert_eq!(said(None), format!("no leader: {TOO_FEW}"));
-        assert_eq!(said(Some(2)), "no leader: the leader has just changed: try again");
+        assert_eq!(said(Some(2)), "no leader: the leader changed; try again");
     }
 
     #[tokio::test(flavor = "multi_thread")]

@@ -74,7 +74,7 @@ impl Membership {
         let had = self.replication.progress.now();
         let copies = format!("{} of {}", had.fetched, had.fetched + had.missing);
         let lines = format!("{lines} of {of}");
-        tracing::info!(copies, lines, "installing a snapshot from the cluster");
+        tracing::info!(copies, lines, "snapshot transfer in progress");
         true
     }
 }

@@ -67,7 +67,8 @@ impl Membership {
             if out == member.out || out && self.consensus.link.is_snapshot_receiver(&node) {
                 continue;
             }
-            tracing::info!(%node, out, "reassigning the replicas of an offline node");
+            let name = self.consensus.display_name(&node);
+            tracing::info!(node = %name, out, "reassigning the replicas of an offline node");
             let changed = self.set_member(&node, |_| true, |member| member.out = out).await;
             if let Err(error) = changed {
                 tracing::warn!(%error, "cannot record which nodes are out of service");

@@ -63,7 +63,10 @@ pub(super) async fn maintain(membership: Weak<Membership>, options: Adjustable<R
         let _guard = membership.change_lock.lock().await;
         membership.update_out_flags(out_after, led_for).await;
         if let Some(voters) = membership.better_voters(led_for) {
-            tracing::info!(?voters, "voters changed");
+            let consensus = &membership.consensus;
+            let ids = voters.iter().filter_map(|number| consensus.name_of(*number));
+            let names: Vec<_> = ids.map(|id| consensus.display_name(&id)).collect();
+            tracing::info!(voters = names.join(", "), "changing the voters");
             if let Err(error) = membership.change(ChangeMembers::ReplaceAllVoters(voters)).await {
                 tracing::warn!(%error, "cannot change the voters");
             }
@@ -196,7 +199,8 @@ impl Membership {
             };
             let sees = voting(&seen);
             if sees > own {
-                tracing::info!(%node, sees, own, "transferring leadership to a member that reaches more voters");
+                let name = self.consensus.display_name(&node);
+                tracing::info!(node = %name, sees, own, "transferring leadership to a member that reaches more voters");
                 if let Err(error) = self.consensus.raft.trigger().transfer_leader(*number).await {
                     tracing::warn!(%error, "cannot transfer leadership");
                 }

@@ -19,6 +19,8 @@ pub(super) struct Book(Mutex<HashMap<NodeId, Entry>>);
 
 #[derive(Default)]
 struct Entry {
+    /// The display name; empty if unknown.
+    name: String,
     said: BTreeSet<SocketAddr>,
     heard: VecDeque<SocketAddr>,
     /// Where the node's key was proved the last time.
@@ -26,6 +28,19 @@ struct Entry {
 }
 
 impl Book {
+    /// Records a node's display name.
+    pub fn set_name(&self, node: &NodeId, name: &str) {
+        name.clone_into(&mut self.0.lock().entry(node.clone()).or_default().name);
+    }
+
+    /// A node's display name, or its short id if the name is unknown.
+    pub fn name(&self, node: &NodeId) -> String {
+        match self.0.lock().get(node) {
+            Some(entry) if !entry.name.is_empty() => entry.name.escape_debug().to_string(),
+            _ => node.short().to_owned(),
+        }
+    }
+
     /// Notes where a node says that it is.
     pub fn learn(&self, node: &NodeId, addresses: impl IntoIterator<Item = SocketAddr>) {
         let mut book = self.0.lock();

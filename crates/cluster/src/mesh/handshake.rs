@@ -171,7 +171,7 @@ impl Mesh {
             if let Some((known, old)) = &previous
                 && self.answers(old, *known).await
             {
-                return Err("another process of this node runs, with a copy of its directory".into());
+                return Err("another process is running with a copy of this node's data directory".into());
             }
         }
         if previous.is_some() {

@@ -68,26 +68,26 @@ const NO_MEMBER: &str = "you are not a member of this cluster";
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MeshError {
     /// It could not be reached, or the connection was lost before all of the question was sent.
-    #[error("{node} is unreachable: {why}")]
+    #[error("node {node} is unreachable: {why}")]
     Unreachable {
-        /// Who.
-        node: NodeId,
+        /// The peer's display name.
+        node: String,
         /// The library's words.
         why: String,
     },
     /// The question was sent, and no answer came: it may have had its effect.
-    #[error("{node} did not respond: {why}")]
+    #[error("node {node} did not respond: {why}")]
     Lost {
-        /// Who.
-        node: NodeId,
+        /// The peer's display name.
+        node: String,
         /// What happened.
         why: String,
     },
     /// It answered that it will not.
-    #[error("{node} refused: {why}")]
+    #[error("node {node} refused: {why}")]
     Refused {
-        /// Who.
-        node: NodeId,
+        /// The peer's display name.
+        node: String,
         /// Its words.
         why: String,
     },
@@ -234,6 +234,16 @@ impl Mesh {
         self.listen
     }
 
+    /// Records a node's name for errors and logs.
+    pub fn set_name(&self, node: &NodeId, name: &str) {
+        self.book.set_name(node, name);
+    }
+
+    /// A node's display name, or its short id if the name is unknown.
+    pub fn name(&self, node: &NodeId) -> String {
+        self.book.name(node)
+    }
+
     /// Notes where a node says that it is.
     pub fn learn(&self, node: &NodeId, addresses: impl IntoIterator<Item = SocketAddr>) {
         self.book.learn(node, addresses);
@@ -288,21 +298,21 @@ impl Mesh {
     ) -> Result<Reply, MeshError> {
         if self.drill.is_on() {
             return Err(MeshError::Unreachable {
-                node: node.clone(),
+                node: self.name(node),
                 why: "this node is isolated for a drill".into(),
             });
         }
         let connection = self.connection(node).await?;
         let request = version::downgrade(request, self.version(node));
         let lost = |why: String| MeshError::Lost {
-            node: node.clone(),
+            node: self.name(node),
             why,
         };
         let exchange = async {
             let (mut send, mut receive) = connection.open_bi().await.map_err(|error| {
                 self.drop_connection(node, &connection);
                 MeshError::Unreachable {
-                    node: node.clone(),
+                    node: self.name(node),
                     why: error.to_string(),
                 }
             })?;
@@ -326,7 +336,7 @@ impl Mesh {
                     self.refusers.lock().insert(node.clone());
                 }
                 Err(MeshError::Refused {
-                    node: node.clone(),
+                    node: self.name(node),
                     why,
                 })
             }
@@ -334,7 +344,7 @@ impl Mesh {
                 // Greeting anew finds out which of the two counts.
                 self.drop_connection(node, &connection);
                 Err(MeshError::Unreachable {
-                    node: node.clone(),
+                    node: self.name(node),
                     why,
                 })
             }
@@ -355,13 +365,13 @@ impl Mesh {
     fn note_away(&self, node: &NodeId, why: &str) {
         // At the end it is this node that does not ask any more.
         if self.away.lock().insert(node.clone()) && !self.finding.shutdown_signal().is_set() {
-            tracing::warn!(%node, why, "peer is not responding");
+            tracing::warn!(node = %self.name(node), why, "peer is not responding");
         }
     }
 
     fn note_here(&self, node: &NodeId) {
         if self.away.lock().remove(node) {
-            tracing::info!(%node, "peer is responding again");
+            tracing::info!(node = %self.name(node), "peer is responding again");
         }
     }
 
@@ -395,7 +405,7 @@ impl Mesh {
         }
         let making = self.making.lock().entry(node.clone()).or_default().clone();
         let unreachable = |why: String| MeshError::Unreachable {
-            node: node.clone(),
+            node: self.name(node),
             why,
         };
         let was_away = self.away.lock().contains(node);

@@ -81,7 +81,7 @@ async fn connection(
         None
     } else {
         let Ok(permit) = strangers.try_acquire_owned() else {
-            connection.close(1_u32.into(), b"too many wait");
+            connection.close(1_u32.into(), b"too many pending connections");
             return;
         };
         Some(permit)
@@ -157,7 +157,7 @@ async fn serve_request(
     {
         Ok(Ok(request)) => request,
         Ok(Err(error)) => {
-            tracing::debug!(%from, %error, "a question was not understood");
+            tracing::debug!(%from, %error, "cannot decode a request");
             let refused = Reply::Refused(error.to_string());
             // Who asked may have gone; then nobody needs the answer.
             let _ = frame::write(&mut send, &refused).await;
@@ -193,8 +193,8 @@ async fn serve_request(
             Reply::Handshake(mesh.incarnation)
         }
         request if member && !handshake.may_ask(mesh, &from) => {
-            tracing::debug!(%from, ?request, "asked by a process that does not count");
-            Reply::Superseded("another process counts as this node".into())
+            tracing::debug!(%from, ?request, "rejected a request from a duplicate process");
+            Reply::Superseded("another process is active as this node".into())
         }
         request if member || matches!(request, Request::Meet(_) | Request::Knock(_) | Request::Join(_)) => {
             tokio::select! {

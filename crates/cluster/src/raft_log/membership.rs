@@ -92,6 +92,11 @@ impl RaftLog {
         self.membership.members_lacking(feature)
     }
 
+    /// A member's name for messages, or its short id if the name is unknown.
+    pub fn display_name(&self, node: &NodeId) -> String {
+        self.consensus.display_name(node)
+    }
+
     /// Online and total voters of each voter set. Probes the voters directly if the leader is unreachable.
     pub async fn votes(&self) -> Vec<(usize, usize)> {
         self.membership.votes().await

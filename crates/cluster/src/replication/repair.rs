@@ -165,6 +165,7 @@ impl Repair {
             {
                 Ok(fetched) => {
                     if fetched > 0 {
+                        let node = replication.consensus.display_name(node);
                         tracing::info!(%node, fetched, "fetched missing blocks");
                     }
                     self.compared.insert(node.clone());

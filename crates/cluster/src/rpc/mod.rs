@@ -35,7 +35,7 @@ const STOP_DELAY: Duration = Duration::from_millis(200);
 
 fn peer_options(membership: &Membership) -> io::Result<&PeerOptions> {
     let peer_options = membership.consensus.peer_options.as_ref();
-    peer_options.ok_or_else(|| io::Error::other("this node was started without what others need of it"))
+    peer_options.ok_or_else(|| io::Error::other("this node was started without peer services"))
 }
 
 /// Dispatches requests to the components. The reference is weak, because they own the mesh.
@@ -71,9 +71,7 @@ impl RpcHandler {
             }
             // A leader that transfers leadership has given up its lease.
             Request::Vote(vote) if !vote.transfer && membership.consensus.in_vote_delay() => {
-                return Err(io::Error::other(
-                    "this node was started a moment ago and does not vote yet",
-                ));
+                return Err(io::Error::other("this node has just started and cannot vote yet"));
             }
             Request::Vote(vote) => {
                 let request = vote_request(&vote);
@@ -95,7 +93,7 @@ impl RpcHandler {
                 done.map_err(|error| io::Error::other(format!("{error:?}")))?;
                 Reply::Done
             }
-            other => return Err(io::Error::other(format!("not Raft's: {other:?}"))),
+            other => return Err(io::Error::other(format!("not a Raft request: {other:?}"))),
         })
     }
 
@@ -153,7 +151,7 @@ impl RpcHandler {
                     && !rules::may_list(epoch.membership, asked)
                 {
                     return Err(io::Error::other(
-                        "this node does not know yet who the members are by whom it is asked",
+                        "this node has not received the request's membership version yet",
                     ));
                 }
                 names.retain(|cid| epoch.owners(cid).contains(from));
@@ -185,7 +183,7 @@ impl RpcHandler {
                     .map_err(io::Error::other)?;
                 Reply::Done
             }
-            other => return Err(io::Error::other(format!("not about blocks: {other:?}"))),
+            other => return Err(io::Error::other(format!("not a block request: {other:?}"))),
         })
     }
 
@@ -275,7 +273,7 @@ impl RpcHandler {
             }
             // A node that is installing a snapshot must not become the leader.
             Request::HasRoom if membership.consensus.machine.installing_snapshot() => {
-                Reply::Refused("this node takes over another's log".into())
+                Reply::Refused("this node is installing a snapshot".into())
             }
             Request::Sees if membership.consensus.machine.installing_snapshot() => Reply::Sees(Vec::new()),
             Request::HasRoom if membership.consensus.has_space() => Reply::Done,
@@ -305,7 +303,7 @@ impl Service for RpcHandler {
         if let Some(membership) = self.membership.upgrade() {
             membership.consensus.enter_quarantine(
                 QuarantineKind::Superseded,
-                format!("node {} reports: {why}", by.short()),
+                format!("node {} reports: {why}", membership.consensus.display_name(by)),
             );
         }
     }

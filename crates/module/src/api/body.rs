@@ -71,14 +71,14 @@ pub fn signed_hash(headers: &HeaderMap) -> Result<Option<[u8; 32]>, ApiError> {
 pub async fn whole(headers: &HeaderMap, body: Body) -> Result<Bytes, ApiError> {
     let signed = signed_hash(headers)?;
     let bytes = axum::body::to_bytes(body, JSON_BYTES).await.map_err(|e| {
-        ApiError::invalid(format!("the body did not arrive whole, or is above 1 MiB: {e}"))
-            .next("send a document of at most 1 MiB; repeat the request where the connection broke")
+        ApiError::invalid(format!("the request body is incomplete or exceeds 1 MiB: {e}"))
+            .next("send a document of at most 1 MiB; retry if the connection was interrupted")
     })?;
     if let Some(signed) = signed
         && cids::digest(&cids::raw(&bytes)) != Some(signed)
     {
-        return Err(ApiError::invalid("the body is not the one that was signed")
-            .next("sign the body that is sent; nothing on the way may change it"));
+        return Err(ApiError::invalid("the request body does not match its signature")
+            .next("sign the exact body, and check that no proxy modifies it"));
     }
     Ok(bytes)
 }

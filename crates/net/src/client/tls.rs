@@ -32,8 +32,8 @@ pub async fn connect(
     host: &str,
     ca: Option<PathBuf>,
 ) -> Result<TlsStream<TcpStream>, String> {
-    let name =
-        ServerName::try_from(host.to_owned()).map_err(|_| format!("{host} cannot be in a certificate"))?;
+    let name = ServerName::try_from(host.to_owned())
+        .map_err(|_| format!("{host} is not a valid TLS server name"))?;
     let verifier = blocking(move || Verifier::load(ca)).await?;
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()

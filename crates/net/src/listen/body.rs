@@ -20,13 +20,13 @@ const UNWANTED_PATIENCE: Duration = Duration::from_millis(500);
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
     /// No byte for longer than [`ListenOptions::body_stall`](super::ListenOptions::body_stall).
-    #[error("no byte of the body arrived for {0:?}")]
+    #[error("timed out waiting for body data after {0:?}")]
     Stalled(Duration),
     /// Slower on average than [`ListenOptions::body_rate`](super::ListenOptions::body_rate).
-    #[error("the body arrives more slowly than {0} bytes a second")]
+    #[error("the transfer rate is below {0} bytes per second")]
     TooSlow(u64),
     /// The connection broke or the framing was wrong.
-    #[error("the body was cut short: {0}")]
+    #[error("the body was truncated: {0}")]
     Interrupted(Box<dyn std::error::Error + Send + Sync>),
 }
 

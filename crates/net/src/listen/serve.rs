@@ -125,7 +125,7 @@ pub async fn serve<S: Service>(listener: Listener, service: S, options: ListenOp
 
 /// A broken connection is nothing; being out of file descriptors is waited out instead of spun on.
 pub(super) async fn back_off(error: &std::io::Error) {
-    tracing::debug!(%error, "a connection could not be accepted");
+    tracing::debug!(%error, "cannot accept a connection");
     tokio::time::sleep(Duration::from_millis(20)).await;
 }
 
@@ -204,7 +204,7 @@ fn admit<S: Service>(
             let _entry = entry;
             // What a client does to its own connection is its own affair.
             if let Err(error) = connection(accepted, answering).await {
-                tracing::trace!(%error, "a connection ended");
+                tracing::trace!(%error, "connection closed");
             }
         });
     open.by_id.insert(id, (marks, task.abort_handle()));

@@ -228,7 +228,7 @@ async fn bodies_that_stall_or_trickle_fail() {
     .await;
     let answer = first(&mut stalled).await;
     assert!(
-        answer.starts_with("HTTP/1.1 400") && answer.contains("no byte of the body"),
+        answer.starts_with("HTTP/1.1 400") && answer.contains("timed out waiting for body data"),
         "{answer}"
     );
     let options = ListenOptions {
@@ -255,7 +255,7 @@ async fn bodies_that_stall_or_trickle_fail() {
         }
     };
     let answer = trickle.await;
-    assert!(answer.contains("more slowly than"), "{answer}");
+    assert!(answer.contains("transfer rate is below"), "{answer}");
 }
 
 #[tokio::test]

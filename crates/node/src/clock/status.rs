@@ -28,6 +28,7 @@ pub(crate) fn status(node: &NodeState) -> ClockStatus {
                 offset_seconds: sample.map(|(_, sample)| sample.system / SECOND),
             }
         });
+        let peers: Vec<_> = peers.collect();
         let state = &inner.state;
         ClockStatus {
             system_time: Timestamp::from_micros(system),
@@ -35,8 +36,8 @@ pub(crate) fn status(node: &NodeState) -> ClockStatus {
             retention_time: Timestamp::from_micros(state.retention),
             retention_lag_seconds: ((state.time - state.retention) / SECOND).unsigned_abs(),
             source: state.source,
-            peers: peers.collect(),
-            check: evaluate(inner, system),
+            check: evaluate(inner, system, &peers),
+            peers,
         }
     })
 }
@@ -45,7 +46,7 @@ pub(crate) fn check(node: &NodeState) -> Check {
     status(node).check
 }
 
-fn evaluate(inner: &Inner, system: i64) -> Check {
+fn evaluate(inner: &Inner, system: i64, peers: &[PeerClock]) -> Check {
     let state = &inner.state;
     let span = |micros: i64| duration((micros / SECOND).unsigned_abs());
     let reading = format!("the system clock reads {}", Timestamp::from_micros(system));
@@ -71,9 +72,12 @@ fn evaluate(inner: &Inner, system: i64) -> Check {
         return warn(NAME, message, confirm);
     }
     if let Some((peer, sample)) = inner.peers.iter().find(|(_, peer)| !agree(peer.system, 0)) {
+        let named = peers
+            .iter()
+            .find(|known| known.id == peer.0 && !known.name.is_empty());
         let message = format!(
             "the clock of node {} differs by {}",
-            peer.short(),
+            named.map_or(peer.short(), |known| &known.name),
             span(sample.system)
         );
         return warn(

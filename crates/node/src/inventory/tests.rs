@@ -103,7 +103,7 @@ fn a_cluster_is_where_its_nodes_say() {
     assert_eq!(domains, wanted);
     let text = text(&all);
     assert!(
-        text.contains("did not answer") && text.contains("size_gb = 4000 }]"),
+        text.contains("did not respond") && text.contains("size_gb = 4000 }]"),
         "{text}"
     );
 }

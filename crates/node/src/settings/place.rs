@@ -156,10 +156,10 @@ mod tests {
     #[test]
     fn places_that_cannot_be_are_refused_by_name() {
         let wrong = |text: &str| Settings::parse(text).unwrap_err();
-        assert!(wrong("[[place]]\nsite = \"home\"\n").contains("name its node"));
+        assert!(wrong("[[place]]\nsite = \"home\"\n").contains("requires a node name"));
         let twice = "[[place]]\nnode = \"a\"\n[[place]]\nnode = \"a\"\n";
-        assert!(wrong(twice).contains("more than one [[place]] of the node \"a\""));
-        assert!(wrong("[[place]]\nnode = \"a\"\nrack = \"\"\n").contains("rack of the [[place]] of \"a\""));
+        assert!(wrong(twice).contains("duplicate [[place]] for node \"a\""));
+        assert!(wrong("[[place]]\nnode = \"a\"\nrack = \"\"\n").contains("rack in the [[place]] for \"a\""));
         assert!(wrong("[[place]]\nnode = \"a\"\nshelf = \"b\"\n").contains("shelf"));
         assert!(wrong("[node]\nrack = \" \"\n").contains("node.rack"));
     }

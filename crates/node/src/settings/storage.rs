@@ -29,12 +29,12 @@ impl Storage {
     fn validate(&self) -> Result<(), String> {
         if let Some(relative) = self.blocks.iter().find(|path| !path.is_absolute()) {
             return Err(format!(
-                "storage.blocks names {}, which does not begin with /",
+                "storage.blocks: {} is not an absolute path",
                 relative.display()
             ));
         }
         if self.blocks.len() > 64 {
-            return Err("storage.blocks names more than 64 directories".into());
+            return Err("storage.blocks lists more than 64 directories".into());
         }
         Ok(())
     }

@@ -87,7 +87,7 @@ fn check_name(name: &str) -> Result<(), ObjectError> {
     let legal = |c: char| !c.is_control();
     if !(1..=64).contains(&name.chars().count()) || !name.chars().all(legal) {
         return Err(ObjectError::Invalid(
-            "a key's name has 1 to 64 characters and no control characters".into(),
+            "a key name must be 1 to 64 characters, without control characters".into(),
         ));
     }
     // Policies and lists name users by both: neither may pass for the other.
@@ -104,12 +104,12 @@ fn check_given((access_key, secret): (String, String)) -> Result<(String, String
     let legal = access_key.bytes().all(|b| b.is_ascii_alphanumeric());
     if !legal || !(3..=128).contains(&access_key.len()) {
         return Err(ObjectError::Invalid(
-            "an access key has 3 to 128 letters and digits".into(),
+            "an access key id must be 3 to 128 letters and digits".into(),
         ));
     }
     if !(8..=256).contains(&secret.len()) || !secret.bytes().all(|b| b.is_ascii_graphic()) {
         return Err(ObjectError::Invalid(
-            "a secret has 8 to 256 printable ASCII characters".into(),
+            "a secret must be 8 to 256 printable ASCII characters".into(),
         ));
     }
     Ok((access_key, secret))

@@ -28,9 +28,12 @@ pub(super) async fn measure(clock: &Clock, dir: &Path, effort: Effort) -> Result
         let (free, wanted) = (output::size(free), output::size(effort.bytes + MARGIN));
         return Err(Failure::new(
             codes::DISK_FULL,
-            format!("{} has {free} free, and {wanted} are wanted", dir.display()),
+            format!(
+                "{} has {free} free, but the test requires {wanted}",
+                dir.display()
+            ),
         )
-        .next("make room, name another directory with --dir, or take a smaller file with --quick"));
+        .next("free some space, choose another --dir, or use --quick for a smaller file"));
     }
     let file_system = super::facts::file_system(dir);
     let (clock, owned) = (clock.clone(), dir.to_owned());

@@ -12,7 +12,7 @@ pub(super) fn name() -> Option<String> {
 pub(super) fn machine() -> Machine {
     let host = machine::read(Path::new("/"));
     let disks = host.disks.iter().map(|disk| {
-        let model = disk.model.as_deref().unwrap_or("model not said");
+        let model = disk.model.as_deref().unwrap_or("unknown model");
         format!("{}, {:.0} GB, {model}", disk.kind, disk.size_gb)
     });
     Machine {

@@ -54,8 +54,8 @@ pub(super) async fn host(global: &Global, args: &BenchHost) -> Result<u8, Failur
     if let Some(path) = &args.write
         && path.exists()
     {
-        return Err(Failure::usage(format!("{} is there already", path.display()))
-            .next("name a file that is not there, or remove it first"));
+        return Err(Failure::usage(format!("{} already exists", path.display()))
+            .next("choose a new file name, or remove the file first"));
     }
     let others = args.compare.as_deref().map(show::others).transpose()?;
     let peer = args.peer.as_deref().map(network::peer).transpose()?;
@@ -64,7 +64,7 @@ pub(super) async fn host(global: &Global, args: &BenchHost) -> Result<u8, Failur
     let own = measure(global, args, &dir, effort, peer).await?;
     let text = own
         .write()
-        .map_err(|why| Failure::new(crate::codes::FOUND, format!("what was measured cannot be: {why}")))?;
+        .map_err(|why| Failure::new(crate::codes::FOUND, format!("invalid measurement: {why}")))?;
     if let Some(path) = &args.write {
         let written = std::fs::File::create_new(path)
             .and_then(|mut file| std::io::Write::write_all(&mut file, text.as_bytes()));
@@ -106,7 +106,7 @@ async fn measure(
     let say = |what: &'static str| spinner.set_message(what);
     let mut meter = watts::Meter::find(&clock).await;
 
-    say("watts at rest");
+    say("idle power");
     let idle_w = meter.rest(&clock, effort).await;
     say("hashing on one thread");
     let one = cpu::hashing(&clock, effort, 1).await;
@@ -152,6 +152,6 @@ async fn measure(
 fn nothing() -> Failure {
     Failure::new(
         crate::codes::FOUND,
-        "nothing could be measured in the time there was",
+        "no measurement completed within the time limit",
     )
 }

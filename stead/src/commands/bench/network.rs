@@ -65,7 +65,7 @@ fn receive(clock: &Clock, mut stream: TcpStream) -> Option<f64> {
 pub(super) fn peer(url: &str) -> Result<SocketAddr, Failure> {
     let place = url.strip_prefix("http://").unwrap_or(url).trim_end_matches('/');
     let refused = |why: String| {
-        Failure::usage(format!("{url:?} names no node: {why}")).next("give --peer http://HOST:PORT")
+        Failure::usage(format!("invalid node URL {url:?}: {why}")).next("use --peer http://HOST:PORT")
     };
     let mut found = place.to_socket_addrs().map_err(|why| refused(why.to_string()))?;
     found.next().ok_or_else(|| refused("no such host".into()))
@@ -83,9 +83,12 @@ pub(super) async fn round_trip(clock: &Clock, peer: SocketAddr, effort: Effort) 
         }
         Ok(seen)
     });
-    let seen = seen
-        .await
-        .map_err(|why| Failure::new(codes::NOT_RUNNING, format!("no node answers at {peer}: {why}")))?;
+    let seen = seen.await.map_err(|why| {
+        Failure::new(
+            codes::NOT_RUNNING,
+            format!("cannot connect to the node at {peer}: {why}"),
+        )
+    })?;
     Figure::of(&seen).ok_or_else(super::nothing)
 }
 

@@ -27,7 +27,7 @@ pub(super) fn others(path: &Path) -> Result<Vec<Showcase>, Failure> {
         if files.is_empty() {
             return Err(Failure::new(
                 codes::FILE,
-                format!("{} has no showcase (*.toml) in it", path.display()),
+                format!("{} contains no showcase files (*.toml)", path.display()),
             ));
         }
     }
@@ -43,9 +43,9 @@ fn one(path: &Path) -> Result<Showcase, Failure> {
     Showcase::read(&text).map_err(|why| {
         Failure::new(
             codes::LOCAL_FILE,
-            format!("{} is no showcase: {why}", path.display()),
+            format!("{} is not a valid showcase: {why}", path.display()),
         )
-        .next("`stead bench host --write FILE` makes one")
+        .next("`stead bench host --write FILE` creates one")
     })
 }
 
@@ -59,8 +59,8 @@ pub(super) fn own(own: &Showcase, dir: &Path) {
     let mut table = Table::new(&[
         ("", Align::Left),
         ("MEDIAN", Align::Right),
-        ("LEAST", Align::Right),
-        ("MOST", Align::Right),
+        ("MIN", Align::Right),
+        ("MAX", Align::Right),
         ("RUNS", Align::Right),
     ]);
     for (name, figure, _) in own.figures() {
@@ -79,49 +79,49 @@ pub(super) fn own(own: &Showcase, dir: &Path) {
         .disk
         .file_system
         .as_deref()
-        .unwrap_or("a file system that is not known");
+        .unwrap_or("an unknown file system");
     output::line(format_args!(
-        "\nThe disk is {file_system} at {}, a file of {}.",
+        "\nDisk test: {file_system} at {}, file size {}.",
         dir.display(),
         output::size(own.disk.bytes)
     ));
     if own.disk.read_from_cache {
-        output::line("Reading came from memory: the kernel kept the file.");
+        output::line("Reads were served from the page cache.");
     } else {
         output::line(
-            "Reading began with nothing of the file in the kernel's memory; a host or a disk may have kept it.",
+            "Reads started with a cold page cache; the hypervisor or disk may have cached the file.",
         );
     }
     match &own.power {
         Some(power) => {
             let watts =
-                |watts: Option<f64>| watts.map_or("not known".to_owned(), |watts| format!("{watts:.1} W"));
+                |watts: Option<f64>| watts.map_or("unknown".to_owned(), |watts| format!("{watts:.1} W"));
             let (idle, busy) = (watts(power.idle_w), watts(power.busy_w));
             output::line(format_args!(
-                "Watts by {}: {idle} at rest, {busy} while hashing.",
+                "Power in watts ({}): {idle} idle, {busy} while hashing.",
                 power.source
             ));
         }
         None => output::line(
-            "Watts are not known: the machine does not say (RAPL takes root). Measure at the plug.",
+            "Power is unknown: no readable sensor (RAPL requires root). Measure it at the outlet.",
         ),
     }
     if !own.optimised {
-        output::line("This is a development build: hashing is slower than the machine can.");
+        output::line("This is a development build: hashing is slower than in a release build.");
     }
 }
 
 pub(super) fn compared(own: &Showcase, other: &Showcase) {
     output::line(format_args!(
-        "\nBeside {} ({})",
+        "\nCompared with {} ({})",
         other.name,
         other.at.get(..10).unwrap_or(&other.at)
     ));
     let mut table = Table::new(&[
         ("", Align::Left),
-        ("HERE", Align::Right),
-        ("THERE", Align::Right),
-        ("TIMES AS GOOD", Align::Right),
+        ("THIS HOST", Align::Right),
+        ("REFERENCE", Align::Right),
+        ("SPEEDUP", Align::Right),
         ("", Align::Left),
     ]);
     for row in compare(own, other) {
@@ -130,12 +130,12 @@ pub(super) fn compared(own: &Showcase, other: &Showcase) {
             number(row.own),
             number(row.other),
             row.times.map_or(String::new(), |times| format!("{times:.2}")),
-            if row.may_be_chance { "may be chance" } else { "" }.to_owned(),
+            if row.may_be_chance { "within noise" } else { "" }.to_owned(),
         ]);
     }
     table.print();
     if own.optimised != other.optimised {
-        output::line("One of the two is a development build: hashing does not compare.");
+        output::line("One result is from a development build, so hashing speeds are not comparable.");
     }
 }
 

@@ -13,11 +13,11 @@ use std::process::Command;
 /// Begins lines that are not of the document.
 const NOTE: &str = "#! ";
 /// What is opened where nothing is shared yet.
-const EMPTY: &str = "# Settings that all nodes share. `stead config show` lists them; a node's own stead.toml wins.\n# [gc]\n# retention_days = 30\n";
+const EMPTY: &str = "# Shared settings. `stead config show` lists them; a node's stead.toml overrides them.\n# [gc]\n# retention_days = 30\n";
 
 pub(super) async fn edit(global: &Global, client: &Client, message: &str) -> Result<u8, Failure> {
     let now = current(client).await?;
-    let failed = |e: std::io::Error| Failure::io(format_args!("cannot edit the document"), &e);
+    let failed = |e: std::io::Error| Failure::io(format_args!("cannot edit the shared settings"), &e);
     let file = tempfile::Builder::new()
         .suffix(".toml")
         .tempfile()
@@ -65,9 +65,9 @@ fn open(path: &Path) -> Result<(), Failure> {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(Failure::new(
             codes::LOCAL_FILE,
-            format!("the editor ended with {status}; nothing was changed"),
+            format!("the editor failed ({status}); nothing was changed"),
         )
-        .next("EDITOR or VISUAL names another editor; `stead config apply FILE` takes a file")),
+        .next("set EDITOR or VISUAL to another editor, or use `stead config apply FILE`")),
         Err(e) => Err(Failure::io(
             format_args!("cannot run {}", editor.to_string_lossy()),
             &e,

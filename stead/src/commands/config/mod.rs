@@ -32,8 +32,9 @@ pub(super) async fn run(global: &Global, command: ConfigCommand) -> Result<u8, F
             let client = client.await?;
             let (now, mut document) = editable(&client).await?;
             if !remove(&mut document, &args.name) {
-                let why = format!("the shared document does not set {}", args.name);
-                return Err(Failure::new(codes::CONFIG, why).next("`stead config show --document` shows it"));
+                let why = format!("{} is not set in the shared settings", args.name);
+                return Err(Failure::new(codes::CONFIG, why)
+                    .next("`stead config show --document` prints the shared settings"));
             }
             change(global, &client, wanted(&now, document.to_string(), &args.message)).await
         }
@@ -125,12 +126,10 @@ pub(super) async fn change(global: &Global, client: &Client, wanted: wire::SetCo
     if dry_run {
         output::line("nothing was changed (--dry-run)");
     } else {
-        output::line(format_args!("revision {} counts", changed.revision));
+        output::line(format_args!("revision {} is active", changed.revision));
     }
     if changed.changes.iter().any(|change| change.restart) {
-        output::line(
-            "some of it counts on each node when that is started anew; `stead config show` says where it waits",
-        );
+        output::line("some changes require a restart of each node; `stead config show` lists them");
     }
     Ok(failure::OK)
 }
@@ -155,8 +154,12 @@ async fn apply(global: &Global, client: &Client, args: &ConfigApply) -> Result<u
 pub(super) async fn editable(client: &Client) -> Result<(wire::Config, DocumentMut), Failure> {
     let now = current(client).await?;
     let parsed = now.document.parse::<DocumentMut>();
-    let document =
-        parsed.map_err(|e| Failure::new(codes::CONFIG, format!("the shared document is not TOML: {e}")))?;
+    let document = parsed.map_err(|e| {
+        Failure::new(
+            codes::CONFIG,
+            format!("the shared settings are not valid TOML: {e}"),
+        )
+    })?;
     Ok((now, document))
 }
 
@@ -166,7 +169,10 @@ async fn set(global: &Global, client: &Client, args: &ConfigSet) -> Result<u8, F
     let (table, field) = match args.name.split_once('.') {
         Some((table, field)) if !field.is_empty() => (table, field),
         _ => {
-            let why = format!("{} is no whole name, such as gc.retention_days", args.name);
+            let why = format!(
+                "{} is not a full setting name, such as gc.retention_days",
+                args.name
+            );
             return Err(Failure::new(codes::CONFIG, why));
         }
     };
@@ -174,7 +180,7 @@ async fn set(global: &Global, client: &Client, args: &ConfigSet) -> Result<u8, F
     let Some(below) = below.as_table_like_mut() else {
         return Err(Failure::new(
             codes::CONFIG,
-            format!("{table} is no table in the shared document"),
+            format!("{table} is not a table in the shared settings"),
         ));
     };
     // In place, so that a comment beside it stays.

@@ -50,7 +50,7 @@ fn local_errors_name_the_setting_and_hide_secrets() {
     for (text, expected) in [
         (
             "[s3]\nlisen = '127.0.0.1:1'",
-            "line 2: there is no setting s3.lisen; did you mean s3.listen?",
+            "line 2: unknown setting s3.lisen; did you mean s3.listen?",
         ),
         (
             "[scrub]\n\nmib_per_second = 0",
@@ -69,7 +69,7 @@ fn local_errors_name_the_setting_and_hide_secrets() {
             "ipfs.bitswap_peers = ['/ip4/127.0.0.1/tcp/1']",
             "ipfs.bitswap_peers",
         ),
-        ("mesh.relay = 'relay.example.org'", "not the address of a relay"),
+        ("mesh.relay = 'relay.example.org'", "invalid relay URL"),
         (
             "modules.enable = ['bitswop']",
             "unknown module \"bitswop\"; choose from: ",
@@ -84,8 +84,8 @@ fn local_errors_name_the_setting_and_hide_secrets() {
         ),
         ("node.site = nan", "node.site: invalid type"),
         ("node.site = 2026-01-01", "node.site: invalid type"),
-        ("'gc.every_hours' = 1", "there is no setting"),
-        ("[nothing]", "there is no setting nothing"),
+        ("'gc.every_hours' = 1", "unknown setting"),
+        ("[nothing]", "unknown setting nothing"),
     ] {
         let error = schema.parse_local(text).err().expect(text);
         assert!(error.contains(expected) && !error.contains("s3cret"), "{error}");
@@ -105,7 +105,7 @@ fn shared_errors_name_the_setting() {
         ("gc.retention_days = 99999999", "gc.retention_days is 99999999"),
         ("gc.retention_days = 'a'", "invalid type"),
         ("modules.enable = ['bitswop']", "bitswap"),
-        ("gc = 1", "there is no setting gc"),
+        ("gc = 1", "unknown setting gc"),
         ("[gc", "expected"),
         (&"#".repeat(DOCUMENT_BYTES + 1), "more than"),
     ] {

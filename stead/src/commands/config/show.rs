@@ -41,19 +41,19 @@ pub(super) async fn show(global: &Global, client: &Client, args: &ConfigShow) ->
     let mut table = Table::new(&[
         ("SETTING", Align::Left),
         ("VALUE", Align::Left),
-        ("FROM", Align::Left),
-        ("COUNTS", Align::Left),
+        ("SOURCE", Align::Left),
+        ("APPLIES", Align::Left),
     ]);
     for setting in &config.settings {
         let from = match setting.origin {
             Origin::Default => "default",
-            Origin::Cluster => "all nodes",
+            Origin::Cluster => "shared",
             Origin::Node => "stead.toml",
             Origin::Start => "command line",
         };
         let counts = match (&setting.running, setting.live) {
             (Some(running), _) => format!("after a restart; now {}", text(running)),
-            (None, true) => "at once".to_owned(),
+            (None, true) => "immediately".to_owned(),
             (None, false) => "after a restart".to_owned(),
         };
         let counts = if setting.shared {
@@ -71,7 +71,7 @@ pub(super) async fn show(global: &Global, client: &Client, args: &ConfigShow) ->
     table.print();
     if !config.waiting.is_empty() {
         output::line(format_args!(
-            "this node is to be started anew for: {}",
+            "restart this node to apply: {}",
             config.waiting.join(", ")
         ));
     }
@@ -86,12 +86,12 @@ pub(super) async fn history(global: &Global, client: &Client) -> Result<u8, Fail
     }
     let mut table = Table::new(&[
         ("REVISION", Align::Right),
-        ("SET", Align::Left),
-        ("BY", Align::Left),
+        ("TIME", Align::Left),
+        ("USER", Align::Left),
         ("POSITION", Align::Right),
-        ("WHY", Align::Left),
+        ("MESSAGE", Align::Left),
     ])
-    .or("settings were never shared");
+    .or("the shared settings have no revisions");
     for revision in found.items {
         table.row([
             revision.revision.to_string(),
@@ -109,16 +109,16 @@ pub(super) async fn history(global: &Global, client: &Client) -> Result<u8, Fail
 pub(super) fn changes(changes: &[wire::SettingChange]) -> Table {
     let mut table = Table::new(&[
         ("SETTING", Align::Left),
-        ("WAS", Align::Left),
-        ("IS", Align::Left),
-        ("COUNTS", Align::Left),
+        ("OLD", Align::Left),
+        ("NEW", Align::Left),
+        ("APPLIES", Align::Left),
     ])
-    .or("no setting changes");
+    .or("no settings changed");
     for change in changes {
         let counts = if change.restart {
             "after a restart"
         } else {
-            "at once"
+            "immediately"
         };
         table.row([
             change.name.clone(),

@@ -30,7 +30,8 @@ pub(super) fn target(path: &Path, from: &Place) -> Result<PathBuf, Failure> {
     }
     let name = from.key.rsplit('/').next().unwrap_or_default();
     safe(name).map(|name| path.join(name)).ok_or_else(|| {
-        Failure::usage(format!("{from} has no name that a file could have")).next("name the file to copy to")
+        Failure::usage(format!("cannot derive a file name from {from}"))
+            .next("specify a destination file name")
     })
 }
 
@@ -57,7 +58,7 @@ impl Head {
                 .and_then(|value| value.to_str().ok())
                 .map(str::to_owned)
         };
-        let missing = || Failure::new(codes::PROTOCOL, "the node's answer lacks size, ETag or CID");
+        let missing = || Failure::new(codes::PROTOCOL, "the response has no size, ETag or CID");
         Ok(Self {
             etag: text(ETAG.as_str()).ok_or_else(missing)?,
             cid: text("x-stead-cid").ok_or_else(missing)?,
@@ -80,7 +81,7 @@ pub(super) async fn file(job: &Job<'_>, from: &Place, path: &Path) -> Result<Cop
     }
     let path_text = path.display();
     fetch(job, from, path, false).await?.ok_or_else(|| {
-        let message = format!("what arrived for {path_text} is not what Stead has as {from}");
+        let message = format!("the data downloaded to {path_text} does not match {from}");
         Failure::new(codes::MISMATCH, message)
     })
 }
@@ -126,7 +127,7 @@ async fn fetch(job: &Job<'_>, from: &Place, path: &Path, resume: bool) -> Result
         let response = job.client.send(wanted).await?;
         receive(response, &mut out, &mut sum, &bar)
             .await
-            .map_err(|failure| failure.next("give the same command again: it goes on where it stopped"))?;
+            .map_err(|failure| failure.next("repeat the command to resume"))?;
     }
     bar.finish_and_clear();
     let ours = sum.finish().to_string();
@@ -195,7 +196,7 @@ async fn receive(
         };
         // A megabyte at most: shorter than handing it to another thread and back.
         tokio::task::block_in_place(|| out.write_all(&data))
-            .map_err(|e| Failure::io("cannot write what arrives", &e))?;
+            .map_err(|e| Failure::io("cannot write the downloaded data", &e))?;
         sum.push(&data);
         bar.inc(data.len() as u64);
     }

@@ -81,11 +81,11 @@ async fn refuse_collisions(job: &Job<'_>, from: &Place) -> Result<(), Failure> {
             let relative = object.key.get(from.key.len()..).unwrap_or_default();
             if let Some((first, why)) = names.next(relative) {
                 let message = format!(
-                    "{}/{}{first} and {}/{} cannot both be copied into one folder: {why}",
+                    "{}/{}{first} and {}/{} cannot both be copied into one directory: {why}",
                     from.bucket, from.key, object.bucket, object.key
                 );
                 return Err(Failure::new(codes::LOCAL_FILE, message)
-                    .next("nothing was written; copy one of the two by itself, to a file that you name"));
+                    .next("nothing was written; copy one of them separately to a different file name"));
             }
         }
     }
@@ -113,10 +113,10 @@ impl Names {
         let found = self.begun.iter().find_map(|begun| match &name[begun.len()..] {
             ".part" => Some((
                 begun.clone(),
-                "the second is the name under which the first arrives",
+                "the second has the name of the first one's temporary file",
             )),
             rest if rest.starts_with('/') => {
-                Some((begun.clone(), "the first would be a file and a folder at once"))
+                Some((begun.clone(), "the first would be both a file and a directory"))
             }
             _ => None,
         });
@@ -136,20 +136,20 @@ fn make_folder(folder: &Path, relative: &str) -> Result<Copied, Failure> {
         Some(name) => folder.join(download::safe(name).ok_or_else(|| no_path(relative))?),
     };
     std::fs::create_dir_all(&path)
-        .map_err(|e| Failure::io(format_args!("cannot make {}", path.display()), &e))?;
+        .map_err(|e| Failure::io(format_args!("cannot create {}", path.display()), &e))?;
     Ok(Copied::default())
 }
 
 fn no_path(key: &str) -> Failure {
-    Failure::usage(format!("the key {key:?} is no path below a folder"))
-        .next("copy it by itself, to a file that you name")
+    Failure::usage(format!("the key {key:?} is not a safe relative path"))
+        .next("copy it separately and specify a file name")
 }
 
 async fn fetch(job: &Job<'_>, source: Place, folder: &Path, relative: &str) -> Result<Copied, Failure> {
     let path = folder.join(download::safe(relative).ok_or_else(|| no_path(&source.key))?);
     if let Some(parent) = path.parent() {
         std::fs::create_dir_all(parent)
-            .map_err(|e| Failure::io(format_args!("cannot make {}", parent.display()), &e))?;
+            .map_err(|e| Failure::io(format_args!("cannot create {}", parent.display()), &e))?;
     }
     download::file(job, &source, &path).await
 }
@@ -255,7 +255,10 @@ fn collect(root: &Path, relative: &Path, files: &mut Vec<String>) -> Result<(), 
             collect(root, &path, files)?;
         } else if kind.is_file() || entry.path().is_file() {
             let Some(text) = path.to_str() else {
-                let message = format!("the name {} is not UTF-8, and keys must be", path.display());
+                let message = format!(
+                    "the file name {} is not UTF-8, which object keys require",
+                    path.display()
+                );
                 return Err(Failure::new(codes::LOCAL_FILE, message).next("rename the file"));
             };
             files.push(text.to_owned());

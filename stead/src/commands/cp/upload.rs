@@ -72,7 +72,7 @@ fn changed(path: &Path) -> Failure {
         codes::LOCAL_FILE,
         format!("{} changed while it was read", path.display()),
     )
-    .next("repeat the command when nobody writes to the file")
+    .next("repeat the command when the file is no longer being written")
 }
 
 fn mtime(meta: &std::fs::Metadata) -> String {
@@ -128,7 +128,7 @@ fn compare(ours: &str, theirs: &str, what: &str) -> Result<(), Failure> {
     }
     Err(Failure::new(
         codes::MISMATCH,
-        format!("{what} is stored as {theirs}; what was read here is {ours}"),
+        format!("{what} was stored as {theirs}, but the local data has CID {ours}"),
     ))
 }
 

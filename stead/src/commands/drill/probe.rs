@@ -42,14 +42,10 @@ pub(super) struct Happened {
 
 impl fmt::Display for Happened {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let early = if self.stopped {
-            ", ended before its time"
-        } else {
-            ""
-        };
+        let early = if self.stopped { ", stopped early" } else { "" };
         writeln!(
             f,
-            "happened  {:.0} s{early}; {} objects written, {} errors",
+            "result    {:.0} s{early}; {} objects written, {} errors",
             self.seconds, self.written, self.failed
         )?;
         writeln!(
@@ -58,11 +54,8 @@ impl fmt::Display for Happened {
             self.write_pause_s, self.read_pause_s, self.lost
         )?;
         match self.back_s {
-            Some(back) => writeln!(
-                f,
-                "          all nodes back with all copies {back:.1} s afterwards"
-            ),
-            None => writeln!(f, "          not all nodes are back"),
+            Some(back) => writeln!(f, "          all nodes online and in sync after {back:.1} s"),
+            None => writeln!(f, "          some nodes have not recovered"),
         }
     }
 }

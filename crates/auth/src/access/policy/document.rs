@@ -171,7 +171,7 @@ fn once<T>(place: &mut Option<T>, value: T, name: &str) -> Result<(), PolicyErro
     match place.replace(value) {
         None => Ok(()),
         Some(_) => Err(fault(format!(
-            "Invalid policy syntax: {name} stands beside its negation."
+            "Invalid policy syntax: {name} cannot be combined with its negation."
         ))),
     }
 }
