@@ -1,51 +1,63 @@
 //! Project sizes, and whether they fit the nodes' disk budgets.
 
 use crate::error::{OVER_BUDGET, PLACEMENT};
+use crate::units::MAX_BYTES;
 use crate::{Error, Fleet, Placement, Projects, Report, Selection, Size, validate};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Sizes by entry (`PROJECT`, `PROJECT/DIRECTORY` or `PROJECT:VARIANT`).
 #[derive(Clone, Debug, Default)]
-pub struct Sizes(BTreeMap<String, u64>);
+pub struct Sizes {
+    declared: BTreeMap<String, u64>,
+    measured: BTreeMap<String, u64>,
+}
 
 impl Sizes {
-    /// Takes declared sizes from the file, and the largest reported size for everything else. A declared
-    /// size wins, because reports describe the trees from before a change of filters.
+    /// Collects the sizes in the file, and the largest reported size of each entry.
     pub fn measure<'a>(fleet: &Fleet, reports: impl IntoIterator<Item = &'a Report>) -> Self {
-        let mut sizes = BTreeMap::new();
-        for (name, copy) in reports.into_iter().flat_map(|report| &report.projects) {
-            if copy.revision.is_some()
-                && let [entry] = copy.selection.entries(name).as_slice()
-            {
-                let size = sizes.entry(entry.clone()).or_default();
-                *size = copy.bytes.max(*size);
+        let (mut declared, mut measured) = (BTreeMap::new(), BTreeMap::new());
+        let copies = reports.into_iter().flat_map(|report| &report.projects);
+        for (name, copy) in copies.filter(|(_, copy)| copy.revision.is_some()) {
+            let mut record = |entry: String, bytes: u64| {
+                let size = measured.entry(entry).or_default();
+                *size = bytes.clamp(*size, MAX_BYTES);
+            };
+            if let [entry] = copy.selection.entries(name).as_slice() {
+                record(entry.clone(), copy.bytes);
+            }
+            for (path, bytes) in &copy.subtree_bytes {
+                record(format!("{name}/{path}"), *bytes);
             }
         }
         for (name, project) in &fleet.projects {
-            sizes.extend(project.size.map(|size| (name.clone(), size.0)));
-            sizes.extend(
+            declared.extend(project.size.map(|size| (name.clone(), size.0)));
+            declared.extend(
                 project
                     .subtrees
                     .iter()
                     .map(|(path, size)| (format!("{name}/{path}"), size.0)),
             );
-            sizes.extend(
+            declared.extend(
                 project
                     .variants
                     .iter()
                     .filter_map(|(key, variant)| Some((format!("{name}:{key}"), variant.size?.0))),
             );
         }
-        Self(sizes)
+        Self { declared, measured }
     }
 
-    /// The size of an entry. A variant without its own size has the project's.
+    /// The size of an entry. A declared size wins, because reports describe the trees from before a change of
+    /// filters. A variant without its own size has the project's.
     pub fn get(&self, entry: &str) -> Option<u64> {
         let (project, selection) = Selection::parse(entry);
-        self.0
-            .get(entry)
-            .or_else(|| selection.variant.and(self.0.get(project)))
-            .copied()
+        let own = self.declared.get(entry).or(self.measured.get(entry)).copied();
+        own.or_else(|| selection.variant.and_then(|_| self.get(project)))
+    }
+
+    /// The size for placement, which must also notice a tree that has outgrown its declared size.
+    pub(crate) fn largest(&self, entry: &str) -> Option<u64> {
+        self.get(entry).max(self.measured.get(entry).copied())
     }
 }
 

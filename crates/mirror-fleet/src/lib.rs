@@ -5,16 +5,22 @@
 mod assignment;
 mod budget;
 mod diff;
+pub mod drift;
 mod error;
 mod filter;
 mod fleet;
+pub mod import;
 mod node;
 mod parse;
+pub mod plan;
 mod project;
+pub mod register;
 mod report;
 pub mod route;
 mod selection;
 pub mod status;
+#[cfg(test)]
+mod tests;
 mod units;
 mod validate;
 

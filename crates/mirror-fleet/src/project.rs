@@ -1,7 +1,6 @@
 //! The `[project.NAME]` table.
 
 use crate::fleet::one_or_many;
-use crate::selection::is_within;
 use crate::{Period, Rate, Schedule, Size};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,6 +16,8 @@ pub struct Project {
     pub upstreams: Vec<String>,
     /// A line for index and status pages.
     pub description: Option<String>,
+    /// The HTTP URL of a complete mirror, to which the redirector sends requests that no node can serve.
+    pub fallback: Option<String>,
     /// Set for an apt repository that is synced over HTTP.
     pub apt: Option<Apt>,
     /// When to sync.
@@ -51,6 +52,7 @@ impl Default for Project {
         Self {
             upstreams: Vec::new(),
             description: None,
+            fallback: None,
             apt: None,
             schedule: Schedule::Every(Period(4 * 3600)),
             include: Vec::new(),
@@ -70,10 +72,10 @@ impl Default for Project {
 impl Project {
     /// The declared subtree that contains a path relative to the project, or `""`.
     pub fn subtree_of(&self, path: &str) -> &str {
-        self.subtrees
-            .keys()
-            .find(|subtree| is_within(path, subtree))
-            .map_or("", String::as_str)
+        let mut ancestors = path.match_indices('/').map(|(end, _)| &path[..end]).chain([path]);
+        ancestors
+            .find_map(|directory| self.subtrees.get_key_value(directory))
+            .map_or("", |(subtree, _)| subtree)
     }
 
     /// How long a copy stays fresh after a successful sync. The default is three intervals and at

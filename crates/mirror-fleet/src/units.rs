@@ -27,7 +27,7 @@ const BITS: &Units = &[("Gbit", 125_000_000), ("Mbit", 125_000), ("kbit", 125)];
 const SECONDS: &Units = &[("d", 86_400), ("h", 3600), ("m", 60), ("min", 60), ("s", 1)];
 
 /// Keeps sums over a fleet, and deadlines computed from periods, far from overflow.
-const MAX_BYTES: u64 = 1 << 52;
+pub(crate) const MAX_BYTES: u64 = 1 << 52;
 const MAX_SECONDS: u64 = 3650 * 86_400;
 
 /// Units are case-sensitive, because `Gb` and `GB` differ.

@@ -167,6 +167,7 @@ impl Checker {
             ),
         }
         self.values("description", &project.description, text);
+        self.values("fallback", &project.fallback, web_url);
         self.values("include", &project.include, pattern);
         self.values("exclude", &project.exclude, pattern);
         self.require(
