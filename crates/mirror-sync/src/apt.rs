@@ -1,0 +1,324 @@
+//! Mirrors an apt repository over HTTP. Every staged file is covered by a verified signature.
+
+use crate::attempt::Attempt;
+use crate::download::Downloader;
+use crate::error::{Result, bail};
+use crate::index::{Entry, Format, MAX_RECORD_BYTES, Release};
+use crate::inventory::{hash_path, walk};
+use crate::store::{Store, create_public_dir, link, remove};
+use crate::verify::{HashCache, check_rollback, sha256};
+use futures::{TryStreamExt, stream};
+use std::cell::{Cell, RefCell};
+use std::collections::HashMap;
+use std::fs;
+use std::path::Path;
+use stead_mirror_fleet::Apt;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+const CONNECTIONS: usize = 4;
+const BATCH: usize = 1024;
+
+/// The verified Release files of the configured suites. The files are in the scratch directory.
+pub struct Suites {
+    releases: Vec<(String, Release)>,
+    /// Changes whenever one of the files changes.
+    pub marker: u64,
+}
+
+impl Suites {
+    pub fn fetch(attempt: &Attempt, store: &Store, apt: &Apt, url: &str) -> Result<Self> {
+        let downloader = Downloader::new(attempt, &store.scratch);
+        let (mut releases, mut marker) = (Vec::new(), 0);
+        for suite in &apt.suites {
+            let directory = format!("dists/{suite}");
+            for path in Release::FILES.map(|name| format!("{directory}/{name}")) {
+                if let Some(file) = attempt.wait(downloader.get(url, &path, MAX_RECORD_BYTES))? {
+                    marker = xxh3_64_with_seed(&sha256(file.path())?, marker);
+                    remove(&store.scratch.join(&path))?;
+                    link(file.path(), &store.scratch, &path)?;
+                }
+            }
+            let release = load_release(store, apt, &directory, attempt.shared.now());
+            releases.push((
+                directory.clone(),
+                release.map_err(|error| error.context(directory))?,
+            ));
+        }
+        Ok(Self { releases, marker })
+    }
+
+    /// Makes the stage a copy of the selected parts of the suites.
+    pub fn transfer(&self, attempt: &Attempt, store: &Store, url: &str, cache: &mut HashCache) -> Result {
+        create_public_dir(&store.stage)?;
+        // An earlier rsync transfer may have left links.
+        prune(&store.stage, |_| true)?;
+        let transfer = Transfer {
+            attempt,
+            store,
+            url,
+            downloader: Downloader::new(attempt, &store.scratch),
+            cache: RefCell::new(cache),
+            staged: RefCell::default(),
+            sibling: Cell::new(0),
+        };
+        for (directory, release) in &self.releases {
+            transfer.stage_suite(directory, release)?;
+        }
+        let staged = transfer.staged.into_inner();
+        prune(&store.stage, |path| staged.contains_key(&hash_path(path, 0)))
+    }
+}
+
+/// Verifies a downloaded Release file, and keeps only its selected entries.
+fn load_release(store: &Store, apt: &Apt, directory: &str, now: i64) -> Result<Release> {
+    let mut release = Release::load(
+        &store.scratch.join(directory),
+        Some(&apt.signing_key),
+        &store.scratch,
+    )?;
+    check_rollback(store, directory.as_ref(), &release)?;
+    let valid_until = release.value("Valid-Until");
+    if !valid_until.is_empty() && release.time("Valid-Until") < Some(now) {
+        bail!(OUTDATED, "the Release file expired on {valid_until}");
+    }
+    release.entries.retain(|entry| is_selected(apt, &entry.path));
+    let indexes = release.package_indexes();
+    if indexes.is_empty() {
+        bail!(
+            EMPTY,
+            "the suite has no SHA-256 index for the selected components and architectures"
+        );
+    }
+    for name in apt
+        .components
+        .iter()
+        .chain(&apt.architectures)
+        .filter(|name| *name != "all")
+    {
+        if !indexes
+            .keys()
+            .any(|path| Path::new(path).starts_with(name) || architecture(path) == Some(name))
+        {
+            bail!(EMPTY, "the suite has no component or architecture {name:?}");
+        }
+    }
+    Ok(release)
+}
+
+/// The architecture that a file in a suite belongs to, if any.
+fn architecture(path: &str) -> Option<&str> {
+    let prefixes = [
+        "binary-",
+        "installer-",
+        "Contents-udeb-",
+        "Contents-",
+        "Components-",
+        "Commands-",
+        "CID-Index-",
+    ];
+    path.split('/').find_map(|part| match part {
+        "source" => Some(part),
+        _ => prefixes
+            .iter()
+            .find_map(|prefix| part.strip_prefix(prefix))?
+            .split('.')
+            .next(),
+    })
+}
+
+fn is_selected(apt: &Apt, path: &str) -> bool {
+    let in_component = apt.components.is_empty()
+        || !path.contains('/')
+        || apt
+            .components
+            .iter()
+            .any(|component| Path::new(path).starts_with(component));
+    let in_architecture = apt.architectures.is_empty()
+        || architecture(path)
+            .is_none_or(|name| name == "all" || apt.architectures.iter().any(|own| own == name));
+    // These indexes name patches and installer images, which are not mirrored.
+    let is_unsupported = path.ends_with(".diff/Index") || path.contains("/installer-");
+    in_component && in_architecture && !is_unsupported && !Release::FILES.contains(&path)
+}
+
+/// Removes links, empty directories and the files that `keep` rejects.
+fn prune(root: &Path, keep: impl Fn(&Path) -> bool) -> Result {
+    walk(root, |path, metadata| {
+        if metadata.is_dir() {
+            let _ = fs::remove_dir(root.join(path));
+        } else if metadata.is_symlink() || !keep(path) {
+            fs::remove_file(root.join(path))?;
+        }
+        Ok(())
+    })
+}
+
+struct Transfer<'a> {
+    attempt: &'a Attempt,
+    store: &'a Store,
+    url: &'a str,
+    downloader: Downloader<'a>,
+    cache: RefCell<&'a mut HashCache>,
+    /// The hash of each path in the new tree, and a hash of its expected digest.
+    staged: RefCell<HashMap<u64, u64>>,
+    /// The index of the first sibling that has not failed.
+    sibling: Cell<usize>,
+}
+
+impl Transfer<'_> {
+    fn stage_suite(&self, directory: &str, release: &Release) -> Result {
+        let in_suite = |path: &str| format!("{directory}/{path}");
+        for entry in &release.entries {
+            let aliases: Vec<_> = release.by_hash(entry).iter().map(|path| in_suite(path)).collect();
+            let entry = Entry {
+                path: in_suite(&entry.path),
+                ..entry.clone()
+            };
+            if self.attempt.wait(self.stage_file(&entry, aliases.first()))? {
+                for alias in &aliases {
+                    self.install(&self.store.stage.join(&entry.path), alias)?;
+                }
+            }
+        }
+        for (name, variants) in release.package_indexes() {
+            let mut files = variants
+                .iter()
+                .map(|entry| self.store.stage.join(in_suite(&entry.path)));
+            let Some(index) = files.find(|file| file.exists()) else {
+                bail!(INCONSISTENT, "{directory}/Release names {name}, which is missing");
+            };
+            let mut batch = Vec::new();
+            Format::Apt.read(&index, &mut |entry| {
+                batch.push(entry);
+                if batch.len() < BATCH {
+                    Ok(())
+                } else {
+                    self.stage_packages(std::mem::take(&mut batch))
+                }
+            })?;
+            self.stage_packages(batch)?;
+        }
+        for path in Release::FILES.map(in_suite) {
+            let file = self.store.scratch.join(&path);
+            if file.exists() {
+                self.install(&file, &path)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn stage_packages(&self, entries: Vec<Entry>) -> Result {
+        let stage = |entry: Entry| async move {
+            if !self.stage_file(&entry, None).await? {
+                bail!(INCONSISTENT, "the index names {}, which is missing", entry.path);
+            }
+            Ok(())
+        };
+        self.attempt
+            .wait(stream::iter(entries.into_iter().map(Ok)).try_for_each_concurrent(CONNECTIONS, stage))
+    }
+
+    /// Takes a file from the stage, the published tree, a sibling or the upstream. Returns false if none has it.
+    async fn stage_file(&self, entry: &Entry, by_hash: Option<&String>) -> Result<bool> {
+        let path = &entry.path;
+        let (Some(size), Some(digest)) = (entry.size, entry.sha256) else {
+            bail!(INCONSISTENT, "the index has no size or SHA-256 hash for {path}");
+        };
+        let digest = xxh3_64_with_seed(&digest, 0);
+        if *self
+            .staged
+            .borrow_mut()
+            .entry(hash_path(path.as_ref(), 0))
+            .or_insert(digest)
+            != digest
+        {
+            bail!(INCONSISTENT, "two indexes have different hashes for {path}");
+        }
+        let staged = self.store.stage.join(path);
+        if self.cache.borrow_mut().matches(&staged, entry)?
+            || self.adopt(&self.store.live.join(path), entry)?
+        {
+            return Ok(true);
+        }
+        remove(&staged)?;
+        if self.stage_from_sibling(entry, size).await? {
+            return self.attempt.admit(size).map(|()| true);
+        }
+        for remote in by_hash.into_iter().chain([path]) {
+            if let Some(file) = self.downloader.get(self.url, remote, size).await? {
+                if !self.adopt(file.path(), entry)? {
+                    bail!(INCONSISTENT, "{path} does not match the hash in the signed index");
+                }
+                return self.attempt.admit(size).map(|()| true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn stage_from_sibling(&self, entry: &Entry, size: u64) -> Result<bool> {
+        let index = self.sibling.get();
+        // An index changes under the same name, so a sibling's copy is often outdated.
+        let Some(sibling) = self
+            .attempt
+            .siblings()
+            .nth(index)
+            .filter(|_| !entry.path.starts_with("dists/"))
+        else {
+            return Ok(false);
+        };
+        match self.downloader.get(&sibling.http, &entry.path, size).await {
+            Ok(Some(file)) => return self.adopt(file.path(), entry),
+            Ok(None) => {}
+            Err(error) => {
+                tracing::warn!(sibling = sibling.name, %error, "cannot fill from the sibling");
+                self.sibling.set(self.sibling.get().max(index + 1));
+            }
+        }
+        Ok(false)
+    }
+
+    /// Stages `file` if it matches the entry.
+    fn adopt(&self, file: &Path, entry: &Entry) -> Result<bool> {
+        let matches = !file.is_symlink() && self.cache.borrow_mut().matches(file, entry)?;
+        if matches {
+            self.install(file, &entry.path)?;
+        }
+        Ok(matches)
+    }
+
+    fn install(&self, file: &Path, path: &str) -> Result {
+        self.staged
+            .borrow_mut()
+            .entry(hash_path(path.as_ref(), 0))
+            .or_default();
+        remove(&self.store.stage.join(path))?;
+        Ok(link(file, &self.store.stage, path)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filters_select_indexes_by_component_and_architecture() {
+        let apt = Apt {
+            components: vec!["non-free".into()],
+            architectures: vec!["amd64".into()],
+            ..Apt::default()
+        };
+        for (path, selected) in [
+            ("non-free/binary-amd64/Packages.xz", true),
+            ("non-free/binary-all/Packages.xz", true),
+            ("non-free/i18n/Translation-en.xz", true),
+            ("non-free/Contents-udeb-amd64.gz", true),
+            ("Contents-amd64.gz", true),
+            ("non-free/dep11/Components-arm64.yml.gz", false),
+            ("non-free/binary-hurd-amd64/Packages.xz", false),
+            ("non-free/source/Sources.xz", false),
+            ("non-free-firmware/binary-amd64/Packages.xz", false),
+        ] {
+            assert_eq!(is_selected(&apt, path), selected, "{path}");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The `InRelease` and `Release` files of an apt suite.
+
+use super::{Entry, MAX_RECORD_BYTES, check_record_size, checksum_line, field, invalid, uncompressed_name};
+use crate::error::{Result, bail};
+use crate::verify_signature;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{Read, Write};
+use std::path::Path;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc2822;
+
+/// The top-level index of a suite.
+#[derive(Debug)]
+pub struct Release {
+    text: String,
+    /// The files that it lists, relative to its directory. Repositories omit some of them.
+    pub entries: Vec<Entry>,
+}
+
+impl Release {
+    pub(crate) const FILES: [&str; 3] = ["InRelease", "Release", "Release.gpg"];
+
+    /// Parses the text of a `Release` file.
+    pub fn parse(text: String) -> Result<Self> {
+        let entries = field(&text, "SHA256")
+            .map(|line| checksum_line(line, "."))
+            .collect::<Result<_>>()?;
+        Ok(Self { text, entries })
+    }
+
+    /// Reads the suite in `directory`. With `keys`, it must be signed, and all its signature files must be valid.
+    pub(crate) fn load(directory: &Path, keys: Option<&str>, scratch: &Path) -> Result<Self> {
+        let [inline, plain, detached] = Self::FILES.map(|name| read_optional(&directory.join(name)));
+        let decode = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+        let (inline, plain) = (inline?.map(decode), plain?.map(decode));
+        let inline = inline.as_deref().map(split_clearsigned).transpose()?;
+        if let Some(keys) = keys {
+            if let Some((text, signature)) = &inline {
+                // Verifying the extracted text guarantees that gpgv and the parser see the same data.
+                let mut file = tempfile::NamedTempFile::new_in(scratch)?;
+                file.write_all(text.as_bytes())?;
+                verify_signature(keys, file.path(), signature.as_bytes(), scratch)?;
+            }
+            match (&plain, detached?) {
+                (Some(_), Some(signature)) => {
+                    verify_signature(keys, &directory.join("Release"), &signature, scratch)?
+                }
+                (Some(_), None) if inline.is_none() => bail!(SIGNATURE, "the Release file has no signature"),
+                _ => {}
+            }
+        }
+        match (inline, plain) {
+            (Some((inline, _)), Some(plain)) if inline.split_whitespace().ne(plain.split_whitespace()) => {
+                bail!(INCONSISTENT, "InRelease and Release differ")
+            }
+            (Some((text, _)), _) | (None, Some(text)) => Self::parse(text),
+            (None, None) => bail!(EMPTY, "the upstream has no InRelease or Release file"),
+        }
+    }
+
+    pub(crate) fn value(&self, name: &str) -> &str {
+        field(&self.text, name).next().unwrap_or_default()
+    }
+
+    /// A date field in Unix seconds.
+    pub(crate) fn time(&self, name: &str) -> Option<i64> {
+        // The Debian archive writes `UTC` and Launchpad omits the hour's leading zero; RFC 2822 allows neither.
+        let words = self.value(name).split_whitespace().map(|word| match word {
+            "UTC" => "+0000".into(),
+            _ if word.find(':') == Some(1) => format!("0{word}"),
+            _ => word.into(),
+        });
+        let time = OffsetDateTime::parse(&words.collect::<Vec<_>>().join(" "), &Rfc2822);
+        time.ok().map(OffsetDateTime::unix_timestamp)
+    }
+
+    /// The `Packages` and `Sources` indexes by uncompressed path, each with its compressed variants.
+    pub(crate) fn package_indexes(&self) -> BTreeMap<&str, Vec<&Entry>> {
+        let mut indexes = BTreeMap::<_, Vec<_>>::new();
+        for entry in &self.entries {
+            let name = uncompressed_name(&entry.path);
+            if matches!(name.rsplit('/').next(), Some("Packages" | "Sources")) {
+                indexes.entry(name).or_default().push(entry);
+            }
+        }
+        indexes
+    }
+
+    /// The paths at which clients request an entry by its hash, starting with SHA-256.
+    pub(crate) fn by_hash(&self, entry: &Entry) -> Vec<String> {
+        if self.value("Acquire-By-Hash") != "yes" {
+            return Vec::new();
+        }
+        let directory = entry.path.trim_end_matches(|c| c != '/');
+        let path = |algorithm| {
+            let line =
+                field(&self.text, algorithm).find(|line| line.rsplit(' ').next() == Some(&entry.path))?;
+            let digest = line.split(|c: char| !c.is_ascii_hexdigit()).next()?;
+            Some(format!("{directory}by-hash/{algorithm}/{digest}"))
+        };
+        ["SHA256", "SHA512"].into_iter().filter_map(path).collect()
+    }
+}
+
+fn read_optional(path: &Path) -> Result<Option<Vec<u8>>> {
+    if !path.is_file() {
+        return Ok(None);
+    }
+    let (mut file, mut bytes) = (File::open(path)?.take(MAX_RECORD_BYTES), Vec::new());
+    file.read_to_end(&mut bytes).map_err(invalid)?;
+    check_record_size(&file).map(|()| Some(bytes))
+}
+
+/// Splits an OpenPGP cleartext message into its signed text and its signature. Rejects any other content.
+pub fn split_clearsigned(message: &str) -> Result<(String, String)> {
+    let lines: Vec<_> = message
+        .trim_end()
+        .lines()
+        .map(|line| line.trim_end_matches([' ', '\t']))
+        .collect();
+    let position = |marker| lines.iter().position(|line| *line == marker);
+    let markers = [
+        "-----BEGIN PGP SIGNED MESSAGE-----",
+        "",
+        "-----BEGIN PGP SIGNATURE-----",
+        "-----END PGP SIGNATURE-----",
+    ];
+    match markers.map(position) {
+        [Some(0), Some(blank), Some(begin), Some(end)] if blank < begin && end + 1 == lines.len() => {
+            let text = lines[blank + 1..begin]
+                .iter()
+                .map(|line| line.strip_prefix("- ").unwrap_or(line));
+            Ok((
+                text.collect::<Vec<_>>().join("\n"),
+                lines[begin..].join("\n") + "\n",
+            ))
+        }
+        _ => bail!(
+            SIGNATURE,
+            "InRelease has no signature, or has text outside its signature"
+        ),
+    }
+}
