@@ -26,11 +26,10 @@ const MAX_SIBLINGS: usize = 3;
 const MAX_RESERVE_BYTES: u64 = 1 << 30;
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Hashes the settings that determine a tree's contents and description.
+/// Hashes the settings that determine a tree's contents.
 pub fn settings_hash(job: &AssignedProject) -> u64 {
     let project = &job.project;
-    let subtrees: Vec<_> = project.subtrees.keys().collect();
-    let filters = (&project.include, &project.exclude, &job.selection, subtrees);
+    let filters = (&project.include, &project.exclude, &job.selection);
     let settings = (&project.upstreams, &project.apt, &project.freshness.file, filters);
     xxh3_64(&serde_json::to_vec(&settings).unwrap_or_default())
 }
