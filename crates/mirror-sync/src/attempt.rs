@@ -26,10 +26,11 @@ const MAX_SIBLINGS: usize = 3;
 const MAX_RESERVE_BYTES: u64 = 1 << 30;
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Hashes the settings that determine a tree's contents.
+/// Hashes the settings that determine a tree's contents and description.
 pub fn settings_hash(job: &AssignedProject) -> u64 {
     let project = &job.project;
-    let filters = (&project.include, &project.exclude, &job.selection);
+    let subtrees: Vec<_> = project.subtrees.keys().collect();
+    let filters = (&project.include, &project.exclude, &job.selection, subtrees);
     let settings = (&project.upstreams, &project.apt, &project.freshness.file, filters);
     xxh3_64(&serde_json::to_vec(&settings).unwrap_or_default())
 }

@@ -102,7 +102,7 @@ impl Inventory {
                 has_content |= job.project.freshness.file.as_deref() != Some(&name);
                 this.has_new_data |= published.is_none_or(|published| published.ino() != metadata.ino());
                 if metadata.nlink() == 1 || inodes.insert(metadata.ino()) {
-                    this.tree.bytes += metadata.len();
+                    this.count_bytes(job.project.subtree_of(&name), metadata.len());
                 }
                 let is_visible =
                     path.to_str().is_some() && !name.split('/').any(|part| part.starts_with('.'));
@@ -131,6 +131,13 @@ impl Inventory {
         this.tree.has_indexes = !this.indexes.is_empty();
         this.tree.generation = store.generation() + 1;
         Ok(this)
+    }
+
+    fn count_bytes(&mut self, subtree: &str, bytes: u64) {
+        self.tree.bytes += bytes;
+        if !subtree.is_empty() {
+            *self.tree.subtree_bytes.entry(subtree.into()).or_default() += bytes;
+        }
     }
 
     /// Finds the published files that the stage lacks. Returns the deletion if it needs confirmation.

@@ -29,6 +29,7 @@ pub struct Tree {
     pub marker: Option<u64>,
     pub bytes: u64,
     pub files: u64,
+    pub subtree_bytes: BTreeMap<String, u64>,
     pub samples: Vec<Sample>,
     pub has_indexes: bool,
     /// Files that remain for clients with an older index, and the generation that superseded each.

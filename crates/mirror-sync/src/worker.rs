@@ -67,6 +67,7 @@ impl Status {
             selection: tree.selection,
             bytes: tree.bytes,
             files: tree.files,
+            subtree_bytes: tree.subtree_bytes,
             samples: tree.samples,
             completed_request: state.completed_request,
             pending_deletion: state.pending_deletion.clone(),
