@@ -33,9 +33,10 @@ fn main() -> ExitCode {
         .unwrap_or_else(|error| exit_with(&error));
     let mut global = Global::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
     global.connect_local = Some(client::connect_local);
-    match start(&modules, &global, &matches).map_err(argument_hint::add_to) {
+    match start(&modules, &global, &matches) {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
+            let failure = argument_hint::add_to(service::explain_owner(failure));
             match global.json {
                 true => output::aside(serde_json::json!({ "error": failure })),
                 false => output::aside(&failure),

@@ -88,3 +88,14 @@ pub fn suggest(failure: Failure, data: &Path) -> Failure {
         _ => failure,
     }
 }
+
+/// Replaces the advice to change the owner of the service's directory, which would break the service.
+pub fn explain_owner(failure: Failure) -> Failure {
+    let names = |data: PathBuf| failure.message.starts_with(&format!("{} ", data.display()));
+    if failure.is(crate::codes::OWNER) && geteuid().is_root() && unit::data_directory().is_some_and(names) {
+        return failure.next(
+            "start the service with `systemctl start stead`, or run this command with `sudo -u stead`",
+        );
+    }
+    failure
+}

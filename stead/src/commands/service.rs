@@ -96,10 +96,12 @@ async fn install(
             .and_then(|source| replace_file(program, source, 0o755))
             .map_err(|error| Failure::io(format_args!("cannot write {SYSTEM_BINARY}"), &error))?;
     }
-    replace_file(Path::new(unit::PATH), text.as_bytes(), 0o644)
-        .map_err(|error| Failure::io(format_args!("cannot write {}", unit::PATH), &error))?;
-    // This also reloads systemd, and replaces a link to the package's unit.
-    execute("systemctl", &["reenable", UNIT])?;
+    let previous = Previous::read();
+    set_unit(Some(&text), true)?;
+    let code = match args.no_start {
+        true => None,
+        false => start(global).await.map_err(|failure| previous.restore(failure))?,
+    };
     if !global.json {
         output::line(format!(
             "Installed {}. The data directory is {}.",
@@ -107,7 +109,6 @@ async fn install(
             data.display()
         ));
     }
-    let code = if args.no_start { None } else { start(global).await? };
     let (state, next) = match &code {
         _ if args.no_start => (
             "enabled",
@@ -136,23 +137,74 @@ fn uninstall(global: &Global, data: &Path) -> Result<(), Failure> {
             error("the service is not installed").next("`stead stop` stops a node that runs in a terminal")
         );
     }
-    execute("systemctl", &["disable", UNIT])?;
     if is_booted() {
         execute("systemctl", &["stop", UNIT])?;
     }
-    if Path::new(unit::PATH).exists() {
-        fs::remove_file(unit::PATH)
-            .map_err(|error| Failure::io(format_args!("cannot remove {}", unit::PATH), &error))?;
-    }
-    if is_booted() {
-        execute("systemctl", &["daemon-reload"])?;
-    }
+    set_unit(None, false)?;
     match global.json {
         true => output::json(&json!({ "data": data, "state": "removed" })),
         false => output::line(format!(
             "Removed the service. Its data remains in {}.",
             data.display()
         )),
+    }
+    Ok(())
+}
+
+/// The service before an installation, so that a wrong option does not leave the node offline.
+struct Previous {
+    unit: Option<String>,
+    enabled: bool,
+    active: bool,
+}
+
+impl Previous {
+    fn read() -> Self {
+        Self {
+            unit: fs::read_to_string(unit::PATH).ok(),
+            enabled: execute("systemctl", &["is-enabled", UNIT]).is_ok(),
+            active: execute("systemctl", &["show", "--value", "--property=MainPID", UNIT])
+                .is_ok_and(|pid| pid.trim().parse().is_ok_and(|pid: u32| pid != 0)),
+        }
+    }
+
+    fn restore(self, failure: Failure) -> Failure {
+        let restore = || {
+            execute("systemctl", &["stop", UNIT])?;
+            set_unit(self.unit.as_deref(), self.enabled)?;
+            if self.active {
+                execute("systemctl", &["start", "--no-block", UNIT])?;
+            }
+            Ok::<_, Failure>(())
+        };
+        failure.next(match restore() {
+            Ok(()) => "the change to the service was undone; fix the cause and repeat the command".to_owned(),
+            Err(cause) => format!(
+                "check {}, which could not be restored: {}",
+                unit::PATH,
+                cause.message
+            ),
+        })
+    }
+}
+
+/// Writes or removes the unit. The package's unit, if any, applies in its absence.
+fn set_unit(text: Option<&str>, enable: bool) -> Result<(), Failure> {
+    if unit::data_directory().is_some() {
+        execute("systemctl", &["disable", "--no-reload", UNIT])?;
+    }
+    let path = Path::new(unit::PATH);
+    match text {
+        Some(text) => replace_file(path, text.as_bytes(), 0o644),
+        None if path.exists() => fs::remove_file(path),
+        None => Ok(()),
+    }
+    .map_err(|error| Failure::io(format_args!("cannot change {}", unit::PATH), &error))?;
+    if enable {
+        execute("systemctl", &["enable", "--no-reload", UNIT])?;
+    }
+    if is_booted() {
+        execute("systemctl", &["daemon-reload"])?;
     }
     Ok(())
 }
