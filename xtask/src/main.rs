@@ -15,6 +15,7 @@ mod content;
 mod crash;
 mod fuzz;
 mod http;
+mod package;
 mod paths;
 mod powercut;
 mod process;
@@ -41,6 +42,8 @@ cargo xtask <chore>
                                            --full adds long variants and the rolling upgrade
        [--list]                            the names that --only takes
   tidy                                     the rules of the tree: layers, fences, sizes, docs
+  package [--target TRIPLE | --binary PATH] [--only tar|deb|oci]... [--out DIR] [--fast]
+                                           a tarball, a Debian package and an OCI image, in target/packages
   crash [--rounds N] [--seed N] [--power-cut]
                                            kill the process (or cut its unsynced writes) under load, N times
   torture [NAME]...                        bit rot, full disk, slow clients, idle connections, refusals
@@ -80,6 +83,7 @@ fn main() -> ExitCode {
         Some("sim") => return exit(sim::run(args)),
         Some("upgrade") => return exit(chaos::upgrade::run(args)),
         Some("bench") => bench::run(args),
+        Some("package") => package::run(args),
         Some("fuzz") => fuzz::run(args),
         None | Some("help") => {
             print!("{HELP}");

@@ -185,6 +185,7 @@ pub fn standalone(session: &Session, file: &str) -> Outcome {
     let python = python()?;
     let work = paths::scratch(&format!("client-{}", session.name))?;
     let mut command = command(&python, &binary(Build::Test)?, &work);
+    command.env("STEAD_XTASK", process::own_binary()?);
     command.args(PYTEST).arg(format!("tests/{file}"));
     if session.full {
         // Overrides the marker filter in pytest.ini.

@@ -7,7 +7,12 @@ use super::{Session, clients};
 use crate::{Outcome, paths};
 
 /// Additional programs that single test files need, by subject.
-const PROGRAMS: &[(&str, &[&str])] = &[("alerts", &["ntfy", "promtool"]), ("import", &["minio"])];
+const PROGRAMS: &[(&str, &[&str])] = &[
+    ("alerts", &["ntfy", "promtool"]),
+    ("deploy", &["minio", "runc", "systemd-analyze"]),
+    ("import", &["minio"]),
+    ("packages", &["runc", "skopeo", "systemd-analyze", "umoci"]),
+];
 
 /// Returns a step named `SUITE-SUBJECT` for each file `tests/SUITE/test_SUBJECT.py`.
 pub fn files(suite: &str) -> Outcome<Vec<Step>> {

@@ -8,6 +8,7 @@ mod cluster;
 pub mod console;
 mod counts;
 mod helia;
+mod install;
 mod licences;
 mod report;
 mod schedule;

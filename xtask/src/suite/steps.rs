@@ -194,6 +194,12 @@ const FIXED: &[Step] = &[
         |session| tried(session, &["upgrade", "--from", RELEASE]),
     )
     .full_only(),
+    step(
+        "cargo-install",
+        "cargo install --locked --git, then S3 outside the checkout",
+        super::install::from_git,
+    )
+    .full_only(),
     step("bit-rot", "a flipped bit in each kind of file", |session| {
         tried(session, &["torture", "bit-rot"])
     }),

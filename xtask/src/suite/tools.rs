@@ -44,6 +44,10 @@ const PACKAGES: &[(&str, &str)] = &[
     ("nginx", "nginx-light"),
     ("chromium", "chromium"),
     ("promtool", "prometheus"),
+    ("runc", "runc"),
+    ("skopeo", "skopeo"),
+    ("systemd-analyze", "systemd"),
+    ("umoci", "umoci"),
     ("/lib/nut/upsd", "nut-server"),
     ("/lib/nut/dummy-ups", "nut-server"),
 ];

@@ -1,0 +1,135 @@
+//! The OCI image: one layer with Stead and the build host's C libraries and CA certificates. It needs no base image.
+
+use super::{Package, SUMMARY, VERSION, install, sha256, write};
+use crate::Outcome;
+use crate::process::output;
+use serde_json::{Value, json};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const UID: u32 = 65532;
+const DATA: &str = "/var/lib/stead";
+const HOST_FILES: [&str; 4] = [
+    "etc/ssl/certs/ca-certificates.crt",
+    "usr/share/doc/ca-certificates/copyright",
+    "usr/share/doc/libc6/copyright",
+    "usr/share/doc/libgcc-s1/copyright",
+];
+
+pub(super) fn build(package: &Package) -> Outcome<String> {
+    let (layout, arch) = (package.work.join("oci"), package.elf.arch.name);
+    fs::create_dir_all(layout.join("blobs/sha256"))?;
+    let layer = layer(package)?;
+    let config = json!({
+        "architecture": arch,
+        "os": "linux",
+        "config": {
+            "User": format!("{UID}:{UID}"),
+            "Entrypoint": ["/usr/bin/stead"],
+            "Cmd": ["up", "--listen", "0.0.0.0:7300"],
+            "Env": ["PATH=/usr/bin", format!("STEAD_DATA={DATA}"), "STEAD_HIDE_SECRETS=1"],
+            "ExposedPorts": { "7300/tcp": {}, "7301/tcp": {}, "7302/tcp": {}, "7303/tcp": {}, "7305/tcp": {}, "7305/udp": {} },
+            "Volumes": { DATA: {} },
+            "Labels": {
+                "org.opencontainers.image.description": SUMMARY,
+                "org.opencontainers.image.version": VERSION,
+            },
+        },
+        "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{}", sha256(&layer)?)] },
+    });
+    let add_json = |kind, value: Value| {
+        let file = package.work.join("blob.json");
+        write(&file, value.to_string())?;
+        add_blob(&layout, kind, &file)
+    };
+    let (layer, layer_path) = add_blob(&layout, "layer.v1.tar+gzip", &package.gzip(&layer)?)?;
+    let (config, config_path) = add_json("config.v1+json", config)?;
+    let manifest = json!({
+        "schemaVersion": 2,
+        "mediaType": "application/vnd.oci.image.manifest.v1+json",
+        "config": config,
+        "layers": [layer],
+    });
+    let (mut manifest, _) = add_json("manifest.v1+json", manifest)?;
+    let tag = format!("localhost/stead:{VERSION}");
+    manifest["annotations"] =
+        json!({ "org.opencontainers.image.ref.name": VERSION, "io.containerd.image.name": tag });
+    for (name, content) in [
+        ("oci-layout", json!({ "imageLayoutVersion": "1.0.0" })),
+        (
+            "index.json",
+            json!({ "schemaVersion": 2, "manifests": [manifest] }),
+        ),
+        // `docker load` reads this file instead of the index.
+        (
+            "manifest.json",
+            json!([{ "Config": config_path, "RepoTags": [tag], "Layers": [layer_path] }]),
+        ),
+    ] {
+        write(&layout.join(name), content.to_string())?;
+    }
+    let (archive, name) = (
+        package.work.join("oci.tar"),
+        format!("stead-{VERSION}-linux-{arch}.oci.tar"),
+    );
+    package.tar(
+        &archive,
+        &layout,
+        &["oci-layout", "index.json", "manifest.json", "blobs"],
+        0,
+    )?;
+    fs::copy(archive, package.out.join(&name))?;
+    Ok(name)
+}
+
+/// Builds the uncompressed root file system.
+fn layer(package: &Package) -> Outcome<PathBuf> {
+    let (root, arch) = (package.work.join("rootfs"), package.elf.arch);
+    package.link_prefix(&root.join("usr"))?;
+    let libraries = package
+        .elf
+        .libraries
+        .iter()
+        .map(|name| format!("lib/{}-linux-gnu/{name}", arch.cpu));
+    for path in libraries.chain([arch.loader.to_owned()]) {
+        let name = path.rsplit('/').next().unwrap_or_default();
+        let source = output(Command::new(arch.tool("gcc")).arg(format!("-print-file-name={name}")))?;
+        install(Path::new(source.trim()), &root.join(&path), 0o755)?;
+    }
+    for path in HOST_FILES {
+        install(&Path::new("/").join(path), &root.join(path), 0o644)?;
+    }
+    write(
+        &root.join("etc/passwd"),
+        format!("root:x:0:0::/:\nstead:x:{UID}:{UID}::{DATA}:\n"),
+    )?;
+    write(&root.join("etc/group"), format!("root:x:0:\nstead:x:{UID}:\n"))?;
+    write(&root.join("etc/nsswitch.conf"), "hosts: files dns\n")?;
+    let create = |path, mode| {
+        fs::create_dir_all(root.join(path))?;
+        fs::set_permissions(root.join(path), Permissions::from_mode(mode))
+    };
+    create("tmp", 0o1777)?;
+    create("var/lib", 0o755)?;
+    let archive = package.work.join("layer.tar");
+    package.tar(&archive, &root, &["."], 0)?;
+    let data = DATA.trim_start_matches('/');
+    create(data, 0o700)?;
+    package.tar(&archive, &root, &[data], UID)?;
+    Ok(archive)
+}
+
+/// Moves a file into the layout. Returns its descriptor and its path there.
+fn add_blob(layout: &Path, kind: &str, file: &Path) -> Outcome<(Value, String)> {
+    let digest = sha256(file)?;
+    let descriptor = json!({
+        "mediaType": format!("application/vnd.oci.image.{kind}"),
+        "digest": format!("sha256:{digest}"),
+        "size": file.metadata()?.len(),
+    });
+    let path = format!("blobs/sha256/{digest}");
+    fs::rename(file, layout.join(&path))?;
+    Ok((descriptor, path))
+}
