@@ -1,0 +1,267 @@
+//! The protocol between an edge and the cluster: one signed long poll, `POST` [`PATH`] on the `mirror` endpoint.
+//!
+//! A request carries the edge's report, and the response carries its assignment. Neither side needs TLS or a clock
+//! to authenticate the other:
+//!
+//! - A member expects consecutive sequence numbers from each edge, starting at a random one. A replayed request has
+//!   the wrong number, also on another member or after a restart.
+//! - A response repeats the request's nonce. It is therefore current, and the edge accepts it even if the cluster
+//!   was restored to an older state.
+//! - Every request includes the enrolment proof, so enrolment is safe to retry and repeats itself after a restore.
+
+mod keys;
+#[cfg(test)]
+mod tests;
+mod token;
+
+pub(crate) use keys::Signed;
+pub use keys::{PublicKey, SecretKey};
+pub use token::{Contact, Token};
+
+use keys::Message;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use std::collections::HashMap;
+use std::time::Duration;
+use stead_mirror_fleet::{Assignment, Report};
+use stead_runtime::Rng;
+
+/// The path of the poll.
+pub const PATH: &str = "/_stead/edge";
+/// The longest time that a member may hold a poll while the assignment is unchanged.
+pub const MAX_WAIT: Duration = Duration::from_secs(10);
+
+/// The reason that a message was rejected.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ProtocolError {
+    /// The message is not the expected JSON.
+    #[error("malformed message: {0}")]
+    Malformed(#[from] serde_json::Error),
+    /// The message was modified or signed with another key.
+    #[error("invalid signature")]
+    Signature,
+    /// The message belongs to another cluster, edge or request.
+    #[error("the message belongs to another {0}")]
+    Mismatch(&'static str),
+    /// The text is not a complete token.
+    #[error("the enrolment token is incomplete or damaged")]
+    Token,
+}
+
+/// The cluster's decision on a request. All variants are sent with status 200.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reply {
+    /// The edge must apply this assignment.
+    Update(Box<Update>),
+    /// The edge has the current assignment.
+    Unchanged,
+    /// The edge must repeat the request with this sequence number.
+    Retry(u64),
+    /// The cluster does not accept the key or token, for this reason. An enrolled edge keeps serving.
+    Refused(String),
+    /// The operator revoked this key. The edge stops syncing and serving, and keeps its files.
+    Revoked,
+}
+
+/// Everything that the cluster tells an edge.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Update {
+    /// Identifies the other fields; see [`Request::revision`].
+    pub revision: String,
+    /// What to sync and serve.
+    pub assignment: Assignment,
+    /// The current members. The edge also keeps the URLs of its token.
+    pub contact: Contact,
+}
+
+impl Update {
+    /// Computes the revision from the contents, so all members agree on it.
+    pub fn new(assignment: Assignment, contact: Contact) -> Self {
+        let json = serde_json::to_vec(&(&assignment, &contact)).expect("messages have only string keys");
+        Self {
+            revision: hex::encode(&Sha256::digest(json)[..16]),
+            assignment,
+            contact,
+        }
+    }
+}
+
+/// A token's signature of an edge's key.
+#[derive(Serialize, Deserialize)]
+struct Proof(PublicKey);
+
+#[derive(Serialize, Deserialize)]
+struct RequestBody {
+    cluster: PublicKey,
+    node: String,
+    proof: Signed,
+    poll: Poll,
+}
+
+/// The part of a request that changes between polls.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Poll {
+    pub nonce: [u8; 16],
+    pub sequence: u64,
+    pub revision: Option<String>,
+    pub report: Option<Report>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ResponseBody {
+    edge: PublicKey,
+    nonce: [u8; 16],
+    reply: Reply,
+}
+
+impl Message for Proof {
+    const DOMAIN: &'static str = "proof";
+}
+
+impl Message for RequestBody {
+    const DOMAIN: &'static str = "request";
+}
+
+impl Message for ResponseBody {
+    const DOMAIN: &'static str = "response";
+}
+
+/// A request with valid signatures. The caller must still check that `key` or `token` belongs to `node`.
+#[derive(Debug)]
+pub struct Request {
+    /// The node that the sender claims to be.
+    pub node: String,
+    /// The key that signed the request.
+    pub key: PublicKey,
+    /// The [id](Token::id) of the token that signed `key`.
+    pub token: PublicKey,
+    /// The revision of the edge's last [`Update`].
+    pub revision: Option<String>,
+    /// The edge's status; `None` before its first assignment.
+    pub report: Option<Report>,
+    nonce: [u8; 16],
+    sequence: u64,
+}
+
+/// The cluster's side of the protocol. Each member keeps one in memory.
+pub struct Verifier {
+    key: SecretKey,
+    rng: Rng,
+    sequences: Mutex<HashMap<PublicKey, u64>>,
+}
+
+impl Verifier {
+    /// `key` must be the same on all members, and must survive a restore.
+    pub fn new(key: SecretKey, rng: Rng) -> Self {
+        Self {
+            key,
+            rng,
+            sequences: Mutex::default(),
+        }
+    }
+
+    /// The key for [`Token::generate`].
+    pub fn public_key(&self) -> PublicKey {
+        self.key.public()
+    }
+
+    /// Parses a request body and verifies its signatures.
+    pub fn open(&self, body: &[u8]) -> Result<Request, ProtocolError> {
+        let signed: Signed = serde_json::from_slice(body)?;
+        let body: RequestBody = signed.verify(signed.key)?;
+        if body.cluster != self.public_key() {
+            return Err(ProtocolError::Mismatch("cluster"));
+        }
+        if body.proof.verify::<Proof>(body.proof.key)?.0 != signed.key {
+            return Err(ProtocolError::Mismatch("edge"));
+        }
+        Ok(Request {
+            node: body.node,
+            key: signed.key,
+            token: body.proof.key,
+            revision: body.poll.revision,
+            report: body.poll.report,
+            nonce: body.poll.nonce,
+            sequence: body.poll.sequence,
+        })
+    }
+
+    /// Accepts each request at most once. Call it only for enrolled keys, because it keeps a number for each.
+    ///
+    /// # Errors
+    /// The reply to send instead of processing the request.
+    pub fn check_sequence(&self, request: &Request) -> Result<(), Reply> {
+        let mut sequences = self.sequences.lock();
+        let first = || u64::from_le_bytes(self.rng.bytes());
+        let expected = sequences.entry(request.key).or_insert_with(first);
+        if request.sequence != *expected {
+            return Err(Reply::Retry(*expected));
+        }
+        *expected = expected.wrapping_add(1);
+        Ok(())
+    }
+
+    /// Returns the signed response body.
+    pub fn reply(&self, request: &Request, reply: Reply) -> Vec<u8> {
+        let body = ResponseBody {
+            edge: request.key,
+            nonce: request.nonce,
+            reply,
+        };
+        self.key.sign(&body).to_bytes()
+    }
+}
+
+/// The edge's side of the protocol. It does not include the token's secret.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    pub node: String,
+    pub cluster: PublicKey,
+    pub contact: Contact,
+    key: SecretKey,
+    proof: Signed,
+}
+
+impl Identity {
+    pub fn generate(token: &Token, rng: &Rng) -> Self {
+        let key = SecretKey::generate(rng);
+        Self {
+            node: token.node.clone(),
+            cluster: token.cluster,
+            contact: token.contact.clone(),
+            proof: token.secret.sign(&Proof(key.public())),
+            key,
+        }
+    }
+
+    pub fn token_id(&self) -> PublicKey {
+        self.proof.key
+    }
+
+    pub fn public_key(&self) -> PublicKey {
+        self.key.public()
+    }
+
+    /// Returns the signed request body.
+    pub fn request(&self, poll: Poll) -> Vec<u8> {
+        let body = RequestBody {
+            cluster: self.cluster,
+            node: self.node.clone(),
+            proof: self.proof.clone(),
+            poll,
+        };
+        self.key.sign(&body).to_bytes()
+    }
+
+    /// Verifies a response. `nonce` is `None` only for a response that was saved on disk.
+    pub fn open(&self, body: &[u8], nonce: Option<[u8; 16]>) -> Result<Reply, ProtocolError> {
+        let body: ResponseBody = serde_json::from_slice::<Signed>(body)?.verify(self.cluster)?;
+        if body.edge != self.public_key() || nonce.is_some_and(|nonce| nonce != body.nonce) {
+            return Err(ProtocolError::Mismatch("request"));
+        }
+        Ok(body.reply)
+    }
+}

@@ -1,0 +1,68 @@
+//! `stead mirror edge`
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use stead_cli::Global;
+use stead_cli::client::given_directory;
+use stead_metrics::Metrics;
+use stead_mirror_edge::{CertificateFiles, Edge, EdgeOptions};
+use stead_module::{Failure, failure};
+use stead_net::Runtime;
+use stead_runtime::{Clock, Tasks};
+use tokio::signal::unix::{SignalKind, signal};
+
+#[derive(clap::Args)]
+#[command(after_help = "\
+The first start needs a token from `stead mirror token NODE`. Projects, ports
+and ACME settings come from the fleet file.
+
+Examples:
+  stead mirror edge --data /srv/mirror --token-file token.txt
+  stead mirror edge --data /srv/mirror --tls-cert chain.pem --tls-key key.pem")]
+pub struct Args {
+    /// Enrolment token; - is standard input [default: $STEAD_EDGE_TOKEN]
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// Listen only on this address
+    #[arg(long, value_name = "IP")]
+    bind: Option<IpAddr>,
+    /// PEM certificate chain to use instead of ACME
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    tls_cert: Option<PathBuf>,
+    /// PEM private key for --tls-cert
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    tls_key: Option<PathBuf>,
+}
+
+pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
+    let no_directory = || Failure::usage("an edge needs its own data directory").next("add --data DIR");
+    let options = EdgeOptions {
+        dir: given_directory(global)?.ok_or_else(no_directory)?,
+        token: match &args.token_file {
+            Some(file) => Some(super::read_file(file)?),
+            None => std::env::var("STEAD_EDGE_TOKEN")
+                .ok()
+                .filter(|token| !token.is_empty()),
+        },
+        bind: args.bind,
+        certificate: args
+            .tls_cert
+            .zip(args.tls_key)
+            .map(|(chain, key)| CertificateFiles { chain, key }),
+    };
+    let listen = |kind| signal(kind).map_err(|error| Failure::io("cannot listen for signals", &error));
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let stop = async {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    };
+    let runtime = Runtime {
+        clock: Clock::system(),
+        tasks: Tasks::new(),
+        metrics: Metrics::new(),
+    };
+    Edge::open(options, runtime)?.run(stop).await?;
+    Ok(failure::OK)
+}
