@@ -85,6 +85,7 @@ Examples:
   stead why bafkreifjjcie6lypi6ny7amxnfftagclbuxndqonfipmb64f2km2devei4")]
 pub struct Why {
     /// BUCKET/KEY, or a CID
+    #[arg(value_name = "PATH|CID")]
     pub what: String,
     #[command(flatten)]
     pub at: super::AtArg,

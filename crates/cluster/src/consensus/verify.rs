@@ -151,7 +151,7 @@ impl Consensus {
             _ => Diverged,
         };
         if peers.lock().reject(peer, reply.state.run, kind) {
-            tracing::error!(peer = %self.display_name(peer), conflict, "refusing a member that {}", kind.describe());
+            tracing::error!(%peer, name = self.display_name(peer), conflict, "refusing a member that {}", kind.describe());
         }
         if stale && !reply.rolled_back {
             peers.lock().forget_run(peer, reply.state.run);

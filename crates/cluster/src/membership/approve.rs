@@ -68,7 +68,7 @@ impl Membership {
         };
         match self.admit_node(&node, &message).await {
             Ok(grant) => {
-                tracing::info!(node = %self.consensus.display_name(&node), "node joined");
+                tracing::info!(%node, name = self.consensus.display_name(&node), "node joined");
                 self.joins.decide(&node, Reply::Grant(grant));
                 Ok(Some(node))
             }

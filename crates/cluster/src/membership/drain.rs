@@ -68,7 +68,7 @@ impl Membership {
                 continue;
             }
             let name = self.consensus.display_name(&node);
-            tracing::info!(node = %name, out, "reassigning the replicas of an offline node");
+            tracing::info!(%node, name, out, "reassigning the replicas of an offline node");
             let changed = self.set_member(&node, |_| true, |member| member.out = out).await;
             if let Err(error) = changed {
                 tracing::warn!(%error, "cannot record which nodes are out of service");

@@ -66,7 +66,7 @@ pub(super) async fn maintain(membership: Weak<Membership>, options: Adjustable<R
             let consensus = &membership.consensus;
             let ids = voters.iter().filter_map(|number| consensus.name_of(*number));
             let names: Vec<_> = ids.map(|id| consensus.display_name(&id)).collect();
-            tracing::info!(voters = names.join(", "), "changing the voters");
+            tracing::info!(?voters, names = names.join(", "), "changing the voters");
             if let Err(error) = membership.change(ChangeMembers::ReplaceAllVoters(voters)).await {
                 tracing::warn!(%error, "cannot change the voters");
             }
@@ -200,7 +200,7 @@ impl Membership {
             let sees = voting(&seen);
             if sees > own {
                 let name = self.consensus.display_name(&node);
-                tracing::info!(node = %name, sees, own, "transferring leadership to a member that reaches more voters");
+                tracing::info!(%node, name, sees, own, "transferring leadership to a member that reaches more voters");
                 if let Err(error) = self.consensus.raft.trigger().transfer_leader(*number).await {
                     tracing::warn!(%error, "cannot transfer leadership");
                 }

@@ -365,13 +365,13 @@ impl Mesh {
     fn note_away(&self, node: &NodeId, why: &str) {
         // At the end it is this node that does not ask any more.
         if self.away.lock().insert(node.clone()) && !self.finding.shutdown_signal().is_set() {
-            tracing::warn!(node = %self.name(node), why, "peer is not responding");
+            tracing::warn!(%node, name = self.name(node), why, "peer is not responding");
         }
     }
 
     fn note_here(&self, node: &NodeId) {
         if self.away.lock().remove(node) {
-            tracing::info!(node = %self.name(node), "peer is responding again");
+            tracing::info!(%node, name = self.name(node), "peer is responding again");
         }
     }
 

@@ -70,8 +70,8 @@ pub(super) async fn settle(replication: &Replication, store: &BlockStore) {
         match send(replication, store, &node, &names).await {
             // Blocks that were collected or damaged since are skipped.
             Ok(lost) => {
-                let node = replication.consensus.display_name(&node);
-                tracing::info!(%node, copies = names.len() - lost, "hinted handoff delivered replicas")
+                let name = replication.consensus.display_name(&node);
+                tracing::info!(%node, name, copies = names.len() - lost, "hinted handoff delivered replicas")
             }
             Err(_) => replication.hints.note(&node, &names),
         }

@@ -165,8 +165,8 @@ impl Repair {
             {
                 Ok(fetched) => {
                     if fetched > 0 {
-                        let node = replication.consensus.display_name(node);
-                        tracing::info!(%node, fetched, "fetched missing blocks");
+                        let name = replication.consensus.display_name(node);
+                        tracing::info!(%node, name, fetched, "fetched missing blocks");
                     }
                     self.compared.insert(node.clone());
                 }

@@ -137,7 +137,7 @@ async fn fetch_from(replication: &Replication, node: NodeId, cid: Cid) -> Option
     let (_, bytes) = blocks.into_iter().find(|(name, _)| *name == cid)?;
     let is_right = cids::verify(&cid, &bytes);
     if !is_right {
-        tracing::warn!(node = %mesh.name(&node), %cid, "discarding a block from a peer: the data does not match its CID");
+        tracing::warn!(%node, name = mesh.name(&node), %cid, "discarding a block from a peer: the data does not match its CID");
     }
     is_right.then_some(bytes)
 }

@@ -240,8 +240,8 @@ fn begin(
                 // These do not count towards the quorum. The read marked them as lost, so the next write stores them
                 // again.
                 Ok(lost) => {
-                    let node = shared.consensus.display_name(&node);
-                    tracing::error!(%node, lost, "cannot replicate blocks that are unreadable on this node");
+                    let name = shared.consensus.display_name(&node);
+                    tracing::error!(%node, name, lost, "cannot replicate blocks that are unreadable on this node");
                     None
                 }
                 Err(error) => {

@@ -51,6 +51,7 @@ Examples:
   stead ipfs export bafybeic… - | ipfs dag import")]
     Export {
         /// BUCKET/KEY, a published BUCKET/PREFIX/, or a CID
+        #[arg(value_name = "PATH|CID")]
         what: String,
         /// Output file, or - for standard output
         file: std::path::PathBuf,

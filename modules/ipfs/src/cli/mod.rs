@@ -91,7 +91,7 @@ async fn list(global: &Global, client: &Client) -> Result<(), Failure> {
         ("ROOT", Align::Left),
         ("IPNS NAME", Align::Left),
         ("ENTRIES", Align::Right),
-        ("BEHIND", Align::Right),
+        ("LAG", Align::Right),
     ];
     let mut table = Table::new(&columns);
     for publication in &answer.published {
