@@ -1,1 +1,27 @@
-//! Runs a fleet of software mirrors from one file.
+//! Runs a fleet of software mirrors from one file. `docs/mirrors.md` is the manual.
+//!
+//! The log holds the operator's decisions (`state`). Reports and probe results stay in each member's memory
+//! (`observations`). Rotation is a function of the two (`rotation`), so the redirector needs no quorum.
+
+mod api;
+mod cli;
+mod edges;
+mod errors;
+mod geo;
+mod health;
+mod metrics;
+mod module;
+mod monitor;
+mod observations;
+mod peers;
+mod probe;
+mod public;
+mod redirect;
+mod rotation;
+mod service;
+mod state;
+mod status_page;
+mod triggers;
+pub mod wire;
+
+pub use module::MirrorModule;

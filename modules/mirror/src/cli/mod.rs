@@ -1,0 +1,112 @@
+//! The `stead mirror` commands.
+
+mod apply;
+mod edge;
+mod status;
+mod sync;
+mod tokens;
+mod traffic;
+
+use crate::{errors, wire};
+use std::io::Read;
+use std::path::Path;
+use stead_cli::Global;
+use stead_cli::client::{Needs, Url, find};
+use stead_mirror_fleet::{Fleet, MAX_FILE_BYTES};
+use stead_module::{Failure, codes, encoding};
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// Run a fleet of software mirrors
+    #[command(
+        subcommand,
+        after_help = "\
+Examples:
+  stead up --enable mirror
+  stead mirror apply fleet.toml
+  stead mirror sync demo --wait
+  stead mirror status"
+    )]
+    Mirror(MirrorCommand),
+}
+
+#[derive(clap::Subcommand)]
+pub(crate) enum MirrorCommand {
+    /// Validate a fleet file, show the changes and apply them
+    Apply(apply::Args),
+    /// Print the applied fleet file
+    #[command(after_help = "Example:\n  stead mirror show > fleet.toml")]
+    Show,
+    /// Show the state of every node and project
+    Status(status::Args),
+    /// Sync projects now
+    Sync(sync::Args),
+    /// Show traffic by project, node or client network
+    Traffic(traffic::Args),
+    /// Create a one-time enrolment token for an edge
+    Token(tokens::TokenArgs),
+    /// Run an edge on this machine
+    Edge(edge::Args),
+    /// Revoke an edge's key and its unused token
+    Revoke(tokens::RevokeArgs),
+    /// Create the token with which an upstream triggers a sync
+    PushToken(tokens::PushArgs),
+}
+
+pub(crate) async fn run(global: &Global, Command::Mirror(command): Command) -> Result<u8, Failure> {
+    match command {
+        MirrorCommand::Apply(args) => apply::run(global, args).await,
+        MirrorCommand::Show => apply::show(global).await,
+        MirrorCommand::Status(args) => status::run(global, args).await,
+        MirrorCommand::Sync(args) => sync::run(global, args).await,
+        MirrorCommand::Traffic(args) => traffic::run(global, args).await,
+        MirrorCommand::Token(args) => tokens::enrol(global, args).await,
+        MirrorCommand::Edge(args) => edge::run(global, args).await,
+        MirrorCommand::Revoke(args) => tokens::revoke(global, args).await,
+        MirrorCommand::PushToken(args) => tokens::push(global, args).await,
+    }
+}
+
+fn url(route: &str) -> Url {
+    Url::new("/api/v1/mirror").key(route)
+}
+
+/// Reads and validates a fleet file (`-` is standard input), or else fetches the applied one.
+async fn load_fleet(global: &Global, file: Option<&Path>) -> Result<(String, Fleet), Failure> {
+    let text = match file {
+        Some(file) => read_file(file)?,
+        None => {
+            let client = find(global, Needs::Node).await?;
+            client.get::<wire::FleetFile>(url("fleet")).await?.text
+        }
+    };
+    let fleet = Fleet::parse(&text).map_err(|mut error| {
+        if let Some(file) = file {
+            error.message = format!("{}: {}", file.display(), error.message);
+        }
+        errors::fleet(error)
+    })?;
+    Ok((text, fleet))
+}
+
+fn read_file(file: &Path) -> Result<String, Failure> {
+    let failed = |error| Failure::io(format_args!("cannot read {}", file.display()), &error);
+    let source: Box<dyn Read> = match file == Path::new("-") {
+        true => Box::new(std::io::stdin()),
+        false => Box::new(std::fs::File::open(file).map_err(failed)?),
+    };
+    let mut bytes = Vec::new();
+    source
+        .take(MAX_FILE_BYTES as u64 + 1)
+        .read_to_end(&mut bytes)
+        .map_err(failed)?;
+    if bytes.len() > MAX_FILE_BYTES {
+        let message = format!(
+            "{} exceeds the limit of {} KiB",
+            file.display(),
+            MAX_FILE_BYTES >> 10
+        );
+        return Err(Failure::new(codes::TOO_LARGE, message).next("check that this is the right file"));
+    }
+    encoding::utf8(bytes).map_err(failed)
+}

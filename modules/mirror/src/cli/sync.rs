@@ -1,0 +1,170 @@
+//! `stead mirror sync`.
+
+use super::url;
+use crate::errors;
+use crate::wire::{self, NodeState};
+use serde::Serialize;
+use std::time::Duration;
+use stead_cli::client::{Client, Needs, find};
+use stead_cli::{Global, output, progress};
+use stead_mirror_fleet::ProjectReport;
+use stead_module::codes::Code;
+use stead_module::failure::{FAILED, Failure, OK};
+use stead_runtime::Clock;
+
+const POLL: Duration = Duration::from_millis(250);
+/// The command stops waiting for a node that has not reported for this long.
+const REPORT_TIMEOUT_SECS: u64 = 60;
+/// Lets an edge that has just started enrol.
+const ENROLMENT_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(clap::Args)]
+#[command(after_help = "\
+Examples:
+  stead mirror sync demo --wait
+  stead mirror sync --node ams
+  stead mirror sync demo --confirm-deletion --wait")]
+pub struct Args {
+    /// The project [default: all]
+    project: Option<String>,
+    /// Sync only on this node
+    #[arg(long)]
+    node: Option<String>,
+    /// Wait for the result; exit with 1 if a node fails or is offline
+    #[arg(long)]
+    wait: bool,
+    /// Stop waiting after this long, such as 30m; the sync continues
+    #[arg(long, requires = "wait", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    timeout: Option<Duration>,
+    /// Compare all files, even if the freshness file is unchanged
+    #[arg(long)]
+    full: bool,
+    /// Approve the mass deletion that stopped the last sync
+    #[arg(long, requires = "project")]
+    confirm_deletion: bool,
+}
+
+#[derive(Serialize)]
+struct Outcome {
+    node: String,
+    project: String,
+    files: u64,
+    bytes: u64,
+    error: Option<Failure>,
+}
+
+pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
+    let client = find(global, Needs::Node).await?;
+    let request = wire::Sync {
+        project: args.project,
+        node: args.node,
+        full: args.full,
+        confirm_deletion: args.confirm_deletion,
+    };
+    let requested: wire::SyncRequested = client.post(url("sync"), &request).await?;
+    if !args.wait {
+        let syncs = output::count(requested.copies.len() as u64, "sync");
+        match global.json {
+            true => output::json(&requested),
+            false => output::line(format_args!("Requested {syncs}. See `stead mirror status`.")),
+        }
+        return Ok(OK);
+    }
+    let outcomes = wait(&client, requested, args.timeout, global.json).await?;
+    match global.json {
+        true => output::json(&serde_json::json!({ "results": outcomes })),
+        false => outcomes.iter().for_each(print),
+    }
+    let failed = outcomes.iter().any(|outcome| outcome.error.is_some());
+    Ok(if failed { FAILED } else { OK })
+}
+
+fn print(outcome: &Outcome) {
+    let copy = format!("{} on {}", outcome.project, outcome.node);
+    let (files, size) = (output::count(outcome.files, "file"), output::size(outcome.bytes));
+    match &outcome.error {
+        None => output::line(format_args!("Synced {copy}: {files}, {size}")),
+        Some(error) => output::aside(Failure {
+            message: format!("{copy}: {}", error.message),
+            ..error.clone()
+        }),
+    }
+}
+
+async fn wait(
+    client: &Client,
+    requested: wire::SyncRequested,
+    timeout: Option<Duration>,
+    quiet: bool,
+) -> Result<Vec<Outcome>, Failure> {
+    let (started, spinner) = (Clock::system().instant(), progress::spinner("Syncing", quiet));
+    let (mut pending, mut outcomes) = (requested.copies, Vec::new());
+    while !pending.is_empty() {
+        tokio::time::sleep(POLL).await;
+        let status: wire::Status = client.get(url("status")).await?;
+        let (waited, mut transferred) = (started.elapsed(), 0u64);
+        pending.retain(|(name, project)| {
+            let node = status
+                .nodes
+                .get(name)
+                .filter(|node| node.projects.contains_key(project));
+            let report = node.and_then(|node| node.project_report(project));
+            let finished = node.and_then(|node| final_report(node, project, requested.request));
+            let error = match (finished, reason_to_stop(node, waited, timeout)) {
+                (Some(report), _) => (report.error.as_ref())
+                    .map(|error| Failure::new(Code(error.code), &error.message).next(&error.next)),
+                (None, Some(reason)) => Some(errors::failure(&errors::UNFINISHED, reason)),
+                (None, None) => {
+                    transferred =
+                        transferred.saturating_add(report.map_or(0, |report| report.transferred_bytes));
+                    return true;
+                }
+            };
+            outcomes.push(Outcome {
+                node: name.clone(),
+                project: project.clone(),
+                files: report.map_or(0, |report| report.files),
+                bytes: report.map_or(0, |report| report.bytes),
+                error,
+            });
+            false
+        });
+        let (done, left, size) = (outcomes.len(), pending.len(), output::size(transferred));
+        progress::message(
+            &spinner,
+            &format!("{done} finished, {left} remaining, {size} received"),
+        );
+    }
+    spinner.finish_and_clear();
+    Ok(outcomes)
+}
+
+fn final_report<'a>(node: &'a wire::NodeStatus, project: &str, request: u64) -> Option<&'a ProjectReport> {
+    let report = node.project_report(project)?;
+    // A number above the last request is from before a restore of the cluster.
+    let completed = (request..=node.projects.get(project)?.sync_request).contains(&report.completed_request);
+    // The redirector uses a node only after the first probe.
+    (completed && node.state != NodeState::Unknown).then_some(report)
+}
+
+fn reason_to_stop(
+    node: Option<&wire::NodeStatus>,
+    waited: Duration,
+    timeout: Option<Duration>,
+) -> Option<String> {
+    let Some(node) = node else {
+        return Some("the project is no longer assigned to the node".into());
+    };
+    let silence = node.report_age_secs.unwrap_or(waited.as_secs());
+    if matches!(node.state, NodeState::Unenrolled | NodeState::Revoked) && waited >= ENROLMENT_TIMEOUT {
+        Some(format!("the node is {}", node.state.name()))
+    } else if silence >= REPORT_TIMEOUT_SECS {
+        Some(format!(
+            "the node has not reported for {}",
+            output::duration(silence)
+        ))
+    } else {
+        let timeout = timeout.filter(|timeout| waited >= *timeout)?;
+        Some(format!("timed out after {}", humantime::format_duration(timeout)))
+    }
+}

@@ -1,0 +1,241 @@
+//! The status report, and the health checks that alerts are made from.
+
+use crate::errors::{CERTIFICATE, CORRUPT, DISK, NODE, STALE, UNAVAILABLE};
+use crate::rotation::{REPORT_OVERDUE_SECS, View};
+use crate::service::Mirror;
+use crate::wire::{CopyState, CopyStatus, NodeState, NodeStatus, Problem, Status};
+use std::sync::Arc;
+use stead_mirror_fleet::Report;
+use stead_module::codes::{self, Code, Page};
+use stead_module::health::{self, Check};
+use stead_module::text::{count, duration, size};
+
+const MIN_FREE_PERCENT: u64 = 5;
+const CERTIFICATE_WARNING_SECS: u64 = 7 * 86_400;
+
+impl Mirror {
+    pub fn status(&self) -> Status {
+        let view = self.view();
+        let nodes = view.snapshot.hosted.iter().map(|(name, selections)| {
+            let node = view.snapshot.fleet.nodes.get(name);
+            let copies = selections.iter().map(|(project, selection)| {
+                let copy = CopyStatus {
+                    state: view.copy_state(name, project),
+                    in_rotation: view.in_rotation(name, project),
+                    selection: selection.clone(),
+                    sync_request: view.snapshot.sync_requests(name, project).0,
+                    age_secs: view.copy_age_secs(name, project),
+                };
+                (project.clone(), copy)
+            });
+            let status = NodeStatus {
+                url: node.map_or_else(|| self.endpoint(), |node| node.http_url()),
+                sponsor: node.and_then(|node| node.sponsor.clone()),
+                state: view.node_state(name),
+                https: view.serves_https(name),
+                problems: problems(&view, name, self.now_secs()),
+                projects: copies.collect(),
+                report: view.report(name).cloned(),
+                report_age_secs: view.report_age_secs(name),
+            };
+            (name.clone(), status)
+        });
+        Status {
+            projects: view.snapshot.fleet.projects.keys().cloned().collect(),
+            nodes: nodes.collect(),
+        }
+    }
+}
+
+fn problem(page: &Page, message: String) -> Problem {
+    Problem {
+        code: page.code.0,
+        message,
+        next: page.next.into(),
+    }
+}
+
+fn problems(view: &View, name: &str, now_secs: u64) -> Vec<Problem> {
+    let mut found = Vec::new();
+    let Some(observation) = view.observations.get(name) else {
+        return found;
+    };
+    if let Some(Err(error)) = &observation.http.state {
+        return vec![problem(&NODE, format!("offline and out of rotation: {error}"))];
+    }
+    let watched = observation
+        .first_probe
+        .map(|at| view.now.saturating_duration_since(at).as_secs());
+    if let Some(age) = view
+        .report_age_secs(name)
+        .or(watched)
+        .filter(|age| *age > REPORT_OVERDUE_SECS)
+    {
+        found.push(problem(&NODE, format!("no report for {}", duration(age))));
+    }
+    if let Some(Err(error)) = &observation.https.state {
+        found.push(problem(&CERTIFICATE, format!("HTTPS probes fail: {error}")));
+    }
+    for project in view.snapshot.hosted[name].keys() {
+        if let Some(sample) = observation.corrupt.get(project) {
+            found.push(problem(
+                &CORRUPT,
+                format!("{project}/{} has the wrong content", sample.path),
+            ));
+        }
+        if let Some(error) = view
+            .project(name, project)
+            .and_then(|report| report.error.as_ref())
+        {
+            found.push(Problem {
+                code: error.code,
+                message: format!("cannot sync {project}: {}", error.message),
+                next: error.next.clone(),
+            });
+        }
+        if view.copy_state(name, project) == CopyState::Stale {
+            let age = view
+                .copy_age_secs(name, project)
+                .map_or("an unknown time".into(), duration);
+            found.push(problem(
+                &STALE,
+                format!("{project} is stale: no successful sync for {age}"),
+            ));
+        }
+    }
+    found.extend(
+        observation
+            .report()
+            .iter()
+            .flat_map(|report| machine_problems(report, now_secs)),
+    );
+    found
+}
+
+fn machine_problems(report: &Report, now_secs: u64) -> Vec<Problem> {
+    let mut found: Vec<_> = report
+        .errors
+        .iter()
+        .map(|error| problem(&NODE, error.clone()))
+        .collect();
+    if let Some(disk) = report
+        .disk
+        .filter(|disk| disk.free_bytes < disk.total_bytes / 100 * MIN_FREE_PERCENT)
+    {
+        let (free, total) = (size(disk.free_bytes), size(disk.total_bytes));
+        found.push(problem(&DISK, format!("only {free} of {total} is free")));
+    }
+    if let Some(certificate) = &report.certificate {
+        let renewal = certificate
+            .error
+            .as_ref()
+            .map(|error| format!("cannot obtain a certificate: {error}"));
+        let expiry = certificate
+            .not_after
+            .and_then(|end| match end.saturating_sub(now_secs) {
+                0 => Some("the certificate has expired".into()),
+                left @ ..CERTIFICATE_WARNING_SECS => {
+                    Some(format!("the certificate expires in {}", duration(left)))
+                }
+                _ => None,
+            });
+        found.extend(
+            renewal
+                .into_iter()
+                .chain(expiry)
+                .map(|message| problem(&CERTIFICATE, message)),
+        );
+    }
+    found
+}
+
+pub fn register(mirror: &Arc<Mirror>) {
+    let service = mirror.clone();
+    mirror.host.health_check(move || {
+        if let Some(error) = &*service.load_error.lock() {
+            let message = format!("cannot load the mirror fleet: {}", error.message);
+            return vec![(codes::MODULE_STATE, health::warn("mirror", message, &error.next))];
+        }
+        checks(&service.status())
+    });
+}
+
+/// One check per node, so that each has its own alert. They only warn: the member's own data is not at risk.
+fn checks(status: &Status) -> Vec<(Code, Check)> {
+    let mut checks = Vec::new();
+    for (name, node) in status
+        .nodes
+        .iter()
+        .filter(|(_, node)| node.state != NodeState::Drained)
+    {
+        if let Some(first) = node.problems.first() {
+            let messages: Vec<_> = node
+                .problems
+                .iter()
+                .map(|problem| problem.message.as_str())
+                .collect();
+            let message = format!("mirror node {name}: {}", messages.join("; "));
+            checks.push((
+                Code(first.code),
+                health::warn(&format!("mirror node {name}"), message, &first.next),
+            ));
+        }
+    }
+    let (mut available, mut unavailable) = (0, Vec::new());
+    for project in &status.projects {
+        let mut copies = status
+            .nodes
+            .values()
+            .filter_map(|node| Some((node, node.projects.get(project)?)));
+        if copies.clone().any(|(_, copy)| copy.in_rotation) {
+            available += 1;
+        } else if copies.any(|(node, copy)| match node.state {
+            NodeState::Offline | NodeState::Revoked => true,
+            // A project is not missing before its first sync, or before the first probe.
+            state => state != NodeState::Unknown && copy.state != CopyState::Pending,
+        }) {
+            unavailable.push(project.as_str());
+        }
+    }
+    let check = if unavailable.is_empty() {
+        let projects = count(status.projects.len() as u64, "project");
+        health::ok("mirror", format!("{available} of {projects} in rotation"))
+    } else {
+        let message = format!("no mirror is in rotation for {}", unavailable.join(", "));
+        health::warn("mirror", message, UNAVAILABLE.next)
+    };
+    checks.push((UNAVAILABLE.code, check));
+    checks
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stead_mirror_fleet::{Certificate, Disk};
+
+    #[test]
+    fn full_disks_and_expiring_certificates_are_problems() {
+        let messages = |free_bytes, days: u64| {
+            let report = Report {
+                disk: Some(Disk {
+                    total_bytes: 1000,
+                    free_bytes,
+                }),
+                certificate: Some(Certificate {
+                    not_after: Some(days * 86_400),
+                    error: None,
+                }),
+                ..Report::default()
+            };
+            Vec::from_iter(
+                machine_problems(&report, 86_400)
+                    .into_iter()
+                    .map(|problem| problem.message),
+            )
+        };
+        assert!(messages(50, 8).is_empty());
+        assert_eq!(messages(49, 8), ["only 49 B of 1000 B is free"]);
+        assert_eq!(messages(50, 3), ["the certificate expires in 2 d 0 h"]);
+        assert_eq!(messages(50, 0), ["the certificate has expired"]);
+    }
+}

@@ -1,0 +1,341 @@
+//! The redirector: HTTP redirects, Metalink documents and mirror lists.
+//!
+//! Edges sync independently, so a client may hold an index that names files which some edges lack. Whenever the
+//! edges differ, the redirector therefore asks its choice for the file with `HEAD`. It does the same if that edge
+//! has not responded within the last second, so a failed edge loses its clients before the monitor notices.
+
+use crate::errors::UNAVAILABLE;
+use crate::public::{PLAIN_TEXT, Response, respond, text};
+use crate::rotation::{REPORT_OVERDUE_SECS, View};
+use crate::service::Mirror;
+use crate::wire::Origin;
+use http::header::{LINK, LOCATION};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use parking_lot::Mutex;
+use percent_encoding::percent_decode_str;
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::time::{Duration, Instant};
+use stead_mirror_fleet::route::{self, Choice, Client, Link, METALINK_TYPE, file_url};
+use stead_mirror_fleet::{Sample, SyncState};
+use stead_net::Peer;
+use tokio::sync::Semaphore;
+
+const MAX_PATH_BYTES: usize = 4096;
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a response shows that an edge is up, and how long a failure demotes it.
+const UP_TTL: Duration = Duration::from_secs(1);
+const DOWN_TTL: Duration = Duration::from_secs(5);
+const MAX_CHECKS_PER_REQUEST: usize = 4;
+/// Beyond this, requests are redirected unchecked.
+const MAX_CONCURRENT_CHECKS: usize = 64;
+const MAX_CACHED_FILES: usize = 100_000;
+/// Alternatives in the `Link` headers of a redirect (RFC 6249).
+const MAX_DUPLICATES: usize = 3;
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum Format {
+    Redirect,
+    Metalink,
+    List,
+}
+
+/// Recent results of `HEAD` requests.
+pub struct FileChecks {
+    /// When each node was last checked, and whether it responded.
+    nodes: Mutex<HashMap<String, (Instant, bool)>>,
+    /// Hashes of the node, revision and path of files that exist.
+    files: Mutex<HashSet<u64>>,
+    hasher: RandomState,
+    permits: Semaphore,
+}
+
+impl Default for FileChecks {
+    fn default() -> Self {
+        Self {
+            nodes: Default::default(),
+            files: Default::default(),
+            hasher: Default::default(),
+            permits: Semaphore::new(MAX_CONCURRENT_CHECKS),
+        }
+    }
+}
+
+enum Presence {
+    Present,
+    Missing,
+    Unreachable,
+}
+
+/// One client's request for a path.
+struct Lookup<'a> {
+    mirror: &'a Mirror,
+    view: &'a View,
+    project: &'a str,
+    path: &'a str,
+    https: bool,
+}
+
+/// Responds to a request for `PROJECT/PATH`. Returns `None` for an unknown project.
+pub async fn route(
+    mirror: &Mirror,
+    peer: Peer,
+    headers: &HeaderMap,
+    format: Format,
+    target: &str,
+) -> Option<Response> {
+    let Some(target) = normalize(target) else {
+        return Some(text(StatusCode::BAD_REQUEST, "invalid path"));
+    };
+    let (project, path) = target.split_once('/').unwrap_or((&target, ""));
+    let view = &mirror.view();
+    view.snapshot.fleet.projects.get(project)?;
+    if format == Format::Metalink && file_name(path).is_empty() {
+        return Some(text(
+            StatusCode::BAD_REQUEST,
+            "a Metalink needs the path of a file",
+        ));
+    }
+    if view.snapshot.is_local() {
+        let url = file_url(&mirror.base_url(headers), project, path);
+        return Some(render(format, path, None, &[Link { url, country: None }]));
+    }
+    let address = peer.remote?.ip();
+    let Origin { asn, location } = mirror.geo.read().lookup(address);
+    let https = stead_net::listen::is_secure(headers);
+    let lookup = Lookup {
+        mirror,
+        view,
+        project,
+        path,
+        https,
+    };
+    Some(
+        lookup
+            .respond(
+                &Client {
+                    address,
+                    asn,
+                    location,
+                },
+                format,
+            )
+            .await,
+    )
+}
+
+impl Lookup<'_> {
+    async fn respond(&self, client: &Client, format: Format) -> Response {
+        let Self {
+            view, project, path, ..
+        } = *self;
+        let mut choices = route::rank(client, view.candidates(project, path, self.https));
+        let outage = choices.is_empty()
+            && view
+                .snapshot
+                .hosted
+                .keys()
+                .any(|node| view.is_assigned(node, project, path));
+        self.verify(&mut choices).await;
+        let Some(best) = choices.first().copied() else {
+            return self.without_node(format, outage);
+        };
+        if format != Format::List {
+            // A client may combine ranges from all links.
+            choices.retain(|choice| self.revision(choice) == self.revision(&best));
+        }
+        let link = |choice: &Choice| Link {
+            url: file_url(&self.base(choice), project, path),
+            country: choice.node.location.country.clone(),
+        };
+        let links: Vec<_> = choices.iter().map(link).collect();
+        let copy = view.project(best.name, project);
+        let sample = copy.and_then(|copy| copy.samples.iter().find(|sample| sample.path == path));
+        self.count(
+            render(format, path, sample, &links),
+            best.name,
+            best.reason.as_str(),
+        )
+    }
+
+    fn without_node(&self, format: Format, outage: bool) -> Response {
+        let fallback = self.view.snapshot.fleet.projects[self.project]
+            .fallback
+            .as_deref();
+        if let Some(base) = fallback.filter(|url| !self.https || url.starts_with("https:")) {
+            let path = file_url("", "", self.path);
+            let url = format!("{}/{}", base.trim_end_matches('/'), path.trim_start_matches('/'));
+            self.count(
+                render(format, self.path, None, &[Link { url, country: None }]),
+                "",
+                "fallback",
+            )
+        } else if outage {
+            let protocol = if self.https { "HTTPS" } else { "HTTP" };
+            let message = format!(
+                "{}: no healthy {protocol} mirror has a fresh copy",
+                UNAVAILABLE.code
+            );
+            self.count(text(StatusCode::SERVICE_UNAVAILABLE, message), "", "unavailable")
+        } else {
+            self.count(
+                text(StatusCode::NOT_FOUND, "no mirror has this file"),
+                "",
+                "missing",
+            )
+        }
+    }
+
+    fn count(&self, mut response: Response, node: &str, reason: &'static str) -> Response {
+        let labels = [("project", self.project), ("node", node), ("reason", reason)];
+        self.mirror
+            .redirects
+            .get_or_create(&labels.map(|(key, value)| (key, value.into())))
+            .inc();
+        response
+            .headers_mut()
+            .insert("x-stead-route", HeaderValue::from_static(reason));
+        response
+    }
+
+    fn revision(&self, choice: &Choice) -> Option<&str> {
+        self.view.revision(choice.name, self.project)
+    }
+
+    fn base(&self, choice: &Choice) -> String {
+        let https = choice.node.https_url().filter(|_| self.https);
+        https.unwrap_or_else(|| choice.node.http_url())
+    }
+
+    /// Moves a node that has the file to the front, and removes those found to lack it.
+    async fn verify(&self, choices: &mut Vec<Choice<'_>>) {
+        let Ok(_permit) = self.mirror.file_checks.permits.try_acquire() else {
+            return;
+        };
+        let mut settled = choices.iter().all(|choice| {
+            self.revision(choice) == self.revision(&choices[0])
+                && self
+                    .view
+                    .project(choice.name, self.project)
+                    .is_some_and(|copy| copy.state != SyncState::Syncing)
+                && self.view.report_age_secs(choice.name) < Some(REPORT_OVERDUE_SECS)
+        });
+        let (mut unreachable, mut missing) = (Vec::new(), Vec::new());
+        for _ in 0..MAX_CHECKS_PER_REQUEST.min(choices.len()) {
+            match self.check(&choices[0], settled).await {
+                Presence::Present => return,
+                Presence::Unreachable => unreachable.push(choices.remove(0)),
+                Presence::Missing => {
+                    missing.push(self.revision(&choices.remove(0)));
+                    choices.sort_by_key(|choice| missing.contains(&self.revision(choice)));
+                    settled = false;
+                }
+            }
+        }
+        // A node that is merely slow is better than an error.
+        choices.append(&mut unreachable);
+        choices.retain(|choice| !missing.contains(&self.revision(choice)));
+    }
+
+    /// If the fleet is `settled`, no other node can have a file that this one lacks.
+    async fn check(&self, choice: &Choice<'_>, settled: bool) -> Presence {
+        let (checks, path) = (&self.mirror.file_checks, file_url("", self.project, self.path));
+        let file = checks
+            .hasher
+            .hash_one((choice.name, self.revision(choice), &path));
+        let known = settled || checks.files.lock().contains(&file);
+        match checks.nodes.lock().get(choice.name) {
+            Some((at, true)) if known && at.elapsed() < UP_TTL => return Presence::Present,
+            Some((at, false)) if at.elapsed() < DOWN_TTL => return Presence::Unreachable,
+            _ => {}
+        }
+        let response = self
+            .mirror
+            .prober
+            .request(Method::HEAD, &self.base(choice), &path, CHECK_TIMEOUT)
+            .await;
+        // Other statuses depend on the path, so a client could use them to demote a node.
+        let status = response
+            .ok()
+            .map(|(status, _)| status)
+            .filter(|status| *status != StatusCode::SERVICE_UNAVAILABLE);
+        checks
+            .nodes
+            .lock()
+            .insert(choice.name.into(), (self.mirror.instant(), status.is_some()));
+        match status {
+            None => Presence::Unreachable,
+            Some(status) if status.is_server_error() => Presence::Unreachable,
+            Some(status) if status.is_client_error() => Presence::Missing,
+            Some(_) => {
+                let mut files = checks.files.lock();
+                if files.len() >= MAX_CACHED_FILES {
+                    files.clear();
+                }
+                files.insert(file);
+                Presence::Present
+            }
+        }
+    }
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+fn render(format: Format, path: &str, sample: Option<&Sample>, links: &[Link]) -> Response {
+    match format {
+        Format::Metalink => respond(
+            StatusCode::OK,
+            METALINK_TYPE,
+            route::metalink(file_name(path), sample, links),
+        ),
+        Format::List => respond(StatusCode::OK, PLAIN_TEXT, route::mirror_list(links)),
+        Format::Redirect => {
+            let mut response = respond(StatusCode::FOUND, PLAIN_TEXT, "");
+            for (rank, Link { url, .. }) in links.iter().enumerate().take(1 + MAX_DUPLICATES) {
+                let (name, value) = match rank {
+                    0 => (LOCATION, url.clone()),
+                    _ => (LINK, format!("<{url}>; rel=duplicate; pri={rank}")),
+                };
+                if let Ok(value) = HeaderValue::try_from(value) {
+                    response.headers_mut().append(name, value);
+                }
+            }
+            response
+        }
+    }
+}
+
+/// Decodes a path and drops empty and `.` segments. Refuses `..`, which would defeat the subtree check.
+fn normalize(encoded: &str) -> Option<String> {
+    let path = percent_decode_str(encoded).decode_utf8().ok()?;
+    let mut segments: Vec<_> = path
+        .split('/')
+        .filter(|segment| !matches!(*segment, "" | "."))
+        .collect();
+    if path.len() > MAX_PATH_BYTES || path.contains(char::is_control) || segments.contains(&"..") {
+        return None;
+    }
+    segments.extend(path.ends_with('/').then_some(""));
+    Some(segments.join("/"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::normalize;
+
+    #[test]
+    fn paths_are_normalized_or_refused() {
+        assert_eq!(normalize("demo//./a%20b%2Bc/").unwrap(), "demo/a b+c/");
+        for path in [
+            "demo/a/../b",
+            "demo/a%2f%2e%2e",
+            "demo/%0d%0a",
+            "demo/%ff",
+            &"a".repeat(5000),
+        ] {
+            assert_eq!(normalize(path), None, "{path}");
+        }
+    }
+}
