@@ -87,13 +87,13 @@ def test_of_an_outage_what_is_there_comes_first():
             assert first_section(away) == "A node is offline"
             assert "writes are accepted" in away
             cellar.lose_power()
-            none = wait_for(lambda: (text := asked()) and "/3 voters online (quorum 2)" in text and text, 60, "it has a quorum")
+            none = wait_for(lambda: (text := asked()) and "/3 voters online (quorum 2): writes and" in text and text, 60, "it has a quorum")
             assert first_section(none) == "Writes fail" and "writes are accepted" not in none
             live = json.loads(stead("guide", "outage", "--json", "--data", str(attic.data)).stdout)["live"]
             assert live["present"][0]["section"] == "Writes fail"
             attic.lose_power()
             gone = asked()
-            assert first_section(gone) == "No node responds" and "the node is not running" in gone
+            assert first_section(gone) == "No node responds" and "no node is running" in gone
         finally:
             home.end()
 

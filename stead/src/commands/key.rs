@@ -29,7 +29,7 @@ pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Fail
                     "access key  {}\nsecret key  {}\nuser id     {}",
                     key.access_key, key.secret_key, key.id
                 ));
-                output::line("\nThe secret is shown this once; Stead keeps it sealed.");
+                output::line("\nSave the secret now. It is stored encrypted and is not shown again.");
             }
         }
         KeyCommand::List => {
@@ -61,11 +61,11 @@ fn list(global: &Global, answer: &wire::Page<wire::Key>) {
         ("ACCESS KEY", Align::Left),
         ("NAME", Align::Left),
         ("USER ID", Align::Left),
-        ("MAY", Align::Left),
+        ("PERMISSIONS", Align::Left),
         ("CREATED", Align::Left),
         ("STATE", Align::Left),
     ];
-    let mut table = Table::new(&columns).or("no access keys: `stead key create NAME` makes one");
+    let mut table = Table::new(&columns).or("no access keys; create one with `stead key create NAME`");
     for key in &answer.items {
         let state = key.revoked.map_or("active".to_owned(), |at| {
             format!("revoked {}", output::moment(at))
