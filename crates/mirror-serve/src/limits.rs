@@ -16,10 +16,10 @@ pub(crate) struct ClientLimit {
 pub(crate) struct Slot<'a>(&'a ClientLimit, IpNet);
 
 impl ClientLimit {
-    /// Gives each client a quarter of a listener's connections.
+    /// Gives each client half of a listener's connections.
     pub fn new(max_connections: usize) -> Self {
         Self {
-            limit: max_connections.div_ceil(4),
+            limit: max_connections.div_ceil(2),
             open: Mutex::default(),
         }
     }

@@ -245,9 +245,9 @@ async fn invalid_and_slow_requests_are_rejected() {
 }
 
 #[tokio::test]
-async fn one_client_gets_a_quarter_of_the_connections() {
+async fn one_client_gets_half_of_the_connections() {
     let fixture = Fixture::with(ListenOptions {
-        max_connections: 4,
+        max_connections: 2,
         ..ListenOptions::new("mirror")
     })
     .await;
@@ -306,9 +306,14 @@ async fn rsync_is_read_only_confined_and_counted() {
     symlink("../other/file", fixture.tree.join("outside")).unwrap();
     rsync("-rL URL/demo/ copy").await;
     assert!(!fixture.dir.path().join("copy/outside").exists());
+    let tasks = &fixture.server.runtime.tasks;
+    assert_eq!(
+        tasks.drain(TaskKind::Connection, Duration::from_secs(60)).await,
+        0
+    );
     let traffic = fixture.server.traffic().report().traffic;
     assert!(matches!(&traffic[..], [row] if row.project == "demo" && row.bytes > 10));
-    let _idle = [(); 4].map(|()| std::net::TcpStream::connect(address).unwrap());
+    let _idle = [(); 8].map(|()| std::net::TcpStream::connect(address).unwrap());
     assert!(rsync("URL/").await.contains("max connections"));
 }
 

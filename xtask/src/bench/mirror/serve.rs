@@ -76,10 +76,12 @@ pub fn run(stead: &Path, dir: &Path, section: &mut Section) -> Outcome {
         -addext subjectAltName=IP:127.0.0.1 -keyout key.pem -out cert.pem";
     process::output(&mut command(dir, openssl))?;
     let upstream = upstream(dir)?;
-    let mut settings = Settings::new(stead, &dir.join("cluster"), &dir.join("cluster.log"));
-    settings
-        .env
-        .push(("STEAD_MIRROR_LISTEN".into(), "127.0.0.1:0".into()));
+    let settings = Settings::new(stead, &dir.join("cluster"), &dir.join("cluster.log"));
+    fs::create_dir(&settings.data)?;
+    fs::write(
+        settings.data.join("stead.toml"),
+        "[mirror]\nlisten = '127.0.0.1:0'\n",
+    )?;
     let _cluster = Server::start(&settings, None)?;
     let cli = |arguments| process::output(&mut command(dir, &format!("./stead --data cluster {arguments}")));
     let ports @ [http, https] = [free_port()?, free_port()?];
