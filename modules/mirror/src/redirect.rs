@@ -9,10 +9,10 @@ use crate::public::{PLAIN_TEXT, Response, respond, text};
 use crate::rotation::{REPORT_OVERDUE_SECS, View};
 use crate::service::Mirror;
 use crate::wire::Origin;
-use http::header::{LINK, LOCATION};
-use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use http::header::{CONTENT_DISPOSITION, LINK, LOCATION};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use parking_lot::Mutex;
-use percent_encoding::percent_decode_str;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
@@ -285,11 +285,21 @@ fn file_name(path: &str) -> &str {
 
 fn render(format: Format, path: &str, sample: Option<&Sample>, links: &[Link]) -> Response {
     match format {
-        Format::Metalink => respond(
-            StatusCode::OK,
-            METALINK_TYPE,
-            route::metalink(file_name(path), sample, links),
-        ),
+        Format::Metalink => {
+            let mut response = respond(
+                StatusCode::OK,
+                METALINK_TYPE,
+                route::metalink(file_name(path), sample, links),
+            );
+            // Without its own name, the document would be saved in place of the file.
+            let name = utf8_percent_encode(file_name(path), NON_ALPHANUMERIC);
+            add_header(
+                &mut response,
+                CONTENT_DISPOSITION,
+                format!("attachment; filename*=UTF-8''{name}.meta4"),
+            );
+            response
+        }
         Format::List => respond(StatusCode::OK, PLAIN_TEXT, route::mirror_list(links)),
         Format::Redirect => {
             let mut response = respond(StatusCode::FOUND, PLAIN_TEXT, "");
@@ -298,12 +308,16 @@ fn render(format: Format, path: &str, sample: Option<&Sample>, links: &[Link]) -
                     0 => (LOCATION, url.clone()),
                     _ => (LINK, format!("<{url}>; rel=duplicate; pri={rank}")),
                 };
-                if let Ok(value) = HeaderValue::try_from(value) {
-                    response.headers_mut().append(name, value);
-                }
+                add_header(&mut response, name, value);
             }
             response
         }
+    }
+}
+
+fn add_header(response: &mut Response, name: HeaderName, value: String) {
+    if let Ok(value) = HeaderValue::try_from(value) {
+        response.headers_mut().append(name, value);
     }
 }
 

@@ -172,6 +172,11 @@ impl Mirror {
     }
 
     pub async fn apply(&self, caller: &Caller, request: wire::Apply) -> Result<wire::Applied, ApiError> {
+        // An empty file usually comes from a failed command, and would remove every project.
+        if request.text.trim_start_matches('\u{feff}').trim().is_empty() {
+            return Err(ApiError::invalid("the fleet file is empty")
+                .next("to remove all projects, apply a file with only the line `[fleet]`"));
+        }
         let old = self.refresh().await?;
         let fleet = Fleet::parse(&request.text).map_err(errors::fleet)?;
         let placement = fleet.carry_placement(&old.fleet, &old.placement);
