@@ -1,0 +1,342 @@
+"""Mirror syncs with real rsync, gpg and apt-get: every failure leaves the last good tree served."""
+
+import contextlib
+import gzip
+import hashlib
+import json
+import os
+import pathlib
+import random
+import shutil
+import subprocess
+import time
+
+import pytest
+
+from mirrors import Edge, apply, endpoint, fetch, free_port, wait_rotation
+from nodes import wait_for
+from upstreams import AptClient, AptRepository, SigningKey, Upstream, run
+
+UPSTREAM, TIMEOUT, EMPTY, INCONSISTENT, SIGNATURE, OUTDATED, MASS_DELETION, NO_SPACE = range(520, 528)
+
+
+def contents(root):
+    return {str(path.relative_to(root)): path.read_bytes() for path in root.rglob("*") if path.is_file()}
+
+
+class Mirror:
+    """A node that mirrors the project `demo` on request."""
+
+    def __init__(self, node, upstream):
+        self.node, self.upstream = node, upstream
+        self.root = pathlib.Path(node.data, "mirror")
+        self.tree = self.root / "trees/demo"
+        self.configure()
+
+    @property
+    def url(self):
+        return f"{endpoint(self.node)}/demo"
+
+    def configure(self, settings="", upstream=None):
+        upstream = json.dumps(upstream or self.upstream.rsync_url)
+        apply(self.node, f"[project.demo]\nupstream = {upstream}\nschedule = 'manual'\n{settings}")
+
+    def configure_apt(self, key, settings=""):
+        apt = f"apt.suites = 'stable'\napt.signing_key = '''{key.public.read_text()}'''\n"
+        self.configure(apt + settings, self.upstream.http_url)
+
+    def sync(self, *options, check=True):
+        return self.node.run("mirror", "sync", "demo", "--wait", *options, check=check)
+
+    def fails(self, code, text, *options):
+        before = contents(self.tree)
+        done = self.sync(*options, check=False)
+        assert done.returncode == 1 and f"STEAD-0{code}" in done.stderr and text in done.stderr, done
+        assert contents(self.tree) == before
+        assert not before or fetch(f"{self.url}/{min(before)}").status == 200
+
+    def start(self):
+        self.node.start("--enable", "mirror")
+
+    @contextlib.contextmanager
+    def on_disk(self, *mount):
+        self.node.end()
+        run("mount", *mount, self.root)
+        try:
+            self.start()
+            yield
+        finally:
+            self.node.end()
+            run("umount", "--lazy", self.root)
+
+
+@pytest.fixture
+def upstream(tmp_path):
+    with Upstream(tmp_path) as server:
+        server.write("readme", "one")
+        yield server
+
+
+@pytest.fixture
+def mirror(cluster, upstream):
+    return Mirror(cluster.found("--enable", "mirror"), upstream)
+
+
+@pytest.fixture(scope="module")
+def key(tmp_path_factory):
+    return SigningKey(tmp_path_factory.mktemp("gpg") / "key")
+
+
+def test_empty_upstream_and_mass_deletion(mirror, upstream):
+    def keep(count):
+        for file in upstream.root.iterdir():
+            file.unlink()
+        for number in range(count):
+            upstream.write(f"file{number}", "data")
+
+    for count in (20, 18):
+        keep(count)
+        mirror.sync()
+    keep(0)
+    mirror.fails(EMPTY, "empty")
+    keep(9)
+    mirror.fails(MASS_DELETION, "9 of 18")
+    # A confirmation covers only the deletion that the operator saw.
+    keep(2)
+    mirror.fails(MASS_DELETION, "16 of 18", "--confirm-deletion")
+    mirror.sync("--confirm-deletion")
+    assert contents(mirror.tree) == contents(upstream.root)
+
+
+def test_hung_upstream_and_failover(mirror, upstream):
+    mirror.sync()
+    upstream.hang()
+    mirror.configure("timeout = '2s'")
+    mirror.fails(TIMEOUT, "timed out")
+    mirror.configure("timeout = '2s'\napt = { suites = 'a', signing_key = '/k' }", "http" + upstream.rsync_url[5:])
+    mirror.fails(TIMEOUT, "timed out")
+    upstream.resume()
+    missing = f"{upstream.rsync_url}-missing"
+    mirror.configure(upstream=missing)
+    mirror.fails(UPSTREAM, "Unknown module")
+    upstream.write("readme", "two")
+    mirror.configure(upstream=[missing, upstream.rsync_url])
+    mirror.sync()
+    assert fetch(f"{mirror.url}/readme").text == "two"
+
+
+def test_freshness_check_and_repair(mirror, upstream):
+    mirror.configure("freshness.file = 'stamp'")
+    mirror.sync()
+    upstream.write("stamp", "1")
+    mirror.sync()
+    readme = mirror.tree / "readme"
+    upstream.write("readme", "two")
+    mirror.sync()
+    assert readme.read_text() == "one"
+    mirror.sync("--full")
+    assert readme.read_text() == "two"
+    upstream.write("readme", "new")
+    upstream.write("stamp", "2")
+    mirror.sync()
+    assert readme.read_text() == "new"
+
+    mtime = readme.stat().st_mtime_ns
+    readme.write_text("rot")
+    os.utime(readme, ns=(mtime, mtime))
+    mirror.sync()
+    assert readme.read_text() == "new"
+
+
+def test_filters_links_and_modes(mirror, upstream, tmp_path):
+    for name in ("a.iso", "keep.iso", "tool"):
+        upstream.write(name, "data")
+    (upstream.root / "tool").chmod(0o4777)
+    (tmp_path / "outside").write_text("private")
+    links = {"self": ".", "inside": "readme", "absolute": tmp_path / "outside", "up": "../outside", "chain": "self/.."}
+    for name, target in links.items():
+        (upstream.root / name).symlink_to(target)
+    mirror.configure("include = 'keep.iso'\nexclude = '*.iso'")
+    mirror.sync()
+    assert sorted(os.listdir(mirror.tree)) == ["inside", "keep.iso", "readme", "self", "tool"]
+    assert (mirror.tree / "tool").stat().st_mode & 0o7777 == 0o755
+    inode = mirror.tree.stat().st_ino
+    mirror.sync()
+    assert mirror.tree.stat().st_ino == inode, "an unchanged tree was published again"
+
+
+@pytest.mark.parametrize("transport", ["rsync", "http"])
+def test_apt_clients_never_see_a_half_synced_repository(mirror, upstream, key, tmp_path, transport):
+    repository = AptRepository(upstream.root, key)
+    repository.publish()
+    shutil.copytree(upstream.root, tmp_path / "old")
+    if transport == "http":
+        mirror.configure_apt(key)
+    mirror.sync()
+    apt = AptClient(tmp_path / "apt", mirror.url, key)
+    apt.update()
+
+    path = repository.publish(1)[0]
+    package = (upstream.root / path).read_bytes()
+    (upstream.root / path).unlink()
+    mirror.fails(INCONSISTENT, f"{path}, which is missing")
+    upstream.write(path, package[::-1])
+    mirror.fails(INCONSISTENT, "hash")
+    upstream.write(path, package)
+    mirror.sync()
+    assert all("+r0" in name for name in apt.download()), "the previous index must stay usable"
+    apt.update()
+    assert all("+r1" in name for name in apt.download())
+
+    repository.publish(2)
+    shutil.rmtree(upstream.root / "dists/stable/main")
+    mirror.fails(INCONSISTENT, "Packages, which is missing")
+    shutil.copytree(tmp_path / "old", upstream.root, dirs_exist_ok=True)
+    mirror.fails(OUTDATED, "older than the published")
+
+
+def test_apt_signatures_and_filters(mirror, upstream, key, tmp_path):
+    repository, suite = AptRepository(upstream.root, key), upstream.root / "dists/stable"
+    repository.publish(architectures=("amd64", "arm64"))
+    repository.publish(suite="testing")
+    mirror.configure_apt(key, "apt.architectures = ['amd64', 'amd46']")
+    mirror.fails(EMPTY, "amd46")
+    mirror.configure_apt(key, "apt.architectures = 'amd64'")
+    mirror.sync()
+    assert not [path for path in contents(mirror.tree) if "arm64" in path or "testing" in path]
+    upstream.http_requests.clear()
+    mirror.sync()
+    assert len(upstream.http_requests) == 3
+
+    signed = (suite / "InRelease").read_text()
+    other = SigningKey(tmp_path / "other").gpg("--clearsign", input=(suite / "Release").read_text())
+    for text, reason in (
+        (signed.replace("Suite: stable", "Suite: edited"), "bad signature"),
+        (signed + "Suite: edited\n", "outside its signature"),
+        (other, "unknown key"),
+    ):
+        (suite / "InRelease").write_text(text)
+        mirror.fails(SIGNATURE, reason)
+    (suite / "InRelease").unlink()
+    mirror.sync()
+    (suite / "Release.gpg").unlink()
+    mirror.fails(SIGNATURE, "no signature")
+    repository.publish(fields="Valid-Until: Sat, 01 Jan 2000 00:00:00 UTC\n")
+    mirror.fails(OUTDATED, "expired")
+
+
+def test_rpm_and_pacman_indexes(mirror, upstream, tmp_path):
+    """The indexes are synthetic."""
+
+    def entry(path, data):
+        return f'<checksum type="sha256">{hashlib.sha256(data).hexdigest()}</checksum><location href="{path}"/>'
+
+    primary = gzip.compress(f"<metadata><package>{entry('a.rpm', b'rpm')}</package></metadata>".encode())
+    upstream.write("os/repodata/repomd.xml", f"<repomd><data>{entry('repodata/primary.xml.gz', primary)}</data></repomd>")
+    (tmp_path / "desc").write_text("%FILENAME%\na.pkg.tar.zst\n\n%CSIZE%\n3\n")
+    run("tar", "-czf", upstream.root / "os/core.db.tar.gz", "-C", tmp_path, "desc")
+    for path, data in (("a.pkg.tar.zst", "pkg"), ("repodata/primary.xml.gz", primary), ("a.rpm", "rpm")):
+        mirror.fails(INCONSISTENT, f"{path}, which is missing")
+        upstream.write(f"os/{path}", data)
+    mirror.sync()
+    upstream.write("Archive-Update-in-Progress-upstream", "")
+    mirror.fails(INCONSISTENT, "middle of an update")
+
+
+def test_full_disk(mirror, upstream):
+    with mirror.on_disk("-t", "tmpfs", "-o", "size=4m", "tmpfs"):
+        mirror.sync()
+        upstream.write("large", os.urandom(8 << 20))
+        mirror.fails(NO_SPACE, "disk is full")
+        assert shutil.disk_usage(mirror.root).used < 1 << 20
+        upstream.write("large", "smaller")
+        mirror.sync()
+
+
+def test_rsync_dies_with_the_node_and_the_sync_resumes(mirror, upstream):
+    def transfers():
+        return subprocess.run(["pgrep", "-f", f"rsync .*{mirror.root}/work"], capture_output=True, check=False).stdout
+
+    mirror.sync()
+    upstream.write("large", os.urandom(8 << 20))
+    mirror.configure("bandwidth_limit = '32 KiB/s'")
+    mirror.node.run("mirror", "sync", "demo")
+    wait_for(transfers)
+    mirror.node.kill()
+    wait_for(lambda: not transfers(), otherwise="rsync outlived the node")
+    mirror.start()
+    wait_for(transfers)
+    assert os.listdir(mirror.tree) == ["readme"]
+    mirror.configure()
+    mirror.sync()
+    assert contents(mirror.tree) == contents(upstream.root)
+
+
+@pytest.mark.full
+def test_power_cut_during_publication(mirror, upstream, tmp_path):
+    """A copy of a loop device's file has only the data that the file system has written out."""
+    disk, copy, rng = tmp_path / "disk", tmp_path / "copy", random.Random(1)
+    run("mkfs.ext4", "-q", disk, "32M")
+    for _ in range(12):
+        with mirror.on_disk("-o", "loop,commit=600,noinit_itable", disk):
+            mirror.sync()
+            old = contents(upstream.root)
+            assert contents(mirror.tree) == old
+            for number in range(50):
+                upstream.write(f"file{number}", rng.randbytes(9000))
+            # The hash cache is saved just before publication.
+            cache = mirror.root / "work/demo/verified"
+            cache.unlink()
+            mirror.node.run("mirror", "sync", "demo")
+            deadline = time.monotonic() + 60
+            while not cache.exists() and time.monotonic() < deadline:
+                time.sleep(0.0005)
+            time.sleep(rng.random() ** 2 * 0.03)
+            mirror.node.kill()
+            shutil.copy(disk, copy)
+        copy.replace(disk)
+        upstream.hang()
+        with mirror.on_disk("-o", "loop", disk):
+            wait_for(lambda: fetch(f"{mirror.url}/readme").status == 200)
+            assert contents(mirror.tree) in (old, contents(upstream.root))
+        upstream.resume()
+
+
+@pytest.mark.parametrize("transport", ["rsync", "http"])
+def test_siblings_and_disk_budget(mirror, upstream, key, tmp_path, transport):
+    AptRepository(upstream.root, key).publish()
+    nodes = "".join(
+        f"[node.{name}]\nhostname = '127.0.0.1'\nhttp_port = {free_port()}\nrsync_port = {free_port()}\n" for name in "ab"
+    )
+    configure = mirror.configure if transport == "rsync" else lambda text: mirror.configure_apt(key, text)
+    configure(nodes + "disk = '10 kB'")
+    for name in "ab":
+        (tmp_path / f"{name}.token").write_text(mirror.node.run("mirror", "token", name).stdout)
+    with Edge(tmp_path, "a"), Edge(tmp_path, "b"):
+        wait_for(lambda: all(node["report"] for node in mirror.node.json("mirror", "status")["nodes"].values()))
+        mirror.fails(NO_SPACE, "disk budget")
+        wait_rotation(mirror.node, "demo", ["a"])
+        configure(nodes)
+        if transport == "rsync":
+            upstream.close()
+        upstream.http_requests.clear()
+        mirror.sync("--node", "b")
+        assert contents(tmp_path / "a/trees") == contents(tmp_path / "b/trees")
+        assert not [path for path in upstream.http_requests if "pool" in path]
+        # A sibling with the same content does not prove that the copy is fresh.
+        upstream.close()
+        mirror.fails(UPSTREAM, "refused", "--node", "b")
+
+
+def test_subtrees(mirror, upstream, tmp_path):
+    for path in ("a/x/file", "a/x/file.iso", "a/y/file", "b/file", "trace/stamp", "trace/other"):
+        upstream.write(path, "data")
+    mirror.configure(
+        "exclude = '*.iso'\nfreshness.file = 'trace/stamp'\nsubtrees = { 'a/x' = '1 MB' }\n"
+        f"[node.a]\nhostname = '127.0.0.1'\nhttp_port = {free_port()}\nrsync_port = 0\nprojects = ['demo/a/x']"
+    )
+    (tmp_path / "a.token").write_text(mirror.node.run("mirror", "token", "a").stdout)
+    with Edge(tmp_path, "a"):
+        wait_for(lambda: mirror.node.json("mirror", "status")["nodes"]["a"]["report"])
+        mirror.sync()
+        assert sorted(contents(tmp_path / "a/trees/demo")) == ["a/x/file", "trace/stamp"]
