@@ -9,11 +9,13 @@ use crate::errors::{NOT_ENROLLED, REVOKED, failure};
 use crate::listeners::{DRAIN, Listeners};
 use crate::protocol::{Identity, Poll, Reply, Token, Update};
 use crate::store::Store;
+use crate::upgrade::Upgrader;
 use serde::{Deserialize, Serialize};
 use std::convert::Infallible;
 use std::fs::File;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 use stead_module::Failure;
 use stead_net::Runtime;
@@ -37,6 +39,8 @@ pub struct EdgeOptions {
     pub bind: Option<IpAddr>,
     /// A certificate to use instead of ACME.
     pub certificate: Option<CertificateFiles>,
+    /// Armored OpenPGP keys, one of which must sign each [upgrade](crate::upgrade).
+    pub upgrade_keys: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -50,6 +54,7 @@ struct State {
 pub struct Edge {
     site: Site,
     listeners: Listeners,
+    upgrader: Arc<Upgrader>,
     token: Option<Token>,
     revision: Option<String>,
     /// State that is in effect, but not yet on disk.
@@ -74,6 +79,7 @@ impl Edge {
             .map_err(|error| Failure::io(format_args!("cannot open {}", dir.display()), &error))?;
         Ok(Self {
             listeners: Listeners::new(site.clone(), options.bind, certificates),
+            upgrader: Arc::new(Upgrader::new(site.clone(), options.bind, options.upgrade_keys)),
             site,
             token,
             revision: None,
@@ -82,10 +88,12 @@ impl Edge {
         })
     }
 
-    /// Runs until `stop` completes or the edge is revoked, and then shuts down the runtime's tasks.
+    /// Runs until `stop` completes or the edge is revoked or upgraded, and then shuts down the runtime's tasks.
     pub async fn run(mut self, stop: impl Future<Output = ()>) -> Result<(), Failure> {
+        let upgrader = self.upgrader.clone();
         let result = tokio::select! {
             () = stop => Ok(()),
+            () = upgrader.run() => Ok(()),
             Err(failure) = self.follow_cluster() => Err(failure),
         };
         let tasks = &self.site.runtime.tasks;
@@ -103,6 +111,7 @@ impl Edge {
             self.save().await;
             let mut report = self.site.report().await;
             report.certificate = self.listeners.certificate();
+            report.upgrade = self.upgrader.report();
             let poll = Poll {
                 // Without a revision, the member responds at once.
                 revision: self.revision.clone().filter(|_| long_poll),
@@ -111,7 +120,10 @@ impl Edge {
             };
             let changed = async {
                 sleep(REPORT_DELAY).await;
-                self.site.changed().await;
+                tokio::select! {
+                    () = self.site.changed() => {}
+                    () = self.upgrader.changed.notified() => {}
+                }
             };
             let result = tokio::select! {
                 result = client.poll(poll) => result,
@@ -189,6 +201,9 @@ impl Edge {
             identity: client.identity.clone(),
             response: response.signed,
         };
+        if let Reply::Update(update) = &response.reply {
+            self.upgrader.observe(&client.identity, update);
+        }
         match response.reply {
             Reply::Update(update) if self.revision.as_ref() != Some(&update.revision) => {
                 self.unsaved = Some(state);

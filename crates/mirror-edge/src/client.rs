@@ -4,6 +4,7 @@ use crate::Site;
 use crate::protocol::{Contact, Identity, MAX_WAIT, PATH, Poll, Reply};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
+use http::request::{Builder, Request};
 use std::error::Error;
 use std::time::Duration;
 use stead_net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};
@@ -96,7 +97,21 @@ impl Client {
         }
     }
 
-    async fn exchange(&mut self, mut poll: Poll) -> Result<Response, Box<dyn Error + Send + Sync>> {
+    /// Downloads unsigned data from the current member.
+    pub async fn get(&mut self, path: &str) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
+        timeout(
+            RESPONSE_TIMEOUT,
+            self.send(Request::builder(), path, Bytes::new()),
+        )
+        .await?
+    }
+
+    async fn send(
+        &mut self,
+        request: Builder,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
         let member = self.members.first().ok_or("the token has no URL")?;
         let connection = match &mut self.connection {
             Some(connection) => connection,
@@ -116,21 +131,27 @@ impl Client {
             }
         };
         let path = format!(
-            "{}{PATH}",
+            "{}{path}",
             member.url.parse::<http::Uri>()?.path().trim_end_matches('/')
         );
+        let response = connection.send(request.uri(path).body(body.into())?).await?;
+        let status = response.status();
+        let body = read_body(response, MAX_RESPONSE_BYTES).await?;
+        if !status.is_success() {
+            return Err(format!("{status}: {:.200}", String::from_utf8_lossy(&body).trim()).into());
+        }
+        Ok(body)
+    }
+
+    async fn exchange(&mut self, mut poll: Poll) -> Result<Response, Box<dyn Error + Send + Sync>> {
         for _ in 0..SEQUENCE_ATTEMPTS {
             (poll.nonce, poll.sequence) = (self.rng.bytes(), self.sequence);
             self.sequence = self.sequence.wrapping_add(1);
             let body = Bytes::from(self.identity.request(poll.clone()));
-            let request = http::Request::post(&path).header(CONTENT_TYPE, "application/json");
-            let response = connection.send(request.body(body.into())?).await?;
-            let status = response.status();
-            let signed =
-                String::from_utf8_lossy(&read_body(response, MAX_RESPONSE_BYTES).await?).into_owned();
-            if !status.is_success() {
-                return Err(format!("{status}: {:.200}", signed.trim()).into());
-            }
+            let request = Request::builder()
+                .method("POST")
+                .header(CONTENT_TYPE, "application/json");
+            let signed = String::from_utf8_lossy(&self.send(request, PATH, body).await?).into_owned();
             match self.identity.open(signed.as_bytes(), Some(poll.nonce))? {
                 Reply::Retry(sequence) => self.sequence = sequence,
                 reply => return Ok(Response { reply, signed }),

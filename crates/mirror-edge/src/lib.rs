@@ -11,6 +11,7 @@ mod listeners;
 pub mod protocol;
 mod site;
 mod store;
+pub mod upgrade;
 
 pub use agent::{Edge, EdgeOptions};
 pub use certificates::CertificateFiles;

@@ -2,7 +2,7 @@
 
 use crate::route::FAR_KM;
 use crate::selection::group;
-use crate::{Acme, Fleet, LOCAL_NODE, Node, Project, Projects, Selection, Selections, Site};
+use crate::{Acme, Fleet, LOCAL_NODE, Node, Project, Projects, Selection, Selections, Site, Upgrade};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -26,6 +26,8 @@ pub struct Assignment {
     pub acme: Option<Acme>,
     /// The projects to host, by name.
     pub projects: BTreeMap<String, AssignedProject>,
+    /// Set while a rollout includes the node.
+    pub upgrade: Option<Upgrade>,
 }
 
 /// One project on one node.

@@ -22,6 +22,7 @@ pub mod status;
 #[cfg(test)]
 mod tests;
 mod units;
+mod upgrade;
 mod validate;
 
 pub use assignment::{AssignedProject, Assignment, Placement, Sibling};
@@ -38,3 +39,4 @@ pub use report::{
 };
 pub use selection::{Selection, Selections};
 pub use units::{Period, Rate, Schedule, Size};
+pub use upgrade::{Upgrade, UpgradeReport, UpgradeState};

@@ -1,6 +1,6 @@
 //! The status that a node sends to the cluster.
 
-use crate::Selection;
+use crate::{Selection, UpgradeReport};
 use ipnet::IpNet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,8 @@ pub struct Report {
     pub traffic_secs: u64,
     /// Failures that belong to no project, such as a stopped rsync daemon.
     pub errors: Vec<String>,
+    /// Set if the node accepts upgrades.
+    pub upgrade: Option<UpgradeReport>,
 }
 
 /// The status of one project on one node.

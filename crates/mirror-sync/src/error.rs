@@ -84,61 +84,61 @@ pub(crate) const UPSTREAM: Page = Page {
     code: Code(520),
     title: "Upstream transfer failed",
     meaning: "The upstream is unreachable, refused the request or closed the connection.",
-    next: "Check the upstream URL, and that the upstream allows this node's address.",
+    next: "check the upstream URL, and that the upstream allows this node's address",
 };
 
 pub(crate) const TIMEOUT: Page = Page {
     code: Code(521),
     title: "Sync timed out",
     meaning: "The upstream stopped sending, or the sync exceeded its maximum duration.",
-    next: "Check the upstream, or raise the project's `timeout` or `max_duration`.",
+    next: "check the upstream, or raise the project's `timeout` or `max_duration`",
 };
 
 pub(crate) const EMPTY: Page = Page {
     code: Code(522),
     title: "Upstream is empty",
     meaning: "The upstream has no files that match the project's filters.",
-    next: "Check the upstream URL and the project's filters.",
+    next: "check the upstream URL and the project's filters",
 };
 
 pub(crate) const INCONSISTENT: Page = Page {
     code: Code(523),
     title: "Upstream is inconsistent",
     meaning: "An index is invalid, or names a file that is missing or has different contents.",
-    next: "Wait for the upstream to finish its update. Check that no filter excludes indexed files.",
+    next: "wait for the upstream to finish its update, and check that no filter excludes indexed files",
 };
 
 pub(crate) const SIGNATURE: Page = Page {
     code: Code(524),
     title: "Signature verification failed",
     meaning: "The file has no valid signature from a configured key.",
-    next: "Compare the configured signing key with the key that the publisher uses.",
+    next: "compare the configured signing key with the key that the publisher uses",
 };
 
 pub(crate) const OUTDATED: Page = Page {
     code: Code(525),
     title: "Upstream is outdated",
     meaning: "A Release file has expired, or is older than the published one.",
-    next: "Use an upstream that is up to date, and check this node's clock.",
+    next: "use an upstream that is up to date, and check this node's clock",
 };
 
 pub(crate) const MASS_DELETION: Page = Page {
     code: Code(526),
     title: "Mass deletion needs confirmation",
     meaning: "The sync would delete more than `max_delete_percent` of the project's files.",
-    next: "If the deletion is intended, run `stead mirror sync PROJECT --confirm-deletion`.",
+    next: "if the deletion is intended, run `stead mirror sync PROJECT --confirm-deletion`",
 };
 
 pub(crate) const NO_SPACE: Page = Page {
     code: Code(527),
     title: "Not enough space for the project",
     meaning: "The disk is full, or the project would exceed the node's disk budget.",
-    next: "Free disk space, raise the node's disk budget or assign fewer projects.",
+    next: "free disk space, raise the node's disk budget or assign fewer projects",
 };
 
 pub(crate) const LOCAL: Page = Page {
     code: Code(528),
     title: "Sync failed on this node",
     meaning: "A file operation failed, or a required program could not run.",
-    next: "Check the node's disk and permissions, and that rsync and gpgv are installed.",
+    next: "check the node's disk and permissions, and that rsync and gpgv are installed",
 };

@@ -19,5 +19,6 @@ mod verify;
 mod worker;
 
 pub use error::{Error, PAGES};
+pub use process::ProcessGroup;
 pub use signature::verify_signature;
 pub use supervisor::Supervisor;

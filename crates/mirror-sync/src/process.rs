@@ -11,6 +11,7 @@ use std::process::{Child, Command, Stdio};
 pub struct ProcessGroup(Child);
 
 impl ProcessGroup {
+    /// Starts the group's leader.
     pub fn new() -> io::Result<Self> {
         Command::new("/bin/sh")
             .args(["-c", "read -r line; kill -s KILL 0"])
@@ -21,6 +22,7 @@ impl ProcessGroup {
             .map(Self)
     }
 
+    /// The argument for [`CommandExt::process_group`].
     pub fn id(&self) -> i32 {
         self.0.id().cast_signed()
     }

@@ -5,6 +5,7 @@ use crate::rotation::{REPORT_OVERDUE_SECS, View};
 use crate::service::Mirror;
 use crate::wire::{CopyState, CopyStatus, NodeState, NodeStatus, Problem, Status};
 use std::sync::Arc;
+use stead_mirror_appliance::UPGRADE_FAILED;
 use stead_mirror_fleet::Report;
 use stead_module::codes::{self, Code, Page};
 use stead_module::health::{self, Check};
@@ -76,6 +77,10 @@ fn problems(view: &View, name: &str, now_secs: u64) -> Vec<Problem> {
     if let Some(Err(error)) = &observation.https.state {
         found.push(problem(&CERTIFICATE, format!("HTTPS probes fail: {error}")));
     }
+    found.extend(
+        view.upgrade_error(name)
+            .map(|error| problem(&UPGRADE_FAILED, error)),
+    );
     for project in view.snapshot.hosted[name].keys() {
         if let Some(sample) = observation.corrupt.get(project) {
             found.push(problem(

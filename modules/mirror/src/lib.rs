@@ -22,6 +22,7 @@ mod service;
 mod state;
 mod status_page;
 mod triggers;
+mod upgrade;
 pub mod wire;
 
 pub use module::MirrorModule;

@@ -1,7 +1,7 @@
 //! The manifest, the settings and the workers.
 
 use crate::service::Mirror;
-use crate::{api, cli, errors, geo, health, metrics, monitor, peers, public};
+use crate::{api, cli, errors, geo, health, metrics, monitor, peers, public, upgrade};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -53,6 +53,7 @@ impl Module for MirrorModule {
             .settings::<Settings>()
             .state(crate::state::schema())
             .routes(api::routes())
+            .routes(upgrade::routes())
             .declare(stead_cli::Commands::new(cli::run))
             .declare(ConsolePage {
                 title: "Mirrors",
@@ -63,6 +64,7 @@ impl Module for MirrorModule {
             stead_mirror_fleet::PAGES,
             errors::PAGES,
             stead_mirror_sync::PAGES,
+            stead_mirror_appliance::PAGES,
             stead_mirror_edge::PAGES,
         ];
         pages.concat().into_iter().fold(manifest, Manifest::error_page)
@@ -92,6 +94,8 @@ impl Module for MirrorModule {
         metrics::register(&mirror);
         host.spawn("mirror-monitor", monitor::run(mirror.clone()));
         host.spawn("mirror-state", mirror.clone().follow_log());
+        let leader = mirror.clone();
+        host.spawn_on_leader("mirror-upgrade", move || upgrade::run(leader.clone()));
         host.spawn("mirror-local", run_local(mirror.clone(), site.clone()));
 
         let hook: Hook =

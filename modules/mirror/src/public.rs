@@ -2,13 +2,14 @@
 
 use crate::redirect::{self, Format};
 use crate::service::Mirror;
-use crate::status_page;
+use crate::{status_page, upgrade};
 use bytes::Bytes;
 use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HOST, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use std::sync::Arc;
 use stead_mirror_edge::protocol;
+use stead_mirror_fleet::Upgrade;
 use stead_net::Peer;
 
 pub type Response = http::Response<Bytes>;
@@ -46,6 +47,7 @@ pub async fn handle(mirror: Arc<Mirror>, peer: Peer, request: Request<Bytes>) ->
     let route = |format, target| redirect::route(&mirror, peer, headers, format, target);
     match (first, rest) {
         _ if path == protocol::PATH => Some(mirror.poll(request.body()).await),
+        _ if path.starts_with(Upgrade::PATH) => Some(upgrade::download(&mirror, path).await),
         ("trigger", project) => Some(mirror.push(project, headers).await),
         ("status", "") => Some(status_page::html(&mirror.view())),
         ("status", "tunasync.json") => Some(status_page::tunasync(&mirror)),

@@ -2,6 +2,7 @@
 //!
 //! Documents are blobs, so a replaced fleet file and the contact details in it do not stay in the log.
 
+use crate::upgrade::{ROLLOUT, RolloutChanged};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -85,6 +86,7 @@ events! {
     SyncRequested = "sync-requested",
     DeletionConfirmed = "deletion-confirmed",
     PushToken = "push-token-changed",
+    RolloutChanged = "rollout-changed",
 }
 
 fn latest<E: EventKind>(tables: &Reader) -> Result<Latest<E>, StateError> {
@@ -113,6 +115,7 @@ pub struct Snapshot {
     /// What each node should host, including the implicit local node.
     pub hosted: Placement,
     pub sealed_key: Option<String>,
+    pub rollout: Option<(Position, RolloutChanged)>,
     edges: Latest<Edge>,
     requests: Latest<SyncRequested>,
     deletions: Latest<DeletionConfirmed>,
@@ -128,6 +131,7 @@ impl Snapshot {
             sealed_key: latest::<KeyCreated>(&tables)?
                 .remove(SIGNING_KEY)
                 .map(|(_, key)| key.sealed),
+            rollout: latest(&tables)?.remove(ROLLOUT),
             edges: latest(&tables)?,
             requests: latest(&tables)?,
             deletions: latest(&tables)?,
@@ -197,6 +201,10 @@ impl Snapshot {
     pub fn assignment(&self, node: &str) -> Option<Assignment> {
         let mut assignment = self.fleet.assignment(node, &self.placement)?;
         assignment.serial = self.serial;
+        assignment.upgrade = self
+            .rollout
+            .as_ref()
+            .and_then(|(_, event)| event.rollout.offer(node));
         for (name, project) in &mut assignment.projects {
             (project.sync_request, project.full_sync_request) = self.sync_requests(node, name);
             let confirmed = self.deletions.get(&format!("deletion/{name}/{node}"));

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use stead_cli::Global;
 use stead_cli::client::given_directory;
 use stead_metrics::Metrics;
-use stead_mirror_edge::{CertificateFiles, Edge, EdgeOptions};
+use stead_mirror_edge::{CertificateFiles, Edge, EdgeOptions, upgrade};
 use stead_module::{Failure, failure};
 use stead_net::Runtime;
 use stead_runtime::{Clock, Tasks};
@@ -32,9 +32,19 @@ pub struct Args {
     /// PEM private key for --tls-cert
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
+    /// Install the executables that `stead mirror upgrade` rolls out
+    #[arg(long)]
+    accept_upgrades: bool,
+    /// Require upgrades to be signed with this armored OpenPGP key
+    #[arg(long, value_name = "FILE", requires = "accept_upgrades")]
+    upgrade_key: Option<PathBuf>,
 }
 
 pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
+    if args.accept_upgrades && [&args.token_file, &args.upgrade_key].contains(&&Some("-".into())) {
+        let failure = Failure::usage("--accept-upgrades restarts the edge, so it cannot use standard input");
+        return Err(failure.next("pass a file"));
+    }
     let no_directory = || Failure::usage("an edge needs its own data directory").next("add --data DIR");
     let options = EdgeOptions {
         dir: given_directory(global)?.ok_or_else(no_directory)?,
@@ -45,6 +55,7 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
                 .filter(|token| !token.is_empty()),
         },
         bind: args.bind,
+        upgrade_keys: args.upgrade_key.as_deref().map(super::read_file).transpose()?,
         certificate: args
             .tls_cert
             .zip(args.tls_key)
@@ -58,6 +69,9 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
             _ = interrupt.recv() => {}
         }
     };
+    if args.accept_upgrades && !upgrade::is_launched() {
+        return upgrade::launch(&options.dir, stop).await;
+    }
     let runtime = Runtime {
         clock: Clock::system(),
         tasks: Tasks::new(),

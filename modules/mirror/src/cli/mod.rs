@@ -2,10 +2,12 @@
 
 mod apply;
 mod edge;
+mod image;
 mod status;
 mod sync;
 mod tokens;
 mod traffic;
+mod upgrade;
 
 use crate::{errors, wire};
 use std::io::Read;
@@ -51,6 +53,10 @@ pub(crate) enum MirrorCommand {
     Revoke(tokens::RevokeArgs),
     /// Create the token with which an upstream triggers a sync
     PushToken(tokens::PushArgs),
+    /// Build a bootable disk image for an edge
+    Image(image::Args),
+    /// Upgrade edges in stages, with automatic rollback
+    Upgrade(upgrade::Args),
 }
 
 pub(crate) async fn run(global: &Global, Command::Mirror(command): Command) -> Result<u8, Failure> {
@@ -64,6 +70,8 @@ pub(crate) async fn run(global: &Global, Command::Mirror(command): Command) -> R
         MirrorCommand::Edge(args) => edge::run(global, args).await,
         MirrorCommand::Revoke(args) => tokens::revoke(global, args).await,
         MirrorCommand::PushToken(args) => tokens::push(global, args).await,
+        MirrorCommand::Image(args) => image::run(global, args).await,
+        MirrorCommand::Upgrade(args) => upgrade::run(global, args).await,
     }
 }
 

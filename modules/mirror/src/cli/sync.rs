@@ -100,7 +100,8 @@ async fn wait(
     let (started, spinner) = (Clock::system().instant(), progress::spinner("Syncing", quiet));
     let (mut pending, mut outcomes) = (requested.copies, Vec::new());
     while !pending.is_empty() {
-        tokio::time::sleep(POLL).await;
+        // A freshness check ends quickly, so poll more often at first.
+        tokio::time::sleep((started.elapsed() / 8).clamp(POLL / 25, POLL)).await;
         let status: wire::Status = client.get(url("status")).await?;
         let (waited, mut transferred) = (started.elapsed(), 0u64);
         pending.retain(|(name, project)| {

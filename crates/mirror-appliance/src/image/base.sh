@@ -1,0 +1,21 @@
+# Builds the Debian system that all nodes share.
+# Arguments: [MMDEBSTRAP_OPTION...] SUITE OUTPUT.tar SOURCES...
+
+# Boot loaders are prepared here, so that assembly needs no loop device and no GRUB on the host.
+loaders='
+    modules="part_gpt ext2 normal linux gzio all_video"
+    grub-mkimage -O i386-pc -p "(,gpt3)/boot/grub" -o /boot/grub-bios.img biosdisk $modules
+    grub-mkimage -O x86_64-efi -p "(,gpt3)/boot/grub" -o /boot/grub.efi $modules
+'
+
+# systemd-repart is a separate package since Debian 13.
+exec mmdebstrap --variant=apt --architectures=amd64 \
+    --include=linux-image-amd64,zstd,grub-pc-bin,grub-efi-amd64-bin,e2fsprogs \
+    --include=systemd-sysv,systemd-resolved,systemd-timesyncd,udev,dbus,iproute2,netbase \
+    --include='?exact-name(systemd-repart)' \
+    --include=ca-certificates,gpgv,rsync,openssh-server,unattended-upgrades \
+    --customize-hook="chroot \"\$1\" sh -ec '$loaders'" \
+    --customize-hook='chroot "$1" useradd --system --home-dir /srv/stead --shell /usr/sbin/nologin stead' \
+    --customize-hook='chroot "$1" systemctl enable systemd-networkd' \
+    --customize-hook='rm -f "$1"/etc/ssh/ssh_host_* "$1"/var/lib/dbus/machine-id' \
+    "$@"

@@ -1,0 +1,57 @@
+//! The messages of an edge upgrade.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// An executable that an edge should install.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Upgrade {
+    /// Identifies the rollout. An edge tries each rollout once.
+    pub rollout: String,
+    /// The executable's SHA-256 digest in lowercase hexadecimal.
+    pub sha256: String,
+    /// The executable's size in bytes.
+    pub size: u64,
+    /// A detached OpenPGP signature in hexadecimal, for edges that require one.
+    pub signature: Option<String>,
+    /// How long the executable must stay healthy before the edge keeps it.
+    pub soak_secs: u64,
+    /// How long the executable may take to become healthy.
+    pub timeout_secs: u64,
+}
+
+impl Upgrade {
+    /// The `mirror` endpoint serves the executable in chunks at `PATH/SHA256/OFFSET`.
+    pub const PATH: &str = "/_stead/release";
+}
+
+/// The progress of an edge's latest upgrade.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct UpgradeReport {
+    /// The [rollout](Upgrade::rollout); empty before the first upgrade.
+    pub rollout: String,
+    /// The current step.
+    pub state: UpgradeState,
+    /// Why the upgrade failed.
+    pub error: Option<String>,
+}
+
+/// The steps of an upgrade on one edge.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum UpgradeState {
+    /// The edge is downloading and verifying the executable.
+    Downloading,
+    /// The executable is running, and a failure rolls it back.
+    Testing,
+    /// The executable passed its test.
+    Installed,
+    /// The edge runs its previous executable.
+    Failed,
+    /// The upgrade has not started, or its state is from a newer release.
+    #[default]
+    #[serde(other)]
+    Pending,
+}
