@@ -8,6 +8,7 @@ mod global;
 pub mod output;
 pub mod path;
 pub mod progress;
+mod secret;
 
 pub use commands::{Commands, Group};
 pub use global::{Global, Secret};

@@ -2,6 +2,13 @@
 
 pub use stead_client::wire::{Check, Verdict};
 
+use std::time::Instant;
+use tokio::sync::watch;
+
+/// The time and results of the node's latest periodic run of all checks. The node provides this service once its
+/// modules have started.
+pub struct LatestChecks(pub watch::Receiver<(Instant, Vec<Check>)>);
+
 /// A check that looked and found no problem.
 pub fn ok(name: &str, message: impl Into<String>) -> Check {
     Check {

@@ -14,6 +14,7 @@ mod host;
 pub mod machine;
 mod manifest;
 mod registry;
+pub mod s3;
 pub mod selector;
 pub mod settings;
 pub mod state;

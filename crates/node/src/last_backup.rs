@@ -41,6 +41,14 @@ pub(super) fn check(node: &NodeState) -> Check {
         .metrics
         .set_last_backup(last_success.unwrap_or_default());
     let when = format!("{} UTC", moment(last.at));
+    let max_hours = node.live.now().backup.max_age_hours;
+    if last.complete && max_hours > 0 && last.at.plus_secs(max_hours as i64 * 3600) < node.read.now() {
+        return doctor::warn(
+            "backup",
+            format!("the last backup ({when}) is more than {max_hours} h old"),
+            "run `stead backup create` on this node, or change backup.max_age_hours",
+        );
+    }
     if last.complete {
         return doctor::ok("backup", format!("last created {when}"));
     }

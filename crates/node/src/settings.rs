@@ -8,7 +8,7 @@ mod storage;
 pub use cluster::{Copies, Mesh};
 pub use place::{Place, Placed, Places};
 pub use proxy::Proxy;
-pub use storage::{Gc, Scrub, Storage};
+pub use storage::{Backup, Gc, Scrub, Storage};
 
 use crate::config::Schema;
 use stead_module::settings::{Declaration, Section, Values};
@@ -48,6 +48,7 @@ sections! {
     storage: Storage,
     scrub: Scrub,
     gc: Gc,
+    backup: Backup,
     drain: Drain,
 }
 

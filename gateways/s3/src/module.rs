@@ -10,6 +10,7 @@ use std::time::Duration;
 use stead_gateway::{Gateway, Objects};
 use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check};
+use stead_module::s3::InProcessS3;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
 
 /// The S3 gateway, with lifecycle rules, notifications and access logs.
@@ -45,6 +46,7 @@ impl Module for S3Module {
             .spawn(context, Duration::from_secs(settings.access_log_seconds));
         host.provide(Arc::new(options.access_logs.clone()));
         let gateway = S3::new(context.clone(), options, host.listen_options());
+        host.provide::<Box<dyn InProcessS3>>(Arc::new(Box::new(gateway.service.clone())));
         host.serve("s3", Arc::new(gateway).serve(host.listener()?));
         Ok(())
     }

@@ -1,5 +1,7 @@
 //! The service: every request comes in here, and every answer leaves here.
 
+mod in_process;
+
 use crate::auth::Keys;
 use crate::body::{Checked, Findings, Kind, Rest, Tracked};
 use crate::errors::{self, About};

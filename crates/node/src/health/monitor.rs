@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_block::PackStore;
 use stead_client::wire::Health;
+use stead_module::health::LatestChecks;
 use stead_runtime::blocking;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -27,11 +29,16 @@ pub(crate) fn spawn(ambient: &Ambient, node: &Arc<NodeState>) {
     ambient.until_stopped("log-check", async move { node.reverify_logs(false).await });
 }
 
-/// Refreshes the metrics and logs each change of health.
+/// Refreshes the metrics and [`LatestChecks`], and logs each change of health.
 async fn report_changes(node: Arc<NodeState>) {
     let mut previous = Health::Healthy;
+    let (latest, receiver) = watch::channel((node.read.clock.instant(), Vec::new()));
+    node.registry
+        .provide(crate::CORE, Arc::new(LatestChecks(receiver)));
     loop {
-        let warnings = super::evaluate(&node).await.warnings();
+        let report = super::evaluate(&node).await;
+        let warnings = report.warnings();
+        latest.send_replace((node.read.clock.instant(), report.into_checks().collect()));
         let health = Health::of(&warnings);
         let reason = warnings.first().map(|warning| warning.what.as_str());
         match health {

@@ -78,3 +78,11 @@ impl Gc {
         Duration::from_secs(self.retention_days * 24 * 3600)
     }
 }
+
+settings! {
+    /// Backup monitoring.
+    pub struct Backup in "backup" {
+        /// Age at which the last backup through a node makes that node degraded. 0 disables the limit.
+        live max_age_hours: u64 = 192, range(0, 24 * 366);
+    }
+}

@@ -101,10 +101,12 @@ fn check_name(name: &str) -> Result<(), ObjectError> {
 }
 
 fn check_given((access_key, secret): (String, String)) -> Result<(String, String), ObjectError> {
-    let legal = access_key.bytes().all(|b| b.is_ascii_alphanumeric());
+    let legal = access_key
+        .bytes()
+        .all(|b| b.is_ascii_alphanumeric() || b"-_.@".contains(&b));
     if !legal || !(3..=128).contains(&access_key.len()) {
         return Err(ObjectError::Invalid(
-            "an access key id must be 3 to 128 letters and digits".into(),
+            "an access key id must be 3 to 128 letters, digits or characters of `-_.@`".into(),
         ));
     }
     if !(8..=256).contains(&secret.len()) || !secret.bytes().all(|b| b.is_ascii_graphic()) {
