@@ -18,6 +18,8 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_gateway_ipfs::IpfsGatewayModule)
         .module(stead_gateway_bitswap::BitswapModule)
         .module(stead_gateway_s3::S3Module)
+        .module(stead_import::ImportModule)
+        .module(stead_alerts::AlertsModule)
         .module(stead_planner::PlannerModule)
         .module(stead_gateway_api::ApiModule)
         .module(stead_gateway_web::WebModule)

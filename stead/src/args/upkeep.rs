@@ -238,6 +238,8 @@ Examples:
         #[arg(long, value_name = "BUCKET")]
         bucket: Vec<String>,
     },
+    /// Add an access key from another server, keeping its secret
+    Import(stead_import::ImportKey),
     /// List access keys
     #[command(visible_alias = "ls", after_help = "Example:\n  stead key list")]
     List,

@@ -1,4 +1,4 @@
-//! `key create|list|revoke`.
+//! `key create|import|list|revoke`.
 
 use crate::args::{Global, KeyCommand};
 use crate::client::{Needs, Url, find};
@@ -32,6 +32,7 @@ pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Fail
                 output::line("\nSave the secret now. It is stored encrypted and is not shown again.");
             }
         }
+        KeyCommand::Import(args) => stead_import::import_key(global, args).await?,
         KeyCommand::List => {
             let client = find(global, Needs::Read).await?;
             let answer: wire::Page<wire::Key> = client.all(Url::new("/api/v1/keys")).await?;

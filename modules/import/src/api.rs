@@ -1,0 +1,159 @@
+//! API routes, and the rule that a cluster runs one import at a time.
+
+use crate::job::Job;
+use crate::report::ImportReport;
+use crate::source::Source;
+use crate::{ALREADY_RUNNING, SOURCE_FAILED};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use stead_auth::Caller;
+use stead_event::body::Scope;
+use stead_module::Host;
+use stead_module::api::{
+    ApiContext, ApiError, Endpoint, JsonBody, Response, Service, StatusCode, post, steps,
+};
+use stead_objects::{KeyRequest, Objects};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+const MAX_CONCURRENCY: usize = 64;
+/// Time for an interrupted import to end, and for other members to respond.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The source of an import. Its credentials are not stored.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ImportRequest {
+    /// `http[s]://HOST[:PORT][/BUCKET]`
+    pub url: String,
+    pub region: String,
+    pub access_key: String,
+    pub secret_key: String,
+    pub session_token: Option<String>,
+    /// Certificate authorities in PEM format, which replace the system's.
+    pub ca: Option<String>,
+    /// The number of keys to copy at once, from 1 to 64.
+    pub concurrency: usize,
+    /// Whether the source wins conflicts with local changes.
+    #[serde(default)]
+    pub overwrite: bool,
+    /// Whether to verify sizes but not ETags.
+    #[serde(default)]
+    pub size_only: bool,
+}
+
+/// An existing access key and its secret.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ImportKeyRequest {
+    pub name: String,
+    pub access_key: String,
+    pub secret_key: String,
+    #[serde(default)]
+    pub read_only: bool,
+    #[serde(default)]
+    pub buckets: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Request {
+    IsImportRunning,
+}
+
+pub(crate) struct Importer {
+    host: Host,
+    running: Arc<Mutex<()>>,
+}
+
+impl Importer {
+    pub fn start(host: &Host) {
+        let running = Arc::new(Mutex::new(()));
+        host.provide(Arc::new(Self {
+            host: host.clone(),
+            running: running.clone(),
+        }));
+        host.on_rpc(move |Request::IsImportRunning| std::future::ready(Ok(running.try_lock().is_err())));
+    }
+
+    async fn lock(&self) -> Option<OwnedMutexGuard<()>> {
+        let guard = tokio::time::timeout(LOCK_TIMEOUT, self.running.clone().lock_owned())
+            .await
+            .ok()?;
+        let responses = self.host.broadcast(&Request::IsImportRunning, LOCK_TIMEOUT).await;
+        let mut others = responses
+            .iter()
+            .filter(|(node, _)| *node != self.host.context().node);
+        others.all(|(_, running)| *running != Ok(true)).then_some(guard)
+    }
+}
+
+pub(crate) fn routes() -> [Endpoint; 2] {
+    [
+        post(
+            "/api/v1/import/s3",
+            "import",
+            "Copies buckets from an S3 server; stops if the client disconnects",
+            buckets,
+        )
+        .takes::<ImportRequest>()
+        .steps::<ImportReport>(),
+        post(
+            "/api/v1/import/keys",
+            "import",
+            "Adds an existing access key",
+            key,
+        )
+        .takes::<ImportKeyRequest>()
+        .status(204),
+    ]
+}
+
+async fn buckets(
+    Service(importer): Service<Importer>,
+    caller: Caller,
+    JsonBody(request): JsonBody<ImportRequest>,
+) -> Result<Response, ApiError> {
+    let invalid = |message| ApiError::invalid(message).next("see `stead import s3 --help`");
+    if !(1..=MAX_CONCURRENCY).contains(&request.concurrency) {
+        return Err(invalid(format!(
+            "the concurrency must be from 1 to {MAX_CONCURRENCY}"
+        )));
+    }
+    let source = Source::new(&importer.host, &request).map_err(|error| invalid(error.to_string()))?;
+    let guard = importer.lock().await.ok_or_else(|| {
+        ApiError::new(
+            StatusCode::CONFLICT,
+            ALREADY_RUNNING.code,
+            "another import is running",
+        )
+        .next(ALREADY_RUNNING.next)
+    })?;
+    Ok(steps::respond(|progress| async move {
+        let _guard = guard;
+        let job = Job::new(&importer.host, caller, source, request, progress)?;
+        job.run().await.map_err(|error| {
+            let message = format!("cannot read {}: {error}", job.source.address);
+            ApiError::new(StatusCode::BAD_GATEWAY, SOURCE_FAILED.code, message).next(SOURCE_FAILED.next)
+        })
+    }))
+}
+
+async fn key(
+    api: ApiContext,
+    caller: Caller,
+    JsonBody(key): JsonBody<ImportKeyRequest>,
+) -> Result<StatusCode, ApiError> {
+    let request = KeyRequest {
+        name: key.name,
+        scope: Scope {
+            read_only: key.read_only,
+            buckets: key.buckets,
+        },
+        given: Some((key.access_key, key.secret_key)),
+    };
+    Objects::new(api.write()?.clone())
+        .create_key(request, caller)
+        .await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,74 @@
+//! Errors of one step, and the retry policy.
+
+use http::StatusCode;
+use serde::Deserialize;
+use std::time::Duration;
+use stead_module::codes;
+use stead_objects::ObjectError;
+
+const RETRY_DELAYS_MS: [u64; 3] = [250, 1000, 4000];
+
+pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// An S3 error response.
+    #[error("{0} {1}")]
+    Status(StatusCode, String),
+    #[error("{0}")]
+    Network(String),
+    #[error("{0}")]
+    Invalid(String),
+    /// Importing would replace a local change.
+    #[error("{0}")]
+    Conflict(&'static str),
+    #[error(transparent)]
+    Local(#[from] ObjectError),
+}
+
+impl Error {
+    pub fn invalid(reason: impl ToString) -> Self {
+        Self::Invalid(reason.to_string())
+    }
+
+    pub fn from_response(status: StatusCode, body: &[u8]) -> Self {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Document {
+            code: String,
+            message: Option<String>,
+        }
+        let detail = quick_xml::de::from_reader(body).map(|Document { code, message }| match message {
+            Some(message) => format!("({code:.100}: {message:.500})"),
+            None => format!("({code:.100})"),
+        });
+        Self::Status(status, detail.unwrap_or_else(|_| "(no details)".into()))
+    }
+
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::Status(status, _) => matches!(status.as_u16(), 408 | 429 | 500 | 502..=504),
+            Self::Network(_) | Self::Local(ObjectError::Body(_)) => true,
+            Self::Local(error) => [codes::UNAVAILABLE, codes::NO_LEADER, codes::BUSY].contains(&error.code()),
+            Self::Invalid(_) | Self::Conflict(_) => false,
+        }
+    }
+}
+
+impl From<stead_view::ViewError> for Error {
+    fn from(error: stead_view::ViewError) -> Self {
+        Self::Local(error.into())
+    }
+}
+
+/// Repeats an idempotent step after transient errors.
+pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(step: impl Fn() -> F) -> Result<T> {
+    let mut delays = RETRY_DELAYS_MS.into_iter();
+    loop {
+        let delay = match (step().await, delays.next()) {
+            (Err(error), Some(delay)) if error.is_transient() => delay,
+            (result, _) => return result,
+        };
+        tokio::time::sleep(Duration::from_millis(delay)).await;
+    }
+}
