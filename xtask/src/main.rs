@@ -64,6 +64,7 @@ cargo xtask <chore>
   bench cluster [--rounds N] [--losses N]  three nodes beside three of Garage; a leader killed; idle
   bench copies [--only erasure|repair|many]... [--rounds N] [--gib N] [--nodes N]
                                            pieces beside copies; a lost node replaced (31 GiB of disk); 44 nodes
+  bench https [--rounds N] [--smoke]       S3 over TLS against MinIO
   bench console [--rounds N]               the overview in Chromium: first paint, transfer
   bench mirror [--part NAME]...            mirror serving, sync and placement against nginx and rsync
   fuzz [TARGET] [--seconds N]              the targets in fuzz/, by cargo-fuzz

@@ -185,7 +185,11 @@ impl Server {
             let ready: Value = serde_json::from_str(line)?;
             let text = |value: &Value| value.as_str().map(str::to_owned);
             let s3 = text(&ready["endpoints"]["s3"]).ok_or("no endpoints.s3")?;
-            let address = s3.trim_start_matches("http://").trim_end_matches('/').parse()?;
+            let address = s3
+                .trim_start_matches("http://")
+                .trim_start_matches("https://")
+                .trim_end_matches('/')
+                .parse()?;
             let key = match (text(&ready["access_key"]), text(&ready["secret_key"])) {
                 (Some(access), Some(secret)) => Key {
                     access,

@@ -5,12 +5,14 @@
 //! microseconds.
 
 use super::content::Content;
+use super::transport::Transport;
 use crate::Outcome;
 use crate::http::Head;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::OwnedFd;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// What a right answer is.
@@ -82,7 +84,7 @@ impl Measured {
 
 /// What one connection is doing.
 struct Slot {
-    stream: TcpStream,
+    stream: Transport,
     request: Option<Request>,
     begun: Instant,
     /// Head (and a small body) to send, and how much is sent of it.
@@ -103,14 +105,24 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Runs requests until `next` has no more or `window` is over; what is under way then is still waited for.
 pub fn run(target: Target, window: Duration, next: &mut dyn FnMut() -> Option<Request>) -> Outcome<Measured> {
+    run_with_tls(target, None, window, next)
+}
+
+/// Like [`run`], optionally over TLS. Handshakes complete before the measurement starts.
+pub fn run_with_tls(
+    target: Target,
+    tls: Option<&Arc<rustls::ClientConfig>>,
+    window: Duration,
+    next: &mut dyn FnMut() -> Option<Request>,
+) -> Outcome<Measured> {
     let queue = epoll::create(epoll::CreateFlags::CLOEXEC)?;
     let mut slots = Vec::with_capacity(target.clients);
     for at in 0..target.clients {
         let stream = TcpStream::connect_timeout(&target.address, PATIENCE)?;
         stream.set_nodelay(true)?;
-        stream.set_nonblocking(true)?;
+        stream.set_read_timeout(Some(PATIENCE))?;
         epoll::add(&queue, &stream, EventData::new_u64(at as u64), EventFlags::IN)?;
-        slots.push(Slot::new(stream));
+        slots.push(Slot::new(Transport::new(stream, tls)?));
     }
     let mut measured = Measured::default();
     let mut buffer = vec![0; 256 * 1024];
@@ -160,7 +172,7 @@ pub fn run(target: Target, window: Duration, next: &mut dyn FnMut() -> Option<Re
 }
 
 impl Slot {
-    fn new(stream: TcpStream) -> Self {
+    fn new(stream: Transport) -> Self {
         Self {
             stream,
             request: None,
@@ -195,7 +207,7 @@ impl Slot {
 
     /// Sends as much as there is room for.
     fn send(&mut self, queue: &OwnedFd, at: usize) -> Outcome {
-        let sent = self.send_some();
+        let sent = self.send_some().and_then(|()| self.stream.flush());
         let waits = match sent {
             Ok(()) => false,
             Err(why) if why.kind() == ErrorKind::WouldBlock => true,
@@ -208,7 +220,7 @@ impl Slot {
             } else {
                 EventFlags::IN
             };
-            epoll::modify(queue, &self.stream, EventData::new_u64(at as u64), flags)?;
+            epoll::modify(queue, self.stream.socket(), EventData::new_u64(at as u64), flags)?;
         }
         Ok(())
     }
@@ -242,12 +254,12 @@ impl Slot {
                 Err(why) => return Err(format!("while receiving: {why}").into()),
             };
             if quick_ack {
-                rustix::net::sockopt::set_tcp_quickack(&self.stream, true)?;
+                rustix::net::sockopt::set_tcp_quickack(self.stream.socket(), true)?;
             }
             if self.take(&buffer[..count])? {
                 return Ok(true);
             }
-            if count < buffer.len() {
+            if count < buffer.len() && !self.stream.has_input() {
                 return Ok(false);
             }
         }

@@ -6,6 +6,7 @@ mod cluster;
 mod console;
 mod content;
 mod copies;
+mod https;
 mod ipfs;
 mod load;
 mod mirror;
@@ -17,6 +18,7 @@ mod scenarios;
 mod socket;
 mod sse;
 mod table;
+mod transport;
 mod work;
 
 use crate::args::Args;
@@ -45,12 +47,13 @@ pub fn run(mut args: Args) -> Outcome {
         Some("console") => return console::run(args),
         Some("cluster") => return cluster::run(args),
         Some("copies") => return copies::run(args),
+        Some("https") => return https::run(args),
         Some("ipfs") => return ipfs::run(args),
         Some("mirror") => return mirror::run(args),
         Some("notifications") => return notifications::run(args),
         _ => {
             return Err(
-                "there are `cargo xtask bench s3`, `ipfs`, `mirror`, `notifications`, `sse`, `console`, `cluster` and `copies`"
+                "there are `cargo xtask bench s3`, `https`, `ipfs`, `mirror`, `notifications`, `sse`, `console`, `cluster` and `copies`"
                     .into(),
             );
         }

@@ -2,6 +2,7 @@
 
 use crate::server::{Server, Settings};
 use crate::sign::Key;
+use crate::suite::tools;
 use crate::{Outcome, paths, process};
 use std::fs::File;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -314,6 +315,38 @@ pub fn nginx(dir: &Path) -> Outcome<Peer> {
         key,
         quick_ack: false,
         process: Process::Other(child),
+    };
+    listening(address, &log)?;
+    Ok(peer)
+}
+
+/// Single-drive MinIO in `dir/minio`, over TLS with `public.crt` and `private.key` from `dir`.
+pub fn minio(dir: &Path) -> Outcome<Peer> {
+    tools::programs(&["minio"])?;
+    let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+    let key = Key {
+        access: "minio".into(),
+        secret: "minio-secret".into(),
+        region: "us-east-1".into(),
+    };
+    let mut command = Command::new("minio");
+    command
+        .args(["server", "--address", &address.to_string(), "--certs-dir"])
+        .args([dir, &dir.join("minio")])
+        .env("PATH", tools::search_path())
+        .envs([
+            ("MINIO_ROOT_USER", &key.access),
+            ("MINIO_ROOT_PASSWORD", &key.secret),
+        ])
+        .envs([("MINIO_BROWSER", "off"), ("MINIO_UPDATE", "off")]);
+    let log = dir.join("minio.log");
+    let process = Process::Other(spawn(&mut command, &log)?);
+    let peer = Peer {
+        name: "MinIO",
+        address,
+        key,
+        quick_ack: false,
+        process,
     };
     listening(address, &log)?;
     Ok(peer)

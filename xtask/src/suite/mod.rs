@@ -14,7 +14,7 @@ mod report;
 mod schedule;
 mod scripts;
 mod steps;
-mod tools;
+pub mod tools;
 
 use crate::args::Args;
 use crate::server::{Build, binary};

@@ -54,7 +54,7 @@ const FENCES: &[(&str, &[&str])] = &[
     ("mdns-sd", &["crates/cluster"]),
     ("s3s", &["gateways/s3"]),
     ("multer", &["gateways/s3"]),
-    ("rustls", &["crates/net"]),
+    ("rustls", &["crates/net", "xtask"]),
     ("tokio-rustls", &["crates/net"]),
     ("axum", &["crates/module", "gateways/api"]),
     ("libp2p", &["gateways/bitswap"]),
