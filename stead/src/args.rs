@@ -6,6 +6,7 @@ mod backup;
 mod bench;
 mod clock;
 mod config;
+mod context;
 mod data;
 mod disk;
 mod drill;
@@ -20,6 +21,7 @@ pub use backup::BackupCommand;
 pub use bench::{BenchCommand, BenchHost};
 pub use clock::{Clock, ClockCommand};
 pub use config::{ConfigApply, ConfigCommand, ConfigDiff, ConfigSet, ConfigShow};
+pub use context::ContextCommand;
 pub use data::{AtArg, BucketCommand, Cat, Cp, Ls, Rm};
 pub use disk::DiskCommand;
 pub use drill::Drill;
@@ -203,6 +205,12 @@ use `stead cluster stop`.")]
         after_help = "Examples:\n  stead console\n  xdg-open \"$(stead console --json | jq -r .url)\"\n\nAnyone with the link can sign in. It works once and expires in ten minutes."
     )]
     Console,
+    /// Save and select remote clusters
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  stead context add prod --server https://10.0.0.1:7301 --ca-cert ca.pem\n  stead context use prod"
+    )]
+    Context(ContextCommand),
     /// Benchmark this machine
     #[command(
         subcommand,

@@ -12,6 +12,7 @@ mod cluster;
 mod cluster_status;
 mod config;
 mod console;
+mod context;
 mod cp;
 mod disk;
 mod doctor;
@@ -87,6 +88,7 @@ pub async fn run(modules: &Registry, global: &Global, matches: &ArgMatches) -> R
         Command::View(command) => upkeep::view(global, command).await,
         Command::Doctor => doctor::run(global).await,
         Command::Console => console::run(global).await,
+        Command::Context(command) => context::run(global, command).await,
         Command::Config(command) => config::run(global, command).await,
         Command::Module(command) => module::run(global, command).await,
         Command::Disk(command) => disk::disk(global, command).await,

@@ -21,7 +21,7 @@ const GROUPS: &[(Group, &str, &[&str])] = &[
         "Cluster",
         &["cluster", "node", "ticket", "join", "approve", "leave"],
     ),
-    (Group::Access, "Access", &["key", "console"]),
+    (Group::Access, "Access", &["key", "console", "context"]),
     (Group::Monitoring, "Monitoring", &["status", "doctor", "log"]),
     (
         Group::Maintenance,

@@ -12,6 +12,7 @@ pub fn registry() -> Result<Registry, Failure> {
 /// A node with all modules. A module is listed after those whose services it requires.
 pub fn node(data: &Path) -> Builder {
     Node::builder(data)
+        .module(stead_tls::TlsModule)
         .module(stead_module_power::PowerModule)
         .module(stead_locks::LocksModule)
         .module(stead_ipfs::IpfsModule)
@@ -21,6 +22,7 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_import::ImportModule)
         .module(stead_alerts::AlertsModule)
         .module(stead_planner::PlannerModule)
+        .module(stead_mirror::MirrorModule)
         .module(stead_gateway_api::ApiModule)
         .module(stead_gateway_web::WebModule)
 }

@@ -17,7 +17,7 @@ pub struct Global {
         hide_env_values = true
     )]
     pub data: Option<PathBuf>,
-    /// A node's API, instead of a data directory: http://HOST:PORT
+    /// A node's API, instead of a data directory: https://HOST:PORT or http://HOST:PORT
     #[arg(
         long,
         global = true,
@@ -26,6 +26,24 @@ pub struct Global {
         hide_env_values = true
     )]
     pub server: Option<String>,
+    /// CA certificates to trust for --server, instead of the system's
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "STEAD_CA_CERT",
+        hide_env_values = true
+    )]
+    pub ca_cert: Option<PathBuf>,
+    /// A remote cluster saved with `stead context add`
+    #[arg(
+        long,
+        global = true,
+        value_name = "NAME",
+        env = "STEAD_CONTEXT",
+        hide_env_values = true
+    )]
+    pub context: Option<String>,
     /// Access key for --server
     #[arg(
         long,

@@ -4,6 +4,7 @@
 
 pub mod client;
 mod commands;
+pub mod context;
 mod global;
 pub mod output;
 pub mod path;

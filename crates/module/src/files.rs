@@ -5,6 +5,9 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+/// The cache of TLS certificates. While it exists, even empty, the node requires TLS unless `tls.mode` is `off`.
+pub const TLS_CACHE: &str = "tls.json";
+
 /// Atomically and durably writes a file that only its owner can read.
 pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let half = path.with_extension("tmp");

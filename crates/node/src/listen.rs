@@ -2,9 +2,10 @@
 
 use crate::config::{Listening, Live};
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use stead_module::{Failure, Manifest, codes};
 use stead_net::Listener;
+use stead_net::tls::{Certificate, ServerTls};
 
 /// The name of the listener for other members.
 pub(crate) const MESH: &str = "mesh";
@@ -72,13 +73,36 @@ impl Addresses {
 }
 
 /// A URL that works on this machine: loopback replaces an unspecified address.
-pub(crate) fn url(scheme: &str, mut address: SocketAddr) -> String {
+pub(crate) fn url(scheme: &str, mut address: SocketAddr, tls: Option<&ServerTls>) -> String {
     match address {
         _ if !address.ip().is_unspecified() => {}
         SocketAddr::V4(_) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
         SocketAddr::V6(_) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
     }
-    format!("{scheme}://{address}")
+    let Some(tls) = tls else {
+        return format!("{scheme}://{address}");
+    };
+    let scheme = match scheme {
+        "http" => "https",
+        "tcp" => "tls",
+        other => &format!("{other}+tls"),
+    };
+    let url = match tls.certificate().as_ref().and_then(required_name) {
+        Some(name) => format!("{scheme}://{name}:{}", address.port()),
+        None => format!("{scheme}://{address}"),
+    };
+    // Browsers omit the default port from `Host`, which share links sign.
+    url.strip_suffix(":443")
+        .filter(|_| scheme == "https")
+        .unwrap_or(&url)
+        .to_owned()
+}
+
+/// The host name that clients must use, if the certificate has no IP address.
+fn required_name(certificate: &Certificate) -> Option<&String> {
+    let names = certificate.names();
+    let has_address = names.iter().any(|name| name.parse::<IpAddr>().is_ok());
+    names.iter().find(|name| !has_address && !name.starts_with('*'))
 }
 
 #[cfg(test)]

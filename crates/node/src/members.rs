@@ -22,6 +22,7 @@ use stead_module::Failure;
 use stead_module::Registry;
 use stead_module::api::ApiError;
 use stead_module::codes;
+use stead_module::files::TLS_CACHE;
 use stead_module::machine::WakeFacts;
 use stead_plan::DomainKind;
 use stead_plan::rules;
@@ -71,6 +72,9 @@ struct Shared {
     /// The key that seals stored secrets, in hexadecimal.
     storage_key: String,
     root: RootCredential,
+    /// Whether the admitting node uses TLS. The new node must know before it has the log.
+    #[serde(default)]
+    tls: bool,
 }
 
 /// A request to join a cluster.
@@ -130,10 +134,11 @@ pub(super) fn listens_at(data: &Path, known: &Membership, port: u16) -> Result<(
 }
 
 /// What a node that is let in is given.
-pub(super) fn shared(storage_key: &[u8; 32], root: &RootCredential) -> Vec<u8> {
+pub(super) fn shared(storage_key: &[u8; 32], root: &RootCredential, data: &Path) -> Vec<u8> {
     let shared = Shared {
         storage_key: hex::encode(storage_key),
         root: root.clone(),
+        tls: data.join(TLS_CACHE).exists(),
     };
     serde_json::to_vec(&shared).unwrap_or_default()
 }
@@ -233,6 +238,10 @@ pub(super) async fn join(
     })?;
     directory.keep_storage_key(&storage_key)?;
     directory.keep_root_credential(&given.root)?;
+    if given.tls {
+        let path = directory.path().join(TLS_CACHE);
+        write_private(&path, b"").map_err(|error| Failure::io(path.display(), &error))?;
+    }
     let membership = Membership {
         number,
         port: door.port(),

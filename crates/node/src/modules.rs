@@ -13,6 +13,7 @@ use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check};
 use stead_module::{Core, Failure, Host, Module, Registry};
 use stead_net::Listener;
+use stead_net::tls::ServerTls;
 use stead_runtime::TaskKind;
 use tokio::sync::Mutex;
 
@@ -132,6 +133,11 @@ impl Supervisor {
             Some(listener) => Some(listener),
             None => self.addresses.bind(manifest, &self.live).await?,
         };
+        let tls = core.registry.service::<ServerTls>();
+        let listener = match tls.as_deref() {
+            Some(tls) => listener.map(|listener| listener.with_tls(tls.clone())),
+            None => listener,
+        };
         let address = listener.as_ref().and_then(Listener::address);
         let host = slot.host.insert(Host::new(manifest.name, core.clone(), listener));
         tokio::select! {
@@ -141,7 +147,7 @@ impl Supervisor {
             }
         }
         if let Some((port, address)) = manifest.port.zip(address) {
-            host.add_endpoint(listen::url(port.scheme, address));
+            host.add_endpoint(listen::url(port.scheme, address, tls.as_deref()));
         }
         core.registry.set_running(manifest.name);
         if !manifest.always_on {

@@ -271,9 +271,14 @@ impl Startup {
         if announce && let Err(error) = raft.announce().await {
             tracing::warn!(%error, "cannot announce this node on the local network");
         }
-        let storage_key = self.directory.storage_key(&self.ambient.rng)?;
-        raft.set_join_secrets(members::shared(&storage_key, &root.credential).into());
+        self.set_join_secrets(raft, &root)?;
         Ok(root)
+    }
+
+    fn set_join_secrets(&self, raft: &RaftLog, root: &Root) -> Result<(), Failure> {
+        let storage_key = self.directory.storage_key(&self.ambient.rng)?;
+        raft.set_join_secrets(members::shared(&storage_key, &root.credential, self.data()).into());
+        Ok(())
     }
 
     async fn start_services(
@@ -334,6 +339,8 @@ impl Startup {
         // Reserve the ballast before the first write can fill the disk.
         ballast::look_after(data, &ambient.space).await;
         self.modules.start(&core).await?;
+        // Starting the modules may have turned TLS on or off.
+        self.set_join_secrets(&raft, &root)?;
         background::spawn(ambient, state.clone());
         if !context.store.properties().redundant {
             background::restriping(ambient, live, &context);

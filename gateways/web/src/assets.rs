@@ -60,7 +60,7 @@ const PLACE: &str = "{{assets}}";
 /// The files, ready to be served.
 pub(crate) struct Assets {
     directory: String,
-    modules: Registry,
+    pub(crate) modules: Registry,
     index: String,
     sign_in: Bytes,
 }

@@ -97,6 +97,19 @@ fn not_signed_in() -> Response<Answer> {
 }
 
 impl Web {
+    /// The names in the node's certificates count as well as `web.hosts`.
+    fn accepts_host(&self, host: &str) -> bool {
+        let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
+        let certificate = || {
+            self.0
+                .assets
+                .modules
+                .service::<stead_net::tls::ServerTls>()?
+                .certificate_for(name)
+        };
+        guard::is_ours(host, &self.0.options.hosts) || certificate().is_some()
+    }
+
     /// Answers one request.
     pub(crate) async fn answer(&self, peer: Peer, request: Request<Body>) -> Response<Answer> {
         let context = &self.0.context;
@@ -105,7 +118,7 @@ impl Web {
         // What goes on to the API is counted there.
         let counted = !parts.uri.path().starts_with("/api/");
         let mut response = match guard::host(&parts) {
-            Some(host) if guard::is_ours(host, &self.0.options.hosts) => self.route(peer, parts, body).await,
+            Some(host) if self.accepts_host(host) => self.route(peer, parts, body).await,
             _ => answer(
                 StatusCode::MISDIRECTED_REQUEST,
                 "text/plain; charset=utf-8",

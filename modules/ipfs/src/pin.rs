@@ -9,14 +9,14 @@ use super::{IpfsError, Peers};
 use crate::IpfsService;
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use http::{Request, StatusCode, Uri, header};
+use http::{Request, StatusCode, header};
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_block::{MAX_BLOCK_BYTES, ipld};
 use stead_event::{Cid, cids};
-use stead_net::client::{Endpoint, HttpClient, read_body};
+use stead_net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};
 use stead_objects::ObjectError;
 use stead_runtime::{Tasks, blocking};
 
@@ -37,7 +37,7 @@ struct Source {
 
 enum Place {
     /// A gateway's host and port.
-    Gateway(String),
+    Gateway(TcpEndpoint),
     /// A peer's multiaddress, and what speaks to it.
     Peer(String, Arc<dyn Peers>),
 }
@@ -45,14 +45,14 @@ enum Place {
 impl Place {
     fn name(&self) -> &str {
         match self {
-            Self::Gateway(authority) => authority,
+            Self::Gateway(server) => &server.authority,
             Self::Peer(address, _) => address,
         }
     }
 
     async fn fetch(&self, cid: &Cid, tasks: &Tasks) -> Result<Bytes, Why> {
         match self {
-            Self::Gateway(authority) => fetch(authority, cid, tasks).await,
+            Self::Gateway(server) => fetch(server, cid, tasks).await,
             Self::Peer(address, peers) => Ok(peers.fetch(cid, std::slice::from_ref(address)).await?),
         }
     }
@@ -139,16 +139,10 @@ fn sources(from: &[String], peers: Option<&Arc<dyn Peers>>) -> Result<Vec<Source
                 lied: Mutex::new(None),
             });
         }
-        let uri: Option<Uri> = url.trim_end_matches('/').parse().ok();
-        let authority = uri
-            .filter(|uri| uri.scheme_str() == Some("http"))
-            .and_then(|uri| uri.authority().map(ToString::to_string))
-            .filter(|authority| !authority.contains('@'));
-        let authority = authority.ok_or_else(|| {
-            ObjectError::Invalid(format!("invalid gateway URL {url:?}: expected http://HOST:PORT"))
-        })?;
+        let server = TcpEndpoint::from_url(url)
+            .map_err(|error| ObjectError::Invalid(format!("invalid gateway address {url:?}: {error}")))?;
         Ok(Source {
-            place: Place::Gateway(authority),
+            place: Place::Gateway(server),
             lied: Mutex::new(None),
         })
     });
@@ -201,8 +195,8 @@ async fn block(
 type Why = Box<dyn std::error::Error + Send + Sync>;
 
 /// One block from one gateway.
-async fn fetch(authority: &str, cid: &Cid, tasks: &Tasks) -> Result<Bytes, Why> {
-    let client: HttpClient = HttpClient::new(Endpoint::tcp(authority), tasks.clone());
+async fn fetch(server: &TcpEndpoint, cid: &Cid, tasks: &Tasks) -> Result<Bytes, Why> {
+    let client: HttpClient = HttpClient::new(Endpoint::Tcp(server.clone()), tasks.clone());
     let request = Request::get(format!("/ipfs/{cid}?format=raw"))
         .header(header::ACCEPT, "application/vnd.ipld.raw")
         .header(header::CONNECTION, "close")

@@ -12,7 +12,7 @@ pub const NEARBY: &str = "nearby";
 #[command(after_help = "\
 Examples:
   stead up
-  stead up --data /srv/stead --listen 0.0.0.0:7300
+  stead up --data /srv/stead --listen :7300 --tls auto
   stead up --listen 127.0.0.1:0 --json     for programs: one line when ready
   stead up --listen 10.0.0.2:7300 --join            join a cluster nearby
   stead up --listen 10.0.0.2:7300 --join 10.0.0.1   join one by a node's address
@@ -72,19 +72,19 @@ impl From<Join> for Up {
 #[derive(Clone, Debug, Args)]
 pub struct UpHow {
     /// Where S3 listens; port 0 picks a free one [default: 127.0.0.1:7300]
-    #[arg(long, value_name = "ADDR:PORT")]
+    #[arg(long, value_name = "[HOST][:PORT]", value_parser = address::<7300>)]
     pub listen: Option<SocketAddr>,
     /// Where the API listens [default: the port after S3's; a free one where S3's is picked]
-    #[arg(long, value_name = "ADDR:PORT")]
+    #[arg(long, value_name = "[HOST][:PORT]", value_parser = address::<7301>)]
     pub api_listen: Option<SocketAddr>,
     /// Where the web console listens [default: two ports after S3's; a free one where S3's is picked]
-    #[arg(long, value_name = "ADDR:PORT")]
+    #[arg(long, value_name = "[HOST][:PORT]", value_parser = address::<7302>)]
     pub web_listen: Option<SocketAddr>,
     /// Where IPFS is answered [default: three ports after S3's; a free one where S3's is picked]
-    #[arg(long, value_name = "ADDR:PORT")]
+    #[arg(long, value_name = "[HOST][:PORT]", value_parser = address::<7303>)]
     pub ipfs_listen: Option<SocketAddr>,
     /// Where other nodes reach this one, by UDP [default: five ports after S3's; a free one where S3's is picked]
-    #[arg(long, value_name = "ADDR:PORT")]
+    #[arg(long, value_name = "[HOST][:PORT]", value_parser = address::<7305>)]
     pub mesh_listen: Option<SocketAddr>,
     /// The relay server where nodes meet that do not reach each other [default: none]
     #[arg(long, value_name = "URL")]
@@ -95,6 +95,12 @@ pub struct UpHow {
     /// Optional services to run; `stead module list` shows them
     #[arg(long, value_name = "NAME[,NAME]", value_delimiter = ',')]
     pub enable: Vec<String>,
+    #[command(flatten)]
+    pub tls: stead_tls::TlsArgs,
+}
+
+fn address<const DEFAULT_PORT: u16>(text: &str) -> Result<SocketAddr, String> {
+    stead_module::net::listen::parse_address(text, DEFAULT_PORT)
 }
 
 /// `approve`

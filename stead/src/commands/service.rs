@@ -38,7 +38,7 @@ pub(super) async fn run(
     Ok(failure::OK)
 }
 
-/// The options of `stead up` that were given, as typed.
+/// The options of `stead up` that were given.
 fn node_options(global: &Global, mut matches: &ArgMatches) -> Vec<String> {
     while let Some((_, inner)) = matches.subcommand() {
         matches = inner;
@@ -50,7 +50,10 @@ fn node_options(global: &Global, mut matches: &ArgMatches) -> Vec<String> {
         let Some(long) = arg.get_long().filter(|_| given) else {
             continue;
         };
-        if arg.get_action().takes_values() {
+        if let Ok(Some(values)) = matches.try_get_many::<String>(id) {
+            // The parser has made file paths absolute.
+            options.extend(values.map(|value| format!("--{long}={value}")));
+        } else if arg.get_action().takes_values() {
             let values = matches.get_raw(id).into_iter().flatten();
             options.extend(values.map(|value| format!("--{long}={}", value.display())));
         } else {

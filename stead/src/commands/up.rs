@@ -67,7 +67,8 @@ pub(super) fn builder(global: &Global, args: &Up) -> Result<Builder, Failure> {
     let mut builder = how
         .enable
         .iter()
-        .fold(crate::modules::node(&data), Builder::enable);
+        .fold(crate::modules::node(&data), Builder::enable)
+        .settings(how.tls.settings());
     if let Some(base) = how.listen {
         builder = builder.listen(base);
     }
@@ -203,6 +204,13 @@ fn screen(node: &Node) {
     } else {
         text.push_str(&format!(
             "\nThe root access key is {key}; its secret is in {data}/root.json.\n"
+        ));
+    }
+    if s3.starts_with("https:") {
+        text.push_str(&format!(
+            "\nTLS is on. To trust the cluster CA (`stead tls ca` prints it):\n\
+             \n  export AWS_CA_BUNDLE={data}/tls-ca.pem\
+             \n  export RCLONE_CA_CERT=$AWS_CA_BUNDLE\n"
         ));
     }
     let flag = if service::default_directory() == node.data() {

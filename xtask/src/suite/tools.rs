@@ -30,6 +30,8 @@ const PACKAGES: &[(&str, &str)] = &[
     ("aws", "awscli"),
     ("faketime", "faketime"),
     ("openssl", "openssl"),
+    ("pebble", "pebble"),
+    ("curl", "curl"),
     ("unzip", "unzip"),
     ("wrk", "wrk"),
     ("rclone", "rclone"),

@@ -2,10 +2,21 @@
 
 use super::Client;
 use crate::Global;
+use crate::context::{self, Context, LOCAL};
 use futures::future::BoxFuture;
+use std::ffi::OsStr;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use stead_client::Key;
 use stead_module::{Failure, codes};
+
+/// The error for a failed TLS handshake with a node.
+pub const TLS_FAILED: codes::Page = codes::Page {
+    code: codes::Code(403),
+    title: "TLS connection failed",
+    meaning: "The node's certificate is untrusted, expired or for another name, or the port does not use TLS.",
+    next: "pass --ca-cert FILE with the output of `stead tls ca`, and use a name that `stead tls status` lists",
+};
 
 /// Connects to the node in the data directory, or opens the directory itself.
 pub type ConnectLocal = for<'a> fn(&'a Global, Needs) -> BoxFuture<'a, Result<Client, Failure>>;
@@ -22,7 +33,8 @@ pub enum Needs {
 /// Finds the node, or opens the directory.
 pub async fn find(global: &Global, needs: Needs) -> Result<Client, Failure> {
     match place(global)? {
-        Place::Server(url) => server(global, &url).await,
+        Place::Server => Context::from_options(global)?.connect().await,
+        Place::Context(name) => Context::load(&name)?.connect().await,
         Place::Directory(_) => match global.connect_local {
             Some(connect) => connect(global, needs).await,
             None => Err(Failure::usage("this program requires --server")),
@@ -30,50 +42,106 @@ pub async fn find(global: &Global, needs: Needs) -> Result<Client, Failure> {
     }
 }
 
-/// The data directory that was given, if any. Fails for `--server`.
+/// The data directory that was given, if any. Fails for `--server` or a remote context.
 pub fn given_directory(global: &Global) -> Result<Option<PathBuf>, Failure> {
     match place(global)? {
         Place::Directory(path) => Ok(path),
-        Place::Server(_) => Err(Failure::usage("this command does not work with --server")
+        Place::Context(name) => Err(Failure::usage(format!(
+            "this command does not work with the remote context {name}"
+        ))
+        .next("run it on the node's machine, with --data DIR or --context local")),
+        Place::Server => Err(Failure::usage("this command does not work with --server")
             .next("run it on the node's machine, with --data DIR")),
     }
 }
 
 enum Place {
-    Server(String),
+    Server,
+    Context(String),
     Directory(Option<PathBuf>),
 }
 
-/// What was typed wins over what the environment says; between equals, the directory.
+/// Options take precedence over variables, and variables over the default context.
 fn place(global: &Global) -> Result<Place, Failure> {
-    let typed = |name: &str, value: &std::ffi::OsStr| std::env::var_os(name).is_none_or(|var| var != value);
-    match (&global.data, &global.server) {
-        (Some(data), Some(url)) => {
-            let data_typed = typed("STEAD_DATA", data.as_os_str());
-            let server_typed = typed("STEAD_SERVER", url.as_ref());
-            match (data_typed, server_typed) {
-                (true, true) => Err(Failure::usage("--data and --server cannot be combined")),
-                (false, true) => Ok(Place::Server(url.clone())),
-                _ => Ok(Place::Directory(Some(data.clone()))),
-            }
-        }
-        (Some(data), None) => Ok(Place::Directory(Some(data.clone()))),
-        (None, Some(url)) => Ok(Place::Server(url.clone())),
-        (None, None) => Ok(Place::Directory(None)),
+    let named = |name: String| match name.as_str() {
+        LOCAL => Place::Directory(global.data.clone()),
+        _ => Place::Context(name),
+    };
+    let is_option = |variable, value: &OsStr| std::env::var_os(variable).is_none_or(|set| set != value);
+    let given = [
+        global.data.as_ref().map(|path| {
+            (
+                is_option("STEAD_DATA", path.as_ref()),
+                Place::Directory(Some(path.clone())),
+            )
+        }),
+        global
+            .server
+            .as_ref()
+            .map(|url| (is_option("STEAD_SERVER", url.as_ref()), Place::Server)),
+        global
+            .context
+            .as_ref()
+            .map(|name| (is_option("STEAD_CONTEXT", name.as_ref()), named(name.clone()))),
+    ];
+    let (options, variables): (Vec<_>, Vec<_>) =
+        given.into_iter().flatten().partition(|(is_option, _)| *is_option);
+    if options.len() > 1 {
+        return Err(Failure::usage(
+            "specify only one of --data, --server and --context",
+        ));
+    }
+    match options.into_iter().chain(variables).next() {
+        Some((_, place)) => Ok(place),
+        None => context::current().map(named),
     }
 }
 
-async fn server(global: &Global, url: &str) -> Result<Client, Failure> {
-    let authority = authority(url)?;
-    let (Some(access_key), Some(secret_key)) = (&global.access_key, &global.secret_key) else {
-        return Err(Failure::usage("--server requires an access key and its secret")
-            .next("pass --access-key and --secret-key, or set STEAD_ACCESS_KEY and STEAD_SECRET_KEY"));
-    };
-    let key = Key::new(access_key, &secret_key.0);
-    let client = stead_client::Client::at_address(&authority, key)
-        .await
-        .map_err(|e| unreachable(&format!("http://{authority}"), &e))?;
-    Ok(Client::new(client, authority))
+impl Context {
+    /// The connection that `--server`, `--ca-cert` and the key options describe.
+    pub fn from_options(global: &Global) -> Result<Self, Failure> {
+        let url = global
+            .server
+            .as_ref()
+            .ok_or_else(|| Failure::usage("--server URL is required"))?;
+        let (Some(access_key), Some(secret_key)) = (&global.access_key, &global.secret_key) else {
+            return Err(Failure::usage("--server requires an access key and its secret")
+                .next("pass --access-key and --secret-key, or set STEAD_ACCESS_KEY and STEAD_SECRET_KEY"));
+        };
+        Ok(Self {
+            server: match &global.ca_cert {
+                _ if url.contains("://") => url.clone(),
+                Some(_) => format!("https://{url}"),
+                None => format!("http://{url}"),
+            },
+            access_key: access_key.clone(),
+            secret_key: secret_key.0.clone(),
+            ca_cert: global.ca_cert.clone(),
+        })
+    }
+
+    /// Connects to the server.
+    pub async fn connect(&self) -> Result<Client, Failure> {
+        let (url, key) = (
+            self.server.trim_end_matches('/'),
+            Key::new(&self.access_key, &self.secret_key),
+        );
+        let client = stead_client::Client::at_url(url, key, self.ca_cert.as_deref()).await;
+        let client = client.map_err(|error| match error.kind() {
+            ErrorKind::InvalidInput => Failure::usage(format!("invalid --server URL: {error}")),
+            ErrorKind::InvalidData => {
+                Failure::new(TLS_FAILED.code, format!("cannot connect to {url}: {error}"))
+                    .next(TLS_FAILED.next)
+            }
+            _ => unreachable(url, &error),
+        })?;
+        Ok(Client::new(
+            client,
+            url.split_once("://")
+                .map_or(url, |(_, authority)| authority)
+                .to_owned(),
+        ))
+    }
 }
 
 /// The error for a failed connection.
@@ -82,46 +150,4 @@ pub fn unreachable(place: &str, error: &std::io::Error) -> Failure {
         codes::NOT_RUNNING,
         format!("cannot connect to the node at {place}: {error}"),
     )
-}
-
-/// `HOST:PORT` of a URL.
-fn authority(url: &str) -> Result<String, Failure> {
-    let rest = match url.split_once("://") {
-        Some(("http", rest)) => rest,
-        Some((scheme, _)) => {
-            return Err(Failure::usage(format!(
-                "{scheme}:// is not spoken here: give --server http://HOST:PORT"
-            )));
-        }
-        None => url,
-    };
-    let authority = rest.trim_end_matches('/');
-    if authority.is_empty() || authority.contains(['/', '@', '?']) {
-        return Err(Failure::usage(format!(
-            "{url:?} does not name a node: give --server http://HOST:PORT"
-        )));
-    }
-    let port = authority
-        .rsplit_once(':')
-        .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    Ok(if port {
-        authority.to_owned()
-    } else {
-        format!("{authority}:80")
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn urls_are_taken_apart_or_refused() {
-        assert_eq!(authority("http://127.0.0.1:7301/").unwrap(), "127.0.0.1:7301");
-        assert_eq!(authority("stead.home:7301").unwrap(), "stead.home:7301");
-        assert_eq!(authority("http://stead.home").unwrap(), "stead.home:80");
-        for bad in ["https://x:1", "http://", "http://x/y", "http://u@x"] {
-            assert!(authority(bad).unwrap_err().is(codes::USAGE), "{bad}");
-        }
-    }
 }

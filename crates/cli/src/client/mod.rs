@@ -5,7 +5,7 @@
 
 mod find;
 
-pub use find::{ConnectLocal, Needs, find, given_directory, unreachable};
+pub use find::{ConnectLocal, Needs, TLS_FAILED, find, given_directory, unreachable};
 pub use stead_client::{Answer, Body, Url, body_of, empty, streamed};
 
 use bytes::{Bytes, BytesMut};

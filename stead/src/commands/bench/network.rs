@@ -63,7 +63,11 @@ fn receive(clock: &Clock, mut stream: TcpStream) -> Option<f64> {
 
 /// The address in `http://HOST:PORT`.
 pub(super) fn peer(url: &str) -> Result<SocketAddr, Failure> {
-    let place = url.strip_prefix("http://").unwrap_or(url).trim_end_matches('/');
+    let place = url
+        .strip_prefix("http://")
+        .or(url.strip_prefix("https://"))
+        .unwrap_or(url)
+        .trim_end_matches('/');
     let refused = |why: String| {
         Failure::usage(format!("invalid node URL {url:?}: {why}")).next("use --peer http://HOST:PORT")
     };
@@ -99,7 +103,7 @@ mod tests {
     #[test]
     fn peers_are_addresses() {
         assert_eq!(peer("http://127.0.0.1:7300/").expect("good").port(), 7300);
-        for bad in ["http://127.0.0.1", "https://127.0.0.1:1", "", "127.0.0.1:x"] {
+        for bad in ["http://127.0.0.1", "", "127.0.0.1:x"] {
             assert!(peer(bad).expect_err("bad").is(codes::USAGE), "{bad}");
         }
     }

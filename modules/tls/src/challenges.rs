@@ -1,0 +1,127 @@
+//! Serves HTTP-01 challenges on every node, because a name may resolve to any of them.
+
+use crate::settings::AcmeSettings;
+use bytes::Bytes;
+use http::{Response, StatusCode};
+use http_body_util::Full;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_acme::{Challenge, ChallengeKind, Solver};
+use stead_module::Host;
+use stead_net::listen::{self, Body, ListenOptions, Listener, Peer, Runtime, Service};
+use stead_runtime::{TaskKind, Tasks};
+use tokio::sync::Mutex;
+
+pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(5);
+/// Closes the port if the ordering node fails before it cleans up.
+const LISTENER_LIFETIME: Duration = Duration::from_secs(600);
+
+#[derive(Serialize, Deserialize)]
+enum Request {
+    /// Replaces the responses, by path. An empty map closes the port.
+    TlsChallenges(BTreeMap<String, String>),
+}
+
+/// Publishes challenges on all online nodes.
+pub(crate) struct AllNodes(pub Host);
+
+impl Solver for AllNodes {
+    fn kind(&self) -> ChallengeKind {
+        ChallengeKind::Http01
+    }
+
+    /// Succeeds if any node listens, because the names may not resolve to the others.
+    async fn present(&self, challenges: &[Challenge]) -> Result<(), String> {
+        let responses = challenges
+            .iter()
+            .map(|challenge| (challenge.location.clone(), challenge.value.clone()));
+        let request = Request::TlsChallenges(responses.collect());
+        let mut outcome = Err("no node responded".to_owned());
+        for (node, result) in self.0.broadcast::<()>(&request, RPC_TIMEOUT).await {
+            if let Err(error) = &result {
+                tracing::warn!(node = %node.short(), error, "a node cannot serve ACME challenges");
+            }
+            outcome = outcome.or(result);
+        }
+        outcome
+    }
+
+    async fn cleanup(&self, _: &[Challenge]) {
+        self.0
+            .broadcast::<()>(&Request::TlsChallenges(BTreeMap::new()), RPC_TIMEOUT)
+            .await;
+    }
+}
+
+pub(crate) fn serve_peers(host: &Host) {
+    let (node, server) = (host.clone(), Arc::new(Mutex::new(None::<Tasks>)));
+    host.on_rpc(move |Request::TlsChallenges(responses)| {
+        let (host, server) = (node.clone(), server.clone());
+        async move {
+            let mut server = server.lock().await;
+            if let Some(previous) = server.take() {
+                previous.shutdown();
+                previous.drain(TaskKind::Listener, RPC_TIMEOUT).await;
+            }
+            if !responses.is_empty() {
+                *server = Some(listen(&host, Responses(Arc::new(responses))).await?);
+            }
+            Ok(())
+        }
+    });
+}
+
+async fn listen(host: &Host, responses: Responses) -> Result<Tasks, String> {
+    let address = host
+        .settings::<AcmeSettings>()
+        .map_err(|failure| failure.message)?
+        .http_listen;
+    let listener = match Listener::bind(address).await {
+        // IPv6 may be disabled.
+        Err(_) if address.ip().is_unspecified() => {
+            Listener::bind((Ipv4Addr::UNSPECIFIED, address.port()).into()).await
+        }
+        result => result,
+    };
+    let listener =
+        listener.map_err(|error| format!("cannot listen on {address} (tls.acme.http_listen): {error}"))?;
+    let tasks = host.tasks().group();
+    let runtime = Runtime {
+        tasks: tasks.clone(),
+        ..host.runtime()
+    };
+    let options = ListenOptions {
+        drain: Duration::ZERO,
+        ..ListenOptions::new("acme")
+    };
+    let server = tasks.spawn(
+        TaskKind::Listener,
+        "acme",
+        listen::serve(listener, responses, options, runtime),
+    );
+    let group = tasks.clone();
+    host.spawn("acme listener timeout", async move {
+        let _ = tokio::time::timeout(LISTENER_LIFETIME, server).await;
+        group.shutdown();
+    });
+    Ok(tasks)
+}
+
+#[derive(Clone)]
+struct Responses(Arc<BTreeMap<String, String>>);
+
+impl Service for Responses {
+    type Body = Full<Bytes>;
+
+    async fn call(&self, _: Peer, request: http::Request<Body>) -> Response<Self::Body> {
+        let mut response = Response::default();
+        match self.0.get(request.uri().path()) {
+            Some(value) => *response.body_mut() = Full::from(value.clone()),
+            None => *response.status_mut() = StatusCode::NOT_FOUND,
+        }
+        response
+    }
+}

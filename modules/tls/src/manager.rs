@@ -1,0 +1,315 @@
+//! Keeps the listeners' certificates current. A source that fails keeps its previous certificate.
+//!
+//! Loading is local and never waits for the cluster. A separate worker writes to the replicated state.
+
+use crate::authority::{self, Requirements};
+use crate::health::{CERTIFICATE, Problems, Step};
+use crate::settings::Settings;
+use crate::store::{CA, Record, Snapshot, Store};
+use parking_lot::Mutex;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_module::{Failure, Host};
+use stead_net::tls::{Certificate, CertificateError, ServerTls, read_pem};
+use stead_runtime::{blocking, scaled};
+use tokio::time::{sleep, timeout};
+
+/// The id of the certificate from the cluster CA.
+pub(crate) const NODE: &str = "node";
+/// Poll interval for files, addresses and the replicated state.
+pub(crate) const POLL: Duration = Duration::from_secs(2);
+/// How long the first start with TLS waits for the cluster CA.
+const FIRST_START_TIMEOUT: Duration = Duration::from_secs(30);
+const FIRST_START_RETRY: Duration = Duration::from_millis(200);
+
+pub(crate) struct Manager {
+    pub host: Host,
+    pub store: Store,
+    pub tls: ServerTls,
+    pub problems: Problems,
+    /// The record id of this node's certificate files.
+    files_id: String,
+    sources: Mutex<Sources>,
+    served: Mutex<Vec<(String, Certificate)>>,
+}
+
+#[derive(Default)]
+struct Sources {
+    snapshot: Snapshot,
+    /// Whether a quorum read has succeeded. Until then, the cache may be newer than the views.
+    synced: bool,
+    cached: bool,
+    shared: BTreeMap<String, Certificate>,
+    files: Option<Files>,
+    node: Option<Certificate>,
+}
+
+/// The last valid contents of the operator's files.
+#[derive(Clone)]
+struct Files {
+    chain: String,
+    key: String,
+    certificate: Certificate,
+}
+
+impl Manager {
+    pub async fn start(host: Host, store: Store) -> Result<Arc<Self>, Failure> {
+        let manager = Arc::new(Self {
+            files_id: format!("files-{}", host.context().node.short()),
+            host,
+            store,
+            tls: ServerTls::default(),
+            problems: Problems::default(),
+            sources: Mutex::default(),
+            served: Mutex::default(),
+        });
+        if !manager.store.is_in_use() {
+            // There is no previous certificate to keep.
+            manager
+                .load_files()
+                .map_err(|failure| failure.next("correct the certificate files and start the node again"))?;
+        }
+        manager
+            .problems
+            .report(Step::Load, manager.adopt(manager.store.read_cache()));
+        manager.reload().await;
+        let first_certificate = async {
+            while manager.ca().is_none() && !manager.problems.report(Step::Share, manager.share().await) {
+                sleep(FIRST_START_RETRY).await;
+            }
+        };
+        // After a timeout, handshakes fail and the health check is critical until the workers succeed.
+        let _ = timeout(FIRST_START_TIMEOUT, first_certificate).await;
+        let (loader, publisher) = (manager.clone(), manager.clone());
+        manager.host.spawn("tls reload", async move {
+            loop {
+                sleep(scaled(POLL)).await;
+                loader.reload().await;
+            }
+        });
+        manager.host.spawn("tls share", async move {
+            loop {
+                publisher.problems.report(Step::Share, publisher.share().await);
+                sleep(scaled(POLL)).await;
+            }
+        });
+        Ok(manager)
+    }
+
+    /// Cluster time, in Unix seconds.
+    pub fn now(&self) -> i64 {
+        self.host.context().clock.now_micros() / 1_000_000
+    }
+
+    /// The cluster CA's PEM certificate.
+    pub fn ca(&self) -> Option<String> {
+        Some(self.sources.lock().snapshot.records.get(CA)?.chain.clone())
+    }
+
+    /// The certificates that clients can receive, with their ids, in order of preference.
+    pub fn served(&self) -> Vec<(String, Certificate)> {
+        self.served.lock().clone()
+    }
+
+    /// A shared certificate and its record.
+    pub fn shared(&self, id: &str) -> Option<(Certificate, Record)> {
+        let sources = self.sources.lock();
+        sources
+            .shared
+            .get(id)
+            .cloned()
+            .zip(sources.snapshot.records.get(id).cloned())
+    }
+
+    /// Reads all sources and updates the listeners.
+    pub async fn reload(self: &Arc<Self>) {
+        let this = self.clone();
+        blocking(move || {
+            this.problems.report(
+                Step::Load,
+                this.store.read_local().and_then(|snapshot| this.adopt(snapshot)),
+            );
+            this.problems.report(Step::Cache, this.write_cache());
+            this.problems.report(Step::Files, this.load_files());
+            this.problems.report(Step::Issue, this.issue(false));
+            this.install();
+        })
+        .await;
+    }
+
+    fn adopt(&self, snapshot: Snapshot) -> Result<(), Failure> {
+        let mut sources = self.sources.lock();
+        if snapshot == sources.snapshot || (!sources.synced && snapshot.revision < sources.snapshot.revision)
+        {
+            return Ok(());
+        }
+        let parsed = snapshot.certificates().map(|(id, record)| {
+            let certificate = Certificate::from_pem(&record.chain, &self.store.unseal(record)?);
+            Ok((id.clone(), certificate.map_err(|error| unusable(id, error))?))
+        });
+        sources.shared = parsed.collect::<Result<_, Failure>>()?;
+        if snapshot.records.get(CA) != sources.snapshot.records.get(CA) {
+            sources.node = None;
+        }
+        (sources.snapshot, sources.cached) = (snapshot, false);
+        Ok(())
+    }
+
+    fn write_cache(&self) -> Result<(), Failure> {
+        let mut sources = self.sources.lock();
+        if !sources.cached {
+            self.store.write_cache(&sources.snapshot)?;
+            sources.cached = true;
+        }
+        Ok(())
+    }
+
+    fn load_files(&self) -> Result<(), Failure> {
+        let settings = self.host.settings::<Settings>()?;
+        let Some((cert_file, key_file)) = settings.cert_file.zip(settings.key_file) else {
+            return Ok(());
+        };
+        let load = || {
+            let (chain, key) = (read_pem(&cert_file)?, read_pem(&key_file)?);
+            let files = &mut self.sources.lock().files;
+            if !files
+                .as_ref()
+                .is_some_and(|files| files.chain == chain && files.key == key)
+            {
+                let certificate = Certificate::from_pem(&chain, &key)?;
+                certificate.check_validity(self.now())?;
+                *files = Some(Files {
+                    chain,
+                    key,
+                    certificate,
+                });
+            }
+            Ok(())
+        };
+        load().map_err(|error| unusable(cert_file.display(), error))
+    }
+
+    /// Issues this node's certificate if its names or dates require it, or if forced.
+    pub fn issue(&self, force: bool) -> Result<(), Failure> {
+        let required = Requirements::current(&self.host)?;
+        let mut sources = self.sources.lock();
+        if (force
+            || !sources
+                .node
+                .as_ref()
+                .is_some_and(|node| required.are_met_by(node)))
+            && let Some(ca) = sources.snapshot.records.get(CA)
+        {
+            sources.node = Some(required.issue(&ca.chain, &self.store.unseal(ca)?)?);
+        }
+        Ok(())
+    }
+
+    /// Prefers this node's files, then valid shared certificates from newest to oldest, then the cluster CA's.
+    fn install(&self) {
+        let (sources, now) = (self.sources.lock(), self.now());
+        let is_own = |id: &str| id == self.files_id && self.host.is_set("tls.cert_file");
+        let mut candidates = sources.shared.clone();
+        candidates.extend(
+            sources
+                .files
+                .iter()
+                .map(|files| (self.files_id.clone(), files.certificate.clone())),
+        );
+        let mut candidates = Vec::from_iter(candidates);
+        candidates.sort_by_key(|(id, certificate)| {
+            (
+                !is_own(id),
+                certificate.check_validity(now).is_err(),
+                Reverse(certificate.not_before()),
+            )
+        });
+        let mut served = Vec::<(String, Certificate)>::new();
+        for (id, certificate) in candidates {
+            let superseded = |name: &String| served.iter().any(|(_, preferred)| preferred.covers(name));
+            if !certificate.names().iter().all(superseded) {
+                served.push((id, certificate));
+            }
+        }
+        served.extend(sources.node.clone().map(|node| (NODE.to_owned(), node)));
+
+        // Clients that connect by IP address send no server name, so the default must cover this node's address.
+        let is_own_address = |name: &String| {
+            name.parse::<IpAddr>().is_ok() && sources.node.as_ref().is_some_and(|node| node.covers(name))
+        };
+        if let Some((_, default)) = served
+            .iter()
+            .find(|(id, certificate)| is_own(id) || certificate.names().iter().any(is_own_address))
+        {
+            self.tls.set(default.clone());
+        }
+        self.tls.set_by_name(
+            served
+                .iter()
+                .map(|(_, certificate)| certificate.clone())
+                .collect(),
+        );
+        let mut previous = self.served.lock();
+        for (id, certificate) in served.iter().filter(|entry| !previous.contains(entry)) {
+            tracing::info!(id, serial = certificate.serial(), names = ?certificate.names(), "TLS certificate loaded");
+        }
+        *previous = served;
+    }
+
+    /// Creates the CA if the cluster has none, and stores this node's files if they changed.
+    async fn share(self: &Arc<Self>) -> Result<(), Failure> {
+        let (synced, changed) = {
+            let sources = self.sources.lock();
+            let stored = sources.shared.get(&self.files_id);
+            (
+                sources.synced,
+                sources
+                    .files
+                    .clone()
+                    .filter(|files| stored != Some(&files.certificate)),
+            )
+        };
+        let has_work = changed.is_some() || self.ca().is_none();
+        if synced && !has_work {
+            return Ok(());
+        }
+        let snapshot = match self.store.read().await {
+            Ok(snapshot) => snapshot,
+            Err(failure) if has_work => return Err(failure),
+            // The cluster's own health check reports a missing quorum.
+            Err(_) => return Ok(()),
+        };
+        if !snapshot.records.contains_key(CA) {
+            let (certificate, key) =
+                authority::create(&format!("{:08x}", self.host.context().rng.below(1 << 32)))?;
+            self.store
+                .put(
+                    CA,
+                    self.store.seal(certificate, &key, None),
+                    Some(snapshot.revision),
+                )
+                .await?;
+        }
+        if let Some(files) = changed {
+            // Only the certificates are stored in the clear: the same file may also contain the key.
+            let record = self.store.seal(files.certificate.chain_pem(), &files.key, None);
+            if snapshot
+                .records
+                .get(&self.files_id)
+                .is_none_or(|stored| stored.chain != record.chain)
+            {
+                self.store.put(&self.files_id, record, None).await?;
+            }
+        }
+        self.sources.lock().synced = true;
+        self.reload().await;
+        Ok(())
+    }
+}
+
+pub(crate) fn unusable(source: impl std::fmt::Display, error: CertificateError) -> Failure {
+    Failure::new(CERTIFICATE, format!("cannot use certificate {source}: {error}"))
+}
