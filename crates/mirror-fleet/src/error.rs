@@ -37,7 +37,8 @@ pub(crate) const DEMAND: Page = Page {
     code: Code(505),
     title: "There is no usable demand data",
     meaning: "Neither the fleet's statistics nor the given access logs contain downloads of its projects.",
-    next: "Pass --access-log with a log in common or combined format, or --synthetic to use generated demand.",
+    next: "Pass --access-log with a common or combined format log, and --strip-prefix if its URLs do not start \
+           with a project name. Or pass --synthetic.",
 };
 
 /// The pages of this crate's error codes.

@@ -7,8 +7,8 @@ use serde_json::Value;
 use std::sync::LazyLock;
 use toml::de::{DeTable, Deserializer};
 
-/// The size limit of a fleet file.
-pub const MAX_FILE_BYTES: usize = 1 << 20;
+/// The size limit of a fleet file. It leaves room for JSON escapes within the API's body limit.
+pub const MAX_FILE_BYTES: usize = 512 << 10;
 
 /// Checks stop after this many problems, which bounds the work on a malformed file.
 pub(crate) const MAX_PROBLEMS: usize = 100;
@@ -29,7 +29,7 @@ impl Fleet {
         if text.len() > MAX_FILE_BYTES {
             return Err(Error::new(
                 INVALID_FLEET,
-                "the fleet file exceeds the limit of 1 MiB",
+                "the fleet file exceeds the limit of 512 KiB",
             ));
         }
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
@@ -82,8 +82,8 @@ fn character_hint(text: &str, offset: usize) -> String {
         .and_then(|before| before.rfind('\n'))
         .map_or(0, |newline| newline + 1);
     let mut line = text[start..].chars().take_while(|c| *c != '\n');
-    line.find(|c| !c.is_ascii() && !c.is_alphanumeric())
-        .map(|c| format!(" (the line contains U+{:04X})", u32::from(c)))
+    line.find_map(stead_codes::characters::describe)
+        .map(|hint| format!("; the line has {hint}"))
         .unwrap_or_default()
 }
 

@@ -28,21 +28,21 @@ pub struct LogSummary {
 }
 
 /// Accumulates logs, which may be consecutive or come from several servers.
-pub struct AccessLogs<'a> {
+pub struct AccessLogs<'a, 'b> {
     totals: Demand<'a>,
-    prefix: &'a str,
-    locate: &'a dyn Fn(IpAddr) -> Client,
+    prefix: &'b str,
+    locate: &'b dyn Fn(IpAddr) -> Client,
     regions: HashMap<IpAddr, Option<String>>,
     hours: BTreeSet<i64>,
 }
 
-impl<'a> AccessLogs<'a> {
+impl<'a, 'b> AccessLogs<'a, 'b> {
     /// `prefix` is the directory that contains the projects on the logging server.
     pub fn new(
         fleet: &'a Fleet,
         scope: Scope,
-        prefix: &'a str,
-        locate: &'a dyn Fn(IpAddr) -> Client,
+        prefix: &'b str,
+        locate: &'b dyn Fn(IpAddr) -> Client,
     ) -> Self {
         Self {
             totals: Demand::new(fleet, scope, Source::AccessLogs),
@@ -105,8 +105,10 @@ impl<'a> AccessLogs<'a> {
                 log.skip_until(b'\n')?;
             }
             let text = String::from_utf8_lossy(&line);
-            if text.trim().contains('\r') {
-                summary.malformed += 1;
+            if text.trim().contains('\r') && summary == LogSummary::default() {
+                return Err(io::Error::other(
+                    "lines end with a carriage return; convert them to LF",
+                ));
             } else if !text.trim().is_empty() {
                 match Request::parse(text.trim_start_matches('\u{feff}')).map(|request| self.count(&request))
                 {

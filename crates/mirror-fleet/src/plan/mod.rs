@@ -117,10 +117,7 @@ pub fn plan(demand: &Demand, current: &Placement, sizes: &Sizes, options: Option
             .push(member);
     }
     if regions.values().flatten().all(|member| member.disk.is_none()) {
-        return Err(Error::new(
-            PLACEMENT,
-            "no node in rotation has a disk budget to plan",
-        ));
+        return Err(Error::new(PLACEMENT, "the fleet has no `auto` nodes to plan"));
     }
     let catalog = Catalog::new(fleet, sizes);
     if catalog.items.iter().all(|item| item.size > MAX_BYTES) {

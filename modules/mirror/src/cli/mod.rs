@@ -1,8 +1,13 @@
 //! The `stead mirror` commands.
 
 mod apply;
+mod drift;
 mod edge;
 mod image;
+mod import;
+mod inputs;
+mod plan;
+mod register;
 mod status;
 mod sync;
 mod tokens;
@@ -10,12 +15,11 @@ mod traffic;
 mod upgrade;
 
 use crate::{errors, wire};
-use std::io::Read;
 use std::path::Path;
 use stead_cli::Global;
 use stead_cli::client::{Needs, Url, find};
 use stead_mirror_fleet::{Fleet, MAX_FILE_BYTES};
-use stead_module::{Failure, codes, encoding};
+use stead_module::Failure;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -45,6 +49,14 @@ pub(crate) enum MirrorCommand {
     Sync(sync::Args),
     /// Show traffic by project, node or client network
     Traffic(traffic::Args),
+    /// Assign projects to nodes by demand
+    Plan(plan::Args),
+    /// Convert a Micro Mirror Ansible inventory to a fleet file
+    Import(import::Args),
+    /// Generate registrations for a project's mirror list
+    Register(register::Args),
+    /// Compare a project's mirror list with what the nodes host
+    Drift(drift::Args),
     /// Create a one-time enrolment token for an edge
     Token(tokens::TokenArgs),
     /// Run an edge on this machine
@@ -66,6 +78,10 @@ pub(crate) async fn run(global: &Global, Command::Mirror(command): Command) -> R
         MirrorCommand::Status(args) => status::run(global, args).await,
         MirrorCommand::Sync(args) => sync::run(global, args).await,
         MirrorCommand::Traffic(args) => traffic::run(global, args).await,
+        MirrorCommand::Plan(args) => plan::run(global, args).await,
+        MirrorCommand::Import(args) => import::run(global, args),
+        MirrorCommand::Register(args) => register::run(global, args).await,
+        MirrorCommand::Drift(args) => drift::run(global, args).await,
         MirrorCommand::Token(args) => tokens::enrol(global, args).await,
         MirrorCommand::Edge(args) => edge::run(global, args).await,
         MirrorCommand::Revoke(args) => tokens::revoke(global, args).await,
@@ -98,23 +114,5 @@ async fn load_fleet(global: &Global, file: Option<&Path>) -> Result<(String, Fle
 }
 
 fn read_file(file: &Path) -> Result<String, Failure> {
-    let failed = |error| Failure::io(format_args!("cannot read {}", file.display()), &error);
-    let source: Box<dyn Read> = match file == Path::new("-") {
-        true => Box::new(std::io::stdin()),
-        false => Box::new(std::fs::File::open(file).map_err(failed)?),
-    };
-    let mut bytes = Vec::new();
-    source
-        .take(MAX_FILE_BYTES as u64 + 1)
-        .read_to_end(&mut bytes)
-        .map_err(failed)?;
-    if bytes.len() > MAX_FILE_BYTES {
-        let message = format!(
-            "{} exceeds the limit of {} KiB",
-            file.display(),
-            MAX_FILE_BYTES >> 10
-        );
-        return Err(Failure::new(codes::TOO_LARGE, message).next("check that this is the right file"));
-    }
-    encoding::utf8(bytes).map_err(failed)
+    inputs::read_limited(file, MAX_FILE_BYTES)
 }

@@ -1,0 +1,192 @@
+"""Mirror inventory import, registration, drift and placement."""
+
+import base64
+import bz2
+import gzip
+import json
+import pathlib
+import re
+import subprocess
+import tomllib
+import urllib.parse
+import xmlrpc.client
+
+import pytest
+import yaml
+from mirrors import Edge, apply, fetch, free_port, wait_rotation
+from nodes import BINARY, wait_for
+from upstreams import Upstream, run, write
+
+MANUAL = (pathlib.Path(__file__).parents[2] / "docs/mirror-fleet.md").read_text()
+EXAMPLE = re.search(r"```toml\n(.*?)```", MANUAL, re.DOTALL)[1]
+
+SCRIPT = """UPSTREAM="hub.test"
+RSYNC_ARGS=(-a --bwlimit=8M)
+{% if "rpms" in hostedprojects %}
+rsync "${RSYNC_ARGS[@]}" --exclude 'debug/' rsync://$UPSTREAM/pub-rpms/ /data/mirror/rpms/
+{% endif %}
+{% if "rpms-amd64" in hostedprojects %}
+rsync -a --exclude=debug/ \\
+  --exclude 'arm 64/' rsync://$UPSTREAM/pub-rpms/ /data/mirror/rpms/
+{% endif %}
+{% if "debs-main" in hostedprojects %}
+rsync -a --exclude Release rsync://$UPSTREAM/debs/main/ /data/mirror/debs/main/ &&\\
+rsync -a --delete rsync://$UPSTREAM/debs/main/ /data/mirror/debs/main/
+{% endif %}
+"""
+
+
+@pytest.fixture
+def mirror(tmp_path):
+    """Runs `stead mirror` without a node, in a directory that contains the manual's fleet file."""
+    write(tmp_path / "fleet.toml", EXAMPLE)
+
+    def invoke(arguments, status=0):
+        command = [BINARY, "mirror", *arguments.split()]
+        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+        assert done.returncode == status, (done.stdout, done.stderr)
+        return json.loads(done.stdout) if "--json" in arguments else done.stdout + done.stderr
+
+    return invoke
+
+
+def log_line(path, size):
+    return f'192.0.2.9 - - [01/Mar/2026:10:00:00 +0000] "GET {path} HTTP/1.1" 200 {size} "-" "curl"\n'
+
+
+def read_checkin(path):
+    (payload,), method = xmlrpc.client.loads(path.read_text())
+    assert method == "checkin"
+    return json.loads(bz2.decompress(base64.urlsafe_b64decode(payload)))
+
+
+def test_import_preserves_urls_and_filters(mirror, tmp_path):
+    write(tmp_path / "templates/update-mirror.sh", SCRIPT)
+    write(tmp_path / "host_vars/a.mm.test.yaml", "hostedprojects: [rpms, isos]\nsnmp_community: hunter2\n")
+    second = '\ufeff---\nhostedprojects:\n  - rpms-amd64\n  - debs-main\nsite_sponsor: Sør "IX"\ncountry: no\n'
+    write(tmp_path / "host_vars/b.mm.test.yml", second.replace("\n", "\r\n"))
+    output = mirror("import .")
+    assert "snmp_community" in output and "hunter2" not in output and "assuming rsync://hub.test/isos" in output
+    fleet = tomllib.loads(mirror("import host_vars --json")["text"])
+    assert fleet["project"]["debs"] == {"upstream": "rsync://hub.test/debs"}
+    assert fleet["project"]["rpms"] == {
+        "upstream": "rsync://hub.test/pub-rpms",
+        "bandwidth_limit": "8 MiB/s",
+        "exclude": ["debug/"],
+        "variant": {"amd64": {"exclude": ["arm 64/"]}},
+    }
+    assert fleet["node"]["b"] == {
+        "hostname": "b.mm.test",
+        "sponsor": 'Sør "IX"',
+        "location": {"country": "no"},
+        "projects": ["debs/main", "rpms:amd64"],
+    }
+    mirror("import . --output fleet.toml", 1)
+    assert (tmp_path / "fleet.toml").read_text() == EXAMPLE
+    write(tmp_path / "host_vars/c.mm.test.yaml", "password: hunter2\nhostedprojects: [")
+    error = mirror("import .", 1)
+    assert "c.mm.test" in error and "hunter2" not in error
+
+
+def test_registrations_quote_text_and_have_no_drift(mirror, tmp_path):
+    sponsor = 'IX: #1 "{{asn}}"'
+    write(tmp_path / "fleet.toml", EXAMPLE.replace('"Example IX"', json.dumps(sponsor)).replace('"NL"', '"no"'))
+    mirror("register almalinux -f fleet.toml -o mirrors.d")
+    entry = yaml.safe_load((tmp_path / "mirrors.d/ams.mm.example.org.yml").read_text())
+    assert (entry["sponsor"], entry["asn"], entry["update_frequency"]) == (sponsor, 64500, "3h")
+    assert entry["geolocation"] == {"continent": "Europe", "country": "NO"}
+    assert entry["address"] == {scheme: f"{scheme}://ams.mm.example.org/almalinux/" for scheme in ("http", "rsync")}
+    assert mirror("drift almalinux mirrors.d -f fleet.toml --json") == {"matching": ["ams"], "findings": []}
+
+    write(tmp_path / "template", '[{{ sponsor | json }}, "{{content}}"]')
+    (document,) = mirror("register fedora -f fleet.toml --template template --json")["documents"]
+    assert json.loads(document["text"]) == [sponsor, "fedora/linux/updates/44"]
+    write(tmp_path / "template", "{{sponser}}")
+    assert 'did you mean "sponsor"' in mirror("register fedora -f fleet.toml --template template", 1)
+
+
+@pytest.mark.parametrize(
+    "project, listed, kind",
+    [
+        ("almalinux", "http://other.test/almalinux/", "unregistered"),
+        ("almalinux", '{"url": "https:\\/\\/AMS.mm.example.org\\/almalinux"}', "wrong_url"),
+        ("fedora", "#Server = http://osl.mm.example.org/fedora/$repo", "not_hosted"),
+        ("fedora", "<url>http://ams.mm.example.org:80/fedora/linux/</url>", "partial"),
+        ("fedora", "rsync://old.mm.example.org/fedora", "unknown_node"),
+    ],
+)
+def test_drift(mirror, tmp_path, project, listed, kind):
+    write(tmp_path / "list", listed)
+    result = mirror(f"drift {project} list -f fleet.toml --domain mm.example.org --json", 1)
+    assert [finding["kind"] for finding in result["findings"]] == [kind]
+
+
+def test_fedora_checkin_lists_the_directories_that_rsync_would_copy(mirror, tmp_path):
+    write(tmp_path / "secret", "hunter2\r\n")
+    with Upstream(tmp_path, "epel") as upstream:
+        for path in ("keep", "9/debug/a", "debug/9", "10/x 86/debug", "10/a/b/c", "9a/b"):
+            upstream.write(f"{path}/file", "")
+        patterns = ["debug/", "/9", "**/debug/**", "10/*/b", "10/**/c", "a/***", "[0-9]?", "/[!k9]*", "*/9", "9**b"]
+        fleet = f"[project.epel]\nupstream = '{upstream.rsync_url}'\n"
+        for n, pattern in enumerate(patterns):
+            fleet += f"[project.epel.variant.v{n}]\nexclude = '{pattern}'\n"
+            fleet += f"[node.n{n}]\nhostname = '127.0.0.1'\nhttp_port = {8000 + n}\nprojects = 'epel:v{n}'\n"
+            fleet += f"rsync_port = {urllib.parse.urlsplit(upstream.rsync_url).port}\n"
+        write(tmp_path / "fleet.toml", fleet)
+        command = "register epel -f fleet.toml --format fedora --site Example --password-file secret -o out"
+        mirror(command)
+    assert "cannot list node n0" in mirror(command, 1)
+    mirror(f"{command} --node n0 --tree epel")
+    for n, pattern in enumerate(patterns):
+        copy, file = tmp_path / f"copy{n}", tmp_path / f"out/n{n}.xml"
+        run("rsync", "-r", f"--exclude={pattern}", f"{upstream.root}/", copy)
+        expected = {str(path.relative_to(copy)) for path in copy.rglob("*") if path.is_dir()}
+        checkin = read_checkin(file)
+        assert set(checkin["fedora epel"]["dirtree"]) == expected | {""}, pattern
+        assert checkin["site"]["password"] == "hunter2" and file.stat().st_mode & 0o777 == 0o600
+
+
+def test_plan_labels_its_demand_and_rejects_damaged_logs(mirror, tmp_path):
+    assert "(synthetic" in mirror("plan -f fleet.toml --synthetic")
+    log = log_line("/almalinux/a", 100) + log_line("/fedora/linux/releases/44/a", 300) + log_line("/fedora/a", 50)
+    write(tmp_path / "log.gz", gzip.compress(log.encode()))
+    plan = mirror("plan -f fleet.toml --access-log log.gz --json")
+    assert plan["bytes_per_day"] == {"demand": 10800, "current": 2400, "planned": 9600, "upper_bound": 9600}
+    assert (plan["demand_source"], plan["gain_percent"], list(plan["nodes"])) == ("access_logs", 300, ["osl"])
+    write(tmp_path / "log.gz", gzip.compress(log.encode())[:-12])
+    assert "cannot read log.gz" in mirror("plan -f fleet.toml --access-log log.gz", 1)
+
+
+def test_an_edge_serves_the_adopted_plan(cluster, tmp_path):
+    member, port = cluster.found("--enable", "mirror"), free_port()
+    with Upstream(tmp_path / "upstream") as upstream:
+        for subtree in ("hot", "cold"):
+            upstream.write(f"{subtree}/file", subtree * 1000)
+        apply(
+            member,
+            f"[project.demo]\nupstream = '{upstream.rsync_url}'\nsize = '2 GB'\n"
+            "subtrees = { hot = '1 GB', cold = '1 GB' }\n"
+            f"[node.a]\nhostname = '127.0.0.1'\nhttp_port = {port}\nrsync_port = 0\n"
+            "disk = '1.5 GB'\nprojects = 'auto'\n",
+        )
+        assert "STEAD-0505" in member.run("mirror", "plan", check=False).stderr
+
+        def adopt(subtree):
+            write(tmp_path / "log", log_line(f"/demo/{subtree}/file", 1000))
+            return member.json("mirror", "plan", "--access-log", tmp_path / "log", "--apply")["applied"]
+
+        def statistics():
+            done = member.run("mirror", "plan", "--json", check=False)
+            return done.returncode == 0 and json.loads(done.stdout)
+
+        assert adopt("hot") and not adopt("hot")
+        write(tmp_path / "a.token", member.json("mirror", "token", "a")["token"])
+        with Edge(tmp_path, "a"):
+            wait_rotation(member, "demo", ["a"])
+            url = f"http://127.0.0.1:{port}/demo"
+            assert [fetch(f"{url}/{subtree}/file").status for subtree in ("hot", "cold")] == [200, 404]
+            plan = wait_for(statistics, 120, "the download did not reach the planner")
+            assert (plan["demand_source"], plan["nodes"]["a"]["projects"]) == ("statistics", ["demo/hot"])
+            assert "Content:   demo/hot" in member.run("mirror", "register", "demo").stdout
+            assert adopt("cold")
+            wait_for(lambda: fetch(f"{url}/cold/file").status == 200, 120, "the edge did not follow the new plan")
