@@ -1,5 +1,6 @@
 //! `cargo xtask bench mirror`: serving, syncing and placement.
 
+mod placement;
 mod serve;
 
 use super::page::Section;
@@ -11,7 +12,7 @@ use std::path::Path;
 /// Adds rows to the section. The paths are the `stead` binary and an empty directory.
 type Part = fn(&Path, &Path, &mut Section) -> Outcome;
 
-const PARTS: &[(&str, Part)] = &[("serve", serve::run)];
+const PARTS: &[(&str, Part)] = &[("serve", serve::run), ("placement", placement::run)];
 
 const ABOUT: &str = "`cargo xtask bench mirror`. An edge and nginx serve the same cached files to wrk over \
     loopback, each on one core. Figures are per second of server CPU time, and the median of three alternating \
