@@ -7,7 +7,6 @@ import pathlib
 import subprocess
 
 import pytest
-
 from lab import ip
 from mirrors import Edge, apply, fetch, free_port, wait_rotation
 from nodes import BINARY, wait_for

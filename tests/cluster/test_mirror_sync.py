@@ -8,11 +8,11 @@ import os
 import pathlib
 import random
 import shutil
+import signal
 import subprocess
 import time
 
 import pytest
-
 from mirrors import Edge, apply, endpoint, fetch, free_port, wait_rotation
 from nodes import wait_for
 from upstreams import AptClient, AptRepository, SigningKey, Upstream, run
@@ -57,6 +57,13 @@ class Mirror:
 
     def start(self):
         self.node.start("--enable", "mirror")
+
+    @contextlib.contextmanager
+    def edge(self, directory, name):
+        (directory / f"{name}.token").write_text(self.node.run("mirror", "token", name).stdout)
+        with Edge(directory, name):
+            wait_for(lambda: self.node.json("mirror", "status")["nodes"][name]["report"])
+            yield
 
     @contextlib.contextmanager
     def on_disk(self, *mount):
@@ -310,10 +317,7 @@ def test_siblings_and_disk_budget(mirror, upstream, key, tmp_path, transport):
     )
     configure = mirror.configure if transport == "rsync" else lambda text: mirror.configure_apt(key, text)
     configure(nodes + "disk = '10 kB'")
-    for name in "ab":
-        (tmp_path / f"{name}.token").write_text(mirror.node.run("mirror", "token", name).stdout)
-    with Edge(tmp_path, "a"), Edge(tmp_path, "b"):
-        wait_for(lambda: all(node["report"] for node in mirror.node.json("mirror", "status")["nodes"].values()))
+    with mirror.edge(tmp_path, "a"), mirror.edge(tmp_path, "b"):
         mirror.fails(NO_SPACE, "disk budget")
         wait_rotation(mirror.node, "demo", ["a"])
         configure(nodes)
@@ -335,8 +339,28 @@ def test_subtrees(mirror, upstream, tmp_path):
         "exclude = '*.iso'\nfreshness.file = 'trace/stamp'\nsubtrees = { 'a/x' = '1 MB' }\n"
         f"[node.a]\nhostname = '127.0.0.1'\nhttp_port = {free_port()}\nrsync_port = 0\nprojects = ['demo/a/x']"
     )
-    (tmp_path / "a.token").write_text(mirror.node.run("mirror", "token", "a").stdout)
-    with Edge(tmp_path, "a"):
-        wait_for(lambda: mirror.node.json("mirror", "status")["nodes"]["a"]["report"])
+    with mirror.edge(tmp_path, "a"):
         mirror.sync()
         assert sorted(contents(tmp_path / "a/trees/demo")) == ["a/x/file", "trace/stamp"]
+
+
+def test_a_running_rsync_download_gets_one_consistent_tree(mirror, upstream, tmp_path):
+    port = free_port()
+    mirror.configure(f"[node.a]\nhostname = '127.0.0.1'\nhttp_port = {free_port()}\nrsync_port = {port}")
+    # Larger than the socket buffers, so the daemon opens the later files after the publication.
+    upstream.write("a-large", bytes(32 << 20))
+    upstream.write("z/removed", "old")
+    old, copy = contents(upstream.root), tmp_path / "copy"
+    with mirror.edge(tmp_path, "a"):
+        mirror.sync()
+        command = ["rsync", "-r", "--bwlimit=16M", f"rsync://127.0.0.1:{port}/demo/", copy]
+        with subprocess.Popen(command, start_new_session=True) as client:
+            wait_for(copy.exists)
+            os.killpg(client.pid, signal.SIGSTOP)
+            try:
+                upstream.write("readme", "two")
+                shutil.rmtree(upstream.root / "z")
+                mirror.sync()
+            finally:
+                os.killpg(client.pid, signal.SIGCONT)
+        assert client.returncode == 0 and contents(copy) == old

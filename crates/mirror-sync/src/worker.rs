@@ -1,7 +1,7 @@
 //! Schedules one project. A single task runs all its operations, so they never overlap.
 
 use crate::attempt::{Attempt, settings_hash};
-use crate::error::{Error, LOCAL, Result};
+use crate::error::{Error, LOCAL, NO_SPACE, Result};
 use crate::store::{State, Store};
 use crate::supervisor::Shared;
 use parking_lot::Mutex;
@@ -168,10 +168,18 @@ impl Worker {
         if job.sync_request != state.completed_request || is_confirmed {
             return now;
         }
+        // Each attempt downloads the discarded stage again, so retry early only once, after space is reclaimed.
+        let lacks_space = state
+            .error
+            .as_ref()
+            .is_some_and(|error| error.code == NO_SPACE.code.0);
+        let failures = if lacks_space && self.failures > 1 {
+            0
+        } else {
+            self.failures
+        };
         match &self.last {
-            Some((last, ended)) if same_settings(last, job) => {
-                ended.checked_add(delay(interval?, self.failures))
-            }
+            Some((last, ended)) if same_settings(last, job) => ended.checked_add(delay(interval?, failures)),
             _ => interval.and(now),
         }
     }

@@ -17,13 +17,13 @@ const WRK_SCRIPT: &str = "function done(s) local e = s.errors \
     print(string.format('%.0f %d', s.bytes, e.connect + e.read + e.write + e.status)) end";
 
 /// A server process, which is killed when dropped. A web server has a port for each of [`SCHEMES`].
-struct Daemon {
+pub struct Daemon {
     child: Child,
     ports: Vec<u16>,
 }
 
 impl Daemon {
-    fn start(command: &mut Command, log: &Path, ports: &[u16]) -> Outcome<Self> {
+    pub fn start(command: &mut Command, log: &Path, ports: &[u16]) -> Outcome<Self> {
         let daemon = Self {
             child: spawn(command, log)?,
             ports: ports.to_vec(),
