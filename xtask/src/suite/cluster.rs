@@ -50,6 +50,12 @@ fn run(session: &Session) -> Outcome {
     if let Some((_, programs)) = PROGRAMS.iter().find(|(name, _)| *name == subject) {
         need(programs)?;
     }
+    if subject.starts_with("mirror") {
+        need(&["aria2c", "gpg", "gpg-agent", "gpgv", "pgrep", "rsync"])?;
+    }
+    if subject == "mirror_appliance" && session.full {
+        need(&super::tools::APPLIANCE.map(|(program, _)| program))?;
+    }
     clients::standalone(session, &format!("{suite}/test_{subject}.py"))
 }
 

@@ -34,6 +34,12 @@ const PACKAGES: &[(&str, &str)] = &[
     ("curl", "curl"),
     ("unzip", "unzip"),
     ("wrk", "wrk"),
+    ("rsync", "rsync"),
+    ("gpg", "gpg"),
+    ("gpg-agent", "gpg-agent"),
+    ("gpgv", "gpgv"),
+    ("aria2c", "aria2"),
+    ("pgrep", "procps"),
     ("rclone", "rclone"),
     ("restic", "restic"),
     ("s3cmd", "s3cmd"),
@@ -52,6 +58,18 @@ const PACKAGES: &[(&str, &str)] = &[
     ("umoci", "umoci"),
     ("/lib/nut/upsd", "nut-server"),
     ("/lib/nut/dummy-ups", "nut-server"),
+];
+
+/// Builds and boots the appliance image. Installed only for `--full`.
+pub const APPLIANCE: [(&str, &str); 8] = [
+    ("fakeroot", "fakeroot"),
+    ("mformat", "mtools"),
+    ("mke2fs", "e2fsprogs"),
+    ("mmdebstrap", "mmdebstrap"),
+    ("qemu-system-x86_64", "qemu-system-x86"),
+    ("sfdisk", "fdisk"),
+    ("ssh", "openssh-client"),
+    ("/usr/share/ovmf/OVMF.fd", "ovmf"),
 ];
 
 /// Programs that Debian lacks, and their conda-forge packages.
@@ -95,6 +113,7 @@ pub fn search_path() -> OsString {
 fn package(program: &str) -> &str {
     PACKAGES
         .iter()
+        .chain(&APPLIANCE)
         .find(|(own, _)| *own == program)
         .map_or(program, |(_, package)| package)
 }

@@ -59,7 +59,7 @@ const FENCES: &[(&str, &[&str])] = &[
     ("axum", &["crates/module", "gateways/api"]),
     ("libp2p", &["gateways/bitswap"]),
     ("redb", &["crates/block", "crates/view"]),
-    ("zstd", &["crates/log"]),
+    ("zstd", &["crates/log", "crates/mirror-sync"]),
     ("clap", &["stead", "crates/cli", "modules/", "gateways/"]),
     ("pulldown-cmark", &["crates/guide"]),
     ("indicatif", &["stead", "crates/cli"]),
