@@ -164,7 +164,7 @@ use `stead cluster stop`.")]
     Cluster(ClusterCommand),
     /// Simulate the failure of a node, switch or circuit
     Drill(Drill),
-    /// Show the clocks, or confirm the time after a jump or long downtime
+    /// Show the clocks, or confirm the time after a clock jump
     Clock(Clock),
     /// Plan power, cost and capacity from an inventory file
     #[command(

@@ -13,22 +13,22 @@ pub const NEARBY: &str = "nearby";
 Examples:
   stead up
   stead up --data /srv/stead --listen :7300 --tls auto
-  stead up --listen 127.0.0.1:0 --json     for programs: one line when ready
-  stead up --listen 10.0.0.2:7300 --join            join a cluster nearby
-  stead up --listen 10.0.0.2:7300 --join 10.0.0.1   join one by a node's address
-  stead up --listen 10.0.0.2:7300 --join stead1-…   join one by its ticket
+  stead up --listen 127.0.0.1:0 --json     print one JSON line when ready
+  stead up --listen 10.0.0.2:7300 --join            join a cluster on the LAN
+  stead up --listen 10.0.0.2:7300 --join 10.0.0.1   join by a member's address
+  stead up --listen 10.0.0.2:7300 --join stead1-…   join with a ticket
 
-The first start makes everything: the directory, the node's identity, the first
-access key. Settings are in DIR/stead.toml, which need not exist. SIGTERM and
-Ctrl-C let running requests end (a second Ctrl-C does not).")]
+The first start creates the data directory, the node's identity and the root
+access key. Optional settings are in DIR/stead.toml. SIGTERM and Ctrl-C wait for
+active requests; a second Ctrl-C stops immediately.")]
 pub struct Up {
     #[command(flatten)]
     pub how: UpHow,
-    /// Join a cluster, once a member has approved the code shown here: by the address of a member (HOST or HOST:PORT of
-    /// its mesh), by a ticket (`stead ticket` there), or the one that is found nearby
+    /// Join a cluster by a member's address (HOST or HOST:MESH_PORT), by a ticket from `stead ticket`, or by
+    /// discovery on the local network. A member must approve the printed code
     #[arg(long, value_name = "ADDRESS|TICKET", num_args = 0..=1, default_missing_value = NEARBY)]
     pub join: Option<String>,
-    /// Join as a witness: it votes, and holds no data
+    /// Join as a witness, which votes but stores no data
     #[arg(long, requires = "join")]
     pub witness: bool,
 }
@@ -38,22 +38,21 @@ pub struct Up {
 #[command(after_help = "\
 Examples:
   stead join 10.0.0.1                            by a node's address
-  stead join 10.0.0.1 --listen 10.0.0.2:7300     S3 and console for others, too
-  stead join attic:7305 --listen 10.0.0.2:7300   by its name and its mesh's port
-  stead join stead1-… --listen 10.0.0.2:7300     by what `stead ticket` prints
-  stead join --listen 10.0.0.2:7300              a cluster nearby
+  stead join 10.0.0.1 --listen 10.0.0.2:7300     also serve remote clients
+  stead join attic:7305 --listen 10.0.0.2:7300   by host name and mesh port
+  stead join stead1-… --listen 10.0.0.2:7300     with a ticket
+  stead join --listen 10.0.0.2:7300              find a cluster on the LAN
 
-This is `stead up --join` in fewer words: it starts a node here, which shows a
-code and goes on when `stead approve CODE` was typed at a node of the cluster.
-Once it is in, `stead up` with the same --listen starts it again. Without one,
-only the other nodes reach it: at port 7305 of every address that it has.")]
+The node prints a code and waits until you run `stead approve CODE` on a member.
+To restart it later, run `stead up` with the same --listen. Without --listen,
+only the cluster port (7305) is open on all interfaces.")]
 pub struct Join {
-    /// A member's address (HOST or HOST:PORT of its mesh) or ticket [default: a cluster that is found nearby]
+    /// A member's address (HOST or HOST:MESH_PORT) or a ticket [default: discover a cluster on the local network]
     #[arg(value_name = "ADDRESS|TICKET")]
     pub member: Option<String>,
     #[command(flatten)]
     pub how: UpHow,
-    /// Join as a witness: it votes, and holds no data
+    /// Join as a witness, which votes but stores no data
     #[arg(long)]
     pub witness: bool,
 }
@@ -68,25 +67,25 @@ impl From<Join> for Up {
     }
 }
 
-/// Where a node listens, and what it is called.
+/// A node's listen addresses and name.
 #[derive(Clone, Debug, Args)]
 pub struct UpHow {
-    /// Where S3 listens; port 0 picks a free one [default: 127.0.0.1:7300]
+    /// S3 listen address; port 0 picks a free port [default: 127.0.0.1:7300]
     #[arg(long, value_name = "[HOST][:PORT]", value_parser = address::<7300>)]
     pub listen: Option<SocketAddr>,
-    /// Where the API listens [default: the port after S3's; a free one where S3's is picked]
+    /// API listen address [default: S3 port + 1, or a free port if that is 0]
     #[arg(long, value_name = "[HOST][:PORT]", value_parser = address::<7301>)]
     pub api_listen: Option<SocketAddr>,
-    /// Where the web console listens [default: two ports after S3's; a free one where S3's is picked]
+    /// Web console listen address [default: S3 port + 2, or a free port if that is 0]
     #[arg(long, value_name = "[HOST][:PORT]", value_parser = address::<7302>)]
     pub web_listen: Option<SocketAddr>,
-    /// Where IPFS is answered [default: three ports after S3's; a free one where S3's is picked]
+    /// IPFS gateway listen address [default: S3 port + 3, or a free port if that is 0]
     #[arg(long, value_name = "[HOST][:PORT]", value_parser = address::<7303>)]
     pub ipfs_listen: Option<SocketAddr>,
-    /// Where other nodes reach this one, by UDP [default: five ports after S3's; a free one where S3's is picked]
+    /// UDP address for cluster traffic [default: S3 port + 5, or a free port if that is 0]
     #[arg(long, value_name = "[HOST][:PORT]", value_parser = address::<7305>)]
     pub mesh_listen: Option<SocketAddr>,
-    /// The relay server where nodes meet that do not reach each other [default: none]
+    /// Relay server for nodes that cannot connect directly [default: none]
     #[arg(long, value_name = "URL")]
     pub mesh_relay: Option<String>,
     /// The node's name; later starts keep it [default: the host name]
@@ -108,9 +107,9 @@ fn address<const DEFAULT_PORT: u16>(text: &str) -> Result<SocketAddr, String> {
 #[command(after_help = "\
 Examples:
   stead approve 7QXKMA
-  stead approve 7QXKMA --instead-of cellar    where cellar is dead")]
+  stead approve 7QXKMA --instead-of cellar    replace the failed node cellar")]
 pub struct Approve {
-    /// The six letters that the waiting node shows
+    /// The six-character code that the joining node prints
     pub code: String,
     /// Name or id of an offline node to remove after the new one joins; the new node may reuse the name
     #[arg(long, value_name = "NODE")]
@@ -120,72 +119,72 @@ pub struct Approve {
 /// `node`
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// List the nodes of the cluster, and who waits to be let in
+    /// List cluster members and pending join requests
     #[command(visible_alias = "ls", after_help = "Example:\n  stead node list")]
     List,
-    /// Have a node give up its copies and its vote, and wait until others hold them
+    /// Move a node's replicas and vote to other nodes
     #[command(after_help = "\
 Examples:
   stead node drain shed             then `stead node remove shed`, or repair it
-  stead node drain shed --undo      it takes its share again
+  stead node drain shed --undo      return it to service
 
-Stopped early, it goes on without the command. A drained node still answers, and
-reads what others hold.")]
+The drain continues if you interrupt the command. A drained node still serves
+requests, using the replicas on other nodes.")]
     Drain {
-        /// Its name, its key, or the beginning of its key
+        /// Node name, id or id prefix
         node: String,
-        /// Let it take its share again
+        /// Cancel the drain and return the node to service
         #[arg(long)]
         undo: bool,
-        /// Do not wait
+        /// Do not wait for completion
         #[arg(long, conflicts_with = "undo")]
         no_wait: bool,
     },
-    /// Say where a node is now that has moved and is not found by itself
+    /// Update the address of a node that has moved
     #[command(after_help = "\
 Examples:
   stead node address shed 192.168.5.3
-  stead node address stead1-omRub2RleEBk…    what `stead ticket` prints there
+  stead node address stead1-omRub2RleEBk…    use a ticket from that node
 
-Nodes on one network find each other by themselves (multicast DNS).
-Only the node with the right key is believed to be there.")]
+Nodes on the same network find each other automatically with multicast DNS. The
+node at the new address must authenticate with the member's key.")]
     Address {
-        /// Its name, its key, or the beginning of its key; or a ticket of it
+        /// Node name, id or id prefix, or a ticket from the node
         node: String,
-        /// Where it is: IP, or IP:PORT of its mesh
+        /// The new address: IP or IP:MESH_PORT
         #[arg(value_name = "ADDRESS")]
         addresses: Vec<String>,
     },
-    /// Switch a node's machine on from afar, and wait until it is back
+    /// Wake a node with Wake-on-LAN and wait until it is online
     #[command(after_help = "\
 Examples:
   stead node wake shed
   stead node wake shed --no-wait
 
-Every node that answers sends magic packets (Wake-on-LAN) on each of its
-networks. The machine has to be set to wake by them.")]
+Every online node sends magic packets on each of its networks. Wake-on-LAN must
+be enabled on the target machine.")]
     Wake {
-        /// Its name, its key, or the beginning of its key
+        /// Node name, id or id prefix
         node: String,
-        /// Do not wait
+        /// Do not wait for completion
         #[arg(long)]
         no_wait: bool,
     },
-    /// Make a node no member any more, if it is dead or others have what it holds
+    /// Remove a failed or drained node from the cluster
     #[command(
         visible_alias = "rm",
         after_help = "\
 Examples:
   stead node remove 3f9a1c
-  stead node remove shed --force    whatever is lost with it
+  stead node remove shed --force    even if data is lost
 
-While a node that runs holds what no other node holds, that is refused:
-`stead node drain` has it give that up first."
+The command fails if the node is online and has the only replica of any data.
+Run `stead node drain` first."
     )]
     Remove {
-        /// Its name, its key, or the beginning of its key
+        /// Node name, id or id prefix
         node: String,
-        /// Remove it all the same: what only this node holds is lost
+        /// Remove the node even if data stored only there is lost
         #[arg(long)]
         force: bool,
     },
@@ -197,26 +196,26 @@ pub enum ClusterCommand {
     /// Show the cluster's health, quorum and members
     #[command(after_help = "Examples:\n  stead cluster status\n  stead cluster status --json | jq .can_lose")]
     Status,
-    /// Say how many nodes may be lost now, and what bounds it
+    /// Show how many node failures the cluster can tolerate
     #[command(after_help = "Example:\n  stead cluster can-lose")]
     CanLose,
-    /// Stop every node of the cluster, cleanly
+    /// Stop all nodes gracefully
     #[command(after_help = "Example:\n  stead cluster stop")]
     Stop,
-    /// Go on with this node alone, after the others are lost for good
+    /// Recover as a single-node cluster after a permanent loss of quorum
     ///
-    /// What the lost nodes had acknowledged and this one never saw is lost, and so is what only their disks hold. It
-    /// says first up to when this node has the log and which objects are not whole here, and changes nothing without
-    /// --i-have-lost-quorum. The node has to be stopped, and goes on alone when it is started again.
+    /// Writes that this node never received and data stored only on other nodes are lost. The command reports the
+    /// end of the local log and any incomplete objects, and changes nothing without --i-have-lost-quorum. Stop the
+    /// node first. Recovery takes effect at its next start.
     #[command(after_help = "\
 Examples:
-  stead cluster recover --dry-run               what would be lost
+  stead cluster recover --dry-run               show what would be lost
   stead cluster recover --i-have-lost-quorum")]
     Recover {
-        /// That the other nodes will not come back
+        /// Confirm that the other nodes are permanently lost
         #[arg(long)]
         i_have_lost_quorum: bool,
-        /// Only tell what would be lost
+        /// Show what would be lost without changing anything
         #[arg(long, conflicts_with = "i_have_lost_quorum")]
         dry_run: bool,
     },
@@ -225,22 +224,23 @@ Examples:
 /// `key`
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
-    /// Make an access key; its secret is shown this once
+    /// Create an access key; its secret is shown only once
     ///
-    /// Keys of one name are one user's: they own the same buckets and objects. The user `root` is the
-    /// administrator. A key without a scope may use what its user owns, and what others open to it; one with
-    /// a scope may also what the scope says, unless (with --read-only alone) its user has a key without one.
+    /// Keys with the same name belong to one user and share its buckets and objects. The user `root` is the
+    /// administrator. An unscoped key can access its user's resources and those shared with that user. A scope also
+    /// grants the access that it specifies, except that --read-only alone grants nothing extra if the user has an
+    /// unscoped key.
     #[command(after_help = "\
 Examples:
   stead key create backup
   stead key create viewer --read-only --bucket photos --bucket films")]
     Create {
-        /// Who will use it
+        /// The user name
         name: String,
-        /// Reading only
+        /// Allow only reads
         #[arg(long)]
         read_only: bool,
-        /// Only this bucket; may be given more than once
+        /// Limit the key to this bucket; may be repeated
         #[arg(long, value_name = "BUCKET")]
         bucket: Vec<String>,
     },
@@ -249,10 +249,10 @@ Examples:
     /// List access keys
     #[command(visible_alias = "ls", after_help = "Example:\n  stead key list")]
     List,
-    /// Make an access key useless
+    /// Revoke an access key
     #[command(after_help = "Example:\n  stead key revoke STEADQ7LJ2M5K4T3XB6W")]
     Revoke {
-        /// The access key
+        /// The access key id
         access_key: String,
     },
 }
@@ -261,7 +261,7 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  stead scrub --rate 50")]
 pub struct Scrub {
-    /// Read at most this many MiB a second [default: as fast as the disk]
+    /// Maximum read rate in MiB/s [default: unlimited]
     #[arg(long, value_name = "MIB")]
     pub rate: Option<u64>,
 }
@@ -279,13 +279,13 @@ pub struct Gc {
     /// Keeps S3 versions, locked objects and running uploads
     #[arg(long, conflicts_with_all = ["grace", "retention"])]
     pub free_now: bool,
-    /// Only tell what would be freed
+    /// Show what would be freed without deleting anything
     #[arg(long)]
     pub dry_run: bool,
-    /// Keep what was written within this time, reached or not: 90m, 12h, 2d [default: from stead.toml]
+    /// Keep unreferenced blocks newer than this: 90m, 12h, 2d [default: gc.grace_hours]
     #[arg(long, value_name = "DURATION")]
     pub grace: Option<String>,
-    /// Keep overwritten and deleted states this long [default: from stead.toml]
+    /// Keep overwritten and deleted objects this long [default: gc.retention_days]
     #[arg(long, value_name = "DURATION")]
     pub retention: Option<String>,
 }
@@ -293,7 +293,7 @@ pub struct Gc {
 /// `view`
 #[derive(Debug, Subcommand)]
 pub enum ViewCommand {
-    /// Delete every view and fold it again from the log; tells whether the result is what was there
+    /// Rebuild all views from the log and report any differences
     #[command(after_help = "Example:\n  stead view rebuild")]
     Rebuild,
 }
@@ -314,7 +314,7 @@ pub struct Explain {
     after_help = "Example:\n  stead completions bash > ~/.local/share/bash-completion/completions/stead"
 )]
 pub struct Completions {
-    /// Which shell
+    /// The shell to generate completions for
     pub shell: clap_complete::Shell,
 }
 
