@@ -9,7 +9,6 @@ import subprocess
 import urllib.parse
 
 import pytest
-
 from nodes import BINARY, wait_for
 
 
@@ -133,6 +132,14 @@ def test_tls_survives_joins_crashes_without_quorum_and_restores(cluster, tmp_pat
     assert "STEAD-0402" in restored.run("tls", "ca", check=False).stderr
 
 
+def test_a_new_address_is_added_to_the_certificate(lab, cluster):
+    node = cluster.found("--tls", "auto")
+    ca = cluster_ca(node)
+    assert not serial(node, ca, "127.0.0.9")
+    run("ip", "address", "add", "127.0.0.9/8", "dev", "lo")
+    wait_for(lambda: serial(node, ca, "127.0.0.9"))
+
+
 def test_certificate_files_are_shared_and_bad_ones_keep_the_previous(cluster, tmp_path):
     old, new = self_signed(tmp_path / "old.pem", age_days=80), self_signed(tmp_path / "new.pem")
     live = tmp_path / "live.pem"
@@ -232,7 +239,7 @@ def pebble(lab, cluster, tmp_path):
         wait_for(lambda: all(map(is_listening, (8055, 14000, 15000))))
         root = tmp_path / "root.pem"
         run("curl", "-f", "--noproxy", "*", "--cacert", certificate, "-o", root, "https://127.0.0.1:15000/roots/0")
-        cluster.settings = f'[tls.acme]\ndirectory = "https://127.0.0.1:14000/dir"\nca_file = "{certificate}"\n'
+        cluster.settings = f'[acme]\ndirectory = "https://127.0.0.1:14000/dir"\nca_file = "{certificate}"\n'
         return root
 
     yield start
@@ -271,9 +278,9 @@ def test_dns01_runs_the_hook_and_a_failed_renewal_keeps_the_certificate(cluster,
     leader = cluster.found("--tls", "auto")
     cluster.settings += f'dns_hook = "{hook}"'
     node = cluster.add()
-    domains = ["config", "set", "tls.acme.domains", '["example.test", "*.example.test"]']
+    domains = ["config", "set", "acme.domains", '["example.test", "*.example.test"]']
     assert "dns-01" in leader.run(*domains, check=False).stderr
-    leader.run("config", "set", "tls.acme.challenge", "dns-01")
+    leader.run("config", "set", "acme.challenge", "dns-01")
     leader.run(*domains)
     first = wait_for(lambda: serial(leader, root, "bucket.example.test"), 180)
     calls = (tmp_path / "hook.log").read_text().splitlines()
@@ -288,7 +295,7 @@ def test_dns01_runs_the_hook_and_a_failed_renewal_keeps_the_certificate(cluster,
     wait_for(lambda: node.run("tls", "renew", check=False).returncode == 0)
     assert serial(node, root, "example.test") not in (None, first) and not warnings(node)
 
-    leader.run("config", "unset", "tls.acme.domains")
+    leader.run("config", "unset", "acme.domains")
     assert leader.run("tls", "remove", "ca", check=False).returncode == 1
     leader.run("tls", "remove", "acme")
     wait_for(lambda: not serial(node, root, "example.test"))

@@ -103,7 +103,7 @@ impl Renewer {
         let Some(elected) = candidates.map(|(node, _)| node).min() else {
             problems.report(
                 Step::Renew,
-                Err(failed("DNS-01 requires tls.acme.dns_hook on an online node")),
+                Err(failed("DNS-01 requires acme.dns_hook on an online node")),
             );
             return;
         };
@@ -150,8 +150,9 @@ impl Renewer {
             return Ok(());
         }
         if !settings.can_order() {
-            return Err(failed("this node has no tls.acme.dns_hook")
-                .next("run the command on a node that has the hook"));
+            return Err(
+                failed("this node has no acme.dns_hook").next("run the command on a node that has the hook")
+            );
         }
         if self.peers().await.iter().any(|(_, status)| status.ordering) {
             return Err(

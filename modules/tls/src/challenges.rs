@@ -87,7 +87,7 @@ async fn listen(host: &Host, responses: Responses) -> Result<Tasks, String> {
         result => result,
     };
     let listener =
-        listener.map_err(|error| format!("cannot listen on {address} (tls.acme.http_listen): {error}"))?;
+        listener.map_err(|error| format!("cannot listen on {address} (acme.http_listen): {error}"))?;
     let tasks = host.tasks().group();
     let runtime = Runtime {
         tasks: tasks.clone(),

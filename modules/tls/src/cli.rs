@@ -77,7 +77,7 @@ pub(crate) enum TlsCommand {
     Renew,
     /// Stop serving a shared certificate on all nodes
     #[command(
-        after_help = "Example:\n  stead config unset tls.acme.domains\n  stead tls remove acme\n\nRemove its settings first, or the certificate is loaded or ordered again."
+        after_help = "Example:\n  stead config unset acme.domains\n  stead tls remove acme\n\nRemove its settings first, or the certificate is loaded or ordered again."
     )]
     Remove {
         /// An id from `stead tls status`

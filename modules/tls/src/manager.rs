@@ -32,6 +32,8 @@ pub(crate) struct Manager {
     pub problems: Problems,
     /// The record id of this node's certificate files.
     files_id: String,
+    /// Serializes reloads, so that an older snapshot cannot replace a newer one.
+    reloading: Mutex<()>,
     sources: Mutex<Sources>,
     served: Mutex<Vec<(String, Certificate)>>,
 }
@@ -63,6 +65,7 @@ impl Manager {
             store,
             tls: ServerTls::default(),
             problems: Problems::default(),
+            reloading: Mutex::default(),
             sources: Mutex::default(),
             served: Mutex::default(),
         });
@@ -128,6 +131,7 @@ impl Manager {
     pub async fn reload(self: &Arc<Self>) {
         let this = self.clone();
         blocking(move || {
+            let _guard = this.reloading.lock();
             this.problems.report(
                 Step::Load,
                 this.store.read_local().and_then(|snapshot| this.adopt(snapshot)),

@@ -1,4 +1,4 @@
-//! The `[tls]` and `[tls.acme]` settings.
+//! The `[tls]` and `[acme]` settings.
 
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -38,7 +38,7 @@ stead_module::settings! {
 }
 
 stead_module::settings! {
-    pub(crate) struct AcmeSettings in "tls.acme" {
+    pub(crate) struct AcmeSettings in "acme" {
         /// Names to obtain a certificate for. Setting them accepts the ACME server's terms of service.
         live domains: Vec<String> = Vec::new(), format("list of host names");
         /// Contact address for a new ACME account.
@@ -71,23 +71,21 @@ impl Settings {
 impl AcmeSettings {
     fn validate(&self) -> Result<(), String> {
         if !TcpEndpoint::from_url(&self.directory).is_ok_and(|endpoint| endpoint.tls) {
-            return Err("tls.acme.directory must be an https:// URL".into());
+            return Err("acme.directory must be an https:// URL".into());
         }
         if self
             .email
             .as_ref()
             .is_some_and(|email| !email.contains('@') || email.contains(char::is_whitespace))
         {
-            return Err("tls.acme.email must be one email address".into());
+            return Err("acme.email must be one email address".into());
         }
         if self.challenge == Method::Http && self.domains.iter().any(|name| name.starts_with("*.")) {
-            return Err(
-                "tls.acme.domains has a wildcard, which requires tls.acme.challenge = \"dns-01\"".into(),
-            );
+            return Err("acme.domains has a wildcard, which requires acme.challenge = \"dns-01\"".into());
         }
-        check_path("tls.acme.dns_hook", &self.dns_hook)?;
-        check_path("tls.acme.ca_file", &self.ca_file)?;
-        check_names("tls.acme.domains", &self.domains)
+        check_path("acme.dns_hook", &self.dns_hook)?;
+        check_path("acme.ca_file", &self.ca_file)?;
+        check_names("acme.domains", &self.domains)
     }
 
     /// Whether this node has what an order needs.
