@@ -113,8 +113,9 @@ impl Response {
 
     /// Adds a header. The value must not contain control characters.
     pub fn header(mut self, name: &str, value: impl Display) -> Self {
+        self.head.extend([name, ": "]);
         // Writing to a string cannot fail.
-        let _ = write!(self.head, "{name}: {value}\r\n");
+        let _ = write!(self.head, "{value}\r\n");
         self
     }
 

@@ -124,11 +124,14 @@ async fn send_plain(
     mut range: Range<u64>,
     meter: &mut Meter<'_>,
 ) -> Result<()> {
-    let mut cached = true;
+    let (mut cached, mut probed) = (true, range.start..range.start);
     while !range.is_empty() {
         let chunk = range.start..range.end.min(range.start + SENDFILE_BYTES);
         // After one miss, stop probing: probes would disturb the kernel's sequential readahead.
-        cached = cached && is_cached(file, &chunk);
+        if cached && chunk.end > probed.end {
+            probed = probed.end..range.end.min(probed.end + SENDFILE_BYTES);
+            cached = is_cached(file, &probed);
+        }
         let result = if cached {
             sendfile(writer, file, chunk)
         } else {
