@@ -11,6 +11,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("alerts", &["ntfy", "promtool"]),
     ("deploy", &["minio", "runc", "systemd-analyze"]),
     ("import", &["minio"]),
+    ("mirror_edge", &["curl", "pebble"]),
     ("tls", &["curl", "pebble"]),
     ("packages", &["runc", "skopeo", "systemd-analyze", "umoci"]),
 ];
