@@ -209,8 +209,8 @@ fn screen(node: &Node) {
     if s3.starts_with("https:") {
         text.push_str(&format!(
             "\nTLS is on. To trust the cluster CA (`stead tls ca` prints it):\n\
-             \n  export AWS_CA_BUNDLE={data}/tls-ca.pem\
-             \n  export RCLONE_CA_CERT=$AWS_CA_BUNDLE\n"
+             \n  aws --ca-bundle {data}/tls-ca.pem ...\
+             \n  rclone --ca-cert {data}/tls-ca.pem ...\n"
         ));
     }
     let flag = if service::default_directory() == node.data() {
