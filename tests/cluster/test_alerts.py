@@ -15,7 +15,6 @@ import urllib.request
 import pytest
 from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult
-
 from nodes import BINARY, wait_for
 from servers import certificate, free_port, running
 
@@ -77,7 +76,6 @@ def test_killing_the_sender_and_the_leader_alerts_once_each(cluster, hook):
     cluster.settings = QUIET
     sender, *others = by_id(cluster.of(3))
     sender.run("alert", "add", "ops", "--webhook", hook.url)
-    others[0].json("alert", "test")
     secret = pathlib.Path(sender.data, "root.json")
     secret.chmod(0o644)
     name = hook.expect("keys", "firing")["nodes"]

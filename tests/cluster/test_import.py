@@ -11,7 +11,6 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
-
 from nodes import BINARY, wait_for
 from servers import certificate, free_port, running
 
@@ -70,7 +69,8 @@ def versions(s3, bucket):
     """All versions and delete markers, by key and age."""
     pages = s3.get_paginator("list_object_versions").paginate(Bucket=bucket)
     found = [entry for page in pages for entry in page.get("Versions", []) + page.get("DeleteMarkers", [])]
-    return sorted(reversed(found), key=lambda entry: (entry["Key"], entry["IsLatest"], entry["LastModified"]))
+    found.reverse()  # The listing order decides between equal times.
+    return sorted(found, key=lambda entry: (entry["Key"], entry["IsLatest"], entry["LastModified"]))
 
 
 def contents(s3, bucket):
@@ -265,3 +265,33 @@ def test_data_that_does_not_match_its_etag_is_not_stored(cluster, minio):
     assert resources(minio.copy(node, "data", code=1), "failures") == ["data/multi", "data/single"]
     assert versions(node.s3(), "data") == []
     assert minio.copy(node, "data", "--size-only")["size_only"] == 2
+
+
+def test_settings_that_minio_lacks_are_copied_from_stead_through_a_follower(cluster, monkeypatch):
+    leader, follower = cluster.of(2).nodes
+    other = cluster.new().start()
+    cluster.nodes.append(other)
+    source, bucket = other.s3(), {"Bucket": "site"}
+    source.create_bucket(**bucket, ACL="public-read", ObjectOwnership="BucketOwnerPreferred")
+    for key in ("../up", "/a//b/./c", "control\x01\r"):
+        source.put_object(**bucket, Key=key, Body=key, ServerSideEncryption="AES256")
+    cors = {"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}
+    source.put_bucket_cors(**bucket, CORSConfiguration={"CORSRules": [cors]})
+    source.put_bucket_website(**bucket, WebsiteConfiguration={"IndexDocument": {"Suffix": "index.html"}})
+    source.put_public_access_block(**bucket, PublicAccessBlockConfiguration={"BlockPublicPolicy": True})
+    encryption = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}
+    source.put_bucket_encryption(**bucket, ServerSideEncryptionConfiguration={"Rules": [encryption]})
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", other.ready["access_key"])
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", other.ready["secret_key"])
+    command = ("import", "s3", other.ready["endpoints"]["s3"])
+
+    assert "warning: site?acl" in follower.run(*command).stdout
+    s3 = leader.s3()
+    assert contents(s3, "site") == contents(source, "site")
+    for name in ("bucket_cors", "bucket_website", "bucket_encryption", "bucket_ownership_controls", "public_access_block"):
+        copied, original = (getattr(side, f"get_{name}")(**bucket) | {"ResponseMetadata": None} for side in (s3, source))
+        assert copied == original
+    source.delete_bucket_cors(**bucket)
+    assert leader.json(*command)["skipped"] == 3
+    with pytest.raises(ClientError, match="NoSuchCORSConfiguration"):
+        s3.get_bucket_cors(**bucket)

@@ -30,14 +30,16 @@ const COPIED: [(&str, &str); 9] = [
     (POLICY, "Statement"),
 ];
 
-/// Settings that depend on the source's users or services, each with a test for whether it is in use.
 type InUse = fn(&str) -> bool;
+
+/// Settings that depend on the source's users or services, each with a test for whether it is in use.
 const NOT_COPIED: [(&str, InUse); 5] = [
     ("acl", |xml| {
         xml.matches("<Grant>").count() > 1 || xml.contains("<URI>")
     }),
+    // MinIO returns an example inside an XML comment.
     ("logging", |xml| {
-        xml.contains("<TargetBucket>") && !xml.contains("<TargetBucket><")
+        xml.contains("<TargetBucket>") && !xml.contains("<!--")
     }),
     ("notification", |xml| xml.contains("<Event>")),
     ("replication", |xml| xml.contains("<Rule>")),

@@ -1,3 +1,5 @@
+//! Alert decisions over simulated time.
+
 use super::*;
 use stead_module::health;
 
