@@ -22,7 +22,7 @@ export default async function mirrors({ root, signal, kit }) {
   /** @param {string} text */
   const badge = (text) => h('span', { class: `badge ${TONES[text] ?? ''}` }, text);
   /** @param {?string | false} text */
-  const detail = (text) => text && h('div', { class: 'quiet small' }, text);
+  const detail = (text) => text && h('div', { class: 'quiet' }, h('small', {}, text));
 
   /** @param {MirrorNode} node @param {string} project */
   function cell(node, project) {
@@ -44,7 +44,7 @@ export default async function mirrors({ root, signal, kit }) {
   function render({ projects, nodes }) {
     const headings = ['Node', 'State', 'Disk free', 'Egress', ...projects].map((text) => h('th', { scope: 'col' }, text));
     const rows = Object.entries(nodes).map(([name, node]) => h('tr', {},
-      h('th', { scope: 'row' }, name, detail(node.sponsor)),
+      h('td', { role: 'rowheader' }, h('strong', {}, name), detail(node.sponsor)),
       h('td', {}, badge(node.state)),
       h('td', {}, node.report?.disk ? bytes(node.report.disk.free_bytes) : '–'),
       h('td', {}, node.report && node.state !== 'offline' ? rate(node.report.egress_rate) : '–'),

@@ -132,6 +132,12 @@ def test_https_clients_go_only_to_nodes_with_https(fleet):
     assert "HTTPS probes fail" in str(fleet.wait("ab")["b"]["problems"])
 
 
+def test_edges_enrol_with_a_cluster_that_uses_its_own_ca(fleet):
+    fleet.start(settings='[tls]\nmode = "auto"')
+    assert endpoint(fleet.member).startswith("https:")
+    assert "has no certificate" in str(fleet.wait("ab")["a"]["problems"])
+
+
 def test_corrupt_and_stale_copies_leave_and_rejoin_rotation(fleet):
     fleet.start(a='prefixes = "192.0.2.0/24"')
     (fleet.directory / "a/trees/demo/hot/file").write_text("bit rot!")
@@ -203,7 +209,6 @@ def test_an_edges_key_cannot_read_buckets_or_speak_for_another_edge(fleet):
     assert "Only for b" not in (fleet.directory / "a/edge.json").read_text()
 
     fleet.edges["b"].start()
-    wait_for(lambda: fleet.route()[0] in ("a", "b"))
     member.run("mirror", "revoke", "a")
     wait_for(lambda: fleet.route()[0] == "b")
     member.run("mirror", "revoke", "b")

@@ -17,6 +17,7 @@ const CERTIFICATE_WARNING_SECS: u64 = 7 * 86_400;
 impl Mirror {
     pub fn status(&self) -> Status {
         let view = self.view();
+        let needs_https = !view.snapshot.is_local() && self.endpoint().starts_with("https:");
         let nodes = view.snapshot.hosted.iter().map(|(name, selections)| {
             let node = view.snapshot.fleet.nodes.get(name);
             let copies = selections.iter().map(|(project, selection)| {
@@ -34,7 +35,7 @@ impl Mirror {
                 sponsor: node.and_then(|node| node.sponsor.clone()),
                 state: view.node_state(name),
                 https: view.serves_https(name),
-                problems: problems(&view, name, self.now_secs()),
+                problems: problems(&view, name, self.now_secs(), needs_https),
                 projects: copies.collect(),
                 report: view.report(name).cloned(),
                 report_age_secs: view.report_age_secs(name),
@@ -56,7 +57,7 @@ fn problem(page: &Page, message: String) -> Problem {
     }
 }
 
-fn problems(view: &View, name: &str, now_secs: u64) -> Vec<Problem> {
+fn problems(view: &View, name: &str, now_secs: u64, needs_https: bool) -> Vec<Problem> {
     let mut found = Vec::new();
     let Some(observation) = view.observations.get(name) else {
         return found;
@@ -81,6 +82,19 @@ fn problems(view: &View, name: &str, now_secs: u64) -> Vec<Problem> {
         view.upgrade_error(name)
             .map(|error| problem(&UPGRADE_FAILED, error)),
     );
+    if needs_https
+        && observation
+            .report()
+            .is_some_and(|report| report.certificate.is_none())
+    {
+        found.push(Problem {
+            next: "add [acme] to the fleet file, or start the edge with --tls-cert".into(),
+            ..problem(
+                &CERTIFICATE,
+                "has no certificate, so the HTTPS redirector cannot use it".into(),
+            )
+        });
+    }
     for project in view.snapshot.hosted[name].keys() {
         if let Some(sample) = observation.corrupt.get(project) {
             found.push(problem(

@@ -12,6 +12,7 @@ use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 use stead_net::Listener;
 use stead_net::client::TcpEndpoint;
 
+const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 const LOCAL_REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 stead_module::settings! {
@@ -87,6 +88,8 @@ impl Module for MirrorModule {
         }
 
         let mirror = Arc::new(Mirror::new(host.clone(), settings, &listener));
+        // Avoids 404 responses just after a restart. If this fails, `follow_log` retries and reports the error.
+        _ = tokio::time::timeout(LOAD_TIMEOUT, mirror.refresh()).await;
         geo::start(&mirror).await?;
         host.provide(mirror.clone());
         peers::register(&mirror);
