@@ -67,10 +67,17 @@ pub fn import(inventory: &Inventory) -> Result<Imported, Error> {
     let mut hosts = BTreeMap::new();
     for (hostname, text) in &inventory.hosts {
         let vars: HostVars = serde_saphyr::from_str(text).map_err(|error| {
+            let hint = text
+                .lines()
+                .flat_map(|line| line.trim_start_matches('\u{feff}').chars())
+                .find_map(stead_codes::characters::describe);
+            let hint = hint
+                .map(|hint| format!("; the file has {hint}"))
+                .unwrap_or_default();
             // Snippets could quote a neighbouring secret.
             Error::new(
                 IMPORT,
-                format!("host_vars of {hostname}: {}", error.without_snippet()),
+                format!("host_vars of {hostname}: {}{hint}", error.without_snippet()),
             )
         })?;
         hosts.insert(hostname.as_str(), vars);

@@ -19,6 +19,7 @@ mod report;
 pub mod route;
 mod selection;
 pub mod status;
+mod syntax;
 #[cfg(test)]
 mod tests;
 mod units;

@@ -1,3 +1,5 @@
+//! Checks placement against brute force, and for quality and churn at scale.
+
 use super::problem::{Host, Item, Layout, Problem};
 use super::*;
 use crate::route::{Client, uniform};

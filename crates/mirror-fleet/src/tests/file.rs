@@ -1,3 +1,5 @@
+//! Tests of parsing, budgets, assignments and status documents.
+
 use super::{FLEET, fleet};
 use crate::*;
 

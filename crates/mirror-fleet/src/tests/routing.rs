@@ -1,3 +1,5 @@
+//! Tests of node ranking and link formats.
+
 use super::fleet;
 use crate::route::*;
 
