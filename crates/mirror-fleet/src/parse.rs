@@ -44,6 +44,12 @@ impl Fleet {
             let message = format!("{}{}", error.message(), character_hint(&text, offset(&error)));
             Error::new(INVALID_FLEET, locate(offset(&error), &message))
         })?;
+        // A failed shell redirection leaves an empty file, which must not remove every project.
+        if table.get_ref().is_empty() {
+            let message =
+                "the fleet file is empty; to remove all projects, apply the single line `[project]`";
+            return Err(Error::new(INVALID_FLEET, message));
+        }
         let report = |mut problems: Vec<(usize, String)>| {
             problems.sort();
             Error::check(

@@ -49,6 +49,12 @@ fn errors_name_the_line_and_the_cause() {
 }
 
 #[test]
+fn an_empty_fleet_must_be_explicit() {
+    assert!(Fleet::parse("# comment\n").unwrap_err().message.contains("empty"));
+    assert_eq!(Fleet::parse("[project]"), Ok(Fleet::default()));
+}
+
+#[test]
 fn the_diff_shows_values_and_ignores_spelling() {
     let changes = |new: Result<Fleet, Error>| {
         diff(&fleet(), &new.unwrap())
