@@ -273,7 +273,7 @@ def test_settings_that_minio_lacks_are_copied_from_stead_through_a_follower(clus
     cluster.nodes.append(other)
     source, bucket = other.s3(), {"Bucket": "site"}
     source.create_bucket(**bucket, ACL="public-read", ObjectOwnership="BucketOwnerPreferred")
-    for key in ("../up", "/a//b/./c", "control\x01\r"):
+    for key in ("a/../b", "/a//b/./c", "control\x01\r"):
         source.put_object(**bucket, Key=key, Body=key, ServerSideEncryption="AES256")
     cors = {"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}
     source.put_bucket_cors(**bucket, CORSConfiguration={"CORSRules": [cors]})
