@@ -35,41 +35,57 @@ type Failure = Box<dyn std::error::Error + Send + Sync>;
 type Outcome<T = ()> = Result<T, Failure>;
 
 const HELP: &str = "\
-cargo xtask <chore>
+Usage: cargo xtask <COMMAND>
 
-  test [--full] [--skip-clients] [--only NAME]... [--jobs N]
-                                           everything: format, lints, tidy, tests, clients, crash, torture
-                                           --full adds long variants and the rolling upgrade
-       [--list]                            the names that --only takes
-  tidy                                     the rules of the tree: layers, fences, sizes, docs
-  package [--target TRIPLE | --binary PATH] [--only tar|deb|oci]... [--out DIR] [--fast]
-                                           a tarball, a Debian package and an OCI image, in target/packages
+Checks and tests:
+  test [--full] [--skip-clients] [--only NAME]... [--jobs N] [--list]
+      Run all lints and tests. --full adds long tests and a rolling upgrade;
+      --list prints the step names for --only
+  tidy
+      Check crate layering, dependency boundaries, file sizes and docs
   crash [--rounds N] [--seed N] [--power-cut]
-                                           kill the process (or cut its unsynced writes) under load, N times
-  torture [NAME]...                        bit rot, full disk, slow clients, idle connections, refusals
-  chaos [--minutes N] [--seed N] [--nodes 3|5] [--witness] [--power-cut] [--fault NAME]... [--keep] [--json]
-                                           a cluster under load and faults; what clients saw is checked
-  chaos --check FILE...                    histories that a run has written down, checked again
+      Kill a node under load. --power-cut also discards unsynced writes
+  torture [NAME]...
+      Test bit rot, a full disk, slow or idle clients, and error handling
+  chaos [--minutes N] [--seed N] [--nodes 3|5] [--witness] [--power-cut]
+        [--fault NAME]... [--no-guest] [--keep] [--json]
+      Inject faults into a cluster under load and check linearizability
+  chaos --check FILE...
+      Check saved histories
   sim [--seed N] [--schedules N] [--minutes M] [--labs N] [--trace]
-                                           a cluster in one thread, from seeds; failures injected into labs
-  upgrade [--from REV] [--seconds N]       nodes of REV (HEAD~1) replaced one by one by this tree's, under load
-  bench s3 [--quick] [--only PEER]... [--part small|large|full]...
-                                           against Garage, s3s-fs and nginx; writes docs/benchmarks.md
-  bench sse [--subscribers N] [--rate N] [--seconds N]
-                                           subscribers of the live log, none of whom may miss an event
-  bench ipfs [--quick] [--rounds N] [--keys N]
-                                           blocks, CARs and publishing, against our own S3
-  bench notifications [--rounds N] [--puts N]
-                                           how fast one webhook is told, in order
-  bench cluster [--rounds N] [--losses N]  three nodes beside three of Garage; a leader killed; idle
-  bench copies [--only erasure|repair|many]... [--rounds N] [--gib N] [--nodes N]
-                                           pieces beside copies; a lost node replaced (31 GiB of disk); 44 nodes
-  bench https [--rounds N] [--smoke]       S3 over TLS against MinIO
-  bench console [--rounds N]               the overview in Chromium: first paint, transfer
-  bench mirror [--part NAME]...            mirror serving, sync and placement against nginx and rsync
-  fuzz [TARGET] [--seconds N]              the targets in fuzz/, by cargo-fuzz
+      Simulate clusters deterministically. --labs checks planner forecasts
+  upgrade [--from REV] [--seconds N]
+      Test a rolling upgrade from REV (default HEAD~1) under load
+  fuzz [TARGET] [--seconds N]
+      Run the targets in fuzz/ with cargo-fuzz
 
-  STEAD_BIN=PATH uses that binary instead of building one.
+Packaging:
+  package [--target TRIPLE | --binary PATH] [--only tar|deb|oci]...
+          [--out DIR] [--fast]
+      Build a tarball, a Debian package and an OCI image in target/packages
+
+Benchmarks (complete runs update docs/benchmarks.md):
+  bench s3 [--quick] [--only PEER]... [--part small|large|full]...
+      S3 against Garage, s3s-fs and nginx
+  bench https [--rounds N] [--smoke]
+      S3 over TLS against MinIO
+  bench sse [--subscribers N] [--rate N] [--seconds N]
+      Event stream fan-out; every subscriber must receive every event
+  bench ipfs [--quick] [--rounds N] [--keys N]
+      Blocks, CAR files and publishing against Stead's S3 gateway
+  bench notifications [--rounds N] [--puts N]
+      Ordered delivery to one webhook
+  bench cluster [--rounds N] [--losses N]
+      Three nodes against Garage, leader failover and idle resource use
+  bench copies [--only erasure|repair|many]... [--rounds N] [--gib N]
+               [--nodes N]
+      Erasure coding, node repair (needs 31 GiB of disk) and a 44-node cluster
+  bench console [--rounds N]
+      First paint and transfer size of the overview page in Chromium
+  bench mirror [--part NAME]...
+      Mirror serving, sync and placement against nginx and rsync
+
+Set STEAD_BIN=PATH to use an existing binary instead of building one.
 ";
 
 fn main() -> ExitCode {
@@ -90,7 +106,7 @@ fn main() -> ExitCode {
             print!("{HELP}");
             Ok(())
         }
-        Some(other) => Err(format!("there is no chore {other:?}\n\n{HELP}").into()),
+        Some(other) => Err(format!("unknown command {other:?}\n\n{HELP}").into()),
     };
     exit(done.map(|()| ExitCode::SUCCESS))
 }
