@@ -13,7 +13,7 @@ settings! {
         /// listens on all addresses, and a member that joined on a non-loopback address does so at later starts.
         local listen: SocketAddr = (Ipv4Addr::LOCALHOST, 7305).into(), format("address and port");
         /// Your own relay server, for members that cannot connect directly. Use the same one on all members
-        /// ([cluster.md](cluster.md#a-machine-behind-a-router-that-lets-nobody-in)). If unset, no relay is contacted.
+        /// ([cluster.md](cluster.md#relays)). If unset, no relay is contacted.
         shared relay: Option<Relay> = None, format("`http[s]://HOST[:PORT]`");
         /// Use multicast DNS (`_stead._udp`) so that this node, joining nodes and members with new addresses find each
         /// other. Nothing is announced if `mesh.listen` is on loopback. The node also sends its identity to TCP clients
