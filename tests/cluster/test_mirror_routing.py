@@ -9,10 +9,9 @@ from pathlib import Path
 
 import pytest
 from botocore.exceptions import ClientError
+from mirrors import Edge, apply, endpoint, fetch, free_port, wait_rotation
 from mmdb_writer import MMDBWriter
 from netaddr import IPSet
-
-from mirrors import Edge, apply, endpoint, fetch, free_port, wait_rotation
 from nodes import wait_for
 from upstreams import Upstream, run
 
@@ -168,7 +167,7 @@ def test_an_offline_edge_raises_and_resolves_an_alert(fleet, monkeypatch):
     server = fleet.stack.enter_context(http.server.HTTPServer(("127.0.0.1", 0), Receiver))
     threading.Thread(target=server.serve_forever, daemon=True).start()
     fleet.stack.callback(server.shutdown)
-    fleet.start()
+    fleet.start(settings="[alerts]\ndelay_seconds = 1\nrecovery_seconds = 1")
     fleet.member.run("alert", "add", "test", "--webhook", f"http://127.0.0.1:{server.server_port}/")
     for change, state in ((fleet.edges["a"].kill, "firing"), (fleet.edges["a"].start, "resolved")):
         change()
@@ -217,7 +216,8 @@ def test_an_edges_key_cannot_read_buckets_or_speak_for_another_edge(fleet):
 
 def test_every_member_redirects_even_without_a_quorum(fleet):
     fleet.start(members=3, a='prefixes = "192.0.2.0/24"')
-    for fleet.member in fleet.cluster.nodes:
+    for member in fleet.cluster.nodes:
+        fleet.member = member
         fleet.upstream.write("hot/file", fleet.member.data)
         fleet.member.run("mirror", "sync", "--wait")
         fleet.wait("ab")

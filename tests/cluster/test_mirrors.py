@@ -9,9 +9,17 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-
 from lab import NET
-from mirrors import Edge, apply, endpoint, examples, fetch, free_port, shell, wait_rotation
+from mirrors import (
+    Edge,
+    apply,
+    endpoint,
+    examples,
+    fetch,
+    free_port,
+    shell,
+    wait_rotation,
+)
 from nodes import wait_for
 from upstreams import AptClient, AptRepository, SigningKey, Upstream, run
 

@@ -187,6 +187,7 @@ fn checks(status: &Status) -> Vec<(Code, Check)> {
         .iter()
         .filter(|(_, node)| node.state != NodeState::Drained)
     {
+        let check = format!("mirror node {name}");
         if let Some(first) = node.problems.first() {
             let messages: Vec<_> = node
                 .problems
@@ -194,10 +195,9 @@ fn checks(status: &Status) -> Vec<(Code, Check)> {
                 .map(|problem| problem.message.as_str())
                 .collect();
             let message = format!("mirror node {name}: {}", messages.join("; "));
-            checks.push((
-                Code(first.code),
-                health::warn(&format!("mirror node {name}"), message, &first.next),
-            ));
+            checks.push((Code(first.code), health::warn(&check, message, &first.next)));
+        } else if node.state == NodeState::Online {
+            checks.push((NODE.code, health::ok(&check, "online")));
         }
     }
     let (mut available, mut unavailable) = (0, Vec::new());
