@@ -2,7 +2,7 @@
 // Promises: a console error, a page error, a request to another host and a request that is refused by the
 // Content-Security-Policy are kept, and fail the test that looks.
 
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { chromium } from 'playwright-core';
 
@@ -22,13 +22,14 @@ async function fromDisk(context) {
   const types = { js: 'text/javascript', css: 'text/css' };
   await context.route(/\/assets\/[0-9a-f]+\//, (route) => {
     const name = new URL(route.request().url()).pathname.split('/').slice(3).join('/');
-    route.fulfill({ body: readFileSync(join(process.env.ASSETS, name)), contentType: types[name.split('.').pop()] });
+    if (!existsSync(join(process.env.ASSETS, name))) return route.continue();
+    return route.fulfill({ body: readFileSync(join(process.env.ASSETS, name)), contentType: types[name.split('.').pop()] });
   });
 }
 
 // A window of its own, with what went wrong in it. `expected` are patterns of messages that belong to a test.
-export async function open(browser, origin, { theme = 'light', viewport = DESK } = {}) {
-  const context = await browser.newContext({ viewport, colorScheme: theme, acceptDownloads: true, reducedMotion: 'reduce' });
+export async function open(browser, origin, { theme = 'light', viewport = DESK, ignoreHTTPSErrors = false } = {}) {
+  const context = await browser.newContext({ viewport, ignoreHTTPSErrors, colorScheme: theme, acceptDownloads: true, reducedMotion: 'reduce' });
   await context.grantPermissions(['clipboard-read', 'clipboard-write'], { origin });
   if (process.env.ASSETS) await fromDisk(context);
   context.setDefaultTimeout(15000);

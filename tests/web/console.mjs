@@ -10,6 +10,8 @@ import { join } from 'node:path';
 import { DESK, launch, open, until } from './browser.mjs';
 import { aws, equal, finish, holds, link, stead, steadJson, step } from './harness.mjs';
 import { everyPage, look } from './pages.mjs';
+import { bucketTools } from './buckets.mjs';
+import { keySignIn } from './signin.mjs';
 import { hostile } from './hostile.mjs';
 import { listening, plug, power } from './power.mjs';
 
@@ -41,7 +43,7 @@ await step('a link signs in once, and its secret leaves the address bar', async 
   await page.getByText('Signed in as').first().waitFor();
   const second = await open(browser, origin);
   await second.page.goto(first);
-  await second.page.getByText('Not signed in', { exact: false }).waitFor();
+  await second.page.getByText('Sign-in failed', { exact: false }).waitFor();
   holds(!second.page.url().includes('#'), second.page.url());
   holds(second.wrong.every((text) => /403/.test(text)), second.wrong.join('\n'));
   await second.context.close();
@@ -49,13 +51,13 @@ await step('a link signs in once, and its secret leaves the address bar', async 
 
 await step('an empty node teaches, and a bucket is made', async () => {
   await page.getByRole('link', { name: 'Buckets', exact: true }).first().click();
-  await page.getByText('No bucket yet').waitFor();
+  await page.getByText('No buckets yet').waitFor();
   holds((await page.locator('pre').first().textContent()).includes(STEAD_ENDPOINT), 'the example names the endpoint');
   await page.getByRole('button', { name: 'New bucket' }).click();
   await page.getByLabel('Name').fill('photos');
-  await page.getByRole('button', { name: 'Make bucket' }).click();
+  await page.getByRole('button', { name: 'Create bucket' }).click();
   await page.getByRole('heading', { level: 1, name: 'photos' }).waitFor();
-  await page.getByText('Empty so far').waitFor();
+  await page.getByText('This bucket is empty').waitFor();
 });
 
 await step('what another program stores is there at once, without a reload', async () => {
@@ -102,13 +104,13 @@ await step('an older state is restored, and the history says how it got here', a
   aws('s3', 'cp', '--no-progress', file('plan.txt', 'second draft\n'), 's3://photos/plan.txt');
   await go('/object?b=photos&k=plan.txt', 'plan.txt');
   await page.locator('.preview pre').getByText('second draft').waitFor();
-  await page.getByRole('button', { name: /^Restore the state of/ }).first().click();
+  await page.getByRole('button', { name: /^Restore the version from/ }).first().click();
   await page.locator('.preview pre').getByText('first draft').waitFor();
   equal(stead('cat', 'photos/plan.txt'), 'first draft\n', 'content after the restore');
-  const story = page.locator('section', { has: page.getByRole('heading', { name: 'How it got here' }) });
+  const story = page.locator('section', { has: page.getByRole('heading', { name: 'History' }) });
   await until(async () => (await story.locator('li').count()) === 3, 'three events');
-  await story.getByRole('button', { name: /^#\d+: open/ }).first().click();
-  await page.getByText('The chain holds here').waitFor();
+  await story.getByRole('button', { name: /^#\d+: view/ }).first().click();
+  await page.getByText('Hash chain verified').waitFor();
   await page.keyboard.press('Escape');
 });
 
@@ -120,7 +122,7 @@ await step('a CID is copied, and names the same bytes', async () => {
 
 await step('a presigned link works without a key', async () => {
   await page.getByRole('button', { name: 'Share' }).click();
-  await page.getByRole('button', { name: 'Make link' }).click();
+  await page.getByRole('button', { name: 'Create link' }).click();
   const url = await page.locator('#link').textContent();
   const answer = await fetch(url);
   equal(answer.status, 200, 'status');
@@ -135,15 +137,15 @@ await step('a bucket is made public to IPFS, and the CID is fetched there', asyn
   await go('/bucket?b=photos', 'photos');
   await page.getByRole('button', { name: 'Publish …' }).click();
   await page.getByRole('button', { name: 'Make public' }).click();
-  await page.getByText('public to IPFS', { exact: true }).waitFor();
+  await page.getByText('public over IPFS', { exact: true }).waitFor();
   const answer = await until(async () => {
     const tried = await fetch(`${gateway}/ipfs/${cid}`);
     return tried.status === 200 && tried;
   }, 'the gateway has it');
   equal(await answer.text(), 'first draft\n', 'content by its CID');
-  await page.getByRole('button', { name: 'Withdraw' }).click();
-  await page.getByRole('dialog').getByRole('button', { name: 'Withdraw' }).click();
-  await page.getByText('not public to IPFS').waitFor();
+  await page.getByRole('button', { name: 'Unpublish' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Unpublish' }).click();
+  await page.getByText('not public over IPFS').waitFor();
   await until(async () => (await fetch(`${gateway}/ipfs/${cid}`)).status === 404, 'it is withdrawn');
 });
 
@@ -154,9 +156,9 @@ await step('public buckets and published prefixes are marked', async () => {
   await page.getByRole('row').filter({ hasText: 'website' }).getByText('public over S3').waitFor();
   equal(await page.getByText('public over S3').count(), 1, 'public buckets');
   await go('/bucket?b=website', 'website');
-  await page.getByText('partly public to IPFS').waitFor();
+  await page.getByText('partly public over IPFS').waitFor();
   await go('/bucket?b=website&p=docs/', 'docs');
-  await page.getByText('public to IPFS', { exact: true }).waitFor();
+  await page.getByText('public over IPFS', { exact: true }).waitFor();
   aws('s3api', 'put-public-access-block', '--bucket', 'website', '--public-access-block-configuration', 'IgnorePublicAcls=true');
   await go('/bucket?b=website&p=docs/', 'docs');
   await page.getByText('IPFS suspended by Block Public Access').waitFor();
@@ -171,7 +173,7 @@ await step('the slider shows the bucket as of any moment, for reading only', asy
   const slider = page.getByRole('slider');
   await slider.focus();
   await page.keyboard.press('Home');
-  await page.getByText('Nothing here at that moment').waitFor();
+  await page.getByText('No objects at this time').waitFor();
   // The bucket was made versioned, which is the second event; the third is the first put.
   await page.keyboard.press('ArrowRight');
   await page.keyboard.press('ArrowRight');
@@ -181,14 +183,14 @@ await step('the slider shows the bucket as of any moment, for reading only', asy
   await page.screenshot({ path: join(SHOTS, 'travel.png') });
   await row('plan.txt').getByRole('link', { name: 'plan.txt', exact: true }).click();
   await page.locator('.preview pre').getByText('first draft').waitFor();
-  await page.getByText('You are looking at the past').waitFor();
+  await page.getByText('read-only view of an earlier').waitFor();
   await page.goBack();
-  await page.getByRole('button', { name: 'Back to now' }).click();
+  await page.getByRole('button', { name: 'Back to current' }).click();
   await row('cat.png').waitFor();
 });
 
 await step('several are downloaded as a zip, deleted, and brought back', async () => {
-  for (const name of ['plan.txt', 'dropped.txt']) await page.getByLabel(`Pick ${name}`).check();
+  for (const name of ['plan.txt', 'dropped.txt']) await page.getByLabel(`Select ${name}`).check();
   const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: 'Download zip' }).click()]);
   const bytes = readFileSync(await download.path());
   equal(bytes.subarray(0, 2).toString(), 'PK', 'begins like a zip');
@@ -197,13 +199,13 @@ await step('several are downloaded as a zip, deleted, and brought back', async (
   await page.getByRole('dialog').getByRole('button', { name: 'Delete', exact: true }).click();
   await until(async () => (await row('plan.txt').count()) === 0, 'plan.txt is gone');
   await go('/object?b=photos&k=plan.txt', 'plan.txt');
-  await page.getByRole('button', { name: 'Bring back' }).click();
+  await page.getByRole('button', { name: 'Restore', exact: true }).click();
   await page.locator('.preview pre').getByText('first draft').waitFor();
   await page.locator('.timeline li').first().getByText('deleted a version of').waitFor();
   await go('/bucket?b=photos', 'photos');
   await page.getByLabel('Show deleted').check();
   await row('dropped.txt').getByText('deleted').waitFor();
-  await page.getByRole('button', { name: 'Bring back dropped.txt' }).click();
+  await page.getByRole('button', { name: 'Restore dropped.txt' }).click();
   await row('dropped.txt').getByText('7 B').waitFor();
 });
 
@@ -221,9 +223,9 @@ await step('a key is made, its secret is shown once and works, and it is revoked
   await go('/locks', 'Locks');
   await go('/keys', 'Keys');
   await page.getByRole('button', { name: 'New key' }).click();
-  await page.getByLabel('Who or what will use it').fill('backup');
-  await page.getByRole('button', { name: 'Make key' }).click();
-  await page.getByText('The secret is shown this once').waitFor();
+  await page.getByLabel('User name').fill('backup');
+  await page.getByRole('button', { name: 'Create key' }).click();
+  await page.getByText('The secret key is shown only once').waitFor();
   const [access, secret] = await page.locator('dialog .cid').allTextContents();
   holds(access.length > 8 && secret.length === 40, 'both are shown');
   await page.getByRole('dialog').getByRole('button', { name: 'Close' }).click();
@@ -239,7 +241,7 @@ await step('an inventory is planned with: checked, asked about, drawn, saved and
   await go('/plan', 'Plan');
   // It begins with the cluster, as it describes itself.
   await page.locator('.plan-tiles').waitFor();
-  holds((await page.getByLabel('Inventory, as lab.toml has it').inputValue()).includes('[[node]]'), 'the cluster is an inventory');
+  holds((await page.getByLabel('Inventory in lab.toml format').inputValue()).includes('[[node]]'), 'the cluster is an inventory');
   await drawn();
   const lab = readFileSync('crates/plan/tests/labs/three-cm4.toml', 'utf8');
   const dropped = await page.evaluateHandle((text) => {
@@ -248,33 +250,33 @@ await step('an inventory is planned with: checked, asked about, drawn, saved and
     return data;
   }, lab.replace('power = ["wall"]', 'power = ["wal"]'));
   await page.dispatchEvent('.inventory', 'drop', { dataTransfer: dropped });
-  await page.getByText('1 thing is wrong with the inventory').waitFor();
+  await page.getByText('1 error in the inventory').waitFor();
   await page.getByRole('button', { name: /^Line \d+$/ }).click();
   equal(await page.evaluate(() => document.activeElement.value.slice(document.activeElement.selectionStart, document.activeElement.selectionEnd)), 'name = "router"', 'the line that is chosen');
-  await page.getByLabel('Inventory, as lab.toml has it').fill(lab);
+  await page.getByLabel('Inventory in lab.toml format').fill(lab);
   await page.getByRole('button', { name: 'Check', exact: true }).click();
-  await page.getByText('router alone carries all power and all switching').waitFor();
+  await page.getByText('router is a single point of failure for the power and network').waitFor();
   await drawn();
   const before = await page.locator('.drawn img').getAttribute('src');
   await page.getByLabel('Power', { exact: true }).check();
   await until(async () => (await page.locator('.drawn img').getAttribute('src')) !== before, 'another picture');
   await drawn();
-  await page.getByLabel('What fails, in your words').fill('unplug router');
+  await page.getByLabel('Failure scenario').fill('unplug router');
   await page.keyboard.press('Enter');
-  await page.getByText('Understood: router fails.').waitFor();
+  await page.getByText('Interpreted as: router fails.').waitFor();
   await page.getByRole('button', { name: 'Save …' }).click();
   await page.getByLabel('Bucket').fill('photos');
   await page.getByRole('button', { name: 'Save', exact: true }).click();
   await page.getByRole('link', { name: 'photos/lab.toml' }).waitFor();
   equal(stead('cat', 'photos/lab.toml'), lab, 'what is saved');
   await go('/plan?b=photos&k=lab.toml', 'Plan');
-  await page.getByText('router alone carries all power and all switching').waitFor();
+  await page.getByText('router is a single point of failure for the power and network').waitFor();
 });
 
 await step('health is checked, and a scrub reads every block', async () => {
   await go('/health', 'Health');
   await page.getByRole('button', { name: 'Scrub now' }).click();
-  await page.locator('p[role=status]').getByText('every one is what was written').waitFor({ timeout: 60000 });
+  await page.locator('p[role=status]').getByText('no errors found').waitFor({ timeout: 60000 });
   holds((await page.locator('.charts .tile').count()) >= 5, 'charts');
 });
 
@@ -292,7 +294,7 @@ await step('a number says where it comes from, to the mouse and to the keyboard'
   await page.setViewportSize(DESK);
   const number = page.locator('.tile [data-source]').first();
   await number.hover();
-  await page.getByRole('tooltip').getByText('folded from the log').waitFor();
+  await page.getByRole('tooltip').getByText('Current objects in all buckets').waitFor();
   await page.mouse.move(0, 0);
   await number.focus();
   await page.getByRole('tooltip').waitFor();
@@ -306,7 +308,7 @@ await step('guides are listed and read, and the one about outages says how the n
   await page.getByRole('link', { name: 'In an outage' }).click();
   await page.getByRole('heading', { level: 1, name: 'In an outage' }).waitFor();
   await page.getByText('is the leader, and writes are accepted').waitFor();
-  await page.getByText('No symptom is seen from this node').waitFor();
+  await page.getByText('This node detects no problems').waitFor();
   equal(await page.locator('article h2').first().textContent(), 'No node responds', 'the order where nothing is wrong');
   holds((await page.locator('article pre').first().textContent()).startsWith('$ stead node list'), 'commands are shown as they are typed');
   await page.getByRole('link', { name: 'replacing a disk' }).first().click();
@@ -314,6 +316,8 @@ await step('guides are listed and read, and the one about outages says how the n
 });
 
 await hostile({ page, origin, wrong, step });
+await bucketTools(browser, origin);
+await keySignIn(browser);
 await everyPage({ browser, context, origin, step, shots: SHOTS });
 await power({ browser, step });
 
@@ -331,35 +335,39 @@ await step('a node that waits is let in by a click, shown with what may fail and
     const { code } = JSON.parse((await lines.next()).value);
     await go('/cluster', 'Cluster');
     await page.getByText(code).waitFor();
-    await page.getByRole('button', { name: `Let cellar in: its screen shows ${code}` }).click();
+    await page.getByRole('button', { name: `Approve cellar with code ${code}` }).click();
     holds(JSON.parse((await lines.next()).value).ready, 'it is ready');
     await page.mouse.click(2, 2);
     const nodes = page.locator('tbody').first().locator('tr');
     await until(async () => (await nodes.count()) === 2, 'both nodes are shown', 15000);
-    await nodes.nth(1).getByText('all here').waitFor({ timeout: 20000 });
+    await nodes.nth(1).getByText('in sync').waitFor({ timeout: 20000 });
+    await nodes.nth(1).getByText(/free of/).waitFor();
+    equal(await nodes.nth(1).locator('[data-label=Version]').textContent(), steadJson('status').release, 'version');
+    const { addresses } = steadJson('cluster', 'status').nodes.find(({ name }) => name === 'cellar');
+    await nodes.nth(1).getByText(addresses[0]).waitFor();
     const fails = page.locator('tr', { hasText: 'node cellar' });
-    await fails.getByText('goes on').waitFor();
+    await fails.getByText('available', { exact: true }).waitFor();
     await look(page, 'the cluster of two');
     await page.screenshot({ path: join(SHOTS, 'cluster.png') });
-    await page.getByRole('button', { name: 'Try without node cellar' }).click({ timeout: 60000 });
+    await page.getByRole('button', { name: 'Drill: failure of node cellar' }).click({ timeout: 60000 });
     await page.getByRole('dialog').getByLabel('Seconds').fill('300');
-    await page.getByRole('dialog').getByRole('button', { name: 'Begin' }).click();
-    await page.getByText('A drill: node cellar fails').waitFor();
+    await page.getByRole('dialog').getByRole('button', { name: 'Start drill' }).click();
+    await page.getByText('Drill running: node cellar').waitFor();
     await page.mouse.click(2, 2);
-    await nodes.nth(1).getByText('away').waitFor({ timeout: 60000 });
+    await nodes.nth(1).getByText('offline').waitFor({ timeout: 60000 });
     await look(page, 'the cluster during a drill');
     await page.getByRole('button', { name: 'Stop the drill' }).click();
-    await page.getByText('The drill is over').first().waitFor();
+    await page.getByText('Drill stopped').first().waitFor();
     await page.mouse.click(2, 2);
-    await nodes.nth(1).getByText('all here').waitFor({ timeout: 60000 });
+    await nodes.nth(1).getByText('in sync').waitFor({ timeout: 60000 });
     await go('/', 'Overview');
-    await page.getByText('may be lost').waitFor();
+    await page.getByText('can fail').waitFor();
     await page.locator('.power .tile', { hasText: 'Power by node' }).getByText('120 W', { exact: true }).waitFor({ timeout: 60000 });
     await go('/cluster', 'Cluster');
     await page.getByRole('button', { name: 'Drain cellar' }).click();
     await page.getByRole('dialog').getByRole('button', { name: 'Drain' }).click();
     await page.mouse.click(2, 2);
-    await nodes.nth(1).getByText('drains').waitFor({ timeout: 10000 });
+    await nodes.nth(1).getByText('draining').waitFor({ timeout: 10000 });
     await page.getByRole('button', { name: 'Remove cellar' }).click();
     await page.getByRole('dialog').getByRole('button', { name: 'Remove' }).click();
     await page.mouse.click(2, 2);

@@ -11,6 +11,7 @@ const PAGES = {
   overview: '/',
   buckets: '/buckets',
   bucket: '/bucket?b=photos',
+  settings: '/bucket-settings?b=reports',
   object: '/object?b=photos&k=cat.png',
   history: '/object?b=photos&k=plan.txt',
   log: '/log',
@@ -52,6 +53,8 @@ export async function everyPage({ browser, context, origin, step, shots }) {
           await look(own.page, name);
           const wide = await own.page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
           holds(wide <= 0, `${name} is ${wide} pixels wider than the window`);
+          const overflows = await own.page.locator('table').evaluateAll((tables) => tables.some(({ parentElement: box }) => box.scrollWidth > box.clientWidth));
+          holds(!overflows, `a table on ${name} scrolls horizontally`);
           await own.page.screenshot({ path: join(shots, `${name}-${theme}-${place}.png`), fullPage: place === 'phone' });
         }
         holds(!own.wrong.length, own.wrong.join('\n'));

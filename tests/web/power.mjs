@@ -89,12 +89,12 @@ export async function power({ browser, step }) {
       const tile = (label) => page.locator('.power .tile', { has: page.getByText(label, { exact: true }) });
       const told = (label, text) => tile(label).getByText(text, { exact: true }).waitFor({ timeout: 60000 });
       await told('Power', '1,000 W');
-      await told('Breaker', 'Fine');
+      await told('Breaker', 'OK');
       await page.locator('[data-health=healthy]').waitFor();
       says.energy += 2.5;
       await told('Energy this month', '2.5 Wh');
       await told('UPS rack', 'On mains');
-      await told('UPS rack', '100 % charged, lasts 30 min');
+      await told('UPS rack', '100 % charged, 30 min runtime');
       await tile('Power').locator('.big [data-source]').hover();
       await page.getByRole('tooltip').getByText(`switch:0 of shelly ${started.meter} 1,000 W`).waitFor();
       await look(page, 'the overview with power');
@@ -107,9 +107,9 @@ export async function power({ browser, step }) {
       // Without a reload.
       says.watts = 1900;
       says.ups['ups.status'] = 'OB';
-      await told('Breaker', 'Above its limit');
+      await told('Breaker', 'Above limit');
       await told('UPS rack', 'On battery');
-      await page.getByText('the UPS rack that feeds this node is on battery').waitFor({ timeout: 60000 });
+      await page.getByText(/UPS rack.* is on battery/).waitFor({ timeout: 60000 });
       await page.locator('[data-health=degraded]').waitFor();
       await page.setViewportSize(PHONE);
       await until(() => page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), 'it fits a phone');

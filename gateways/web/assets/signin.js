@@ -1,50 +1,63 @@
-// Sign-in: the link's secret is behind the hash, so it is in no request line and no log; it is taken out of
-// the address bar before anything else, and posted once.
+// Sign-in with an access key or a one-time link. The secret key only signs a challenge; it is never sent or stored.
 
-const secret = location.hash.slice(1);
-const say = document.getElementById('say');
-const how = document.getElementById('how');
+const token = location.hash.slice(1);
+const [message, form, accessKey, secretKey, insecure] = ['say', 'key-form', 'access-key', 'secret-key', 'insecure'].map((id) => document.getElementById(id));
 
 try {
   const theme = localStorage.getItem('theme');
   if (theme === 'light' || theme === 'dark') document.documentElement.dataset.theme = theme;
 } catch { /* storage may be off */ }
 
-async function enter() {
-  history.replaceState(null, '', '/signin');
-  how.hidden = true;
-  say.textContent = 'Signing in …';
-  const answer = await fetch('/session', {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: JSON.stringify({ token: secret }),
-  });
-  if (answer.ok) {
+async function post(url, body) {
+  const response = await fetch(url, { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) })
+    .catch(() => { throw new Error('the node is not responding'); });
+  const result = await response.json().catch(() => ({}));
+  if (!response.ok) throw new Error(result.detail ?? `the node returned HTTP ${response.status}`);
+  return result;
+}
+
+async function keyProof() {
+  const encode = (text) => new TextEncoder().encode(text);
+  const [id, secret] = [accessKey.value.trim(), secretKey.value.trim()];
+  if (!secret) throw new Error('the secret key is empty');
+  const key = await crypto.subtle.importKey('raw', encode(secret), { name: 'HMAC', hash: 'SHA-256' }, false, ['sign']);
+  const { challenge } = await post('/session/challenge', {});
+  const mac = await crypto.subtle.sign('HMAC', key, encode(`stead-console-sign-in\n${id}\n${challenge}`));
+  return { access_key: id, challenge, signature: Array.from(new Uint8Array(mac), (byte) => byte.toString(16).padStart(2, '0')).join('') };
+}
+
+async function signIn(credentials) {
+  Object.assign(message, { textContent: 'Signing in …', className: '' });
+  try {
+    await post('/session', await credentials);
     location.replace('/');
-    return;
+  } catch (error) {
+    Object.assign(message, { textContent: `Sign-in failed: ${error.message}.`, className: 'bad' });
   }
-  const problem = await answer.json().catch(() => ({}));
-  say.textContent = problem.detail ? `Not signed in: ${problem.detail}.` : 'Not signed in.';
-  say.className = 'bad';
-  how.hidden = false;
+  secretKey.value = '';
 }
 
-// A link from another program opens this page without the cookie, which is strict; asked from here it is sent.
-async function known() {
-  const answer = await fetch('/session', { cache: 'no-store' });
-  if (answer.ok && (await answer.json()).user) location.replace('/');
+// A navigation from another site omits the SameSite=Strict cookie, but this request includes it.
+async function resumeSession() {
+  const response = await fetch('/session', { cache: 'no-store' });
+  if (response.ok && (await response.json()).user) location.replace('/');
 }
 
-if (/^[0-9a-f]{64}$/.test(secret)) {
-  enter().catch(() => {
-    say.textContent = 'The node does not answer.';
-    say.className = 'bad';
-    how.hidden = false;
-  });
+// Over plain HTTP, anyone on the network could modify this page or read the session cookie.
+(isSecureContext ? form : insecure).hidden = false;
+accessKey.focus();
+form.addEventListener('submit', (event) => {
+  event.preventDefault();
+  signIn(keyProof());
+});
+
+if (/^[0-9a-f]{64}$/.test(token)) {
+  history.replaceState(null, '', '/signin');
+  signIn({ token });
 } else if (new URLSearchParams(location.search).has('out')) {
-  say.textContent = 'Signed out. The session is over on the node, too.';
+  message.textContent = 'Signed out.';
 } else {
-  known().catch(() => {});
+  resumeSession().catch(() => {});
 }
-// Another link pasted into the same tab changes only the part behind the hash.
+// Pasting another link into this tab changes only the fragment.
 window.addEventListener('hashchange', () => location.reload());

@@ -1,4 +1,4 @@
-//! The web console: static pages, sign-in by a one-time link, cookie sessions, and the way to the API.
+//! The web console: static pages, sign-in by access key or one-time link, cookie sessions, and API forwarding.
 //!
 //! Owns: the pages (`gateways/web/assets`, embedded in the binary), [`SignIn`] (links and sessions, in memory
 //! only), and what a browser must be told so that nothing stored here can act in the console's name
@@ -11,6 +11,8 @@
 
 mod assets;
 mod backend;
+mod bucket_config;
+mod challenge;
 mod follow;
 mod gateway;
 mod guard;
@@ -18,6 +20,7 @@ pub mod headers;
 mod module;
 mod service;
 mod signin;
+mod usage;
 
 pub use backend::{Answer, Backend, Failure, boxed};
 pub use gateway::{Web, WebGateway, WebOptions};

@@ -1,6 +1,6 @@
 //! The web console.
 
-use crate::{Answer, Backend, SignIn, Web, WebGateway, WebOptions, Who, boxed};
+use crate::{Answer, Backend, SignIn, Web, WebGateway, WebOptions, Who, boxed, bucket_config, usage};
 use http::{Request, Response, StatusCode};
 use std::sync::Arc;
 use stead_auth::{Caller, Identity};
@@ -40,7 +40,8 @@ impl Module for WebModule {
         Manifest::new("web", "Web console")
             .always_on()
             .listen("http", 7302)
-            .routes([link])
+            .routes([link, usage::route()])
+            .routes(bucket_config::routes())
             .settings::<Settings>()
     }
 
@@ -62,6 +63,7 @@ impl Module for WebModule {
         let gateway = WebGateway::new(web, host.runtime(), host.listen_options().drain);
         host.serve("web", Arc::new(gateway).serve(host.listener()?));
         host.provide(Arc::new(sign_in));
+        usage::start(host);
         Ok(())
     }
 }

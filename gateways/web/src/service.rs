@@ -1,6 +1,7 @@
 //! Requests: pages and files, the session, and what goes on to the API.
 
 use crate::assets::Assets;
+use crate::challenge::KeyProof;
 use crate::follow::Following;
 use crate::signin::Session;
 use crate::{Answer, Web, boxed, guard, headers};
@@ -17,16 +18,29 @@ use stead_gateway::{Code, codes};
 
 /// The paths that are pages of the console. Which one is shown is the script's business.
 const PAGES: &[&str] = &[
-    "/", "/buckets", "/bucket", "/object", "/log", "/keys", "/cluster", "/plan", "/health", "/guides",
+    "/",
+    "/buckets",
+    "/bucket",
+    "/bucket-settings",
+    "/object",
+    "/log",
+    "/keys",
+    "/cluster",
+    "/plan",
+    "/health",
+    "/guides",
 ];
 /// The largest body of a sign-in, in bytes.
 const SIGN_IN_BYTES: usize = 4096;
+const CHALLENGE: &str = "/session/challenge";
 const HTML: &str = "text/html; charset=utf-8";
 
 /// `POST /session`
 #[derive(Deserialize)]
-struct SignInRequest {
-    token: String,
+#[serde(untagged)]
+enum SignInRequest {
+    Link { token: String },
+    Key(KeyProof),
 }
 
 /// `GET /session`
@@ -34,7 +48,11 @@ struct SignInRequest {
 struct SessionAnswer<'a> {
     user: &'a str,
     access_key: &'a str,
+    /// Whether the key has no scope, and so may create buckets.
     administrator: bool,
+    may_monitor: bool,
+    may_operate: bool,
+    read_only: bool,
     csrf: &'a str,
     expires_micros: i64,
     node: String,
@@ -92,7 +110,7 @@ fn not_signed_in() -> Response<Answer> {
         StatusCode::UNAUTHORIZED,
         codes::UNSIGNED,
         "you are not signed in, or your session has expired",
-        "run `stead console` for a new link",
+        "sign in again",
     )
 }
 
@@ -139,8 +157,8 @@ impl Web {
 
     async fn route(&self, peer: Peer, parts: Parts, body: Body) -> Response<Answer> {
         let path = parts.uri.path();
-        if path == "/session" {
-            return self.session(parts, body).await;
+        if path == "/session" || (path == CHALLENGE && parts.method == Method::POST) {
+            return self.session(peer, parts, body).await;
         }
         if path.starts_with("/api/") {
             return self.api(peer, parts, body).await;
@@ -199,12 +217,16 @@ impl Web {
     }
 
     /// `/session`: sign-in, who this is, sign-out.
-    async fn session(&self, parts: Parts, body: Body) -> Response<Answer> {
+    async fn session(&self, peer: Peer, parts: Parts, body: Body) -> Response<Answer> {
         if !guard::is_same_origin(&parts) {
             return foreign();
         }
         match parts.method {
-            Method::POST => self.sign_in(&parts, body).await,
+            Method::POST if parts.uri.path() == CHALLENGE => {
+                let body = serde_json::json!({ "challenge": self.0.doors.challenge() });
+                answer(StatusCode::OK, "application/json", body.to_string())
+            }
+            Method::POST => self.sign_in(peer, &parts, body).await,
             Method::GET => self.who(&parts),
             Method::DELETE => self.sign_out(&parts),
             _ => problem(
@@ -216,7 +238,7 @@ impl Web {
         }
     }
 
-    async fn sign_in(&self, parts: &Parts, body: Body) -> Response<Answer> {
+    async fn sign_in(&self, peer: Peer, parts: &Parts, body: Body) -> Response<Answer> {
         // JSON cannot be sent by a form of another page without a question that is not answered here.
         let json = parts
             .headers
@@ -228,9 +250,14 @@ impl Web {
         };
         let owner_key = Some(self.0.options.owner_key.as_str())
             .filter(|key| self.0.context.credentials().find(key).is_ok());
-        let entered = serde_json::from_slice::<SignInRequest>(&bytes)
-            .ok()
-            .and_then(|request| self.0.doors.enter(&request.token, owner_key));
+        let entered = match serde_json::from_slice(&bytes) {
+            Ok(SignInRequest::Link { token }) => self.0.doors.enter(&token, owner_key),
+            Ok(SignInRequest::Key(proof)) => match self.0.doors.enter_with_key(proof) {
+                None => return invalid_key(peer),
+                entered => entered,
+            },
+            Err(_) => None,
+        };
         let Some(entered) = entered else {
             tracing::info!("rejected a used, expired or invalid sign-in link");
             return problem(
@@ -277,6 +304,9 @@ impl Web {
             user: &identity.principal.0,
             access_key: &identity.access_key,
             administrator: identity.may_administer(),
+            may_monitor: identity.may_oversee(),
+            may_operate: identity.is_administrator(),
+            read_only: identity.scope.read_only,
             csrf: &session.csrf,
             expires_micros: session.expires_micros,
             node: self.0.context.node.to_string(),
@@ -348,6 +378,17 @@ impl Web {
         }
         response
     }
+}
+
+/// The response does not reveal whether the key exists. The log omits the key, which may be a misplaced secret.
+fn invalid_key(peer: Peer) -> Response<Answer> {
+    tracing::info!(remote = ?peer.remote, "rejected a console sign-in with an invalid key");
+    problem(
+        StatusCode::FORBIDDEN,
+        codes::SIGNATURE,
+        "the access key or secret key is incorrect, or the key was revoked",
+        "check both and try again",
+    )
 }
 
 fn foreign() -> Response<Answer> {

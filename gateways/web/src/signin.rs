@@ -5,6 +5,7 @@
 //! after [`ABSOLUTE_SECS`], and at sign-out; both tables are bounded, the oldest goes first. Only hashes are
 //! kept, and they are compared in constant time.
 
+use crate::challenge::{Challenges, KeyProof};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -88,6 +89,7 @@ pub struct SignIn(Arc<Inner>);
 
 struct Inner {
     tables: Mutex<Tables>,
+    challenges: Mutex<Challenges>,
     context: ReadContext,
 }
 
@@ -133,6 +135,11 @@ impl Tables {
                 });
         let Some(found) = found else { return false };
         let link = self.links.remove(found);
+        self.open(opened, link.who, csrf, now);
+        true
+    }
+
+    fn open(&mut self, opened: Hash, who: Who, csrf: String, now: i64) {
         if self.sessions.len() >= SESSIONS
             && let Some(oldest) = (0..self.sessions.len()).min_by_key(|at| self.sessions[*at].used)
         {
@@ -140,13 +147,12 @@ impl Tables {
         }
         self.sessions.push(Open {
             hash: opened,
-            who: link.who,
+            who,
             csrf,
             began: now,
             used: now,
             alive: watch::Sender::new(()),
         });
-        true
     }
 
     fn find(&mut self, wanted: &Hash, now: i64) -> Option<Session> {
@@ -176,6 +182,7 @@ impl SignIn {
     pub fn new(context: ReadContext) -> Self {
         Self(Arc::new(Inner {
             tables: Mutex::default(),
+            challenges: Mutex::default(),
             context,
         }))
     }
@@ -220,6 +227,26 @@ impl SignIn {
             }
             Some(Entered { id })
         })
+    }
+
+    /// Issues a single-use challenge for signing in with an access key.
+    pub(crate) fn challenge(&self) -> String {
+        let (challenge, now) = (self.secret(), self.parts().clock.instant());
+        self.0.challenges.lock().insert(challenge.clone(), now);
+        challenge
+    }
+
+    /// Opens a session for an access key; `None` if the challenge, key or signature is invalid.
+    pub(crate) fn enter_with_key(&self, proof: KeyProof) -> Option<Entered> {
+        let now = self.parts().clock.instant();
+        let is_fresh = self.0.challenges.lock().redeem(&proof.challenge, now);
+        let identity = self.0.context.credentials().find(&proof.access_key).ok()?;
+        if !is_fresh || !proof.is_signed_with(identity.secret()) {
+            return None;
+        }
+        let (id, csrf) = (self.secret(), self.secret());
+        self.tables(|tables, now| tables.open(hash(&id), Who::Key(proof.access_key), csrf, now));
+        Some(Entered { id })
     }
 
     /// Whether a session is still open. With `active`, this also resets its idle timeout.

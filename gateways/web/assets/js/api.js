@@ -5,7 +5,7 @@ let csrf = '';
 
 export class Problem extends Error {
   constructor(status, body) {
-    super(body.detail || body.message || body.title || `the node answered ${status}`);
+    super(body.detail || body.message || body.title || `the node returned HTTP ${status}`);
     this.status = status;
     this.code = body.code ?? '';
     this.next = body.next ?? '';
@@ -30,7 +30,12 @@ async function fail(answer) {
   throw new Problem(answer.status, body);
 }
 
-// Asks; `body` is sent as JSON unless it is bytes.
+/**
+ * Sends a request. `body` is sent as JSON unless it is a Blob.
+ * @param {string} method
+ * @param {string} url
+ * @param {{body?: unknown, signal?: AbortSignal, headers?: Record<string, string>}} [options]
+ */
 export async function ask(method, url, { body, signal, headers = {} } = {}) {
   const raw = body instanceof Blob;
   const all = { ...headers };
@@ -41,7 +46,7 @@ export async function ask(method, url, { body, signal, headers = {} } = {}) {
     answer = await fetch(url, { method, headers: all, signal, cache: 'no-store', body: body === undefined || raw ? body : JSON.stringify(body) });
   } catch (why) {
     if (why.name === 'AbortError') throw why;
-    throw new Problem(0, { detail: 'the node does not answer', next: 'check that it runs; this page tries again when you do' });
+    throw new Problem(0, { detail: 'the node is not responding', next: 'check that it is running, then try again' });
   }
   if (!answer.ok) await fail(answer);
   return answer;
@@ -87,7 +92,11 @@ export function events(params, { onEvent, onState, signal }) {
   const open = () => {
     source = new EventSource(`${BASE}/events${query(last ? { ...params, from: last + 1 } : params)}`);
     source.onopen = () => onState?.(true);
-    source.onerror = () => onState?.(false);
+    source.onerror = () => {
+      onState?.(false);
+      // The node rejected the stream, for example because the key was revoked.
+      if (source.readyState === EventSource.CLOSED) session().then(({ user }) => user || location.assign('/signin'), () => {});
+    };
     source.onmessage = (message) => {
       last = Number(message.lastEventId);
       onEvent({ position: last, ...JSON.parse(message.data) });
@@ -120,7 +129,7 @@ export function send(url, blob, { onProgress, signal, type } = {}) {
     request.setRequestHeader('x-stead-csrf', csrf);
     request.setRequestHeader('content-type', type || 'application/octet-stream');
     request.upload.onprogress = (event) => onProgress?.(event.loaded);
-    request.onerror = () => reject(new Problem(0, { detail: 'the connection broke' }));
+    request.onerror = () => reject(new Problem(0, { detail: 'the connection was lost' }));
     request.onabort = () => reject(new DOMException('stopped', 'AbortError'));
     request.onload = () => {
       let body = {};

@@ -1,8 +1,8 @@
 // The frame: which page is shown, the theme, who is signed in.
 
-import { session, signOut } from './api.js';
+import { get, path, session, signOut } from './api.js';
 import { h, icon, put } from './dom.js';
-import { short } from './format.js';
+import { nodeLabel } from './format.js';
 import { kit } from './kit.js';
 import { attempt, failed, say, tooltips } from './ui.js';
 
@@ -10,6 +10,7 @@ const PAGES = {
   '/': ['overview', 'Overview'],
   '/buckets': ['buckets', 'Buckets'],
   '/bucket': ['buckets', 'Bucket', 'bucket'],
+  '/bucket-settings': ['buckets', 'Bucket settings', 'bucket-settings'],
   '/object': ['buckets', 'Object', 'object'],
   '/log': ['log', 'Log'],
   '/keys': ['keys', 'Keys'],
@@ -20,6 +21,9 @@ const PAGES = {
 };
 // The server adds a link for each running module that has a page.
 for (const link of document.querySelectorAll('#nav a')) PAGES[link.pathname] ??= [link.dataset.page, link.textContent];
+
+// The session permission that each page needs. This only hides links; the API enforces access.
+const PERMISSIONS = { log: 'may_monitor', cluster: 'may_monitor', health: 'may_monitor', plan: 'may_monitor', keys: 'may_operate' };
 
 const main = document.getElementById('main');
 let leave = new AbortController();
@@ -96,10 +100,10 @@ function themeNow() {
 function controls(me, labelled) {
   const switchTheme = () => {
     theme(themeNow() === 'dark' ? 'light' : 'dark');
-    say(`${themeNow()} colours`);
+    say(`${themeNow()} theme`);
   };
   return [
-    h('button', { type: 'button', class: 'plain small', 'aria-label': 'Dark or light colours', title: 'Dark or light colours', onclick: switchTheme }, icon('sun'), labelled && 'Colours'),
+    h('button', { type: 'button', class: 'plain small', 'aria-label': 'Switch theme', title: 'Switch theme', onclick: switchTheme }, icon('sun'), labelled && 'Theme'),
     h('button', { type: 'button', class: 'plain small', 'aria-label': `Sign out ${me.user}`, title: 'Sign out', onclick: () => attempt(signOut) }, icon('out'), labelled && 'Sign out'),
   ];
 }
@@ -109,13 +113,16 @@ async function frame() {
   tooltips();
   const me = await who;
   if (!me.user) return;
+  for (const [page, permission] of Object.entries(PERMISSIONS)) document.querySelector(`#nav [data-page=${page}]`).hidden = !me[permission];
+  const nodeName = h('div', { title: me.node }, location.hostname);
   put(document.getElementById('foot'),
     h('div', {}, 'Signed in as ', h('strong', {}, me.user)),
-    h('div', { class: 'mono', title: me.node }, short(me.node)),
+    nodeName,
     h('div', { class: 'row' }, controls(me, false)));
   // On a phone the side is a bar of pages; the rest stands below the page.
   const below = h('div', { class: 'row phone-foot' }, h('span', { class: 'quiet' }, `Signed in as ${me.user}`), controls(me, true));
   document.getElementById('main').after(h('footer', { class: 'below' }, below));
+  if (me.may_monitor) put(nodeName, `Node ${nodeLabel((await get(path('cluster'))).nodes.find((node) => node.this))}`);
 }
 
 try {

@@ -16,7 +16,7 @@ export function line(points, { label, format, height = 34, large = false }) {
   const now = values.length ? values[values.length - 1] : 0;
   const words = values.length
     ? `${label}: now ${format(now)}, highest ${format(Math.max(...values))}, over ${Math.max(1, Math.round((last - first) / 60))} min`
-    : `${label}: nothing measured yet`;
+    : `${label}: no data yet`;
   return s('svg', { class: large ? 'chart large' : 'chart', viewBox: `0 0 ${W} ${height}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': words },
     s('line', { class: 'base', x1: 0, x2: W, y1: height - 1, y2: height - 1 }),
     points.length > 1 ? s('path', { class: 'area', d: `${path}L${W} ${height}L0 ${height}Z` }) : null,

@@ -9,7 +9,16 @@ function add(parent, children) {
     if (Array.isArray(child)) add(parent, child);
     else parent.append(child instanceof Node ? child : String(child));
   }
+  if (parent instanceof HTMLTableElement) labelCells(parent);
   return parent;
+}
+
+// Copies column headings to the cells for the phone layout, where the first cell is the row's title.
+function labelCells(table) {
+  for (const cell of table.querySelectorAll('td:not(:first-child)')) {
+    const heading = table.tHead?.rows[0].cells[cell.cellIndex];
+    if (heading?.textContent && !heading.querySelector('.unseen')) cell.dataset.label = heading.textContent;
+  }
 }
 
 // Properties: `on…` are listeners, `data` is the dataset, `class` and everything with a dash is an attribute,
@@ -17,7 +26,7 @@ function add(parent, children) {
 export function h(tag, props = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(props ?? {})) {
-    if (value === undefined || value === null || value === false) continue;
+    if (value === undefined || value === null || (value === false && name !== 'spellcheck')) continue;
     if (name.startsWith('on')) element.addEventListener(name.slice(2), value);
     else if (name === 'data') Object.assign(element.dataset, value);
     else if (name !== 'class' && name !== 'list' && !name.includes('-') && name in element) element[name] = value;

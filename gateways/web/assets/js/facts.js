@@ -16,26 +16,26 @@ function what(event) {
   const body = event.body ?? {};
   switch (event.kind) {
     case 'object.put':
-      if (body.source?.split('?versionId=')[0] === `${body.bucket}/${body.key}`) return ['restored an older state of ', object(body), ` (${bytes(body.size)})`];
+      if (body.source?.split('?versionId=')[0] === `${body.bucket}/${body.key}`) return ['restored an earlier version of ', object(body), ` (${bytes(body.size)})`];
       if (body.source) return ['copied ', body.source, ' to ', object(body), ` (${bytes(body.size)})`];
-      return ['put ', object(body), ` (${bytes(body.size)})`];
+      return ['uploaded ', object(body), ` (${bytes(body.size)})`];
     case 'object.deleted': return [body.version ? 'deleted a version of ' : 'deleted ', object(body)];
     case 'object.tagged': return ['tagged ', object(body)];
-    case 'object.granted': return ['changed who may use ', object(body)];
+    case 'object.granted': return ['changed the ACL of ', object(body)];
     case 'object.retained': return ['set the retention of ', object(body)];
-    case 'object.held': return [body.hold ? 'put a legal hold on ' : 'lifted the legal hold of ', object(body)];
-    case 'bucket.created': return ['made bucket ', bucket(body)];
+    case 'object.held': return [body.hold ? 'placed a legal hold on ' : 'removed the legal hold from ', object(body)];
+    case 'bucket.created': return ['created bucket ', bucket(body)];
     case 'bucket.deleted': return ['deleted bucket ', h('strong', {}, body.bucket)];
     case 'bucket.versioned': return ['turned versioning ', body.state === 'enabled' ? 'on' : body.state === 'suspended' ? 'off (suspended)' : 'off', ' for ', bucket(body)];
     case 'bucket.configured': return [body.document ? 'set ' : 'removed ', h('strong', {}, body.name), ' of ', bucket(body)];
-    case 'upload.started': return ['began to upload ', object(body)];
-    case 'upload.part': return [`sent part ${body.number} of `, object(body), ` (${bytes(body.size)})`];
-    case 'upload.aborted': return ['gave up an upload of ', object(body)];
-    case 'key.created': return ['made access key ', h('code', {}, body.access_key), ` for ${body.name}`];
+    case 'upload.started': return ['started uploading ', object(body)];
+    case 'upload.part': return [`uploaded part ${body.number} of `, object(body), ` (${bytes(body.size)})`];
+    case 'upload.aborted': return ['aborted an upload of ', object(body)];
+    case 'key.created': return ['created access key ', h('code', {}, body.access_key), ` for ${body.name}`];
     case 'key.revoked': return ['revoked access key ', h('code', {}, body.access_key)];
-    case 'node.started': return ['opened this log for the first time, release ', body.release];
+    case 'node.started': return ['initialized the log with version ', body.release];
     case 'log.sealed': return [`sealed positions ${body.first} to ${body.last} of the log of ${body.tenant}`];
-    case 'ext': return ['wrote an event of ', h('strong', {}, body.owner)];
+    case 'ext': return ['recorded an event for module ', h('strong', {}, body.owner)];
     default: return [event.kind];
   }
 }
@@ -43,7 +43,7 @@ function what(event) {
 // Who did what, through what.
 export function sentence(event) {
   const via = event.body?.via?.protocol;
-  return [h('strong', {}, event.actor), ' ', what(event), via ? h('span', { class: 'quiet' }, ` through ${through(via)}`) : null];
+  return [h('strong', {}, event.actor), ' ', what(event), via ? h('span', { class: 'quiet' }, ` via ${through(via)}`) : null];
 }
 
 // An item of a feed, which opens as the line it is.
@@ -51,25 +51,25 @@ export function feedItem({ position, cid, line }, fresh = false) {
   return h('li', { class: fresh ? 'fresh' : '' },
     h('time', { dateTime: line.at, title: moment(line.at) }, clock(line.at)),
     h('div', {}, sentence(line)),
-      h('button', { class: 'plain small quiet', type: 'button', 'aria-label': `#${position}: open the line with its proof`, onclick: () => proof(position, { cid, line }) }, `#${position}`));
+      h('button', { class: 'plain small quiet', type: 'button', 'aria-label': `#${position}: view event and proof`, onclick: () => proof(position, { cid, line }) }, `#${position}`));
 }
 
 function proven(answer) {
   const fine = answer.prev_ok !== false && answer.proof?.next_ok !== false;
   const rows = [
     ['Position', String(answer.position)],
-    ['CID', cidText(answer.cid, 'CID of the line')],
-    ['Follows', answer.proof?.previous ? cidText(answer.proof.previous, 'CID of the line before') : 'nothing: it is the first'],
+    ['CID', cidText(answer.cid, 'Event CID')],
+    ['Previous', answer.proof?.previous ? cidText(answer.proof.previous, 'Previous event CID') : 'none (first event)'],
     ['SHA-256', answer.proof?.sha256 ? h('span', { class: 'cid' }, answer.proof.sha256) : null],
     ['File', answer.proof?.place ? `${answer.proof.place.file}, line ${answer.proof.place.line}` : null],
-    ['End of log', answer.proof?.head?.cid ? h('span', {}, `position ${answer.proof.head.position} `, h('span', { class: 'cid' }, answer.proof.head.cid)) : null],
+    ['Log head', answer.proof?.head?.cid ? h('span', {}, `position ${answer.proof.head.position} `, h('span', { class: 'cid' }, answer.proof.head.cid)) : null],
   ];
   return [
-    h('p', { class: 'row tight' }, h('span', { class: fine ? 'badge on' : 'badge bad' }, icon(fine ? 'good' : 'bad'), fine ? 'The chain holds here' : 'The chain is broken here'),
-      h('span', { class: 'quiet' }, 'This line hashes to its CID, and names the line before it.')),
+    h('p', { class: 'row tight' }, h('span', { class: fine ? 'badge on' : 'badge bad' }, icon(fine ? 'good' : 'bad'), fine ? 'Hash chain verified' : 'Hash chain broken'),
+      h('span', { class: 'quiet' }, 'Each event contains the hash of the previous event.')),
     h('dl', { class: 'facts' }, rows.filter(([, value]) => value).map(([name, value]) => [h('dt', {}, name), h('dd', {}, value)])),
-    answer.proof?.check ? [h('p', { class: 'quiet' }, 'Check it by hand; this prints the SHA-256 above:'), h('pre', { class: 'line', tabindex: '0' }, answer.proof.check)] : null,
-    h('p', { class: 'quiet' }, 'The line, byte for byte:'),
+    answer.proof?.check ? [h('p', { class: 'quiet' }, 'To verify, run this command and compare its output with the SHA-256 above:'), h('pre', { class: 'line', tabindex: '0' }, answer.proof.check)] : null,
+    h('p', { class: 'quiet' }, 'Raw event:'),
     h('pre', { class: 'line', tabindex: '0' }, answer.text ?? JSON.stringify(answer.line)),
   ];
 }
@@ -77,7 +77,7 @@ function proven(answer) {
 // The line at a position, its CID, and what proves its place.
 export async function proof(position, known) {
   const body = h('div', { class: 'stack' }, known ? h('p', {}, sentence(known.line)) : null, waiting(3));
-  dialog(`Line ${position} of the log`, body, [], true);
+  dialog(`Log event ${position}`, body, [], true);
   try {
     const answer = await get(path('log', String(position)));
     put(body, h('p', {}, sentence(answer.line), h('br'), h('span', { class: 'quiet' }, moment(answer.line.at))), proven(answer));

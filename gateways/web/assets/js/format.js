@@ -54,7 +54,8 @@ export function span(secs) {
 }
 
 export const short = (cid) => (cid && cid.length > 20 ? `${cid.slice(0, 10)}…${cid.slice(-6)}` : cid || '–');
+export const nodeLabel = ({ name, id }) => name || id.slice(0, 12);
 export const leaf = (key) => key.replace(/\/+$/, '').split('/').pop() || key;
 
-const PROTOCOLS = { s3: 'S3', form: 'an upload form', cli: 'the command line', api: 'the API', web: 'the console', start: 'the first start', ipfs: 'IPFS', lifecycle: 'a lifecycle rule' };
+const PROTOCOLS = { s3: 'S3', form: 'an upload form', cli: 'the command line', api: 'the API', web: 'the console', start: 'initial setup', ipfs: 'IPFS', lifecycle: 'a lifecycle rule' };
 export const through = (protocol) => PROTOCOLS[protocol] ?? protocol ?? '';

@@ -14,6 +14,6 @@ export const kit = { ...api, ...dom, ...format, ...ui };
  * @property {HTMLElement} root The element to render into.
  * @property {AbortSignal} signal Fires when the user leaves the page.
  * @property {URLSearchParams} params The query of the page's URL.
- * @property {{user: string, administrator: boolean}} me The signed-in user.
+ * @property {{user: string, administrator: boolean, may_monitor: boolean, may_operate: boolean, read_only: boolean}} me The signed-in user.
  * @property {typeof kit} kit
  */

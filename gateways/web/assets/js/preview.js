@@ -24,12 +24,12 @@ export const contentUrl = (object, which = {}) => path('objects', object.bucket,
 export async function preview(object, which, signal) {
   const [what, type] = kind(object);
   const box = h('div', { class: 'preview', tabindex: '0', role: 'group', 'aria-label': 'Preview' });
-  if (object.size === 0) return put(box, h('p', { class: 'quiet' }, 'Nothing in it: 0 bytes.'));
+  if (object.size === 0) return put(box, h('p', { class: 'quiet' }, 'This object is empty.'));
   if (what === 'picture' && object.size <= PICTURE_BYTES) {
     const blob = await (await ask('GET', contentUrl(object, which), { signal })).blob();
     const url = URL.createObjectURL(new Blob([blob], { type }));
     signal.addEventListener('abort', () => URL.revokeObjectURL(url));
-    const broken = () => put(box, h('p', { class: 'quiet' }, 'This does not read as a picture.'));
+    const broken = () => put(box, h('p', { class: 'quiet' }, 'Cannot display this image.'));
     return put(box, h('img', { src: url, alt: `Preview of ${object.key}`, onerror: broken }));
   }
   if (what === 'text') {
@@ -38,5 +38,5 @@ export async function preview(object, which, signal) {
     const text = new TextDecoder('utf-8').decode(raw);
     return put(box, h('pre', {}, text, object.size > TEXT_BYTES ? `\n… (the first ${bytes(TEXT_BYTES)} of ${bytes(object.size)})` : ''));
   }
-  return put(box, h('p', { class: 'quiet' }, 'No preview for this kind. Download it to look inside.'));
+  return put(box, h('p', { class: 'quiet' }, 'No preview for this file type. Download the object to view it.'));
 }

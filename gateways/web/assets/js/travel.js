@@ -35,7 +35,7 @@ export async function slider(bucket, at, onMove, signal) {
     const page = await get(path('log') + query({ from: position, limit: 1 }), signal).catch(() => ({ items: [] }));
     if (mine !== turn) return;
     const time = page.items[0]?.line?.at;
-    put(shown, h('strong', {}, time ? moment(time) : '–'), ', ', figure(`position ${count(position)}`, 'The bucket is shown as it was right after this event of the log.'));
+    put(shown, h('strong', {}, time ? moment(time) : '–'), ', ', figure(`position ${count(position)}`, 'Shows the bucket immediately after this log event.'));
     range.setAttribute('aria-valuetext', time ? `${moment(time)}, position ${position}` : `position ${position}`);
     if (time) exact.value = local(time);
   };
@@ -63,15 +63,15 @@ export async function slider(bucket, at, onMove, signal) {
   return h('section', { class: 'card', 'aria-label': 'Time travel' },
     h('header', {}, h('h2', {}, h('label', { htmlFor: 'slider' }, 'As of')), shown,
       h('div', { class: 'row end' },
-        h('button', { type: 'button', class: 'small', 'aria-label': 'One event back', onclick: () => step(-1) }, '‹'),
-        h('button', { type: 'button', class: 'small', 'aria-label': 'One event on', onclick: () => step(1) }, '›'),
-        h('label', { class: 'unseen', htmlFor: 'slider-exact' }, 'Exact moment'), exact)),
+        h('button', { type: 'button', class: 'small', 'aria-label': 'Previous event', onclick: () => step(-1) }, '‹'),
+        h('button', { type: 'button', class: 'small', 'aria-label': 'Next event', onclick: () => step(1) }, '›'),
+        h('label', { class: 'unseen', htmlFor: 'slider-exact' }, 'Date and time'), exact)),
     range,
-    h('div', { class: 'row quiet' }, h('span', {}, `made ${moment(line.first.time)}`), h('span', { class: 'end' }, 'now')),
-    line.kept_since ? h('p', { class: 'quiet' }, `What was overwritten or deleted before ${moment(line.kept_since)} may be gone.`) : null);
+    h('div', { class: 'row quiet' }, h('span', {}, `created ${moment(line.first.time)}`), h('span', { class: 'end' }, 'now')),
+    line.kept_since ? h('p', { class: 'quiet' }, `Objects overwritten or deleted before ${moment(line.kept_since)} may no longer be available.`) : null);
 }
 
 export function pastNote(back) {
-  return h('div', { class: 'past row', role: 'note' }, icon('clock'), h('span', { class: 'grow' }, 'You are looking at the past. Nothing can be changed here; downloads are as it was.'),
-    h('button', { type: 'button', class: 'small', onclick: back }, 'Back to now'));
+  return h('div', { class: 'past row', role: 'note' }, icon('clock'), h('span', { class: 'grow' }, 'This is a read-only view of an earlier point in time.'),
+    h('button', { type: 'button', class: 'small', onclick: back }, 'Back to current'));
 }

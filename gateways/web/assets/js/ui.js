@@ -138,7 +138,7 @@ export function empty(name, title, ...body) {
 export function explain(code) {
   const open = () => attempt(async () => {
     const page = await get(path('explain', code));
-    dialog(`${page.code}: ${page.title}`, h('div', { class: 'stack' }, h('p', {}, page.meaning), h('p', {}, h('strong', {}, 'What to do: '), page.next)));
+    dialog(`${page.code}: ${page.title}`, h('div', { class: 'stack' }, h('p', {}, page.meaning), h('p', {}, h('strong', {}, 'Next step: '), page.next)));
   });
   return /^STEAD-\d+$/.test(code ?? '') && h('button', { type: 'button', class: 'small', onclick: open }, `Explain ${code}`);
 }

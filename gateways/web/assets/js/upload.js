@@ -94,7 +94,7 @@ export async function uploadAll(bucket, prefix, files, tray, stored) {
   const bar = h('progress', { max: Math.max(1, total), value: 0, 'aria-label': 'Upload' });
   const text = h('span', { class: 'grow' });
   const box = h('div', { class: 'tray' }, h('div', { class: 'row' }, icon('upload'), text,
-    h('button', { type: 'button', class: 'small', onclick: () => stop.abort() }, 'Stop')), bar);
+    h('button', { type: 'button', class: 'small', onclick: () => stop.abort() }, 'Cancel')), bar);
   put(tray, box);
   let before = 0;
   let done = 0;
@@ -116,11 +116,11 @@ export async function uploadAll(bucket, prefix, files, tray, stored) {
     before += file.size;
   }
   put(tray);
-  if (stop.signal.aborted) toast(`Stopped; ${many(done, 'file')} stored`, { bad: true });
-  else if (failed.length) toast(capital(failed.slice(0, 3).join('; ')), { bad: true, next: `${many(done, 'file')} stored, ${many(failed.length, 'file')} not.` });
+  if (stop.signal.aborted) toast(`Upload cancelled; ${many(done, 'file')} uploaded`, { bad: true });
+  else if (failed.length) toast(capital(failed.slice(0, 3).join('; ')), { bad: true, next: `${many(done, 'file')} uploaded, ${many(failed.length, 'file')} failed.` });
   else {
-    toast(`${many(done, 'file')} stored, ${bytes(total)}`);
-    say(`${many(done, 'file')} stored`);
+    toast(`${many(done, 'file')} uploaded, ${bytes(total)}`);
+    say(`${many(done, 'file')} uploaded`);
   }
 }
 

@@ -4,9 +4,10 @@ import { ask, events, get, path, post, query } from '../api.js';
 import { h, icon, put } from '../dom.js';
 import { bucketUrl, objectUrl } from '../facts.js';
 import { ago, bytes, count, many, moment, short } from '../format.js';
+import { searchObjects } from '../search.js';
 import { ipfsSwitch, publicBadge } from '../share.js';
 import { pastNote, slider } from '../travel.js';
-import { attempt, copy, copyButton, empty, failed, figure, form, say, toast, waiting } from '../ui.js';
+import { attempt, copy, copyButton, empty, failed, field, figure, form, say, toast, waiting } from '../ui.js';
 import { contentUrl } from '../preview.js';
 import { dropped, uploadAll } from '../upload.js';
 import { VERSIONING } from './buckets.js';
@@ -18,7 +19,7 @@ const LINE = 6000;
 
 function crumbs(bucket, prefix, at) {
   const parts = prefix.split('/').slice(0, -1);
-  return h('nav', { class: 'crumbs', 'aria-label': 'Where this is' }, h('ol', {},
+  return h('nav', { class: 'crumbs', 'aria-label': 'Breadcrumb' }, h('ol', {},
     h('li', {}, h('a', { href: '/buckets' }, 'Buckets')),
     h('li', {}, h('a', { href: bucketUrl(bucket, '', at) }, bucket)),
     parts.map((part, index) => h('li', {}, h('a', { href: bucketUrl(bucket, `${parts.slice(0, index + 1).join('/')}/`, at) }, part || '(empty)')))));
@@ -30,6 +31,7 @@ class Browser {
     this.bucket = params.get('b') ?? '';
     this.prefix = params.get('p') ?? '';
     this.at = params.get('at') ?? '';
+    this.search = params.get('q') ?? '';
     this.picked = new Set();
     this.deleted = false;
     this.rows = [];
@@ -47,11 +49,11 @@ class Browser {
     const up = h('button', { class: 'primary', type: 'button', onclick: () => this.input.click() }, icon('upload'), 'Upload');
     this.travelButton = h('button', { type: 'button', 'aria-expanded': String(Boolean(this.at)), onclick: () => this.toggleTravel() }, icon('clock'), 'Time travel');
     this.deletedBox = h('input', { type: 'checkbox', id: 'deleted', onchange: () => { this.deleted = this.deletedBox.checked; this.load(); } });
-    this.writing = h('div', { class: 'row end' }, h('label', { class: 'row tight', htmlFor: 'deleted' }, this.deletedBox, 'Show deleted'), this.travelButton, up);
-    up.hidden = Boolean(this.at);
-    this.up = up;
+    this.writeTools = h('span', { class: 'row', hidden: this.readOnly }, h('button', { type: 'button', onclick: () => this.createFolder() }, icon('folder'), 'New folder'), up);
+    const settings = h('a', { class: 'button', href: `/bucket-settings${query({ b: this.bucket })}` }, 'Settings');
+    this.writing = h('div', { class: 'row end' }, h('label', { class: 'row tight', htmlFor: 'deleted' }, this.deletedBox, 'Show deleted'), this.travelButton, settings, this.writeTools);
     put(this.root, crumbs(this.bucket, this.prefix, this.at), h('div', { class: 'row' }, h('h1', {}, title), this.writing, this.input),
-      this.info, this.travel, this.past, h('section', { class: 'card', 'aria-label': 'Content' }, this.list), this.trays);
+      this.info, this.travel, this.past, h('section', { class: 'card', 'aria-label': 'Objects' }, this.searchForm(), this.list), this.trays);
     this.drops();
     if (this.at) await this.openTravel();
     // Before anything is listed: what is stored while the page is being made is seen, too.
@@ -60,22 +62,50 @@ class Browser {
     this.follow(known?.position);
   }
 
+  get readOnly() {
+    return Boolean(this.at) || this.me.read_only;
+  }
+
+  searchForm() {
+    const input = h('input', { type: 'search', value: this.search, placeholder: 'Search by name', 'aria-label': 'Search this folder and its subfolders', oninput: () => input.value || input.form.requestSubmit() });
+    const onsubmit = (event) => {
+      event.preventDefault();
+      this.search = input.value.trim();
+      put(this.list, waiting());
+      this.moveTo(this.at);
+    };
+    return h('form', { class: 'row search', role: 'search', onsubmit }, input, h('button', { type: 'submit' }, 'Search'));
+  }
+
+  // As in S3, a folder is an empty object whose key ends with a slash.
+  createFolder() {
+    form('New folder', field('Folder name', 'folder', { required: true, autofocus: true }), 'Create folder', async ({ folder }) => {
+      const name = folder.trim().replace(/\/$/, '');
+      if (/^\.{0,2}$|\//.test(name)) throw new Error('a folder name cannot be empty, "." or "..", or contain a slash');
+      const prefix = `${this.prefix}${name}/`;
+      const { items } = await get(path('objects', this.bucket) + query({ prefix, limit: 1 }), this.signal);
+      if (items.length) throw new Error(`the folder ${name} already exists`);
+      await ask('PUT', path('objects', this.bucket, prefix), { body: new Blob([]) });
+      this.go(bucketUrl(this.bucket, prefix));
+    });
+  }
+
   // What is known about the bucket itself.
   async about() {
     const view = await get(path('overview'), this.signal);
     const found = view.buckets.find((one) => one.name === this.bucket);
     if (!found) return;
-    const ipfs = await ipfsSwitch(this.bucket, this.prefix, view.node.endpoints?.ipfs, () => this.about(), this.signal);
+    const ipfs = await ipfsSwitch(this.bucket, this.prefix, view.node.endpoints?.ipfs, () => this.about(), this.signal, this.me.read_only);
     put(this.info,
-      figure(`${many(found.objects, 'object')}, ${bytes(found.bytes)}`, 'Current objects of the whole bucket, counted by the view `names`.'),
-      found.versions ? figure(`${count(found.versions)} older, ${bytes(found.version_bytes)}`, 'Versions behind the current ones, delete markers included.') : null,
+      figure(`${many(found.objects, 'object')}, ${bytes(found.bytes)}`, 'Current objects in the whole bucket.'),
+      found.versions ? figure(`${count(found.versions)} noncurrent, ${bytes(found.version_bytes)}`, 'Noncurrent versions and delete markers.') : null,
       h('span', { class: found.versioning === 'enabled' ? 'badge on' : 'badge' }, VERSIONING[found.versioning] ?? found.versioning),
       found.public_s3 ? publicBadge('public over S3') : null, ipfs,
-      found.objects + found.versions === 0 ? h('button', { class: 'small danger', type: 'button', onclick: () => this.removeBucket() }, icon('trash'), 'Delete bucket') : null);
+      found.objects + found.versions === 0 && this.me.administrator ? h('button', { class: 'small danger', type: 'button', onclick: () => this.removeBucket() }, icon('trash'), 'Delete bucket') : null);
   }
 
   removeBucket() {
-    form('Delete bucket', [h('p', {}, 'The empty bucket ', h('strong', {}, this.bucket), ' is deleted. Its history stays in the log.')], 'Delete',
+    form('Delete bucket', [h('p', {}, 'The empty bucket ', h('strong', {}, this.bucket), ' will be deleted. Its history stays in the log.')], 'Delete',
       async () => { await ask('DELETE', path('buckets', this.bucket)); this.go('/buckets'); }, true);
   }
 
@@ -95,13 +125,19 @@ class Browser {
   moveTo(at) {
     this.at = at;
     this.picked.clear();
-    history.replaceState(null, '', bucketUrl(this.bucket, this.prefix, at));
-    this.up.hidden = Boolean(at);
+    this.selection();
+    history.replaceState(null, '', `/bucket${query({ b: this.bucket, p: this.prefix, at, q: this.search })}`);
+    this.writeTools.hidden = this.readOnly;
     this.load();
   }
 
   page(cursor) {
-    return get(path('objects', this.bucket) + query({ prefix: this.prefix, delimiter: '/', limit: PAGE, cursor, at: this.at, versions: this.deleted && !this.at ? 'true' : '' }), this.signal);
+    const listing = { prefix: this.prefix, cursor, at: this.at, versions: this.deleted && !this.at ? 'true' : '' };
+    this.request?.abort();
+    this.request = new AbortController();
+    const signal = AbortSignal.any([this.signal, this.request.signal]);
+    if (this.search) return searchObjects(this.bucket, this.search, listing, signal);
+    return get(path('objects', this.bucket) + query({ ...listing, delimiter: '/', limit: PAGE }), signal);
   }
 
   // Everything of the first page again, with what was picked kept.
@@ -120,37 +156,40 @@ class Browser {
   }
 
   draw(page) {
-    const items = page.items.filter((item) => !this.deleted || this.at || item.latest !== false);
-    const rows = [...page.prefixes.map((prefix) => ({ prefix })), ...items.map((object) => ({ object }))];
+    const isFolder = (item) => item.key.endsWith('/') && !item.size && !item.marker;
+    const items = page.items.filter((item) => item.latest !== false && !(isFolder(item) && item.key === this.prefix));
+    const rows = [...page.prefixes.map((prefix) => ({ prefix })), ...items.map((object) => (isFolder(object) ? { prefix: object.key } : { object }))];
     this.rows.push(...rows);
-    if (!this.rows.length) {
+    if (!this.rows.length && !page.next) {
       put(this.list, this.nothing());
       return;
     }
-    const all = h('input', { type: 'checkbox', 'aria-label': 'Pick everything shown', onchange: () => this.pickAll(all.checked) });
+    const all = h('input', { type: 'checkbox', 'aria-label': 'Select all', onchange: () => this.pickAll(all.checked) });
     const body = h('tbody', {}, this.rows.map((row) => (row.prefix ? this.folder(row.prefix) : this.file(row.object))));
-    const more = page.next && h('div', { class: 'row' }, h('button', { type: 'button', onclick: () => attempt(async () => this.draw(await this.page(page.next))) }, 'Show more'),
-      h('span', { class: 'quiet' }, `${count(this.rows.length)} shown, in the order of their names`));
-    put(this.list, h('div', { class: 'scroll' }, h('table', {},
+    const more = page.next && h('div', { class: 'row' }, h('button', { type: 'button', onclick: () => attempt(async () => this.draw(await this.page(page.next))) }, this.search ? 'Continue search' : 'Show more'),
+      h('span', { class: 'quiet' }, `${count(this.rows.length)} ${this.search ? 'found so far' : 'shown'}, sorted by name`));
+    put(this.list, h('div', { class: 'scroll' }, h('table', { class: 'compact' },
       h('thead', {}, h('tr', {}, h('th', { class: 'pick' }, all), h('th', { scope: 'col' }, 'Name'),
-        h('th', { class: 'num', scope: 'col' }, figure('Size', 'Length of the object’s bytes, as the event that stored it says.')),
-        h('th', { class: 'narrow-hide', scope: 'col' }, figure('Changed', 'When this node accepted the write; the time of its event in the log.')),
-        h('th', { class: 'narrow-hide', scope: 'col' }, figure('CID', 'The content’s name: the one that `ipfs add` would give it. Equal bytes have equal CIDs.')),
-        h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'What to do')))), body)), more);
+        h('th', { class: 'num', scope: 'col' }, figure('Size', 'Object size, before replication.')),
+        h('th', { class: 'narrow-hide', scope: 'col' }, figure('Modified', 'Time of the write, as recorded in the log.')),
+        h('th', { class: 'narrow-hide', scope: 'col' }, figure('CID', 'IPFS content identifier. Identical content has the same CID.')),
+        h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')))), body)), more);
     this.fresh.clear();
     this.selection();
   }
 
   nothing() {
-    if (this.at) return empty('clock', 'Nothing here at that moment', h('p', {}, 'Move the slider on, or go back to now.'));
-    if (this.prefix) return empty('folder', 'Nothing below this prefix', h('p', {}, 'Drop files here to store them under ', h('code', {}, this.prefix), '.'));
+    if (this.search) return empty('file', 'No matching objects', h('p', {}, 'No name in this folder or its subfolders contains ', h('strong', {}, this.search), '.'));
+    if (this.at) return empty('clock', 'No objects at this time', h('p', {}, 'Move the slider to choose another time.'));
+    if (this.readOnly) return empty('folder', 'No objects');
+    if (this.prefix) return empty('folder', 'This folder is empty', h('p', {}, 'Drop files here to upload them to ', h('code', {}, this.prefix), '.'));
     const command = `aws s3 cp cat.jpg s3://${this.bucket}/`;
-    return empty('upload', 'Empty so far', h('p', {}, 'Drop files here, choose ', h('strong', {}, 'Upload'), ', or store something from a terminal; it appears here at once.'),
+    return empty('upload', 'This bucket is empty', h('p', {}, 'Drop files here, choose ', h('strong', {}, 'Upload'), ', or use an S3 client:'),
       h('div', { class: 'row tight' }, h('pre', { class: 'grow', tabindex: '0' }, command), copyButton(command, 'command')));
   }
 
   check(id, label) {
-    const box = h('input', { type: 'checkbox', 'aria-label': `Pick ${label}`, checked: this.picked.has(id), onchange: () => { if (box.checked) this.picked.add(id); else this.picked.delete(id); this.selection(); } });
+    const box = h('input', { type: 'checkbox', 'aria-label': `Select ${label}`, checked: this.picked.has(id), onchange: () => { if (box.checked) this.picked.add(id); else this.picked.delete(id); this.selection(); } });
     box.dataset.id = id;
     return h('td', { class: 'pick' }, box);
   }
@@ -168,7 +207,7 @@ class Browser {
     if (object.marker) {
       return h('tr', {}, h('td', { class: 'pick' }), link, h('td', { class: 'num' }, h('span', { class: 'badge bad' }, icon('trash'), 'deleted')),
         h('td', { class: 'narrow-hide quiet' }, ago(object.at)), h('td', { class: 'narrow-hide' }),
-        h('td', { class: 'num' }, h('button', { class: 'small', type: 'button', 'aria-label': `Bring back ${name}`, onclick: () => this.undelete(object.key) }, icon('back'), 'Bring back')));
+        h('td', { class: 'num' }, !this.readOnly && h('button', { class: 'small', type: 'button', 'aria-label': `Restore ${name}`, onclick: () => this.undelete(object.key) }, icon('back'), 'Restore')));
     }
     return h('tr', { class: this.fresh.has(object.key) ? 'fresh' : '' }, this.check(`k${object.key}`, name), link,
       h('td', { class: 'num' }, bytes(object.size)),
@@ -197,10 +236,10 @@ class Browser {
       put(this.trays);
       return;
     }
-    put(this.trays, h('div', { class: 'tray row', role: 'region', 'aria-label': 'Selection' }, h('strong', {}, `${count(this.picked.size)} picked`),
+    put(this.trays, h('div', { class: 'tray row', role: 'region', 'aria-label': 'Selection' }, h('strong', {}, `${count(this.picked.size)} selected`),
       h('div', { class: 'row end' },
         h('button', { type: 'button', class: 'primary', onclick: () => attempt(() => this.zip()) }, icon('download'), 'Download zip'),
-        this.at ? null : h('button', { type: 'button', class: 'danger', onclick: () => this.removeChosen() }, icon('trash'), 'Delete'),
+        this.readOnly ? null : h('button', { type: 'button', class: 'danger', onclick: () => this.removeChosen() }, icon('trash'), 'Delete'),
         h('button', { type: 'button', onclick: () => { this.picked.clear(); this.pickAll(false); } }, 'Clear'))));
   }
 
@@ -231,7 +270,7 @@ class Browser {
 
   removeChosen() {
     const { keys, prefixes } = this.chosen();
-    form('Delete', [h('p', {}, `${many(keys.length, 'object')}${prefixes.length ? ` and everything below ${many(prefixes.length, 'prefix', 'prefixes')}` : ''} will be deleted. The log keeps what was there; it can be brought back as long as retention keeps it.`)],
+    form('Delete', [h('p', {}, `${many(keys.length, 'object')}${prefixes.length ? ` and everything in ${many(prefixes.length, 'folder')}` : ''} will be deleted. You can restore deleted objects during the retention period.`)],
       'Delete', async () => {
         const all = [...keys, ...(await Promise.all(prefixes.map((prefix) => this.below(prefix)))).flat()];
         for (const key of all) await ask('DELETE', path('objects', this.bucket, key));
@@ -245,7 +284,7 @@ class Browser {
     return attempt(async () => {
       for (const key of keys) await post(path('undelete'), { bucket: this.bucket, key });
       this.load();
-    }, `${many(keys.length, 'object')} brought back`);
+    }, `${many(keys.length, 'object')} restored`);
   }
 
   async upload(files) {
@@ -258,7 +297,7 @@ class Browser {
 
   drops() {
     const over = (event) => {
-      if (this.at || ![...event.dataTransfer.types].includes('Files')) return;
+      if (this.readOnly || ![...event.dataTransfer.types].includes('Files')) return;
       event.preventDefault();
       this.root.classList.add('drop');
     };
@@ -268,13 +307,13 @@ class Browser {
     document.addEventListener('drop', (event) => {
       event.preventDefault();
       this.root.classList.remove('drop');
-      if (!this.at) attempt(async () => this.upload(await dropped(event.dataTransfer)));
+      if (!this.readOnly) attempt(async () => this.upload(await dropped(event.dataTransfer)));
     }, options);
   }
 
   soon() {
     clearTimeout(this.timer);
-    this.timer = setTimeout(() => { this.load(); this.about(); }, SETTLE_MS);
+    this.timer = setTimeout(() => { this.load(); attempt(() => this.about()); }, SETTLE_MS);
   }
 
   // What anybody changes here is seen at once.
@@ -284,10 +323,10 @@ class Browser {
       signal: this.signal,
       onEvent: ({ line }) => {
         const key = line.body?.key ?? '';
-        if (this.at || !key.startsWith(this.prefix) || line.kind === 'upload.part') return;
+        if (this.at || this.search || !key.startsWith(this.prefix) || line.kind === 'upload.part') return;
         if (line.kind === 'object.put') {
           this.fresh.add(key);
-          if (line.body.via?.protocol !== 'web') say(`${key} was stored`);
+          if (line.body.via?.protocol !== 'web') say(`${key} was uploaded`);
         }
         this.soon();
       },

@@ -2,91 +2,106 @@
 
 import { ask, get, path, post, remove } from '../api.js';
 import { h, icon, put } from '../dom.js';
-import { bytes, count, many, span } from '../format.js';
+import { bytes, count, many, nodeLabel, span } from '../format.js';
 import { attempt, card, copyButton, dialog, failed, field, figure, form, toast, waiting } from '../ui.js';
 
 const REFRESH_MS = 2000;
-const STATES = { up: ['good', 'badge on'], away: ['bad', 'badge bad'], asleep: ['good', 'badge'], unknown: ['warn', 'badge warn'] };
+const STATES = { up: ['good', 'badge on', 'online'], away: ['bad', 'badge bad', 'offline'], asleep: ['good', 'badge', 'asleep'], unknown: ['warn', 'badge warn', 'unknown'] };
 const DOMAINS = ['site', 'rack', 'circuit', 'switch'];
 const DRILL_S = 30;
 
 // The drill that was begun here: what fails, and until when. It ends by itself, also where this page is closed.
 let trial;
 
+const unknown = () => h('span', { class: 'quiet' }, 'unknown');
+
 function role(node) {
-  if (node.leader) return 'leads';
-  if (!node.voter) return 'follows';
-  return node.witness ? 'votes, holds no data' : 'votes';
+  if (node.leader) return 'leader';
+  if (!node.voter) return 'learner';
+  return node.witness ? 'witness' : 'voter';
 }
 
 function state(node) {
-  const [sign, style] = STATES[node.state] ?? STATES.unknown;
-  const more = [node.draining && 'drains', node.out && 'out', node.behind > 0 && node.state === 'up' && `${count(node.behind)} behind`].filter(Boolean);
-  return h('span', { class: style }, icon(sign), [node.state, ...more].join(', '));
+  const [sign, style, label] = STATES[node.state] ?? STATES.unknown;
+  const more = [node.draining && 'draining', node.out && 'out of service', node.behind > 0 && node.state === 'up' && `lag ${count(node.behind)}`].filter(Boolean);
+  return h('span', { class: style }, icon(sign), [label, ...more].join(', '));
 }
 
-function copies(node) {
+function copies(node, alone) {
   if (node.witness) return h('span', { class: 'quiet' }, 'none');
   const own = node.copies;
-  if (!own) return h('span', { class: 'quiet' }, node.state === 'up' ? 'nobody beside it' : 'not known');
-  if (own.level) return figure('all here', 'Every copy that belongs on this node is there, by the membership as it is now.');
-  if (!own.missing) return figure('compares', 'It compares its blocks with those of the other nodes.');
+  if (!own) return h('span', { class: 'quiet' }, alone ? 'single node' : 'unknown');
+  if (own.level) return figure('in sync', 'This node has all replicas assigned to it.');
+  if (!own.missing) return figure('syncing', 'This node is comparing its blocks with the other nodes.');
   const done = own.fetched / (own.fetched + own.missing);
   const left = own.remaining_secs === undefined ? '' : `, about ${span(own.remaining_secs)} left`;
-  return [figure(`${many(own.missing, 'block')} to fetch${left}`, `${many(own.fetched, 'block')} (${bytes(own.fetched_bytes)}) came so far; the rest at the same pace.`),
-    h('progress', { max: 1, value: done, 'aria-label': `copies on ${node.name}` })];
+  return [figure(`${many(own.missing, 'block')} to fetch${left}`, `${many(own.fetched, 'block')} (${bytes(own.fetched_bytes)}) fetched so far. The estimate assumes the same rate.`),
+    h('progress', { max: 1, value: done, 'aria-label': `Sync progress of ${node.name}` })];
 }
 
 function place(node) {
   const said = DOMAINS.filter((name) => node[name]).map((name) => `${name} ${node[name]}`);
-  return said.length ? said.join(', ') : h('span', { class: 'quiet' }, 'not said');
+  return said.length ? said.join(', ') : h('span', { class: 'quiet' }, 'not set');
 }
 
 function drain(node, reload) {
-  form(`Drain ${node.name}`, [h('p', {}, 'Others take its copies and its vote. It goes on answering, and holds nothing that others do not hold when it is done.')], 'Drain', async () => {
+  form(`Drain ${node.name}`, [h('p', {}, 'Moves this node’s replicas and vote to other nodes. The node keeps serving requests.')], 'Drain', async () => {
     await ask('PUT', path('cluster', 'nodes', node.id, 'drain'), { body: { drain: true } });
     reload();
   });
 }
 
 async function undrain(node, reload) {
-  await attempt(() => ask('PUT', path('cluster', 'nodes', node.id, 'drain'), { body: { drain: false } }), `${node.name} takes its share again`);
+  await attempt(() => ask('PUT', path('cluster', 'nodes', node.id, 'drain'), { body: { drain: false } }), `${node.name} is no longer draining`);
   reload();
 }
 
 function letGo(node, reload) {
-  const live = 'While it holds what no other node holds, this is refused: drain it first.';
-  const dead = h('strong', {}, 'It does not answer: what no other node holds is lost with it.');
-  form(`Remove ${node.name}`, [h('p', {}, 'It is no member any more, from now on. ', node.witness ? 'It holds no data.' : node.state === 'away' ? dead : live)],
+  const live = 'If it has the only replica of any data, drain it first.';
+  const dead = h('strong', {}, 'It is offline. Data stored only on this node will be lost.');
+  form(`Remove ${node.name}`, [h('p', {}, 'The node will be removed from the cluster. ', node.witness ? 'It stores no data.' : node.state === 'away' ? dead : live)],
     'Remove', async () => { await remove(path('cluster', 'nodes', node.id)); reload(); }, true);
 }
 
 function acts(node, alone, reload) {
   if (alone) return null;
   return h('div', { class: 'row tight' },
-    node.witness ? null : h('button', { class: 'small', type: 'button', 'aria-label': `${node.draining ? 'Do not drain' : 'Drain'} ${node.name}`, onclick: () => (node.draining ? undrain(node, reload) : drain(node, reload)) }, node.draining ? 'Take back' : 'Drain'),
+    node.witness ? null : h('button', { class: 'small', type: 'button', 'aria-label': `${node.draining ? 'Cancel drain of' : 'Drain'} ${node.name}`, onclick: () => (node.draining ? undrain(node, reload) : drain(node, reload)) }, node.draining ? 'Cancel drain' : 'Drain'),
     h('button', { class: 'small danger', type: 'button', 'aria-label': `Remove ${node.name}`, onclick: () => letGo(node, reload) }, 'Remove'));
 }
 
-function nodes(cluster, reload) {
+function diskUsage(node, { used, free, total }) {
+  return h('div', { class: 'usage' },
+    figure(`${bytes(used)} stored`, `Size of this node’s blocks. Capacity for replica placement: ${node.witness ? 'none' : bytes(node.capacity_bytes)}.`),
+    h('progress', { max: total || 1, value: total - free, 'aria-label': `Disk usage of ${node.name}` }),
+    h('small', { class: 'quiet' }, `${bytes(free)} free of ${bytes(total)}`));
+}
+
+function address(node) {
+  if (node.addresses.length) return node.addresses.map((text) => h('div', { class: 'mono' }, text));
+  return node.this ? figure(location.hostname, 'The console’s address. This node has no cluster address yet.') : unknown();
+}
+
+function nodes(cluster, usage, me, reload) {
   const alone = cluster.nodes.length < 2;
-  const columns = ['Node', 'State', 'Part', 'Copies', 'Behind', 'Holds'];
+  const columns = ['Node', 'State', 'Address', 'Version', 'Usage', 'Replicas', 'Failure domain'];
   return h('div', { class: 'scroll' }, h('table', {},
-    h('thead', {}, h('tr', {}, columns.map((text) => h('th', { scope: 'col' }, text)), h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'What to do')))),
+    h('thead', {}, h('tr', {}, columns.map((text) => h('th', { scope: 'col' }, text)), h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')))),
     h('tbody', {}, cluster.nodes.map((node) => h('tr', {},
-      h('td', {}, h('strong', {}, node.name), node.this ? h('span', { class: 'quiet' }, ' (this)') : null, h('div', { class: 'quiet' }, figure(node.id.slice(0, 12), `Its key: ${node.id}. ${node.addresses.length ? `Reached at ${node.addresses.join(', ')}.` : 'Nobody had to reach it yet.'}`))),
-      h('td', {}, state(node)), h('td', {}, role(node)), h('td', {}, copies(node)), h('td', {}, place(node)),
-      h('td', { class: 'num' }, node.witness ? '–' : figure(bytes(node.capacity_bytes), 'Its share of the copies goes by this: the size of its file system, unless `storage.capacity_gib` says otherwise.')),
-      h('td', {}, acts(node, alone, reload)))))));
+      h('td', {}, figure(nodeLabel(node), `Node ID: ${node.id}`, 'strong'), h('div', { class: 'quiet' }, role(node), node.this && ', this node')),
+      h('td', {}, state(node)), h('td', {}, address(node)), h('td', {}, usage[node.id]?.release ?? unknown()),
+      h('td', {}, usage[node.id] ? diskUsage(node, usage[node.id].space) : unknown()),
+      h('td', {}, copies(node, alone)), h('td', {}, place(node)),
+      h('td', {}, me.may_operate && acts(node, alone, reload)))))));
 }
 
 function drill(loss, reload) {
   const what = `${loss.kind} ${loss.name}`;
-  form(`Try without ${what}`, [
-    h('p', {}, 'For so long, ', h('strong', {}, loss.nodes.join(', ')), ' neither answers the other nodes nor asks them, as if the cables were pulled. It is forecast that everything goes on; where whoever leads is cut off, writing pauses for some seconds.'),
+  form(`Drill: failure of ${what}`, [
+    h('p', {}, 'The drill disconnects ', h('strong', {}, loss.nodes.join(', ')), ' from the cluster. No outage is expected. If the leader is disconnected, writes pause for a few seconds.'),
     field('Seconds', 'seconds', { type: 'number', min: 5, max: 600, value: DRILL_S, required: true }),
-    h('p', { class: 'quiet' }, 'On the command line, ', h('code', {}, `stead drill "${what}"`), ' also writes and reads meanwhile, and compares what happened with the forecast.'),
-  ], 'Begin', async ({ seconds }) => {
+    h('p', { class: 'quiet' }, 'On the command line, ', h('code', {}, `stead drill "${what}"`), ' also tests reads and writes, and compares the result with the prediction.'),
+  ], 'Start drill', async ({ seconds }) => {
     await post(path('cluster', 'drill'), { what, seconds: Number(seconds) });
     trial = { what, until: Date.now() + Number(seconds) * 1000 };
     reload();
@@ -98,7 +113,7 @@ async function stopDrill(reload) {
   if (!stopped) return;
   trial = undefined;
   const deaf = stopped.deaf ?? [];
-  toast(deaf.length ? `Could not be told, and end it by themselves: ${deaf.join(', ')}` : 'The drill is over', { bad: deaf.length > 0 });
+  toast(deaf.length ? `The drill continues until its timeout on unreachable nodes: ${deaf.join(', ')}` : 'Drill stopped', { bad: deaf.length > 0 });
   reload();
 }
 
@@ -108,81 +123,79 @@ function trying(slot, reload) {
   if (left <= 0) trial = undefined;
   if (slot.dataset.what !== (trial?.what ?? '')) {
     slot.dataset.what = trial?.what ?? '';
-    put(slot, trial && h('div', { class: 'note' }, icon('warn'), h('p', { class: 'grow' }, h('strong', {}, `A drill: ${trial.what} fails`), ', for ', h('time', {}), ' more.'),
+    put(slot, trial && h('div', { class: 'note' }, icon('warn'), h('p', { class: 'grow' }, h('strong', {}, `Drill running: ${trial.what} is disconnected`), ', ', h('time', {}), ' left.'),
       h('button', { type: 'button', class: 'danger', onclick: () => stopDrill(reload) }, 'Stop the drill')));
   }
   if (trial) slot.querySelector('time').textContent = span(left);
 }
 
-function losses(cluster, reload) {
+function losses(cluster, me, reload) {
   const verdict = (fine, words, otherwise) => h('span', { class: fine ? 'badge on' : 'badge bad' }, icon(fine ? 'good' : 'bad'), fine ? words : otherwise);
   /** @returns {HTMLElement} */
   const unverified = () => h('span', { class: 'badge warn' }, icon('warn'), 'unverified');
-  const data = (loss) => loss.unverified ? unverified() : verdict(loss.data_stays, 'stays', ['switch', 'circuit'].includes(loss.kind) ? 'away until it is back' : 'some is lost');
-  const service = (loss) => loss.unverified && loss.votes >= loss.quorum ? unverified() : verdict(loss.service_goes_on, 'goes on', loss.votes < loss.quorum ? `stops: ${loss.votes} of ${loss.quorum} votes` : 'some cannot be read');
+  const data = (loss) => loss.unverified ? unverified() : verdict(loss.data_stays, 'safe', ['switch', 'circuit'].includes(loss.kind) ? 'temporarily unavailable' : 'data loss');
+  const service = (loss) => loss.unverified && loss.votes >= loss.quorum ? unverified() : verdict(loss.service_goes_on, 'available', loss.votes < loss.quorum ? `no quorum (${loss.votes}/${loss.quorum})` : 'some reads fail');
   // Only what is forecast to be safe is tried, and not by a node that would fail with it.
   const own = cluster.nodes.find((node) => node.this)?.id;
   const tries = (loss) => loss.data_stays && loss.service_goes_on && !loss.ids.includes(own) && loss.ids.every((id) => cluster.nodes.some((node) => node.id === id && node.state === 'up'));
   return h('div', { class: 'stack' },
-    h('p', {}, h('strong', {}, figure(many(cluster.can_lose, 'node'), 'Whichever they are, without losing data or service, as things are now.')), ` may be lost: ${cluster.because}.`),
-    h('div', { class: 'scroll', tabindex: '0', role: 'region', 'aria-label': 'What each failure does' }, h('table', {},
-      h('thead', {}, h('tr', {}, ['If it fails', 'Data', 'Service', 'Nodes'].map((text) => h('th', { scope: 'col' }, text)), h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'What to do')))),
+    h('p', {}, h('strong', {}, figure(many(cluster.can_lose, 'node'), 'The number of nodes that can currently fail without data loss or downtime.')), ` can fail: ${cluster.because}.`),
+    h('div', { class: 'scroll', tabindex: '0', role: 'region', 'aria-label': 'Impact of each failure' }, h('table', {},
+      h('thead', {}, h('tr', {}, ['Failure', 'Data', 'Service', 'Nodes'].map((text) => h('th', { scope: 'col' }, text)), h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')))),
       h('tbody', {}, (cluster.losses ?? []).map((loss) => h('tr', {}, h('td', {}, `${loss.kind} ${loss.name}`), h('td', {}, data(loss)), h('td', {}, service(loss)), h('td', { class: 'quiet' }, loss.nodes.join(', ')),
-        h('td', {}, tries(loss) && h('button', { class: 'small', type: 'button', 'aria-label': `Try without ${loss.kind} ${loss.name}`, onclick: () => drill(loss, reload) }, 'Try'))))))));
+        h('td', {}, me.may_operate && tries(loss) && h('button', { class: 'small', type: 'button', 'aria-label': `Drill: failure of ${loss.kind} ${loss.name}`, onclick: () => drill(loss, reload) }, 'Drill'))))))));
 }
 
 async function approve(code, reload) {
-  await attempt(() => post(path('cluster', 'approve'), { code }), ({ node }) => `Node ${node.slice(0, 12)} is let in`);
+  const { waiting: pending = [] } = await get(path('cluster'));
+  const { node: id } = await post(path('cluster', 'approve'), { code });
+  toast(`Node ${nodeLabel(pending.find((node) => node.id === id) ?? { id })} approved`);
   reload();
 }
 
-function joiners(cluster, reload) {
+function joiners(cluster, me, reload) {
   const wait = cluster.waiting ?? [];
-  if (!wait.length) return h('p', { class: 'quiet' }, 'Nobody waits. A machine that is to join runs ', h('code', {}, 'stead up --join'), ' and shows a code.');
+  if (!wait.length) return h('p', { class: 'quiet' }, 'No nodes are waiting. To add one, run ', h('code', {}, 'stead up --join'), ' on it and approve the code that it prints.');
   return h('ul', { class: 'bars' }, wait.map((node) => h('li', { class: 'row' },
-    h('div', { class: 'grow' }, h('strong', {}, node.name), h('span', { class: 'quiet' }, ` ${node.id.slice(0, 12)}`), h('p', {}, 'Its screen has to show ', h('strong', {}, h('code', {}, node.code)), '.')),
-    h('button', { class: 'primary', type: 'button', 'aria-label': `Let ${node.name} in: its screen shows ${node.code}`, onclick: () => approve(node.code, reload) }, 'Let in'))));
+    h('div', { class: 'grow' }, h('strong', {}, nodeLabel(node)), h('p', {}, 'Check that the node shows the code ', h('strong', {}, h('code', {}, node.code)), '.')),
+    me.may_operate && h('button', { class: 'primary', type: 'button', 'aria-label': `Approve ${node.name} with code ${node.code}`, onclick: () => attempt(() => approve(node.code, reload)) }, 'Approve'))));
 }
 
 async function ticket() {
   await attempt(async () => {
     const made = await post(path('cluster', 'ticket'));
-    dialog('Ticket', h('div', { class: 'stack' }, h('p', {}, 'For a machine that does not find this cluster by itself. A ticket lets nobody in: the code does.'),
+    dialog('Join ticket', h('div', { class: 'stack' }, h('p', {}, 'Run this on a machine that cannot discover the cluster. You still need to approve its code.'),
       h('div', { class: 'row tight' }, h('pre', { class: 'grow', tabindex: '0' }, `stead up --join ${made.ticket}`), copyButton(`stead up --join ${made.ticket}`, 'command'))));
   });
 }
 
 function byCode(reload) {
-  form('Let a node in', [field('Code', 'code', { required: true, maxLength: 12, autofocus: true, spellcheck: false, autocomplete: 'off' }, 'The six letters that its screen shows.')], 'Let in', async ({ code }) => {
-    const { node } = await post(path('cluster', 'approve'), { code });
-    queueMicrotask(() => toast(`Node ${node.slice(0, 12)} is let in`));
-    reload();
-  });
+  form('Approve node', [field('Code', 'code', { required: true, maxLength: 12, autofocus: true, spellcheck: false, autocomplete: 'off' }, 'The six-character code that the joining node prints.')], 'Approve', ({ code }) => approve(code, reload));
 }
 
-export default async function cluster({ root, signal }) {
+export default async function cluster({ root, signal, me }) {
   const slots = Object.fromEntries(['nodes', 'losses', 'waiting'].map((name) => [name, h('div', {}, waiting(3))]));
   const drilled = h('div', { data: { what: '' } });
   let shown = '';
   const load = async () => {
     try {
       trying(drilled, load);
-      const now = await get(path('cluster'), signal);
-      const told = JSON.stringify(now);
+      const [now, usage] = await Promise.all([get(path('cluster'), signal), get(path('cluster', 'usage'), signal)]);
+      const told = JSON.stringify([now, Object.values(usage).map(({ release, space }) => [release, bytes(space.used), bytes(space.free)])]);
       // What did not change stays, and with it the focus and the tooltip.
       if (told === shown) return;
       shown = told;
-      put(slots.nodes, nodes(now, load));
-      put(slots.losses, losses(now, load));
-      put(slots.waiting, joiners(now, load));
+      put(slots.nodes, nodes(now, usage, me, load));
+      put(slots.losses, losses(now, me, load));
+      put(slots.waiting, joiners(now, me, load));
     } catch (why) {
       shown = '';
       if (why.name !== 'AbortError') put(slots.nodes, failed(why, load));
     }
   };
-  put(root, h('div', { class: 'row' }, h('h1', {}, 'Cluster'), h('span', { class: 'end row tight' },
-    h('button', { type: 'button', onclick: ticket }, 'Ticket'), h('button', { class: 'primary', type: 'button', onclick: () => byCode(load) }, icon('plus'), 'Let a node in'))), drilled,
-    card('Nodes', null, slots.nodes), h('div', { class: 'columns' }, card('What may fail', null, slots.losses), card('Who waits to be let in', null, slots.waiting)));
+  put(root, h('div', { class: 'row' }, h('h1', {}, 'Cluster'), me.may_operate && h('span', { class: 'end row tight' },
+    h('button', { type: 'button', onclick: ticket }, 'Join ticket'), h('button', { class: 'primary', type: 'button', onclick: () => byCode(load) }, icon('plus'), 'Approve node'))), drilled,
+    card('Nodes', null, slots.nodes), card('Waiting for approval', null, slots.waiting), card('Fault tolerance', null, slots.losses));
   const busy = () => document.hidden || root.contains(document.activeElement);
   const timer = setInterval(() => {
     trying(drilled, load);

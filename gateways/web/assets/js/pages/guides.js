@@ -47,8 +47,8 @@ function jump(section) {
 
 function now(live) {
   const seen = live.present.map(({ section, what }) => h('li', {}, icon('warn'), h('span', {}, h('button', { type: 'button', class: 'plain small', onclick: () => jump(section) }, section), ` ${what}`)));
-  return card('Now', null, h('div', { class: 'stack' },
-    seen.length ? h('ul', { class: 'bars symptoms' }, seen) : h('p', {}, icon('good'), ' No symptom is seen from this node.'),
+  return card('Current status', null, h('div', { class: 'stack' },
+    seen.length ? h('ul', { class: 'bars symptoms' }, seen) : h('p', {}, icon('good'), ' This node detects no problems.'),
     h('ul', { class: 'quiet' }, live.facts.map((fact) => h('li', {}, fact)))));
 }
 
@@ -78,7 +78,7 @@ async function one(name, { root, signal, title }) {
   };
   const guide = await load();
   title(guide.title);
-  const needs = guide.needs ? ` Needs: ${guide.needs}.` : '';
+  const needs = guide.needs ? ` Requires: ${guide.needs}.` : '';
   put(root, h('p', {}, h('a', { href: '/guides' }, 'All guides')), h('h1', {}, guide.title),
     h('p', { class: 'quiet' }, `${guide.summary} About ${guide.minutes} min.${needs}`), slots.now, slots.page);
   if (name !== OUTAGE) return;

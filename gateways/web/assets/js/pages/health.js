@@ -9,10 +9,10 @@ import { attempt, capital, card, failed, figure, form, toast, waiting } from '..
 
 const FORMATS = { '1/s': (n) => `${decimal(n)}/s`, 'B/s': rate, ms: (n) => `${decimal(n)} ms`, B: bytes, W: watts };
 const NAMES = {
-  requests: 'Requests', bytes_in: 'Coming in', bytes_out: 'Going out', errors: 'Errors', put_p50_ms: 'Put, median', get_p50_ms: 'Get, median', rss_bytes: 'Memory', space_free: 'Free space', log_position: 'Log position', power_watts: 'Power',
+  requests: 'Requests', bytes_in: 'Inbound', bytes_out: 'Outbound', errors: 'Errors', put_p50_ms: 'Median PUT latency', get_p50_ms: 'Median GET latency', rss_bytes: 'Memory', space_free: 'Free space', log_position: 'Log position', power_watts: 'Power',
 };
 const DAY_S = 86400;
-const VERDICTS = { ok: ['good', 'ok', 'badge on'], warn: ['warn', 'look', 'badge warn'], fail: ['bad', 'fails', 'badge bad'] };
+const VERDICTS = { ok: ['good', 'ok', 'badge on'], warn: ['warn', 'warning', 'badge warn'], fail: ['bad', 'failed', 'badge bad'] };
 const REFRESH_MS = 5000;
 
 function checks(doctor) {
@@ -30,7 +30,7 @@ function charts(set) {
     const format = FORMATS[series.unit] ?? ((n) => count(Math.round(n)));
     const label = NAMES[series.name] ?? capital(series.name.replaceAll('_', ' '));
     const last = series.points.at(-1)?.[1];
-    return h('div', { class: 'tile' }, h('div', { class: 'label' }, label), h('div', { class: 'big' }, figure(last === undefined ? '–' : format(last), series.what || `The node’s own measurement of ${label.toLowerCase()}, every ${set.step_s} s since it started.`)),
+    return h('div', { class: 'tile' }, h('div', { class: 'label' }, label), h('div', { class: 'big' }, figure(last === undefined ? '–' : format(last), series.what || `Sampled every ${set.step_s} s since the node started.`)),
       line(series.points, { label, format, height: 48 }));
   }));
 }
@@ -75,7 +75,7 @@ function scrubbed(report) {
     ...['lost', 'unverified', 'degraded', 'skipped'].map((state) => [report.references?.[state], `${state} object`]),
   ].filter(([number]) => number > 0).map(([number, noun]) => many(number, noun));
   if (!report.complete) problems.push('interrupted');
-  return `${many(report.blocks, 'block')} read, ${bytes(report.bytes)}: ${problems.join(', ') || 'every one is what was written'}`;
+  return `${many(report.blocks, 'block')} read, ${bytes(report.bytes)}: ${problems.join(', ') || 'no errors found'}`;
 }
 
 /**
@@ -92,22 +92,22 @@ function affected(report) {
 const collected = (answer) => `${many(answer.deleted, 'block')} ${answer.dry_run ? 'would be' : ''} freed, ${bytes(answer.deleted_bytes)}`.replace('  ', ' ');
 
 function lately(known) {
-  const last = (of, words, none) => (of ? [figure(ago(of.at), `Ended ${moment(of.at)}.`), `: ${words(of)}`] : none);
-  return h('dl', { class: 'facts' }, h('dt', {}, 'Last scrub'), h('dd', {}, last(known.scrub, scrubbed, 'not yet'), affected(known.scrub)), h('dt', {}, 'Last collection'), h('dd', {}, last(known.gc, collected, 'not since this start')),
-    h('dt', {}, 'Sealed segments'), h('dd', {}, figure(count(known.sealed_segments), 'Segments of the logs that are compressed, signed and kept as blocks, too.')),
-    known.checkpoint ? [h('dt', {}, 'Write-ahead log'), h('dd', {}, figure(bytes(known.checkpoint.wal_bytes), 'What is acknowledged and would be replayed after a power cut; it is purged once everything in it is durable elsewhere.'))] : null);
+  const last = (of, words, none) => (of ? [figure(ago(of.at), `Finished ${moment(of.at)}.`), `: ${words(of)}`] : none);
+  return h('dl', { class: 'facts' }, h('dt', {}, 'Last scrub'), h('dd', {}, last(known.scrub, scrubbed, 'never'), affected(known.scrub)), h('dt', {}, 'Last garbage collection'), h('dd', {}, last(known.gc, collected, 'none since startup')),
+    h('dt', {}, 'Sealed segments'), h('dd', {}, figure(count(known.sealed_segments), 'Log segments that are compressed, signed and stored as blocks.')),
+    known.checkpoint ? [h('dt', {}, 'Write-ahead log'), h('dd', {}, figure(bytes(known.checkpoint.wal_bytes), 'Acknowledged writes that are replayed after a crash. Checkpoints truncate this log.'))] : null);
 }
 
 function chores(reload) {
-  const sure = () => form('Collect now', [h('p', {}, 'Frees the blocks that nothing reaches any more, and forgets overwritten states whose retention has passed. Nothing that is kept by a version, a lock or a pin is touched.')], 'Collect', async () => {
+  const sure = () => form('Collect garbage', [h('p', {}, 'Permanently deletes unreferenced blocks and history older than the retention period. Versioned, locked and pinned data is kept.')], 'Collect', async () => {
     const answer = await steps(path('gc'), {});
     queueMicrotask(() => toast(collected(answer)));
     reload();
   }, true);
   return [
     work('Scrub now', 'Verifies every block and finds objects with missing blocks.', path('scrub'), {}, scrubbed, reload),
-    work('What could be freed?', 'Looks for blocks that nothing reaches any more; frees nothing.', path('gc'), { dry_run: true }, collected, reload),
-    h('div', { class: 'row' }, h('p', { class: 'grow quiet' }, 'Frees what nothing reaches and retention no longer keeps.'), h('button', { type: 'button', class: 'danger', onclick: sure }, 'Collect now')),
+    work('Dry run', 'Reports how much space garbage collection would free.', path('gc'), { dry_run: true }, collected, reload),
+    h('div', { class: 'row' }, h('p', { class: 'grow quiet' }, 'Deletes unreferenced blocks and expired history.'), h('button', { type: 'button', class: 'danger', onclick: sure }, 'Collect garbage')),
   ];
 }
 
@@ -120,16 +120,16 @@ function storage(view, status) {
     return bar;
   };
   return h('div', { class: 'stack' },
-    h('div', { class: 'bar split', role: 'img', 'aria-label': `${bytes(used)} by Stead, ${bytes(other)} by others, ${bytes(free)} free` }, part(used, ''), part(other, 'second')),
+    h('div', { class: 'bar split', role: 'img', 'aria-label': `${bytes(used)} used by Stead, ${bytes(other)} by other files, ${bytes(free)} free` }, part(used, ''), part(other, 'second')),
     h('dl', { class: 'facts' },
-      h('dt', {}, 'By Stead'), h('dd', {}, figure(bytes(used), 'Size of this node’s packs on the disk.')),
-      h('dt', {}, 'By others'), h('dd', {}, figure(bytes(other), 'What else is on the same file system: total less free less Stead’s packs.')),
-      h('dt', {}, 'Free'), h('dd', {}, figure(`${bytes(free)} of ${bytes(total)}`, 'As the file system of the data directory says.')),
+      h('dt', {}, 'Used by Stead'), h('dd', {}, figure(bytes(used), 'Size of this node’s pack files.')),
+      h('dt', {}, 'Other files'), h('dd', {}, figure(bytes(other), 'Other usage of the same file system.')),
+      h('dt', {}, 'Free'), h('dd', {}, figure(`${bytes(free)} of ${bytes(total)}`, 'Free space on the data directory’s file system.')),
       status?.blocks ? [h('dt', {}, 'Blocks'), h('dd', {}, figure(`${count(status.blocks.blocks)} in ${many(status.blocks.packs, 'pack')}`, 'Counted by the block index.'))] : null,
       status?.data ? [h('dt', {}, 'Directory'), h('dd', {}, h('code', {}, status.data))] : null));
 }
 
-export default async function health({ root, signal }) {
+export default async function health({ root, signal, me }) {
   const slots = Object.fromEntries(['checks', 'upkeep', 'storage', 'charts'].map((name) => [name, h('div', {}, waiting(4))]));
   const again = h('button', { type: 'button', class: 'small', onclick: () => fill('checks', async () => checks(await get(path('doctor'), signal))) }, 'Check again');
   const fill = async (name, make) => {
@@ -139,8 +139,8 @@ export default async function health({ root, signal }) {
       if (why.name !== 'AbortError') put(slots[name], failed(why, () => fill(name, make)));
     }
   };
-  put(root, h('h1', {}, 'Health'), h('section', { class: 'stack', 'aria-label': 'Measurements' }, slots.charts),
-    h('div', { class: 'columns' }, card('What was checked', again, slots.checks), h('div', { class: 'stack' }, card('Storage', null, slots.storage), card('Upkeep', null, h('div', { class: 'stack' }, slots.upkeep, chores(() => { keep(); again.click(); }))))));
+  put(root, h('h1', {}, 'Health'), h('section', { class: 'stack', 'aria-label': 'Metrics' }, slots.charts),
+    h('div', { class: 'columns' }, card('Health checks', again, slots.checks), h('div', { class: 'stack' }, card('Storage', null, slots.storage), card('Maintenance', null, h('div', { class: 'stack' }, slots.upkeep, me.may_operate && chores(() => { keep(); again.click(); }))))));
   const keep = () => fill('upkeep', async () => lately(await get(path('upkeep'), signal)));
   const measured = past(Object.keys(NAMES), DAY_S);
   const chart = () => fill('charts', async () => charts(await measured(signal)));

@@ -19,17 +19,17 @@ async function all(signal) {
 function told(key, name) {
   const lines = `export AWS_ACCESS_KEY_ID=${key.access_key}\nexport AWS_SECRET_ACCESS_KEY=${key.secret_key}`;
   dialog(`Key for ${name}`, h('div', { class: 'stack' },
-    h('div', { class: 'note' }, icon('warn'), h('p', {}, h('strong', {}, 'The secret is shown this once.'), ' Stead keeps it sealed and cannot show it again.')),
+    h('div', { class: 'note' }, icon('warn'), h('p', {}, h('strong', {}, 'The secret key is shown only once.'), ' Copy it now and store it securely.')),
     h('dl', { class: 'facts' }, h('dt', {}, 'Access key'), h('dd', {}, cidText(key.access_key, 'access key')), h('dt', {}, 'Secret key'), h('dd', {}, cidText(key.secret_key, 'secret key'))),
     h('pre', { tabindex: '0' }, lines)));
 }
 
 function create(reload) {
   form('New access key', [
-    field('Who or what will use it', 'name', { required: true, maxLength: 64, autofocus: true, spellcheck: false }, 'A name that is known already gets one more key.'),
-    field('Only these buckets', 'buckets', { spellcheck: false }, 'Comma-separated names. If empty, the key uses its user’s own and shared buckets; a read-only key of a user who has no unrestricted key reads all buckets.'),
-    h('label', { class: 'row tight' }, h('input', { type: 'checkbox', name: 'readOnly' }), 'Reading only'),
-  ], 'Make key', async ({ name, buckets, readOnly }) => {
+    field('User name', 'name', { required: true, maxLength: 64, autofocus: true, spellcheck: false }, 'An existing user gets an additional key.'),
+    field('Restrict to buckets', 'buckets', { spellcheck: false }, 'Comma-separated names. If empty, the key uses its user’s own and shared buckets; a read-only key of a user who has no unrestricted key reads all buckets.'),
+    h('label', { class: 'row tight' }, h('input', { type: 'checkbox', name: 'readOnly' }), 'Read-only'),
+  ], 'Create key', async ({ name, buckets, readOnly }) => {
     const wanted = { name: name.trim(), scope: { read_only: Boolean(readOnly), buckets: buckets.split(/[\s,]+/).filter(Boolean) } };
     const key = await post(path('keys'), wanted);
     queueMicrotask(() => told(key, wanted.name));
@@ -44,7 +44,7 @@ function revoke(key, reload) {
 
 function table(items, me, reload) {
   return h('div', { class: 'scroll' }, h('table', {},
-    h('thead', {}, h('tr', {}, ['User', 'Access key', 'May', 'Made'].map((text) => h('th', { scope: 'col' }, text)), h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'What to do')))),
+    h('thead', {}, h('tr', {}, ['User', 'Access key', 'Permissions', 'Created'].map((text) => h('th', { scope: 'col' }, text)), h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')))),
     h('tbody', {}, items.map((key) => h('tr', {},
       h('td', {}, h('strong', {}, key.name), key.access_key === me.access_key ? h('span', { class: 'quiet' }, ' (you)') : null),
       h('td', {}, cidText(key.access_key, `access key of ${key.name}`)),
@@ -61,13 +61,13 @@ export default async function keys({ root, signal, me }) {
     try {
       const items = await all(signal);
       items.sort((a, b) => Boolean(a.revoked) - Boolean(b.revoked) || (a.created < b.created ? 1 : -1));
-      put(body, card('Access keys', null, items.length ? table(items, me, reload) : empty('keys', 'No key yet', h('p', {}, 'Programs sign their requests with an access key.'))));
+      put(body, card('Access keys', null, items.length ? table(items, me, reload) : empty('keys', 'No keys yet', h('p', {}, 'Programs sign their requests with an access key.'))));
     } catch (why) {
       if (why.name !== 'AbortError') put(body, failed(why, load));
     }
   };
   const reload = () => attempt(load);
   put(root, h('div', { class: 'row' }, h('h1', {}, 'Keys'), h('button', { class: 'primary end', type: 'button', onclick: () => create(reload) }, icon('plus'), 'New key')),
-    h('p', { class: 'quiet' }, 'Every request of a program is signed with a key; the log says under its user’s name what it did.'), body);
+    h('p', { class: 'quiet' }, 'Clients sign requests with an access key. The log records each change under the key’s user name.'), body);
   await load();
 }

@@ -14,14 +14,14 @@ function filters(params, apply) {
   const value = (name) => params.get(name) ?? '';
   const text = (name, label, placeholder) => h('div', { class: 'field' }, h('label', { htmlFor: `by-${name}` }, label), h('input', { id: `by-${name}`, name, value: value(name), placeholder, autocomplete: 'off', spellcheck: false }));
   const time = (name, label) => h('div', { class: 'field' }, h('label', { htmlFor: `by-${name}` }, label), h('input', { id: `by-${name}`, name, type: 'datetime-local', step: 1, value: value(name) }));
-  const kind = h('select', { id: 'by-kind', name: 'kind' }, h('option', { value: '' }, 'every kind'), KINDS.map((one) => h('option', { value: one, selected: one === value('kind') }, one)));
+  const kind = h('select', { id: 'by-kind', name: 'kind' }, h('option', { value: '' }, 'all types'), KINDS.map((one) => h('option', { value: one, selected: one === value('kind') }, one)));
   const form = h('form', {
     class: 'row filters',
     onsubmit: (event) => {
       event.preventDefault();
       apply(Object.fromEntries([...new FormData(form)].filter(([, one]) => one)));
     },
-  }, text('stream', 'Stream', 'bucket/photos'), h('div', { class: 'field' }, h('label', { htmlFor: 'by-kind' }, 'Kind'), kind), text('actor', 'Who', 'anybody'), time('since', 'From'), time('until', 'Until'),
+  }, text('stream', 'Stream', 'bucket/photos'), h('div', { class: 'field' }, h('label', { htmlFor: 'by-kind' }, 'Event type'), kind), text('actor', 'User', 'all users'), time('since', 'From'), time('until', 'Until'),
   h('div', { class: 'row tight filter-go' }, h('button', { type: 'submit', class: 'primary' }, 'Filter'), params.size ? h('button', { type: 'button', onclick: () => apply({}) }, 'Clear') : null));
   kind.addEventListener('change', () => form.requestSubmit());
   return form;
@@ -38,7 +38,7 @@ export default async function log({ root, signal, params, go }) {
   const body = h('div', {}, waiting(8));
   const apply = (values) => go(`/log${query(values)}`);
   put(root, h('div', { class: 'row' }, h('h1', {}, 'Log'), h('span', { class: 'end' }, state)),
-    h('p', { class: 'quiet' }, 'Every change is one line, which names the line before it by its hash. Open one to see it as it is, with its proof.'),
+    h('p', { class: 'quiet' }, 'Every change is an event in a hash-chained log. Open an event to see its raw record and proof.'),
     h('section', { class: 'card' }, filters(params, apply)), card('Events, newest first', null, body));
 
   // The end of the log, page by page backwards; from a moment on, forwards and turned round.
@@ -63,7 +63,7 @@ export default async function log({ root, signal, params, go }) {
     const found = await items();
     for (const item of found) list.append(feedItem(item));
     const more = !times.since && found.length === PAGE;
-    put(older, more ? h('button', { type: 'button', onclick: () => attempt(extend) }, 'Show earlier') : h('span', { class: 'quiet' }, 'No earlier event passes the filter.'));
+    put(older, more ? h('button', { type: 'button', onclick: () => attempt(extend) }, 'Show earlier') : h('span', { class: 'quiet' }, 'No earlier events match.'));
     return found;
   };
   const status = await get(path('overview'), signal);
@@ -73,7 +73,7 @@ export default async function log({ root, signal, params, go }) {
     if (why.name !== 'AbortError') put(body, failed(why));
     return;
   }
-  const none = empty('log', 'No such event', h('p', {}, 'Nothing in the log passes this filter. What does from now on appears here.'));
+  const none = empty('log', 'No matching events', h('p', {}, 'New events that match the filter will appear here.'));
   put(body, list.children.length ? null : none, list, older);
   if (times.until) {
     put(state, 'filtered by time');

@@ -13,7 +13,7 @@ const HISTORY = 50;
 
 function crumbs(bucket, key) {
   const parts = key.split('/').slice(0, -1);
-  return h('nav', { class: 'crumbs', 'aria-label': 'Where this is' }, h('ol', {},
+  return h('nav', { class: 'crumbs', 'aria-label': 'Breadcrumb' }, h('ol', {},
     h('li', {}, h('a', { href: '/buckets' }, 'Buckets')), h('li', {}, h('a', { href: bucketUrl(bucket) }, bucket)),
     parts.map((part, index) => h('li', {}, h('a', { href: bucketUrl(bucket, `${parts.slice(0, index + 1).join('/')}/`) }, part || '(empty)')))));
 }
@@ -22,12 +22,12 @@ const pairs = (map) => Object.entries(map ?? {});
 
 function facts(object, { actor, via, remote, tags, checksum, parts, source, superseded }) {
   const rows = [
-    ['Size', figure(`${bytes(object.size)}${object.size >= 1024 ? ` (${count(object.size)} bytes)` : ''}`, 'Length of the bytes, as counted when they arrived.')],
-    ['Kind', object.headers?.['content-type'] ?? 'not told'],
+    ['Size', figure(`${bytes(object.size)}${object.size >= 1024 ? ` (${count(object.size)} bytes)` : ''}`, 'Object size, before replication.')],
+    ['Content type', object.headers?.['content-type'] ?? 'not set'],
     ['CID', object.cid ? cidText(object.cid) : null],
     ['ETag', h('span', { class: 'cid' }, object.etag)],
-    ['Stored', [figure(moment(object.at), 'The time of the event in the log.'), actor ? ` by ${actor}` : '', via ? ` through ${through(via)}` : '', remote ? ` from ${remote}` : '']],
-    ['Position', h('button', { class: 'plain small', type: 'button', 'aria-label': `#${count(object.position)}, open the line with its proof`, onclick: () => proof(object.position) }, `#${count(object.position)}, open the line`)],
+    ['Modified', [figure(moment(object.at), 'The time of the event in the log.'), actor ? ` by ${actor}` : '', via ? ` via ${through(via)}` : '', remote ? ` from ${remote}` : '']],
+    ['Position', h('button', { class: 'plain small', type: 'button', 'aria-label': `#${count(object.position)}, view event and proof`, onclick: () => proof(object.position) }, `#${count(object.position)}, view event`)],
     ['Version', object.version === 'null' ? 'not versioned' : h('span', { class: 'cid' }, object.version)],
     ['Checksum', checksum ? h('span', { class: 'cid' }, `${checksum.algorithm} ${checksum.value}`) : null],
     ['Copy of', source || null],
@@ -41,8 +41,8 @@ function facts(object, { actor, via, remote, tags, checksum, parts, source, supe
 }
 
 class Page {
-  constructor({ root, signal, params, go }) {
-    Object.assign(this, { root, signal, go });
+  constructor({ root, signal, params, go, me }) {
+    Object.assign(this, { root, signal, go, readOnly: me.read_only });
     this.bucket = params.get('b') ?? '';
     this.key = params.get('k') ?? '';
     this.version = params.get('v') ?? '';
@@ -61,8 +61,8 @@ class Page {
     this.story = h('div', {}, waiting(5));
     this.states = h('div', {});
     put(this.root, crumbs(this.bucket, this.key), this.top, this.note,
-      h('div', { class: 'columns wide' }, h('div', { class: 'stack' }, card('Content', null, this.look), card('What it is', null, this.about)),
-        h('div', { class: 'stack' }, card('How it got here', null, this.story), this.states)));
+      h('div', { class: 'columns wide' }, h('div', { class: 'stack' }, card('Content', null, this.look), card('Details', null, this.about)),
+        h('div', { class: 'stack' }, card('History', null, this.story), this.states)));
     await this.load();
   }
 
@@ -104,10 +104,10 @@ class Page {
   }
 
   gone(meta) {
-    const back = h('button', { class: 'primary', type: 'button', onclick: () => attempt(async () => { await post(path('undelete'), { bucket: this.bucket, key: this.key }); this.load(); }, 'Brought back') }, icon('back'), 'Bring back');
-    put(this.top, h('h1', {}, leaf(this.key)), h('span', { class: 'badge bad' }, icon('trash'), this.at ? 'not there then' : 'deleted'), this.at ? null : h('div', { class: 'row end' }, back));
-    put(this.look, empty('trash', this.at ? 'It was not there at that moment' : 'It is deleted now', h('p', {}, 'The log still knows how it got here and who deleted it. As long as retention keeps its bytes, it can be brought back.')));
-    put(this.about, h('p', { class: 'quiet' }, 'Nothing is current under this key.'));
+    const back = h('button', { class: 'primary', type: 'button', onclick: () => attempt(async () => { await post(path('undelete'), { bucket: this.bucket, key: this.key }); this.load(); }, 'Restored') }, icon('back'), 'Restore');
+    put(this.top, h('h1', {}, leaf(this.key)), h('span', { class: 'badge bad' }, icon('trash'), this.at ? 'not found' : 'deleted'), this.at || this.readOnly ? null : h('div', { class: 'row end' }, back));
+    put(this.look, empty('trash', this.at ? 'The object did not exist at this time' : 'This object was deleted', h('p', {}, 'Its history stays in the log. You can restore it during the retention period.')));
+    put(this.about, h('p', { class: 'quiet' }, 'This key has no current version.'));
     this.showStates(meta?.versions);
   }
 
@@ -115,13 +115,13 @@ class Page {
     const object = this.object;
     put(this.top, h('h1', {}, leaf(this.key)), h('div', { class: 'row end' },
       h('a', { class: 'button primary', href: contentUrl(object, this.which()), download: leaf(this.key) }, icon('download'), 'Download'),
-      past ? h('button', { type: 'button', onclick: () => this.restore(object) }, icon('back'), 'Restore this') : h('button', { type: 'button', onclick: () => share(object) }, icon('share'), 'Share'),
+      past ? !this.readOnly && h('button', { type: 'button', onclick: () => this.restore(object) }, icon('back'), 'Restore this version') : h('button', { type: 'button', onclick: () => share(object) }, icon('share'), 'Share'),
       h('button', { type: 'button', id: 'copy-cid', onclick: () => copy(object.cid, 'CID') }, icon('copy'), 'Copy CID'),
-      past ? null : h('button', { type: 'button', class: 'danger', onclick: () => this.remove() }, icon('trash'), 'Delete')));
+      past || this.readOnly ? null : h('button', { type: 'button', class: 'danger', onclick: () => this.remove() }, icon('trash'), 'Delete')));
   }
 
   remove() {
-    form('Delete', [h('p', {}, h('strong', {}, this.key), ' is deleted. What it was stays in the log, and can be brought back as long as retention keeps it.')], 'Delete',
+    form('Delete', [h('p', {}, h('strong', {}, this.key), ' will be deleted. You can restore it during the retention period.')], 'Delete',
       async () => { await ask('DELETE', path('objects', this.bucket, this.key)); queueMicrotask(() => toast('Deleted')); this.load(); }, true);
   }
 
@@ -132,7 +132,7 @@ class Page {
       await post(path('copy'), { source_bucket: this.bucket, source_key: this.key, ...source, bucket: this.bucket, key: this.key });
       if (this.version || this.at) this.go(objectUrl(this.bucket, this.key));
       else await this.load();
-    }, `Restored as it was on ${moment(object.at)}`);
+    }, `Restored the version from ${moment(object.at)}`);
   }
 
   showStates(versions) {
@@ -145,12 +145,12 @@ class Page {
     const row = (object, index) => h('li', { class: object.marker ? 'gone' : index === current ? 'now' : '' },
       h('div', { class: 'row tight' }, h('strong', {}, object.marker ? 'Deleted' : bytes(object.size)),
         index === current ? h('span', { class: 'badge on' }, 'current') : null, object.listed === false ? h('span', { class: 'badge', title: 'Not listed by S3; kept for history' }, 'history') : null,
-        h('span', { class: 'quiet', title: moment(object.at) }, ago(object.at), ' by ', object.actor, object.via ? ` through ${through(object.via)}` : '')),
+        h('span', { class: 'quiet', title: moment(object.at) }, ago(object.at), ' by ', object.actor, object.via ? ` via ${through(object.via)}` : '')),
       object.marker ? null : h('div', { class: 'row tight' },
         h('span', { class: 'cid quiet', title: object.cid }, short(object.cid)),
-        h('a', { class: 'button small', href: objectUrl(this.bucket, this.key, String(object.position)), 'aria-label': `Look at the state of ${moment(object.at)}` }, 'Look'),
-        index === current ? null : h('button', { class: 'small', type: 'button', 'aria-label': `Restore the state of ${moment(object.at)}`, onclick: () => this.restore(object) }, icon('back'), 'Restore')));
-    put(this.states, card('States that are kept', h('span', { class: 'quiet' }, figure(many(items.length, 'state') + (versions.next ? ' or more' : ''), 'Versions and overwritten states whose bytes the retention still keeps.')), h('ol', { class: 'timeline' }, items.map(row))));
+        h('a', { class: 'button small', href: objectUrl(this.bucket, this.key, String(object.position)), 'aria-label': `View the version from ${moment(object.at)}` }, 'View'),
+        index === current || this.readOnly ? null : h('button', { class: 'small', type: 'button', 'aria-label': `Restore the version from ${moment(object.at)}`, onclick: () => this.restore(object) }, icon('back'), 'Restore')));
+    put(this.states, card('Versions', h('span', { class: 'quiet' }, figure(many(items.length, 'version') + (versions.next ? ' or more' : ''), 'S3 versions, and overwritten content that is still retained.')), h('ol', { class: 'timeline' }, items.map(row))));
   }
 
   async history() {
@@ -169,18 +169,18 @@ class Page {
       return;
     }
     if (!items.length) {
-      put(this.story, h('p', { class: 'quiet' }, 'Nothing is known about this key.'));
+      put(this.story, h('p', { class: 'quiet' }, 'This key has no history.'));
       return;
     }
     items.reverse();
     const entry = (fact, index) => h('li', { class: /deleted/.test(fact.event.kind) ? 'gone' : index === 0 ? 'now' : '' },
       h('div', {}, sentence(fact.event)),
       h('div', { class: 'row tight quiet' }, h('time', { dateTime: fact.event.at }, moment(fact.event.at)),
-        h('button', { class: 'plain small', type: 'button', 'aria-label': `#${fact.position}: open the line with its proof`, onclick: () => proof(fact.position, { cid: fact.cid, line: fact.event }) }, `#${fact.position}`)));
+        h('button', { class: 'plain small', type: 'button', 'aria-label': `#${fact.position}: view event and proof`, onclick: () => proof(fact.position, { cid: fact.cid, line: fact.event }) }, `#${fact.position}`)));
     const shown = items.slice(0, HISTORY);
     const list = h('ol', { class: 'timeline' }, shown.map(entry));
     const more = items.length > shown.length && h('button', { type: 'button', class: 'small', onclick: (event) => { list.append(...items.slice(HISTORY).map((fact, index) => entry(fact, index + 1))); event.target.remove(); } }, `Show ${many(items.length - shown.length, 'earlier event')}`);
-    put(this.story, list, more, complete === false ? h('p', { class: 'quiet' }, 'Older states were pruned from the views; the log has them all.') : null);
+    put(this.story, list, more, complete === false ? h('p', { class: 'quiet' }, 'Older events are available only in the log.') : null);
   }
 }
 

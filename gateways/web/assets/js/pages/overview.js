@@ -17,14 +17,14 @@ const HOUR_S = 3600;
 const NODES_MS = 10000;
 
 const MOVING = [
-  { name: 'requests', label: 'Requests', now: (rates) => rates.requests_per_s, format: (n) => `${decimal(n)}/s`, source: 'Requests that this node answered, over all gateways, averaged over the last seconds. From its own metrics (/metrics, stead_requests).' },
-  { name: 'bytes_in', label: 'Coming in', now: (rates) => rates.bytes_in_per_s, format: rate, source: 'Bytes of bodies that arrived per second, over all gateways. From the node’s own metrics.' },
-  { name: 'bytes_out', label: 'Going out', now: (rates) => rates.bytes_out_per_s, format: rate, source: 'Bytes of bodies that were sent per second, over all gateways. From the node’s own metrics.' },
+  { name: 'requests', label: 'Requests', now: (rates) => rates.requests_per_s, format: (n) => `${decimal(n)}/s`, source: 'Recent request rate of this node, across all protocols (stead_requests in /metrics).' },
+  { name: 'bytes_in', label: 'Inbound', now: (rates) => rates.bytes_in_per_s, format: rate, source: 'Request body bytes received per second, across all protocols.' },
+  { name: 'bytes_out', label: 'Outbound', now: (rates) => rates.bytes_out_per_s, format: rate, source: 'Response body bytes sent per second, across all protocols.' },
 ];
 
 // Words of the API in those of people, and how much they matter.
-const LOADS = { fine: ['Fine', ''], near: ['Near its limit', 'warn'], above: ['Above its limit', 'bad'], over: ['Overloaded', 'bad'] };
-const SUPPLIES = { mains: ['On mains', ''], battery: ['On battery', 'warn'], battery_low: ['Battery low', 'bad'], switches_off: ['Switches off', 'bad'], unknown: ['Unknown', 'warn'] };
+const LOADS = { fine: ['OK', ''], near: ['Near limit', 'warn'], above: ['Above limit', 'bad'], over: ['Overloaded', 'bad'] };
+const SUPPLIES = { mains: ['On mains', ''], battery: ['On battery', 'warn'], battery_low: ['Battery low', 'bad'], switches_off: ['Shutting down', 'bad'], unknown: ['Unknown', 'warn'] };
 
 function tile(label, value, source, more) {
   return h('div', { class: 'tile' }, h('div', { class: 'label' }, label), h('div', { class: 'big' }, figure(value, source)), more);
@@ -36,10 +36,10 @@ function tiles(view) {
   const { total, free, used } = view.space;
   const full = total ? Math.round(((total - free) / total) * 100) : 0;
   return h('div', { class: 'tiles' },
-    tile('Objects', count(objects), 'Current objects of all buckets, counted by the view `names`, which is folded from the log.', h('div', { class: 'quiet' }, many(view.buckets.length, 'bucket'))),
-    tile('Stored', bytes(stored), 'Sizes of all current objects. What is equal is kept once, so the disk may hold less.', h('div', { class: 'quiet' }, figure(`${bytes(used)} on disk`, 'Size of the packs in which this node keeps its blocks, older versions included.'))),
-    tile('Free', bytes(free), 'Free space of the file system that holds the data directory.', h('div', { class: 'quiet' }, `${full} % of ${bytes(total)} is used`)),
-    tile('Log', `#${count(view.position)}`, 'Position of the last event in the log of main. Every change adds one line; none is ever changed.', h('div', { class: 'quiet' }, figure(`up ${span(view.node.uptime_s)}`, `The process runs since ${moment(view.node.started)}.`))));
+    tile('Objects', count(objects), 'Current objects in all buckets.', h('div', { class: 'quiet' }, many(view.buckets.length, 'bucket'))),
+    tile('Stored', bytes(stored), 'Total size of current objects, before deduplication.', h('div', { class: 'quiet' }, figure(`${bytes(used)} on disk`, 'Size of this node’s pack files, including noncurrent versions.'))),
+    tile('Free', bytes(free), 'Free space of the file system that holds the data directory.', h('div', { class: 'quiet' }, `${full} % of ${bytes(total)} used`)),
+    tile('Log', `#${count(view.position)}`, 'Position of the latest event in the append-only log.', h('div', { class: 'quiet' }, figure(`up ${span(view.node.uptime_s)}`, `Running since ${moment(view.node.started)}.`))));
 }
 
 // What may be lost, where there is more than one node.
@@ -47,8 +47,8 @@ async function spare(signal) {
   const cluster = await get(path('cluster'), signal).catch(() => null);
   if (!cluster || cluster.nodes.length < 2) return null;
   const up = cluster.nodes.filter((node) => node.state === 'up').length;
-  return h('p', { class: 'row tight' }, h('a', { href: '/cluster' }, `${up} of ${many(cluster.nodes.length, 'node')} up`), '; ',
-    figure(many(cluster.can_lose, 'node'), 'Whichever they are, without losing data or service, as things are now.'), ` may be lost: ${cluster.because}`);
+  return h('p', { class: 'row tight' }, h('a', { href: '/cluster' }, `${up} of ${many(cluster.nodes.length, 'node')} online`), '; ',
+    figure(many(cluster.can_lose, 'node'), 'The number of nodes that can currently fail without data loss or downtime.'), ` can fail: ${cluster.because}`);
 }
 
 /**
@@ -57,7 +57,7 @@ async function spare(signal) {
  */
 function warnings({ health, warnings: list }) {
   if (!health) return [h('p', { class: 'quiet' }, 'This key may not view health checks.')];
-  const summary = h('p', { class: 'row tight' }, healthBadge(health), h('a', { href: '/health' }, 'See what was checked'));
+  const summary = h('p', { class: 'row tight' }, healthBadge(health), h('a', { href: '/health' }, 'View health checks'));
   return [summary, ...list.map((one) => h('div', { class: one.critical ? 'note bad-note' : 'note' }, icon(one.critical ? 'bad' : 'warn'), h('div', { class: 'grow' },
     h('p', {}, h('strong', {}, one.what)), h('p', {}, one.next)), explain(one.code)))];
 }
@@ -66,8 +66,8 @@ function space(view) {
   if (!view.buckets.length) {
     const s3 = view.node.endpoints?.s3 ?? location.origin;
     const command = `aws --endpoint-url ${s3} s3 mb s3://photos`;
-    return empty('buckets', 'No bucket yet',
-      h('p', {}, 'A bucket holds objects. Make one under ', h('a', { href: '/buckets' }, 'Buckets'), ', or with any S3 client:'),
+    return empty('buckets', 'No buckets yet',
+      h('p', {}, 'Create one under ', h('a', { href: '/buckets' }, 'Buckets'), ', or with any S3 client:'),
       h('div', { class: 'row tight' }, h('pre', { class: 'grow', tabindex: '0' }, command), copyButton(command, 'command')));
   }
   const sorted = [...view.buckets].sort((a, b) => b.bytes + (b.version_bytes ?? 0) - a.bytes - (a.version_bytes ?? 0)).slice(0, 8);
@@ -80,8 +80,8 @@ function space(view) {
     then.style.width = `${(older / largest) * 100}%`;
     return h('li', {},
       h('div', { class: 'row' }, h('a', { href: bucketUrl(bucket.name) }, bucket.name),
-        h('span', { class: 'end quiet' }, figure(`${bytes(bucket.bytes)} in ${many(bucket.objects, 'object')}`, 'Current objects of this bucket, counted by the view `names`.'),
-          older ? [' + ', figure(`${bytes(older)} older`, 'Versions behind the current ones. The collector frees them when their retention has passed.')] : null)),
+        h('span', { class: 'end quiet' }, figure(`${bytes(bucket.bytes)} in ${many(bucket.objects, 'object')}`, 'Current objects in this bucket.'),
+          older ? [' + ', figure(`${bytes(older)} noncurrent`, 'Earlier versions of objects in this bucket.')] : null)),
       h('div', { class: 'bar split', 'aria-hidden': 'true' }, now, then));
   }));
 }
@@ -96,7 +96,7 @@ function moving(view, history) {
 function byNode(nodes, own) {
   if (!nodes.some(({ id }) => id !== own)) return null;
   const each = nodes.map(({ name, watts: now }) => h('div', { class: 'row' }, h('span', {}, name), h('span', { class: 'end' }, now === undefined ? '–' : watts(now))));
-  return tile('Power by node', many(nodes.length, 'node'), 'What the meters of each node (its power.sources) said last. A meter that two nodes name counts at both.', each);
+  return tile('Power by node', many(nodes.length, 'node'), 'Latest reading of each node’s power.sources. A shared meter counts for each node that lists it.', each);
 }
 
 // What the meters and UPSes of this node say; nothing where none is configured.
@@ -106,29 +106,29 @@ function power(known, history) {
   const measured = known.watts !== undefined || known.month_watt_hours > 0;
   return [
     measured && tile('Power', known.watts === undefined ? '–' : watts(known.watts), meters(known), drawn(history, 'power_watts', 'Power', watts)),
-    measured && tile('Energy this month', energy(known.month_watt_hours), 'Since the first of the month (UTC), as far as this node saw it: by the meters’ own counters, else by their watts.'),
-    known.breaker && tile('Breaker', said(LOADS[known.breaker] ?? [known.breaker, '']), 'All that is measured, against what a breaker of power.breaker_watts carries for hours: 80 % of it.'),
+    measured && tile('Energy this month', energy(known.month_watt_hours), 'Energy recorded by this node since the start of the month (UTC), from meter counters or power readings.'),
+    known.breaker && tile('Breaker', said(LOADS[known.breaker] ?? [known.breaker, '']), 'Measured load compared with the continuous limit, which is 80 % of power.breaker_watts.'),
     known.ups.map((ups) => tile(`UPS ${ups.name}`, said(SUPPLIES[ups.supply] ?? [ups.supply, '']),
-      `As its server says (${ups.source})${ups.why ? `: ${ups.why}` : ''}. ${ups.feeds_this ? 'It feeds this node, which stops before the battery is empty.' : 'It does not feed this node.'}`,
+      `Reported by ${ups.source}${ups.why ? `: ${ups.why}` : ''}. ${ups.feeds_this ? 'It powers this node, which shuts down before the battery is empty.' : 'It does not power this node.'}`,
       h('div', { class: 'quiet' }, charge(ups)))),
   ];
 }
 
 function meters({ at, readings, watts: all }) {
-  if (all === undefined) return 'No meter of this node has answered within the last minute.';
+  if (all === undefined) return 'No power meter has responded in the last minute.';
   const each = readings.filter((one) => one.watts !== undefined && !one.part_of).map((one) => `${one.device} of ${one.source} ${watts(one.watts)}`);
-  return `What the meters of this node (power.sources) said at ${clock(at)}: ${each.slice(0, METERS).join(', ')}${each.length > METERS ? ' and more' : ''}.`;
+  return `Readings from power.sources at ${clock(at)}: ${each.slice(0, METERS).join(', ')}${each.length > METERS ? ' and more' : ''}.`;
 }
 
 function charge(ups) {
-  const said = [ups.charge_percent !== undefined && `${Math.round(ups.charge_percent)} % charged`, ups.runtime_seconds !== undefined && `lasts ${span(ups.runtime_seconds)}`].filter(Boolean);
-  return said.length ? figure(said.join(', '), 'The battery, as the UPS says; how long it lasts is at the load of now.') : 'charge not known';
+  const said = [ups.charge_percent !== undefined && `${Math.round(ups.charge_percent)} % charged`, ups.runtime_seconds !== undefined && `${span(ups.runtime_seconds)} runtime`].filter(Boolean);
+  return said.length ? figure(said.join(', '), 'Reported by the UPS. Runtime is estimated at the current load.') : 'charge unknown';
 }
 
 function feed(signal) {
   const list = h('ol', { class: 'feed' });
   const state = h('span', { class: 'badge' }, 'connecting');
-  const quiet = h('p', { class: 'quiet' }, 'Nothing has happened yet. Whatever anybody does, through whatever protocol, appears here.');
+  const quiet = h('p', { class: 'quiet' }, 'No activity yet. Changes from all clients appear here.');
   const add = (event, fresh) => {
     quiet.remove();
     list.prepend(feedItem(event, fresh));
@@ -148,10 +148,10 @@ function feed(signal) {
     for (const item of known.items) add(item, false);
     return known.items.at(-1)?.position;
   };
-  return { fill, live, node: card('What happens', [state, h('a', { href: '/log' }, 'Whole log')], quiet, list) };
+  return { fill, live, node: card('Recent activity', [state, h('a', { href: '/log' }, 'Full log')], quiet, list) };
 }
 
-export default async function overview({ root, signal }) {
+export default async function overview({ root, signal, me }) {
   const head = h('div', { class: 'row' }, h('h1', {}, 'Overview'));
   put(root, head, h('div', { class: 'tiles' }, Array.from({ length: 4 }, () => h('div', { class: 'tile skeleton' }))), h('div', { class: 'card skeleton tall' }));
   const slots = { tiles: h('div', {}), warnings: h('div', { class: 'stack' }), spare: h('div', { class: 'spare' }), space: h('div', {}), moving: h('div', { class: 'tiles' }), power: h('div', { class: 'tiles power' }) };
@@ -174,12 +174,13 @@ export default async function overview({ root, signal }) {
     put(slots.space, space(view));
   };
   const refresh = async () => {
-    const [view, series] = await Promise.all([get(path('overview'), signal), measured(signal).catch(() => history)]);
+    const [view, series] = await Promise.all([get(path('overview'), signal), me.may_monitor && measured(signal).catch(() => history)]);
     history = series;
     if (!busy()) draw(view);
     return view;
   };
   const together = async () => {
+    if (!me.may_monitor) return;
     const due = asked === undefined || performance.now() - asked > NODES_MS;
     if (due) asked = performance.now();
     const [told, measures] = await Promise.all([spare(signal), due ? get(path('cluster', 'power'), signal).catch(() => nodes) : nodes]);
@@ -188,11 +189,11 @@ export default async function overview({ root, signal }) {
   };
   // All at once, so that nothing moves under whoever reads; what the other nodes are asked for may take longer.
   const soon = Promise.race([together(), new Promise((resolve) => { setTimeout(resolve, PATIENCE_MS); })]);
-  const [first, last] = await Promise.all([refresh(), happens.fill(), soon]);
+  const [first, last] = await Promise.all([refresh(), me.may_monitor && happens.fill(), soon]);
   if (signal.aborted) return;
   put(root, head, slots.tiles, slots.warnings, slots.spare, slots.moving, slots.power,
-    h('div', { class: 'columns wide' }, happens.node, card('Space by bucket', h('a', { href: '/buckets' }, 'All buckets'), slots.space)));
-  happens.live((last ?? first.position) + 1);
+    h('div', { class: 'columns wide' }, me.may_monitor && happens.node, card('Space by bucket', h('a', { href: '/buckets' }, 'All buckets'), slots.space)));
+  if (me.may_monitor) happens.live((last ?? first.position) + 1);
   const timer = setInterval(() => {
     if (document.hidden) return;
     together();

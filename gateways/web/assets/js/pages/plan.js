@@ -16,7 +16,7 @@ const dark = () => (document.documentElement.dataset.theme ?? (matchMedia('(pref
 
 // Pictures of what `asked` says: an SVG is shown as an image, in which no script runs.
 function gallery(asked, signal) {
-  const frame = h('div', { class: 'scroll drawn', tabindex: '0', role: 'region', 'aria-label': 'Picture' });
+  const frame = h('div', { class: 'scroll drawn', tabindex: '0', role: 'region', 'aria-label': 'Diagram' });
   const save = h('a', { class: 'button small' }, icon('download'), 'SVG');
   let view = 'rack';
   let url;
@@ -28,7 +28,7 @@ function gallery(asked, signal) {
       if (own !== turn) return;
       URL.revokeObjectURL(url);
       url = URL.createObjectURL(new Blob([made.svg], { type: 'image/svg+xml' }));
-      put(frame, h('img', { src: url, width: Math.ceil(made.width), height: Math.ceil(made.height), alt: `${VIEWS[view]}, as a drawing; what it shows is in the tables of this page.` }));
+      put(frame, h('img', { src: url, width: Math.ceil(made.width), height: Math.ceil(made.height), alt: `${VIEWS[view]} diagram. The tables on this page contain the same data.` }));
       Object.assign(save, { href: url, download: `${view}.svg` });
     } catch (why) {
       if (why.name !== 'AbortError' && own === turn) put(frame, failed(why, draw));
@@ -40,7 +40,7 @@ function gallery(asked, signal) {
   colours.observe(document.documentElement, { attributes: true, attributeFilter: ['data-theme'] });
   signal.addEventListener('abort', () => { colours.disconnect(); URL.revokeObjectURL(url); });
   draw();
-  return card('Pictures', save, h('fieldset', { class: 'row tight choices' }, h('legend', { class: 'unseen' }, 'What is drawn'), choose), frame);
+  return card('Diagrams', save, h('fieldset', { class: 'row tight choices' }, h('legend', { class: 'unseen' }, 'Diagram type'), choose), frame);
 }
 
 // What a few failures do, in a person's words.
@@ -54,14 +54,14 @@ function whatIf(asked, signal) {
       put(answer, h('div', { class: 'stack' },
         h('p', {}, verdict(told.verdict), ` ${told.why.join(' → ')}`),
         told.later && h('p', {}, 'Then: ', verdict(told.later), ` ${told.why_later.join(' → ')}`),
-        h('p', { class: 'quiet' }, `Understood: ${told.understood}.`)));
+        h('p', { class: 'quiet' }, `Interpreted as: ${told.understood}.`)));
     } catch (why) {
       if (why.name !== 'AbortError') put(answer, failed(why));
     }
   };
   return card('What if …', null, h('form', { class: 'stack', onsubmit: submit },
-    h('label', { htmlFor: 'f-words' }, 'What fails, in your words: a name and what happens to it'),
-    h('div', { class: 'row' }, words, h('button', { type: 'submit' }, 'Ask')), answer));
+    h('label', { htmlFor: 'f-words' }, 'Failure scenario, such as “unplug router”'),
+    h('div', { class: 'row' }, words, h('button', { type: 'submit' }, 'Simulate')), answer));
 }
 
 async function fromBucket(bucket, key, signal) {
@@ -94,7 +94,7 @@ export default async function plan({ root, signal, params }) {
       }
       const asked = () => now;
       put(results, tiles(told), gallery(asked, stop), whatIf(asked, stop), answers(told));
-      say('The inventory is checked');
+      say('Inventory checked');
     } catch (why) {
       if (why.name !== 'AbortError') put(results, failed(why, check));
     }
@@ -130,17 +130,17 @@ export default async function plan({ root, signal, params }) {
     at = { bucket, key };
     queueMicrotask(() => toast('Saved', { action: h('a', { href: objectUrl(bucket, key) }, `${bucket}/${key}`) }));
   });
-  const picked = h('input', { type: 'file', accept: '.toml,text/plain', hidden: true, 'aria-label': 'A file of this computer', onchange: () => { read(picked.files[0]); picked.value = ''; } });
+  const picked = h('input', { type: 'file', accept: '.toml,text/plain', hidden: true, 'aria-label': 'Local file', onchange: () => { read(picked.files[0]); picked.value = ''; } });
   const editor = card('Inventory', h('div', { class: 'row tight' },
     h('button', { type: 'button', class: 'small', onclick: running }, icon('cluster'), 'This cluster'),
     h('button', { type: 'button', class: 'small', onclick: () => picked.click() }, icon('file'), 'File …'),
     h('button', { type: 'button', class: 'small', onclick: open }, icon('buckets'), 'Open …'),
     h('button', { type: 'button', class: 'small', onclick: save }, icon('upload'), 'Save …')),
   h('form', { class: 'stack', onsubmit: (event) => { event.preventDefault(); check(); } },
-    h('label', { htmlFor: 'f-inventory', class: 'unseen' }, 'Inventory, as lab.toml has it'), text, picked,
-    h('p', { class: 'quiet', id: 'inventory-hint' }, 'A lab.toml: paste one, drop a file here, or begin with this cluster as it describes itself. ', h('code', {}, 'stead plan init'), ' writes one with every kind of table. It is kept nowhere unless you save it.'),
+    h('label', { htmlFor: 'f-inventory', class: 'unseen' }, 'Inventory in lab.toml format'), text, picked,
+    h('p', { class: 'quiet', id: 'inventory-hint' }, 'Paste or drop a lab.toml file, or start from this cluster. ', h('code', {}, 'stead plan init'), ' writes a full example. The inventory is not stored unless you save it.'),
     h('div', { class: 'row' }, h('button', { type: 'submit', class: 'primary' }, 'Check'),
-      h('label', { class: 'row tight' }, live, 'With the state of this cluster now'))));
+      h('label', { class: 'row tight' }, live, 'Include live cluster state'))));
   editor.addEventListener('dragover', (event) => {
     if (!event.dataTransfer.types.includes('Files')) return;
     event.preventDefault();
