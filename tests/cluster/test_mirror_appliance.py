@@ -159,13 +159,13 @@ def machine(image, *options):
 
 
 @pytest.mark.full
-def test_the_image_boots_enrols_and_serves(cluster, tmp_path, monkeypatch, request):
+def test_the_image_boots_enrols_and_serves(cluster, tmp_path, request):
     ip("tuntap", "add", "tap0", "mode", "tap")
     ip("link", "set", "tap0", "up")
     ip("addr", "add", "192.0.2.0/31", "dev", "tap0")
     # The cluster is outside the /31, so the appliance needs its gateway.
     ip("addr", "add", "198.51.100.1/32", "dev", "lo")
-    monkeypatch.setenv("STEAD_MIRROR_LISTEN", "198.51.100.1:8080")
+    cluster.settings = '[mirror]\nlisten = "198.51.100.1:8080"\n'
     member, key = cluster.found("--enable", "mirror"), SigningKey(tmp_path / "key")
     upstream = Upstream(tmp_path, address="198.51.100.1")
     request.addfinalizer(upstream.close)

@@ -20,7 +20,7 @@ use stead_module::Failure;
 use stead_module::api::{
     Access, ApiError, Body, Endpoint, Json, Query, Service, StatusCode, delete, get, post,
 };
-use stead_module::state::{Blob, Transaction};
+use stead_module::state::{Blob, Position, Transaction};
 use tokio_util::io::StreamReader;
 
 /// The subject of [`RolloutChanged`].
@@ -251,9 +251,22 @@ async fn status(Service(mirror): Service<Mirror>) -> Reply {
 async fn cancel(Service(mirror): Service<Mirror>, caller: Caller) -> Reply {
     if let Some((revision, mut event)) = mirror.refresh().await?.rollout.clone() {
         event.rollout.state = RolloutState::Cancelled;
-        mirror.append(&caller, ROLLOUT, Some(revision), event).await?;
+        update(&mirror, &caller, revision, event).await?;
     }
     status(Service(mirror)).await
+}
+
+/// Changes the rollout at `revision`, and keeps its executable.
+async fn update(
+    mirror: &Mirror,
+    caller: &Caller,
+    revision: Position,
+    event: RolloutChanged,
+) -> Result<Position, Failure> {
+    let mut transaction = mirror.host.state().transaction(caller);
+    transaction.reuse(ROLLOUT, revision, [event.executable.cid]);
+    transaction.append(ROLLOUT, &event)?;
+    mirror.commit(transaction).await
 }
 
 /// Advances rollouts. Runs on the leader.
@@ -273,7 +286,7 @@ pub async fn run(mirror: Arc<Mirror>) {
         if event
             .rollout
             .advance(|node| view.upgrade(node).state, |node| view.is_connected(node))
-            && let Err(error) = mirror.append(&caller, ROLLOUT, Some(revision), event).await
+            && let Err(error) = update(&mirror, &caller, revision, event).await
         {
             tracing::warn!(error = error.message, "cannot advance the edge upgrade");
         }

@@ -18,8 +18,7 @@ const TARGET: f64 = 0.1;
 pub fn run(stead: &Path, dir: &Path, section: &mut Section) -> Outcome {
     suite::need(&["rsync"])?;
     let (_daemon, url) = upstream(dir)?;
-    let mut settings = Settings::new(stead, &dir.join("node"), &dir.join("node.log"));
-    settings.env.push(("STEAD_MIRROR_LISTEN".into(), "127.0.0.1:0".into()));
+    let settings = Settings::new(stead, &dir.join("node"), &dir.join("node.log"));
     let _node = Server::start(&settings, None)?;
     let fleet = dir.join("fleet.toml");
     fs::write(&fleet, format!("[project.bench]\nupstream = '{url}'\nfreshness.file = 'timestamp'\n"))?;
