@@ -2,6 +2,7 @@
 
 mod placement;
 mod serve;
+mod sync;
 
 use super::page::Section;
 use crate::args::Args;
@@ -12,7 +13,11 @@ use std::path::Path;
 /// Adds rows to the section. The paths are the `stead` binary and an empty directory.
 type Part = fn(&Path, &Path, &mut Section) -> Outcome;
 
-const PARTS: &[(&str, Part)] = &[("serve", serve::run), ("placement", placement::run)];
+const PARTS: &[(&str, Part)] = &[
+    ("serve", serve::run),
+    ("sync", sync::run),
+    ("placement", placement::run),
+];
 
 const ABOUT: &str = "`cargo xtask bench mirror`. An edge and nginx serve the same cached files to wrk over \
     loopback, each on one core. Figures are per second of server CPU time, and the median of three alternating \
