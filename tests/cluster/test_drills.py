@@ -64,7 +64,7 @@ def test_a_node_that_is_cut_off_for_a_drill_is_away_to_the_others_and_says_so(cl
         refused = asked.run("drill", third, check=False)
         assert refused.returncode == 1 and "would break the quorum" in refused.stderr, refused.stderr
         live = asked.run("plan", "what-if", "--live", f"{third} dies", check=False)
-        assert live.returncode == 1 and "is away now" in live.stdout, live.stdout
+        assert live.returncode == 1 and "is offline." in live.stdout, live.stdout
         # The stop button.
         process.send_signal(signal.SIGINT)
         done = json.loads(process.communicate(timeout=150)[0])

@@ -76,7 +76,7 @@ def test_the_cluster_goes_by_the_inventory(cluster, tmp_path):
     wait_for(lambda: places() == wanted, 60, "the nodes are not where the file has them")
     # Nothing else that is shared has changed; the same again changes nothing.
     assert "retention_days = 7" in first.run("config", "show", "--document").stdout
-    assert "shared already" in first.run("plan", "apply", str(file)).stdout
+    assert "already applied" in first.run("plan", "apply", str(file)).stdout
     # Who joins later is where the file has it, by its name.
     cluster.settings = ""
     cluster.add("--name", "later")

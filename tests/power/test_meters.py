@@ -114,7 +114,7 @@ def test_a_plug_is_measured_and_its_month_kept(plug, node):
     for lie in (-900, 1e9):
         plug.watts = lie
         power = until(node, lambda power: power["failed"], f"{lie} W are refused")
-        assert "cannot be" in power["failed"][0]["why"] and power["readings"] == []
+        assert "implausible value" in power["failed"][0]["why"] and power["readings"] == []
         assert "STEAD-0090" in warnings(node)
         plug.watts = 900
         until(node, lambda power: not power["failed"], "the plug is believed again")

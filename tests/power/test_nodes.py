@@ -88,7 +88,7 @@ def test_a_node_tells_what_feeds_it_and_stops_when_that_fails(cluster, nut):
 
     nut.says("rack", **LOW)
     assert node.process.wait(timeout=60) == 0, node.log()
-    assert "the UPS fails" in node.log()
+    assert "UPS is critical" in node.log()
 
 
 def test_a_silent_ups_that_was_on_battery_is_empty_after_its_grace(cluster, nut):
@@ -100,7 +100,7 @@ def test_a_silent_ups_that_was_on_battery_is_empty_after_its_grace(cluster, nut)
     nut.stop_server()
     assert node.process.wait(timeout=60) == 0, node.log()
     assert time.monotonic() - begun > 5
-    assert "has not been known" in node.log()
+    assert "has been unknown" in node.log()
 
 
 def three(cluster, nut, more):

@@ -80,7 +80,7 @@ def test_lies_are_not_believed(nut, read, supply):
             if got.said["failed"]:
                 break
             got = read()
-        assert got.code == 1 and "cannot be" in got.said["failed"][0]["why"], got.said
+        assert got.code == 1 and "implausible value" in got.said["failed"][0]["why"], got.said
         assert got.watts == {}
         # It is on mains all the same.
         assert got.ups["rack"]["supply"] == "mains"

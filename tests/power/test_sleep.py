@@ -80,7 +80,7 @@ def test_one_of_two_idle_nodes_sleeps_and_comes_when_it_is_called(four, cards, n
     a.run("bucket", "create", "written-meanwhile")
 
     wakes(cards, name, sleeper)
-    assert "is back" in a.run("node", "wake", name).stdout
+    assert "is online" in a.run("node", "wake", name).stdout
     wait(lambda: "written-meanwhile" in sleeper.run("ls").stdout, "it has caught up")
 
 

@@ -33,7 +33,7 @@ def knows(node, names):
 def test_a_node_is_woken_by_all_others_and_waited_for(cluster, cards):
     a, b, c = three(cluster, cards, without="b")
     knows(a, "ac")
-    assert "is up already" in a.run("node", "wake", "c").stdout
+    assert "is already online" in a.run("node", "wake", "c").stdout
     assert not cards.called
     c.kill()
     cards.starts(c, "--name", "c")
@@ -63,13 +63,13 @@ def test_power_start_wakes_in_groups_that_the_breaker_bears(cluster, cards):
         (4, ["c"], 80),
         (8, ["b"], 100),
     ]
-    assert "Every node is up" in a.run("power", "start", "--dry-run").stdout
+    assert "All nodes are online" in a.run("power", "start", "--dry-run").stdout
     b.kill()
     c.kill()
     cards.starts(b, "--name", "b")
     cards.starts(c, "--name", "c")
     wait(lambda: len(a.json("power", "start", "--dry-run")["steps"]) == 2, "two are away")
-    assert "every node that was woken is back" in a.run("power", "start", limit=120).stdout
+    assert "all woken nodes are online" in a.run("power", "start", limit=120).stdout
     assert cards.wait("b") - cards.wait("c") >= 4
     cluster.settle()
 

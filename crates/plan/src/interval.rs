@@ -19,7 +19,7 @@ pub struct Interval {
 
 /// Two figures that are no interval.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
-#[error("{low} to {high} is no range: two numbers of at least 0, the smaller one first")]
+#[error("invalid range {low} to {high}: expected two non-negative numbers, the smaller one first")]
 pub struct IntervalError {
     /// As given.
     pub low: f64,

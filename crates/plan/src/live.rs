@@ -258,7 +258,7 @@ impl Live {
             making.names.0.remove(&member.name);
             making.add(member, switched);
         }
-        making.lab.name = "the cluster as it is".into();
+        making.lab.name = "the running cluster".into();
         making.lab.data = self.data();
         making.lab
     }
@@ -281,7 +281,7 @@ impl Live {
                 Some(member) => node.state = member.state(),
                 None => {
                     notes.push(format!(
-                        "{} is in the file, and no member of the cluster: taken as gone.",
+                        "{} is in the file but is not a cluster member: treated as lost.",
                         node.common.name
                     ));
                     node.state = NodeState::Lost;
@@ -291,7 +291,7 @@ impl Live {
         for member in &self.members {
             if !lab.nodes.iter().any(|node| node.common.name == member.name) {
                 notes.push(format!(
-                    "{} is a member, and not in the file: left out.",
+                    "{} is a cluster member but is not in the file: ignored.",
                     member.name
                 ));
             }
@@ -322,7 +322,7 @@ impl Live {
         let kinds: Vec<&str> = kinds.map(DomainKind::word).collect();
         (!kinds.is_empty()).then(|| {
             format!(
-                "The cluster spreads copies by another {} than the file has: `stead plan apply` tells it.",
+                "The cluster's {} assignments differ from the file: run `stead plan apply`.",
                 kinds.join(", ")
             )
         })
@@ -349,13 +349,13 @@ impl Live {
                 .collect();
             (!names.is_empty()).then(|| format!("{} {how}", names.join(", ")))
         };
-        let lacks = "has not yet all copies that belong there: counted as if it had none.";
+        let lacks = "is still syncing: its replicas are not counted.";
         let notes = [
             of(&|member| member.up && !member.witness && !member.level, lacks),
-            of(&|member| !member.up && !member.out, "is away now."),
+            of(&|member| !member.up && !member.out, "is offline."),
             of(
                 &|member| member.out,
-                "was away for so long that others hold its copies.",
+                "has been offline long enough for its replicas to move to other nodes.",
             ),
         ];
         notes.into_iter().flatten().collect()
@@ -403,7 +403,7 @@ mod tests {
         live.members[1].level = false;
         live.members[2].level = false;
         assert_eq!(verdict(&live, "a dies"), Verdict::DataLost);
-        assert!(live.notes()[0].starts_with("b, c has not yet") || live.notes()[0].contains("b, c"));
+        assert!(live.notes()[0].starts_with("b, c is still syncing") || live.notes()[0].contains("b, c"));
     }
 
     #[test]
@@ -461,7 +461,7 @@ mod tests {
         assert_eq!(live.drift(&planned), None);
         live.members[1].circuit = Some("right breaker".into());
         let said = live.drift(&planned).unwrap();
-        assert!(said.contains("another circuit than"), "{said}");
+        assert!(said.contains("circuit assignments differ"), "{said}");
         // Nobody has told the cluster anything, and the file knows of two.
         for member in &mut live.members {
             member.circuit = None;

@@ -17,25 +17,25 @@ pub struct PowerError {
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Why {
     /// Nothing could be exchanged: connecting, reading or running failed.
-    #[error("cannot be reached: {0}")]
+    #[error("is unreachable: {0}")]
     Unreachable(String),
     /// It did not answer in time.
-    #[error("did not answer within {} s", .0.as_secs_f64())]
+    #[error("timed out after {} s", .0.as_secs_f64())]
     Silent(Duration),
     /// It answered more than a meter has to say.
-    #[error("answered more than {0} bytes")]
+    #[error("sent a response larger than {0} bytes")]
     TooLong(usize),
     /// It asks for a login, or does not take the one that was given.
-    #[error("does not let in: {0}")]
+    #[error("denied access: {0}")]
     Login(String),
     /// The answer is not what its documentation says.
-    #[error("answered what is not understood: {0}")]
+    #[error("sent an invalid response: {0}")]
     Answer(String),
     /// It answered, and measures nothing.
-    #[error("measures no power: {0}")]
+    #[error("reports no power reading: {0}")]
     NoMeter(String),
     /// A value that cannot be.
-    #[error("says {what} is {value}, which cannot be")]
+    #[error("reported an implausible value: {what} is {value}")]
     Absurd {
         /// Of what.
         what: String,
@@ -51,7 +51,7 @@ pub enum Why {
         hint: String,
     },
     /// What was asked for is no address of such a source.
-    #[error("is no address: {0}")]
+    #[error("is not a valid address: {0}")]
     Address(String),
 }
 

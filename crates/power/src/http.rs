@@ -26,7 +26,7 @@ impl FromStr for Address {
     fn from_str(text: &str) -> Result<Self, Why> {
         if text.starts_with("https://") {
             return Err(Why::Address(
-                "plugs and meters are asked over http, without TLS".into(),
+                "plugs and meters support only http, without TLS".into(),
             ));
         }
         let rest = text.strip_prefix("http://").unwrap_or(text);
@@ -102,7 +102,7 @@ impl Reply {
         match self.status {
             StatusCode::OK => serde_json::from_slice(&self.body).map_err(Why::answer),
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-                Err(Why::Login(format!("it answered {}", self.status)))
+                Err(Why::Login(format!("received {}", self.status)))
             }
             status => Err(Why::Answer(format!("status {status}"))),
         }

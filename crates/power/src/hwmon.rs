@@ -51,7 +51,7 @@ fn sensors(root: &Path) -> Result<Vec<Found>, Why> {
         }
     }
     if found.is_empty() {
-        return Err(none("no chip there measures power".into()));
+        return Err(none("no power sensor found".into()));
     }
     Ok(found)
 }

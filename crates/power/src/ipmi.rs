@@ -53,7 +53,7 @@ impl Ipmi {
             .map_err(|error| match error.kind() {
                 ErrorKind::NotFound => Why::Program {
                     program: self.program.clone(),
-                    hint: "Debian's package is ipmitool".to_owned(),
+                    hint: "install the ipmitool package".to_owned(),
                 },
                 _ => Why::Unreachable(format!("{}: {error}", self.program)),
             })?;
@@ -66,7 +66,7 @@ impl Ipmi {
         } else {
             let said = err.lines().next().unwrap_or("nothing");
             Err(Why::Unreachable(format!(
-                "{} ended with {status} and said {}",
+                "{} failed with {status}: {}",
                 self.program,
                 quote(said)
             )))
@@ -97,7 +97,7 @@ fn parse(output: &str) -> Result<Vec<Found>, Why> {
     let watts = reading.strip_suffix("Watts").unwrap_or(reading).trim();
     let watts: f64 = watts
         .parse()
-        .map_err(|_| Why::answer(format!("{} is no power in watts", quote(reading))))?;
+        .map_err(|_| Why::answer(format!("{} is not a value in watts", quote(reading))))?;
     // OpenBMC reports valid readings as "deactivated". Without a sensor it reports 0 W.
     if let Some(state) = field("Power reading state is")
         && state != "activated"

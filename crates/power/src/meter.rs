@@ -132,7 +132,7 @@ impl Meter {
         let passed = reading.at_micros.checked_sub(track.at_micros).unwrap_or(0);
         let Some(passed) = u64::try_from(passed).ok().filter(|passed| *passed > 0) else {
             return wrong(Why::absurd(
-                format!("the time of {}", reading.device),
+                format!("the timestamp of {}", reading.device),
                 reading.at_micros,
             ));
         };
@@ -156,7 +156,7 @@ impl Meter {
         if let Some(by) = jumped {
             track.watts = None;
             return wrong(Why::absurd(
-                format!("the growth of {}'s counter in Wh", reading.device),
+                format!("the increase of {}'s counter in Wh", reading.device),
                 by,
             ));
         }

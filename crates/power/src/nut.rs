@@ -52,7 +52,9 @@ impl Nut {
             .iter()
             .any(|(user, password)| !plain(user) || !plain(password))
         {
-            return Err(Why::Login("the user's name or password is empty or not a line".into()).at(name));
+            return Err(
+                Why::Login("the user name or password is empty or not a single line".into()).at(name),
+            );
         }
         Ok(Self {
             place: with_port(host, PORT),

@@ -164,8 +164,12 @@ pub(crate) fn text(path: &Path) -> Result<String, Why> {
 /// A file that holds one number.
 pub(crate) fn number(path: &Path) -> Result<u64, Why> {
     let text = text(path)?;
-    text.parse()
-        .map_err(|_| Why::answer(format!("{} holds {text:?}, no number", path.display())))
+    text.parse().map_err(|_| {
+        Why::answer(format!(
+            "{} contains {text:?}, which is not a number",
+            path.display()
+        ))
+    })
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ pub fn start_plan(
     let can_be =
         |watts, whose: &str| within(watts, MAX_WATTS).ok_or_else(|| PlanError::Watts(whose.to_owned()));
     let limit_watts = can_be(circuit.limit_watts, "the breaker")?;
-    let drawn_watts = can_be(circuit.drawn_watts, "what runs already")?;
+    let drawn_watts = can_be(circuit.drawn_watts, "the existing load")?;
     for node in nodes {
         can_be(node.start_watts, &node.name)?;
         can_be(node.run_watts, &node.name)?;

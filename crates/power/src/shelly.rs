@@ -17,9 +17,7 @@ pub(crate) async fn read(address: &Address) -> Result<Vec<Found>, Why> {
         return first_generation(&http::get(address, "/status").await?.json()?);
     }
     if reply.status == StatusCode::UNAUTHORIZED {
-        return Err(Why::Login(
-            "it asks for a password (Digest), which this reader cannot give".into(),
-        ));
+        return Err(Why::Login("Digest authentication is not supported".into()));
     }
     later_generation(&reply.json()?)
 }
@@ -28,7 +26,7 @@ pub(crate) async fn read(address: &Address) -> Result<Vec<Found>, Why> {
 fn later_generation(status: &Value) -> Result<Vec<Found>, Why> {
     let components = status
         .as_object()
-        .ok_or_else(|| Why::answer("the status is no object"))?;
+        .ok_or_else(|| Why::answer("the status is not a JSON object"))?;
     let mut found = Vec::new();
     for (name, component) in components {
         let names = ["apower", "act_power", "total_act_power"];
@@ -38,7 +36,7 @@ fn later_generation(status: &Value) -> Result<Vec<Found>, Why> {
         if let Some(errors) = component.get("errors").and_then(Value::as_array)
             && errors.iter().any(|error| error == "power_meter_failure")
         {
-            return Err(Why::answer(format!("{name} says that its meter failed")));
+            return Err(Why::answer(format!("{name} reports a meter failure")));
         }
         found.push(Found {
             device: name.clone(),
@@ -98,7 +96,7 @@ fn first_generation(status: &Value) -> Result<Vec<Found>, Why> {
 
 fn some(found: Vec<Found>) -> Result<Vec<Found>, Why> {
     if found.is_empty() {
-        return Err(Why::NoMeter("no part of its status has a power".into()));
+        return Err(Why::NoMeter("the status has no power field".into()));
     }
     Ok(found)
 }
@@ -106,7 +104,7 @@ fn some(found: Vec<Found>) -> Result<Vec<Found>, Why> {
 fn number(value: &Value, name: &str) -> Result<f64, Why> {
     value
         .as_f64()
-        .ok_or_else(|| Why::answer(format!("the power of {name} is no number")))
+        .ok_or_else(|| Why::answer(format!("the power of {name} is not a number")))
 }
 
 /// A counter, where there is one. Devices say `null` before the first minute.

@@ -62,10 +62,10 @@ pub struct StopPlan {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
     /// Two nodes have one name.
-    #[error("two nodes are called {0}")]
+    #[error("duplicate node name {0}")]
     Twice(String),
     /// A number of watts that cannot be.
-    #[error("{0} has a power that cannot be")]
+    #[error("{0} has an invalid power value")]
     Watts(String),
 }
 

@@ -173,7 +173,7 @@ impl FromStr for Source {
         let (kind, place) = text.trim().split_once(' ').unwrap_or((text.trim(), ""));
         let place = place.trim();
         let address = || place.parse::<Address>().map_err(|why| why.at(kind));
-        let unknown = "name one of: shelly URL, tasmota URL, nut HOST, rapl, hwmon, ipmi";
+        let unknown = "expected one of: shelly URL, tasmota URL, nut HOST, rapl, hwmon, ipmi";
         match (kind, place.is_empty()) {
             ("shelly", false) => Ok(Self::Shelly(address()?)),
             ("tasmota", false) => Ok(Self::Tasmota(address()?)),
@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn an_error_names_the_source_and_the_value() {
         let error = believed(-3.0, 0.0).unwrap_err().at("shelly 10.0.0.5");
-        let text = "shelly 10.0.0.5: says the power of switch:0 in watts is -3, which cannot be";
+        let text = "shelly 10.0.0.5: reported an implausible value: the power of switch:0 in watts is -3";
         assert_eq!(error.to_string(), text);
     }
 

@@ -22,11 +22,11 @@ pub(crate) async fn read(address: &Address) -> Result<Vec<Found>, Why> {
 fn parse(answer: &Value) -> Result<Vec<Found>, Why> {
     // It answers 200 to a wrong or absent login.
     if let Some(warning) = answer.get("WARNING").and_then(Value::as_str) {
-        return Err(Why::Login(format!("it says {}", quote(warning))));
+        return Err(Why::Login(format!("the device returned {}", quote(warning))));
     }
     let sensors = answer
         .get("StatusSNS")
-        .ok_or_else(|| Why::answer("there is no StatusSNS"))?;
+        .ok_or_else(|| Why::answer("StatusSNS is missing"))?;
     let energy = sensors
         .get("ENERGY")
         .ok_or_else(|| Why::NoMeter("StatusSNS has no ENERGY".into()))?;

@@ -127,17 +127,17 @@ fn supply(status: &[String], charge_percent: Option<f64>) -> Supply {
         return Supply::SwitchesOff;
     }
     if has("NOCOMM") || has("WAIT") {
-        return unknown("its driver has no word from it");
+        return unknown("the driver has lost contact with the UPS");
     }
     let refuted = has("OL") && charge_percent.is_some_and(|charge| charge > CHARGED_PERCENT);
     match (has("OL"), has("OB")) {
         // A calibration drains the battery on purpose, while mains power is available.
         (_, true) if has("LB") && !has("CAL") && !refuted => Supply::BatteryLow,
-        (true, true) => unknown("it says both on mains and on battery"),
+        (true, true) => unknown("it reports both mains and battery power"),
         // `OFF` must not hide a discharge: a node that reads this status still has power.
         (false, true) => Supply::Battery,
-        _ if has("OFF") => unknown("it says that its sockets are off"),
-        (false, false) => unknown("it says neither on mains nor on battery"),
+        _ if has("OFF") => unknown("it reports that its outlets are off"),
+        (false, false) => unknown("it reports neither mains nor battery power"),
         (true, false) => Supply::Mains,
     }
 }

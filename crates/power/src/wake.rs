@@ -44,8 +44,7 @@ impl FromStr for CardAddress {
 
     /// `a4:bb:6d:00:11:22`, also with `-`. An address of nobody or of a group is none.
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong =
-            || format!("{text:?} is no hardware address of a network card, such as a4:bb:6d:00:11:22");
+        let wrong = || format!("{text:?} is not a MAC address such as a4:bb:6d:00:11:22");
         let mut address = [0; 6];
         let mut parts = text.split([':', '-']);
         for byte in &mut address {
@@ -79,7 +78,7 @@ pub async fn wake(cards: &[CardAddress], more: &[SocketAddr]) -> io::Result<Vec<
     }
     match (reached.is_empty(), failed) {
         (true, Some(error)) => Err(error),
-        (true, None) => Err(io::Error::other("this machine is in no IPv4 network")),
+        (true, None) => Err(io::Error::other("this machine has no IPv4 network")),
         (false, _) => Ok(reached),
     }
 }

@@ -78,14 +78,14 @@ impl Watch {
             Supply::Unknown(why) => return self.silent(why, now),
             Supply::SwitchesOff => {
                 self.known(true, now);
-                return Verdict::Stop("it says that it will be switched off (FSD)".into());
+                return Verdict::Stop("it reports a forced shutdown (FSD)".into());
             }
             Supply::Mains => {
                 self.known(false, now);
                 self.low = 0;
                 return Verdict::Fine;
             }
-            Supply::BatteryLow => Some("it says that its battery is low (LB)".to_owned()),
+            Supply::BatteryLow => Some("it reports a low battery (LB)".to_owned()),
             // A calibration runs the battery below any limit, then returns to mains power.
             Supply::Battery if ups.status.iter().any(|flag| flag == "CAL") => None,
             Supply::Battery => self.below(ups),
@@ -122,7 +122,7 @@ impl Watch {
         let silent = self.known.map(|known| now.saturating_sub(known));
         match silent {
             Some(silent) if self.on_battery && silent > self.limits.grace => Verdict::Stop(format!(
-                "it was on battery, and has not been known for {} s: {why}",
+                "it was on battery, and its state has been unknown for {} s: {why}",
                 silent.as_secs()
             )),
             _ => Verdict::Unknown(why.to_owned()),

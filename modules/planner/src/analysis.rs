@@ -55,9 +55,9 @@ impl Read {
         let things = self.lab.things.len() + disks;
         match things > MOST_THINGS {
             true => Err(refused(format!(
-                "the inventory has {things} things and disks; a node answers about at most {MOST_THINGS}"
+                "the inventory has {things} items including disks; the server's limit is {MOST_THINGS}"
             ))
-            .next("ask `stead plan` on a machine of yours, which has no such limit")),
+            .next("run `stead plan` locally, where this limit does not apply")),
             false => Ok(self),
         }
     }

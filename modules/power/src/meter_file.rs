@@ -21,17 +21,17 @@ pub(super) fn read(data: &Path, meter: &mut Meter) {
         Ok(kept) => kept,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return,
         Err(error) => {
-            return tracing::warn!(%error, file = %path.display(), "the month's energy begins anew");
+            return tracing::warn!(%error, file = %path.display(), "resetting the monthly energy total");
         }
     };
     if let Err(why) = meter.resume(kept) {
-        tracing::warn!(%why, file = %path.display(), "the month's energy begins anew");
+        tracing::warn!(%why, file = %path.display(), "resetting the monthly energy total");
     }
 }
 
 fn load(path: &Path) -> io::Result<Saved> {
     if std::fs::metadata(path)?.len() > MAX_BYTES {
-        return Err(io::Error::other("it is larger than a meter's file can be"));
+        return Err(io::Error::other("the meter file is too large"));
     }
     Ok(serde_json::from_slice(&std::fs::read(path)?)?)
 }

@@ -112,7 +112,7 @@ impl Watcher {
             }
         }
         for error in &round.failed {
-            tracing::debug!(%error, "a source of power readings was not read");
+            tracing::debug!(%error, "cannot read power source");
         }
         self.watch(&round).await;
         self.publish(&round);
@@ -122,7 +122,7 @@ impl Watcher {
         let now = clock.instant();
         match self.due {
             Some(due) if due <= now => {
-                tracing::error!("the UPS fails, and it is this node's turn: it stops");
+                tracing::error!("UPS is critical: stopping this node");
                 self.host.request_stop();
                 every
             }
@@ -136,7 +136,7 @@ impl Watcher {
         self.saved_at = self.host.context().clock.instant();
         let (data, saved) = (self.host.data().to_owned(), self.meter.saved());
         if let Err(error) = blocking(move || meter_file::write(&data, &saved)).await {
-            tracing::warn!(%error, "the month's energy was not written down");
+            tracing::warn!(%error, "cannot save the monthly energy total");
         }
     }
 
@@ -169,12 +169,12 @@ impl Watcher {
                 self.outage.begins(stopping, at);
                 tracing::warn!(
                     in_seconds = begins.as_secs(),
-                    "this node stops unless mains are back"
+                    "this node will stop unless mains power returns"
                 );
                 self.due = Some(now + begins);
             }
             Verdict::Fine if self.due.take().is_some() => {
-                tracing::info!("mains are back: this node goes on");
+                tracing::info!("mains power restored: shutdown cancelled");
             }
             _ => {}
         }

@@ -101,7 +101,7 @@ pub(super) fn plan(settings: &Power, nodes: &[NodeStatus], groups: Vec<Group>) -
         plan.by_hand
             .extend(by_hand.iter().map(|node| called(nodes, &node.name)));
         let steps = start_plan(&woken, group.circuit, settle).unwrap_or_else(|why| {
-            tracing::warn!(%why, "no order of starting can be made");
+            tracing::warn!(%why, "cannot compute the startup order");
             Vec::new()
         });
         let limit = group.circuit.limit_watts;

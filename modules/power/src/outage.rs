@@ -63,7 +63,7 @@ impl Outage {
         self.note.nodes.extend(nodes);
         let text = serde_json::to_vec(&self.note).unwrap_or_default();
         if let Err(error) = write_private(&self.path, &text) {
-            tracing::warn!(%error, "who stops for the UPS is not written down: nobody is woken by this node");
+            tracing::warn!(%error, "cannot save the outage record: this node will not wake the others");
         }
     }
 
@@ -107,7 +107,7 @@ impl Outage {
             self.seen_to = true;
             tracing::info!(
                 nodes = away.len(),
-                "the mains are back: nodes that stopped for the UPS are woken"
+                "mains power restored: waking the nodes that stopped for the outage"
             );
             waker.begin(away, false);
         }
@@ -118,7 +118,7 @@ impl Outage {
         if let Err(error) = std::fs::remove_file(&self.path)
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            tracing::warn!(%error, "the last outage is not forgotten");
+            tracing::warn!(%error, "cannot remove the outage record");
         }
     }
 }

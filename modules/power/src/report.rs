@@ -10,8 +10,8 @@ pub(super) fn log_verdict(ups: &str, verdict: &Verdict) {
     match verdict {
         Verdict::Fine => tracing::info!(ups, "the UPS is on mains"),
         Verdict::OnBattery => tracing::warn!(ups, "the UPS is on battery"),
-        Verdict::Unknown(why) => tracing::warn!(ups, why, "the UPS is unknown"),
-        Verdict::Stop(why) => tracing::error!(ups, why, "the UPS fails"),
+        Verdict::Unknown(why) => tracing::warn!(ups, why, "the UPS state is unknown"),
+        Verdict::Stop(why) => tracing::error!(ups, why, "the UPS is critical"),
     }
 }
 
@@ -89,13 +89,13 @@ pub(crate) fn checks(power: Option<wire::Power>, rated: u64) -> Vec<(Code, Check
         let why = ups.why.as_ref().map_or(String::new(), |why| format!(": {why}"));
         let does = match ups.supply.as_str() {
             "battery" => "is on battery",
-            "battery_low" => "is on battery, which is low",
+            "battery_low" => "is on low battery",
             "switches_off" => "is about to switch off",
-            _ => "is unknown",
+            _ => "is in an unknown state",
         };
         warn(
             codes::UPS,
-            format!("the UPS {} that feeds this node {does}{why}{turn}", ups.name),
+            format!("the UPS {} that powers this node {does}{why}{turn}", ups.name),
         );
     }
     match (power.breaker.as_deref(), power.watts) {
@@ -103,7 +103,7 @@ pub(crate) fn checks(power: Option<wire::Power>, rated: u64) -> Vec<(Code, Check
         (Some(_), Some(watts)) => {
             warn(
                 codes::BREAKER,
-                format!("{watts:.0} W are drawn behind a breaker of {rated} W"),
+                format!("the load is {watts:.0} W on a breaker rated for {rated} W"),
             );
         }
     }

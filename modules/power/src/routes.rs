@@ -83,7 +83,7 @@ async fn wake(
     let by = if answers {
         Vec::new()
     } else if cards.is_empty() {
-        let message = format!("no hardware address is known for {}", node.label);
+        let message = format!("no MAC address is known for {}", node.label);
         return Err(error(StatusCode::CONFLICT, codes::WAKE, message));
     } else {
         rpc::wake_from_all(&waker.host, &cards).await.map_err(|why| {

@@ -85,10 +85,10 @@ impl Power {
     fn validate(&self) -> Result<(), String> {
         self.card().map_err(|error| format!("power.wake_mac: {error}"))?;
         if self.wake_to.len() > MAX_PLACES {
-            return Err(format!("power.wake_to has more than {MAX_PLACES} places"));
+            return Err(format!("power.wake_to has more than {MAX_PLACES} addresses"));
         }
         if self.ups.is_none() && !self.ups_nodes.is_empty() {
-            return Err("power.ups_nodes names nodes, and power.ups no UPS that feeds them".into());
+            return Err("power.ups_nodes requires power.ups".into());
         }
         self.build().map(drop)
     }
@@ -99,7 +99,7 @@ impl Power {
         for text in &self.sources {
             let source: Source = text.parse().map_err(|error| format!("power.sources: {error}"))?;
             if sources.iter().any(|known: &Source| known.name() == source.name()) {
-                return Err(format!("power.sources names {} twice", source.name()));
+                return Err(format!("power.sources lists {} twice", source.name()));
             }
             sources.push(source);
         }
@@ -109,7 +109,7 @@ impl Power {
                 let (name, server) = text
                     .split_once('@')
                     .filter(|(name, _)| !name.is_empty())
-                    .ok_or("power.ups has to be NAME@HOST, as upsc takes it")?;
+                    .ok_or("power.ups must be NAME@HOST, as for upsc")?;
                 let nut: Nut = server.parse().map_err(|error| format!("power.ups: {error}"))?;
                 let source = nut.name();
                 if !sources.iter().any(|known| known.name() == source) {

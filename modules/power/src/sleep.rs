@@ -59,7 +59,7 @@ pub(super) fn spawn(host: &Host, settings: &Power) {
                 }
                 Err(why) => {
                     refused = Some(now);
-                    tracing::debug!(%why, "nobody uses this node, and it is to stay awake");
+                    tracing::debug!(%why, "node is idle but must stay awake");
                 }
             }
         }
@@ -90,27 +90,27 @@ impl Use {
 /// Runs the command and returns when the machine is awake again, or did not fall asleep. While it sleeps nothing runs
 /// here, so it is seen by the clock on the wall.
 async fn fall_asleep(read: &ReadContext, command: &str) {
-    tracing::info!(command, "nobody uses this node: it goes to sleep");
+    tracing::info!(command, "node is idle: suspending");
     let begun = read.clock.instant();
     let mut last = read.clock.system_micros();
     let mut child = match Command::new("sh").arg("-c").arg(command).spawn() {
         Ok(child) => child,
         Err(error) => {
-            return tracing::warn!(%error, "the command that puts this machine to sleep does not run");
+            return tracing::warn!(%error, "cannot run the sleep command");
         }
     };
     while read.clock.instant().duration_since(begun) < FALLS {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let now = read.clock.system_micros();
         if now - last > SLEPT_MICROS {
-            return tracing::info!(seconds = (now - last) / 1_000_000, "this node is awake again");
+            return tracing::info!(seconds = (now - last) / 1_000_000, "node resumed");
         }
         last = now;
         if let Ok(Some(status)) = child.try_wait()
             && !status.success()
         {
-            return tracing::warn!(%status, "the command that puts this machine to sleep failed");
+            return tracing::warn!(%status, "the sleep command failed");
         }
     }
-    tracing::warn!("this machine did not fall asleep");
+    tracing::warn!("the machine did not suspend");
 }

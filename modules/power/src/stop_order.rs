@@ -45,7 +45,7 @@ pub(crate) async fn plan(
     let plan = match shutdown::stop_plan(&nodes, &[failing]) {
         Ok(plan) => plan,
         Err(why) => {
-            tracing::warn!(%why, "no order of stopping can be made: this node stops at once");
+            tracing::warn!(%why, "cannot compute the shutdown order: stopping this node immediately");
             return alone;
         }
     };

@@ -132,7 +132,7 @@ impl Waker {
                     if !missing.is_empty() {
                         tracing::warn!(
                             nodes = missing.join(", "),
-                            "woken several times, and did not come"
+                            "still offline after several wake attempts"
                         );
                     }
                     *state = State {
@@ -174,7 +174,7 @@ impl Waker {
                 }
                 Ok(Turn::Wait) => over = false,
                 Ok(Turn::Over(left)) => missing.extend(left.iter().map(|name| called(&nodes, name))),
-                Err(why) => tracing::warn!(%why, "no order of starting can be made"),
+                Err(why) => tracing::warn!(%why, "cannot compute the startup order"),
             }
         }
         over.then_some(missing)
@@ -184,8 +184,8 @@ impl Waker {
         for name in &step.nodes {
             let label = called(nodes, name);
             match wake_from_all(&self.host, cards(nodes, name)).await {
-                Ok(_) => tracing::info!(node = label, watts = step.watts, "this node is woken"),
-                Err(why) => tracing::warn!(node = label, why, "this node cannot be woken"),
+                Ok(_) => tracing::info!(node = label, watts = step.watts, "waking node"),
+                Err(why) => tracing::warn!(node = label, why, "cannot wake node"),
             }
         }
     }

@@ -6,33 +6,33 @@ use std::path::PathBuf;
 /// `plan`
 #[derive(Debug, Subcommand)]
 pub enum PlanCommand {
-    /// Write a commented inventory to begin with, with the machines that are here
+    /// Create a starter inventory from the detected hardware
     Init(PlanInit),
-    /// Say what a lab takes, costs and holds, and whether it is within its limits
+    /// Calculate power, cost and capacity, and check limits
     Check(PlanCheck),
-    /// Say what each failure does to data and service, and what helps
+    /// Analyze every single failure and recommend fixes
     Lose(PlanLose),
-    /// Say what a few failures do together, in your words
+    /// Forecast the effect of a failure scenario
     WhatIf(PlanWhatIf),
-    /// Show two inventories side by side, and what follows from the change
+    /// Compare two inventories
     Diff(PlanDiff),
-    /// Propose labs that hold and bear what you ask for
+    /// Propose hardware that meets your requirements
     Design(PlanDesign),
-    /// List the machines, disks and switches that the catalogue has figures of
+    /// List the machines, disks and switches in the catalogue
     Parts(PlanParts),
-    /// Have the running cluster spread copies by the inventory's breakers, switches, racks and sites
+    /// Apply the inventory's failure domains to the running cluster
     Apply(PlanApply),
-    /// Draw a lab's racks, its power or its network as SVG
+    /// Draw a rack, power or network diagram as SVG
     Draw(PlanDraw),
-    /// Make a page to print: pictures, bill of materials, runbook, labels
+    /// Create a printable report: diagrams, parts, runbook, labels
     Report(PlanReport),
-    /// Make an inventory from what another program knows
+    /// Import an inventory from another program
     #[command(
         subcommand,
         after_help = "Example:\n  stead plan import netbox netbox.json > lab.toml"
     )]
     Import(PlanImport),
-    /// Write an inventory for another program
+    /// Export an inventory for another program
     #[command(
         subcommand,
         after_help = "Example:\n  stead plan export netbox lab.toml > netbox.json"
@@ -46,16 +46,16 @@ pub enum PlanCommand {
 Examples:
   stead plan init                          write lab.toml here
   stead plan init attic.toml
-  stead plan init - | less                 only look at it
+  stead plan init - | less                 preview it
 
-Nothing is asked. What machines say of themselves (model, memory, cores, disks,
-network cards) is filled in: those of the cluster where a node runs here, else
-this one. The rest is an example to change.")]
+Detects the model, memory, cores, disks and network cards of every cluster node,
+or of this machine if no node is running. The rest of the file is an example to
+edit.")]
 pub struct PlanInit {
     /// The file to write; - for standard output
     #[arg(value_name = "FILE", default_value = "lab.toml")]
     pub file: PathBuf,
-    /// Write over a file that is there
+    /// Overwrite an existing file
     #[arg(long)]
     pub force: bool,
 }
@@ -67,7 +67,7 @@ Examples:
   stead plan check lab.toml
   stead plan check lab.toml --json | jq '.circuits[].continuous_w'
 
-Exit codes: 0 within all limits, 1 not or not for certain, 2 the file is wrong.")]
+Exit codes: 0 within limits, 1 a limit is or may be exceeded, 2 invalid file.")]
 pub struct PlanCheck {
     /// The inventory
     #[arg(value_name = "FILE", default_value = "lab.toml")]
@@ -82,12 +82,12 @@ Examples:
   stead plan parts raspberry
   stead plan parts disk --json | jq '.[].source'
 
-These are the names that `part = \"…\"` takes in an inventory. With --json each
-has all its figures, and where they are from.
+Use these names for `part = \"…\"` in an inventory. --json includes all
+specifications and their sources.
 
-Exit codes: 0 listed, 1 there is none with these words.")]
+Exit codes: 0 success, 1 no match.")]
 pub struct PlanParts {
-    /// Words of its name, or its kind: node, disk, switch, ups, pdu
+    /// Filter by name, or by kind: node, disk, switch, ups, pdu
     #[arg(value_name = "WORDS")]
     pub words: Vec<String>,
 }
@@ -99,15 +99,15 @@ Examples:
   stead plan apply lab.toml --dry-run
   stead plan apply lab.toml
 
-Each machine of the file is the node of its name. What a node's own stead.toml
-says under [node] wins over the file; BEFORE is then \"otherwise\" each time.
+Machines are matched to nodes by name. [node] settings in a node's stead.toml
+override the inventory; BEFORE then always shows \"different\".
 
-Exit codes: 0 done, 1 the cluster did not take it, 2 the file is wrong.")]
+Exit codes: 0 success, 1 rejected by the cluster, 2 invalid file.")]
 pub struct PlanApply {
     /// The inventory
     #[arg(value_name = "FILE", default_value = "lab.toml")]
     pub file: PathBuf,
-    /// Only say how each machine would be placed
+    /// Show the failure domains without applying them
     #[arg(long)]
     pub dry_run: bool,
 }
@@ -115,21 +115,21 @@ pub struct PlanApply {
 /// `plan import`
 #[derive(Debug, Subcommand)]
 pub enum PlanImport {
-    /// From NetBox: what its REST API answers, one list or several in an object
+    /// Import saved NetBox REST API responses
     #[command(after_help = "\
 Example:
   stead plan import netbox netbox.json > lab.toml
 
-FILE has what NetBox's REST API answers: an object with one list for each of
-\"sites\", \"racks\", \"power_feeds\", \"devices\", \"power_ports\", \"cables\" and so
-on, each as GET /api/dcim/… gave it.")]
+FILE is a JSON object that maps \"sites\", \"racks\", \"power_feeds\",
+\"devices\", \"power_ports\", \"cables\" and so on to the responses of GET
+/api/dcim/….")]
     Netbox(PlanFile),
 }
 
 /// `plan export`
 #[derive(Debug, Subcommand)]
 pub enum PlanExport {
-    /// For NetBox: lists of the shape that its REST API takes and gives
+    /// Export lists in the format of the NetBox REST API
     #[command(after_help = "Example:\n  stead plan export netbox lab.toml > netbox.json")]
     Netbox(PlanFile),
 }
@@ -147,22 +147,24 @@ pub struct PlanFile {
 #[command(after_help = "\
 Examples:
   stead plan lose lab.toml
-  stead plan lose lab.toml --double        every pair of failures, too
+  stead plan lose lab.toml --double        include pairs of failures
   stead plan lose --survive node,disk,switch
   stead plan lose --json | jq '.fixes[0]'
 
-Exit codes: 0 everything goes on whichever one thing fails, 1 it does not,
-2 the file is wrong. No lab of one building outlives a fire: --survive names
-what counts, of disk, node, card, cable, switch, supply, outlet, circuit, pdu,
-ups, battery, power (a cut, while batteries last) and site.")]
+Exit codes: 0 every single failure is tolerated, 1 at least one is not, 2
+invalid file.
+
+A single-site lab cannot survive losing its site. Use --survive to select the
+failures that count: disk, node, card, cable, switch, supply, outlet, circuit,
+pdu, ups, battery, power (an outage, while batteries last) and site.")]
 pub struct PlanLose {
     /// The inventory
     #[arg(value_name = "FILE", default_value = "lab.toml")]
     pub file: PathBuf,
-    /// Every pair of failures as well
+    /// Also analyze every pair of failures
     #[arg(long)]
     pub double: bool,
-    /// Of what any one may fail, for the exit code [default: anything]
+    /// Failure kinds that determine the exit code [default: all]
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     pub survive: Vec<String>,
 }
@@ -179,20 +181,19 @@ Examples:
   stead plan what-if --live \"switch-1 fails\"
   stead plan what-if --live lab.toml \"the breaker of kitchen trips\"
 
-With --live it is the cluster as it is now: who is away, who votes, what has
-its copies. Without a file it has the switches, breakers, racks and sites that
-[node] in stead.toml names; with one, what is in the file.
+--live uses the running cluster's state: offline nodes, voters and sync status.
+Failure domains come from the file, or without one from [node] in stead.toml.
 
-Names that have spaces may stand in quotes. How the words were understood is
-the first line of the answer.
+Names with spaces can be quoted. The first output line shows the parsed
+scenario.
 
-Exit codes: 0 everything goes on, 1 it does not, 2 the file is wrong or the
-words are not understood.")]
+Exit codes: 0 service continues, 1 service is interrupted, 2 invalid file or
+scenario.")]
 pub struct PlanWhatIf {
-    /// The inventory, if it is not lab.toml or the cluster; then what fails
+    /// An optional inventory file, followed by the failure scenario
     #[arg(value_name = "FILE WORDS", required = true, num_args = 1..)]
     pub parts: Vec<PathBuf>,
-    /// The running cluster, as it is now
+    /// Use the current state of the running cluster
     #[arg(long)]
     pub live: bool,
 }
@@ -219,15 +220,15 @@ Examples:
   git show HEAD:lab.toml | stead plan diff - lab.toml
   stead plan diff old.toml new.toml --json | jq '.failures[]'
 
-What came, went and changed; then watts, breakers, price and room for data,
-and which failures do something else now.
+Lists added, removed and changed items, and the effect on power, circuit load,
+price, capacity and fault tolerance.
 
-Exit codes: 0 nothing differs, 1 something does, 2 a file is wrong.")]
+Exit codes: 0 no differences, 1 differences found, 2 invalid file.")]
 pub struct PlanDiff {
-    /// The inventory as it was; - for standard input
+    /// The old inventory; - for standard input
     #[arg(value_name = "OLD")]
     pub old: PathBuf,
-    /// The inventory as it is to be
+    /// The new inventory
     #[arg(value_name = "NEW")]
     pub new: PathBuf,
 }
@@ -237,35 +238,35 @@ pub struct PlanDiff {
 #[command(after_help = "\
 Examples:
   stead plan design --usable 8TB --budget 900 --watts 60 \\
-      --survive node,disk,switch
+    --survive node,disk,switch
   stead plan design --usable 2TB --survive node,power --write designs
 
 Kinds: node, disk, switch, cable, card, supply, outlet, circuit, power.
 
-Prices are in US dollars. Machines are those of the catalogue of which price
-and watts are known; --parts adds yours.
+Prices are in US dollars. The search uses catalogue machines with a known price
+and power draw; --parts adds your own.
 
-Exit codes: 0 there are designs, 1 there is none, 2 a wish is not understood.")]
+Exit codes: 0 designs found, 1 none found, 2 invalid requirement.")]
 pub struct PlanDesign {
-    /// Room for data with all copies, such as 8TB or 500GB
+    /// Usable capacity after redundancy, such as 8TB or 500GB
     #[arg(long, value_name = "SIZE")]
     pub usable: String,
-    /// What it may cost, in US dollars
+    /// Maximum price in US dollars
     #[arg(long, value_name = "USD", value_parser = dollars)]
     pub budget: Option<f64>,
-    /// What it may take with all to do
+    /// Maximum power draw at full load
     #[arg(long, value_name = "WATTS", value_parser = watts)]
     pub watts: Option<f64>,
-    /// Of what any one may fail: node,disk,switch,circuit,power,…
+    /// Single failures to tolerate: node,disk,switch,circuit,power,…
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     pub survive: Vec<String>,
-    /// A file with [[part]] tables of yours
+    /// A file with additional [[part]] tables
     #[arg(long, value_name = "FILE")]
     pub parts: Option<PathBuf>,
     /// Write the inventory of each design into this directory
     #[arg(long, value_name = "DIR")]
     pub write: Option<PathBuf>,
-    /// Write over designs that are there
+    /// Overwrite existing design files
     #[arg(long, requires = "write")]
     pub force: bool,
 }
@@ -273,7 +274,7 @@ pub struct PlanDesign {
 fn dollars(text: &str) -> Result<f64, String> {
     let number = text.trim().trim_start_matches('$').trim_end_matches(['$', ' ']);
     let number = number.strip_suffix("USD").unwrap_or(number).trim();
-    let why = |_| "write a number of US dollars, such as 900".to_owned();
+    let why = |_| "expected a number of US dollars, such as 900".to_owned();
     number.parse().map_err(why)
 }
 
@@ -285,7 +286,7 @@ fn watts(text: &str) -> Result<f64, String> {
         },
         None => (text.trim(), 1.0),
     };
-    let why = |_| "write a number of watts, such as 60".to_owned();
+    let why = |_| "expected a number of watts, such as 60".to_owned();
     number
         .trim()
         .parse()
@@ -298,7 +299,7 @@ fn watts(text: &str) -> Result<f64, String> {
 pub enum PlanPicture {
     /// Racks and shelves, to scale
     Rack,
-    /// From the breakers to the devices, with watts
+    /// Power distribution from breakers to devices, in watts
     Power,
     /// Switches, machines and cables
     Network,
@@ -307,7 +308,7 @@ pub enum PlanPicture {
 /// In which colours.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum PlanTheme {
-    /// As whoever looks at it prefers
+    /// Follow the viewer's preference
     Auto,
     /// Dark on light
     Light,
@@ -324,21 +325,21 @@ Examples:
   stead plan draw lab.toml --what power -o power.svg
   stead plan draw lab.toml --what network --theme dark > network.svg
 
-What is behind one breaker has one colour, and a letter beside it.")]
+Each circuit is marked with its own colour and letter.")]
 pub struct PlanDraw {
     /// The inventory; - for standard input
     #[arg(value_name = "FILE", default_value = "lab.toml")]
     pub file: PathBuf,
-    /// What to draw
+    /// The diagram type
     #[arg(long, value_enum, default_value_t = PlanPicture::Rack)]
     pub what: PlanPicture,
-    /// Racks from behind: plugs and cables
+    /// Draw the rear view, with outlets and cables
     #[arg(long)]
     pub rear: bool,
-    /// The colours
+    /// The colour theme
     #[arg(long, value_enum, default_value_t = PlanTheme::Auto)]
     pub theme: PlanTheme,
-    /// Where to write it [default: standard output]
+    /// The output file [default: standard output]
     #[arg(short, long, value_name = "FILE")]
     pub output: Option<PathBuf>,
 }
@@ -349,14 +350,14 @@ pub struct PlanDraw {
 Example:
   stead plan report lab.toml -o lab.html
 
-One HTML page without scripts and without anything from elsewhere. Print it from
-a browser, or make a PDF:
+Writes a self-contained HTML page without scripts. Print it from a browser, or
+convert it to PDF:
   chromium --headless --print-to-pdf=lab.pdf lab.html")]
 pub struct PlanReport {
     /// The inventory; - for standard input
     #[arg(value_name = "FILE", default_value = "lab.toml")]
     pub file: PathBuf,
-    /// Where to write it [default: standard output]
+    /// The output file [default: standard output]
     #[arg(short, long, value_name = "FILE")]
     pub output: Option<PathBuf>,
 }

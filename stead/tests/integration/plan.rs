@@ -141,7 +141,7 @@ fn init_writes_what_check_takes_and_never_over_a_file() {
     let (exit, _, err) = code(&home, &["plan", "init"]);
     assert_eq!(exit, Some(1));
     assert!(
-        err.contains("lab.toml is there already") && err.contains("--force"),
+        err.contains("lab.toml already exists") && err.contains("--force"),
         "{err}"
     );
     assert_eq!(std::fs::read_to_string(home.path("lab.toml")).unwrap(), "mine");
@@ -159,7 +159,7 @@ fn netbox_there_and_back() {
         home.ok(&["plan", "export", "netbox", &lab]).as_bytes(),
     );
     let back = home.ok(&["plan", "import", "netbox", &answers]);
-    assert!(back.starts_with("# Made from NetBox."), "{back}");
+    assert!(back.starts_with("# Imported from NetBox."), "{back}");
     let again = home.file("again.toml", back.as_bytes());
     let check = |path: &str| home.ok(&["plan", "check", path, "--json"]);
     assert_eq!(check(&again), check(&lab));
@@ -175,7 +175,7 @@ fn what_can_be_lost_is_said_and_words_that_are_not_understood_are_refused() {
     let (exit, out, err) = code(&home, &["plan", "lose", &file, "--double"]);
     assert_eq!(exit, Some(1), "{out}{err}");
     assert!(
-        out.contains("data lost  größe dies") && out.contains("IF TWO THINGS FAIL"),
+        out.contains("data lost  größe dies") && out.contains("DOUBLE FAILURES"),
         "{out}"
     );
     let (exit, out, _) = code(&home, &["plan", "lose", &file, "--json"]);
@@ -183,11 +183,11 @@ fn what_can_be_lost_is_said_and_words_that_are_not_understood_are_refused() {
     assert_eq!((exit, &report["worst"]), (Some(1), &Value::from("data lost")));
     let (exit, out, err) = code(&home, &["plan", "what-if", &file, "circuit", "C", "trips"]);
     assert_eq!(exit, Some(1), "{err}");
-    assert!(out.starts_with("Understood: circuit c trips.\n"), "{out}");
+    assert!(out.starts_with("Scenario: circuit c trips.\n"), "{out}");
     let (exit, out, err) = code(&home, &["plan", "what-if", &file, "paint grösse"]);
     assert_eq!((exit, out.as_str()), (Some(2), ""));
     assert!(
-        err.contains("\"paint\" is no name of the lab") && err.contains("größe dies"),
+        err.contains("\"paint\" is neither an inventory name") && err.contains("größe dies"),
         "{err}"
     );
 }
@@ -201,14 +201,14 @@ fn scripts_say_which_failures_count_and_an_inventory_need_not_be_named() {
     home.file("lab.toml", THREE.replace("2 strict", "2").as_bytes());
     let (exit, _, err) = code(&home, &["plan", "lose"]);
     assert_eq!(exit, Some(1));
-    assert!(err.contains("WHAT HELPS"), "{err}");
+    assert!(err.contains("RECOMMENDATIONS"), "{err}");
     for (kinds, wanted) in [("node,disk,nic", 0), ("node,router", 1), ("cat", 2)] {
         let (exit, _, err) = code(&home, &["plan", "lose", "--survive", kinds]);
         assert_eq!(exit, Some(wanted), "{kinds}: {err}");
     }
     let (exit, out, _) = code(&home, &["plan", "what-if", "unplug router"]);
     assert_eq!(exit, Some(1));
-    assert!(out.starts_with("Understood: router fails.\n"), "{out}");
+    assert!(out.starts_with("Scenario: router fails.\n"), "{out}");
     assert!(home.ok(&["plan", "report"]).starts_with("<!doctype html>"));
     std::fs::remove_file(home.path("lab.toml")).unwrap();
     let (exit, _, err) = code(&home, &["plan", "check"]);

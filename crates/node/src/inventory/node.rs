@@ -129,7 +129,7 @@ fn disk_table(disk: &MachineDisk) -> String {
         _ => "",
     };
     format!(
-        "\n[[node.disk]]\nname = {}{model}\nkind = {}{size}\nsize_gb = {}\n# data = false              # if only the system is on it",
+        "\n[[node.disk]]\nname = {}{model}\nkind = {}{size}\nsize_gb = {}\n# data = false              # for a system-only disk",
         quoted(&disk.name),
         quoted(&disk.kind),
         disk.size_gb.max(1.0)

@@ -77,19 +77,14 @@ pub(super) fn upses(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>
         (!names.is_empty()).then(|| listed(&names))
     };
     if let Some(names) = missing(&|ups| ups.limit_w.is_none()) {
-        notes.push(format!(
-            "What a UPS can give is not known: {names}. State `max_w`."
-        ));
+        notes.push(format!("UPS rating unknown: {names}. Set `max_w`."));
     }
     if let Some(names) = missing(&|ups| ups.runtime_idle_minutes.is_none()) {
-        notes.push(format!(
-            "How long a UPS lasts is not known: {names}. State `battery_wh`."
-        ));
+        notes.push(format!("UPS runtime unknown: {names}. Set `battery_wh`."));
     }
     if !all.is_empty() {
         notes.push(format!(
-            "Between a UPS's input and its plugs up to {:.0} % is lost (a bound of ours); loading its battery after an \
-             outage takes more, which is not counted.",
+            "UPS conversion loss is estimated at up to {:.0} %. Recharging after an outage is not included.",
             (1.0 - 1.0 / UPS_LOSS.high) * 100.0
         ));
     }
@@ -143,9 +138,7 @@ pub(super) fn pdus(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>)
         .collect();
     if !unknown.is_empty() {
         let names = listed(&unknown);
-        notes.push(format!(
-            "What a power strip may carry is not known: {names}. State `max_amps`."
-        ));
+        notes.push(format!("Power strip rating unknown: {names}. Set `max_amps`."));
     }
     all
 }

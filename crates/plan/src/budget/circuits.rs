@@ -73,14 +73,14 @@ pub(super) fn all(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>) 
         .collect();
     if !unplugged.is_empty() {
         notes.push(format!(
-            "Plugged in nowhere, so on no circuit, though in the totals: {}. State `power`.",
+            "No power source, so included in the totals but in no circuit: {}. Set `power`.",
             listed(&unplugged)
         ));
     }
     if all.iter().any(|circuit| circuit.inrush.supplies > 0) {
         notes.push(format!(
-            "Inrush is a bound ({INRUSH_A:.0} A a power supply at {INRUSH_V:.0} V, for milliseconds): no figure of the \
-             supplies is known. It is in no verdict."
+            "Inrush current is an estimate (up to {INRUSH_A:.0} A per power supply at {INRUSH_V:.0} V, for \
+             milliseconds) and does not affect the verdict."
         ));
     }
     all
@@ -130,21 +130,23 @@ fn findings(found: &CircuitBudget, steady: Verdict, cold: Verdict, staggered: Ve
     } = found;
     match steady {
         Verdict::Over => all.push(format!(
-            "`{name}` carries {continuous_w:.0} W for hours, and may carry {limit_w:.0} W: move devices to another circuit."
+            "`{name}` has a continuous load of {continuous_w:.0} W and a limit of {limit_w:.0} W: move \
+             devices to another circuit."
         )),
         Verdict::MayBeOver => all.push(format!(
-            "`{name}` may come to {:.0} W with all to do, above the {limit_w:.0} W that it may carry for hours.",
+            "`{name}` may reach {:.0} W at full load, above its continuous limit of {limit_w:.0} W.",
             continuous_w.high
         )),
         Verdict::Within | Verdict::Unknown => {}
     }
     if cold.is_bad() {
         let way = match staggered.is_bad() {
-            false => "started in the groups of the list, it stays below",
-            true => "even in groups it may pass that",
+            false => "a staggered start stays within the rating",
+            true => "even a staggered start may exceed the rating",
         };
         all.push(format!(
-            "`{name}` may take {:.0} W when everything starts at once, and the breaker is rated for {breaker_w:.0} W; {way}.",
+            "`{name}` may draw {:.0} W when everything starts at once, and the breaker is rated for \
+             {breaker_w:.0} W; {way}.",
             cold_start_w.high
         ));
     }

@@ -197,7 +197,8 @@ fn devices(lab: &Resolved, notes: &mut Vec<String>) -> Vec<DeviceBudget> {
     }
     if !bounded.is_empty() {
         notes.push(format!(
-            "Watts not known, so bounds count in part or whole: {}. Measure at the plug and state `idle_w` and `stress_w`.",
+            "Power draw is partly or fully estimated for: {}. Measure at the outlet and set `idle_w` and \
+             `stress_w`.",
             listed(&bounded)
         ));
     }

@@ -54,16 +54,10 @@ pub(super) fn all(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>) 
         .collect();
     if !unknown.is_empty() {
         let names = listed(&unknown);
-        notes.push(format!(
-            "What a switch may give over Ethernet is not known: {names}. State `poe_budget_w`."
-        ));
+        notes.push(format!("PoE budget unknown: {names}. Set `poe_budget_w`."));
     }
     if !all.is_empty() {
-        notes.push(
-            "What is fed over Ethernet counts up to 19 % more at the switch: that much a cable of 100 m loses \
-             (IEEE 802.3af)."
-                .to_owned(),
-        );
+        notes.push("PoE loads include up to 19 % for the loss in a 100 m cable (IEEE 802.3af).".to_owned());
     }
     all
 }

@@ -103,8 +103,8 @@ pub(super) fn usable(lab: &Resolved, totals: &Totals, notes: &mut Vec<String>) -
     }
     if !holders.is_empty() {
         notes.push(
-            "Usable space is a bound: copies spread over machines, racks, circuits, switches and sites as evenly as there \
-             are such; room for the log and for moving copies is not taken off."
+            "Usable capacity is an upper bound. It assumes that replicas are spread evenly across nodes, \
+             racks, circuits, switches and sites, and reserves no space for the log or rebalancing."
                 .to_owned(),
         );
     }
@@ -150,8 +150,8 @@ fn fewer(name: &str, policy: Policy, (stored, machines): (usize, usize)) -> Opti
         // These are errors, which `feasibility` reports.
         (Redundancy::Erasure { .. }, _) | (_, 0) => return None,
         (_, copies) => format!(
-            "`{name}` is kept as {copies} {} until there is a {} node with disks.",
-            if copies == 1 { "copy" } else { "copies" },
+            "`{name}` has only {copies} {} until a {} storage node is added.",
+            if copies == 1 { "replica" } else { "replicas" },
             NEXT.get(copies - 1).unwrap_or(&"further")
         ),
     })

@@ -12,7 +12,7 @@ impl Display for Verdict {
 fn word(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Within => "within",
-        Verdict::Unknown => "limit not known",
+        Verdict::Unknown => "limit unknown",
         Verdict::MayBeOver => "MAY BE OVER",
         Verdict::Over => "OVER",
     }
@@ -31,8 +31,8 @@ impl Display for Budget {
         };
         match self.verdict {
             Verdict::Within => writeln!(f, "{name}: within its limits")?,
-            Verdict::Unknown => writeln!(f, "{name}: no limit that is known is passed")?,
-            Verdict::MayBeOver => writeln!(f, "{name}: NOT within its limits for certain")?,
+            Verdict::Unknown => writeln!(f, "{name}: no known limit is exceeded")?,
+            Verdict::MayBeOver => writeln!(f, "{name}: MAY EXCEED its limits")?,
             Verdict::Over => writeln!(f, "{name}: NOT within its limits")?,
         }
         self.problems.iter().try_for_each(|problem| wrapped(f, problem))?;
@@ -44,14 +44,14 @@ impl Display for Budget {
             if at == 0 {
                 writeln!(
                     f,
-                    "\nWhat would save power (without disks; no figure says how fast it is)"
+                    "\nPossible power savings (excluding disks; performance is not compared)"
                 )?;
             }
             saving(f, hint, &self.currency)?;
         }
         for (at, note) in self.notes.iter().enumerate() {
             if at == 0 {
-                writeln!(f, "\nNot known, or taken for granted")?;
+                writeln!(f, "\nAssumptions and missing data")?;
             }
             wrapped(f, note)?;
         }
@@ -76,10 +76,10 @@ impl Budget {
             if let (Some(idle), Some(hard)) = (ups.runtime_idle_minutes, ups.runtime_stress_minutes) {
                 writeln!(
                     f,
-                    "  lasts                {idle:.0} min at rest, {hard:.0} min at work"
+                    "  runtime              {idle:.0} min idle, {hard:.0} min at full load"
                 )?;
             }
-            let next = "Plug something into an outlet instead, or take a UPS that gives more.";
+            let next = "Move a device to a wall outlet, or use a larger UPS.";
             advice(f, ups.verdict.is_bad(), next)?;
         }
         for pdu in &self.pdus {
@@ -90,7 +90,7 @@ impl Budget {
                 "  load                 {load:.1} W of {of}: {}",
                 word(pdu.verdict)
             )?;
-            let next = "Plug something into another strip or outlet.";
+            let next = "Move a device to another strip or outlet.";
             advice(f, pdu.verdict.is_bad(), next)?;
         }
         for switch in &self.poe {
@@ -102,7 +102,7 @@ impl Budget {
                 word(switch.verdict)
             )?;
             writeln!(f, "  cold start           {:.1} W", switch.cold_start_w)?;
-            let next = "Feed something from an outlet instead, or take a switch that gives more.";
+            let next = "Power a device from an outlet, or use a switch with a larger PoE budget.";
             advice(f, switch.verdict.is_bad(), next)?;
         }
         Ok(())
@@ -111,26 +111,26 @@ impl Budget {
     fn together(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let all = &self.totals;
         let money = &self.currency;
-        writeln!(f, "\nAll together, at the wall")?;
+        writeln!(f, "\nTotals at the wall")?;
         writeln!(
             f,
-            "  at rest, at work     {:.1} W, {:.1} W",
+            "  idle, full load      {:.1} W, {:.1} W",
             all.idle_w, all.stress_w
         )?;
         writeln!(f, "  heat                 {:.0} BTU/h", all.heat_btu_per_hour)?;
         writeln!(
             f,
-            "  energy               {:.1} kWh a month",
+            "  energy               {:.1} kWh per month",
             all.energy_kwh_per_month
         )?;
         if let Some(cost) = all.cost_per_month {
-            writeln!(f, "  that costs           {cost:.2} {money} a month")?;
+            writeln!(f, "  energy cost          {cost:.2} {money} per month")?;
         }
         match (all.noise_dba, all.noise_unknown) {
             (Some(noise), 0) => writeln!(f, "  noise                {noise:.0} dB(A) at 1 m")?,
             (Some(noise), unknown) if noise.low >= 1.0 => writeln!(
                 f,
-                "  noise                at least {:.0} dB(A) at 1 m; {unknown} not known",
+                "  noise                at least {:.0} dB(A) at 1 m; {unknown} unknown",
                 noise.low
             )?,
             // What makes no sound says nothing of the others.
@@ -138,10 +138,10 @@ impl Budget {
         }
         match all.price_unknown.len() {
             0 => writeln!(f, "  price                {}", self.price(all.price_at_least)),
-            _ if all.price_at_least == 0.0 => writeln!(f, "  price                not known"),
+            _ if all.price_at_least == 0.0 => writeln!(f, "  price                unknown"),
             many => writeln!(
                 f,
-                "  price                {}; {many} not known",
+                "  price                {}; {many} unknown",
                 self.price(all.price_at_least)
             ),
         }
@@ -152,7 +152,7 @@ impl Budget {
         match (self.totals.price_unknown.is_empty(), price > 0.0) {
             (true, _) => format!("{price:.2} {}", self.currency),
             (false, true) => format!("at least {price:.2} {}", self.currency),
-            (false, false) => "a price that is not known".to_owned(),
+            (false, false) => "an unknown price".to_owned(),
         }
     }
 
@@ -164,14 +164,11 @@ impl Budget {
         let (memory, core) = (per.price_per_memory_gb_at_least, per.price_per_core_at_least);
         if let (Some(amount), Some(watts), Some(price)) = (per.memory_gb, per.w_per_memory_gb, memory) {
             let price = self.price(price);
-            writeln!(
-                f,
-                "\n{amount:.0} GB of memory: a GB takes {watts:.2} W, and {price}"
-            )?;
+            writeln!(f, "\n{amount:.0} GB of memory: {watts:.2} W and {price} per GB")?;
         }
         if let (Some(amount), Some(watts), Some(price)) = (per.cores, per.w_per_core, core) {
             let price = self.price(price);
-            writeln!(f, "{amount} cores: a core takes {watts:.2} W, and {price}")?;
+            writeln!(f, "{amount} cores: {watts:.2} W and {price} per core")?;
         }
         Ok(())
     }
@@ -181,25 +178,25 @@ impl Budget {
             true => format!(" ({} for now)", it.stored),
             false => String::new(),
         };
-        writeln!(f, "\nRoom for {}, kept as {}{fewer}", it.name, it.redundancy)?;
         writeln!(
             f,
-            "  usable               {:.2} TB of {:.2} TB of disks",
+            "\nCapacity for {}, redundancy {}{fewer}",
+            it.name, it.redundancy
+        )?;
+        writeln!(
+            f,
+            "  usable               {:.2} TB of {:.2} TB raw",
             it.usable_tb, it.raw_tb
         )?;
         if let (Some(watts), Some(price)) = (it.w_per_usable_tb, it.price_per_usable_tb_at_least) {
-            writeln!(
-                f,
-                "  a usable TB takes    {watts:.1} W, and {}",
-                self.price(price)
-            )?;
+            writeln!(f, "  per usable TB        {watts:.1} W and {}", self.price(price))?;
         }
         match it.fits {
-            Some(true) => writeln!(f, "  what there is        fits")?,
-            Some(false) => writeln!(f, "  what there is        DOES NOT FIT")?,
+            Some(true) => writeln!(f, "  dataset              fits")?,
+            Some(false) => writeln!(f, "  dataset              DOES NOT FIT")?,
             None => {}
         }
-        let next = "Add disks, or keep it as fewer copies.";
+        let next = "Add disks, or reduce the redundancy.";
         advice(f, it.fits == Some(false), next)
     }
 
@@ -213,9 +210,9 @@ impl Budget {
             .map(|device| device.name.chars().count())
             .max()
             .unwrap_or(0);
-        writeln!(f, "\nEach device: at rest, at work, while it starts")?;
+        writeln!(f, "\nPower per device: idle, full load, startup")?;
         for device in &self.devices {
-            let known = if device.known { "" } else { "  (bounds)" };
+            let known = if device.known { "" } else { "  (estimated)" };
             let pad = width.saturating_sub(device.name.chars().count());
             writeln!(
                 f,
@@ -261,17 +258,17 @@ fn breaker(f: &mut Formatter<'_>, it: &CircuitBudget) -> fmt::Result {
     )?;
     writeln!(
         f,
-        "  for hours            {:.1} W of {:.0} W ({:.1} %)",
+        "  continuous load      {:.1} W of {:.0} W ({:.1} %)",
         it.continuous_w, it.limit_w, it.share_percent
     )?;
     writeln!(
         f,
-        "  cold start, at once  {:.1} W of {:.0} W",
+        "  simultaneous start   {:.1} W of {:.0} W",
         it.cold_start_w, it.breaker_w
     )?;
     writeln!(
         f,
-        "  cold start in groups {:.1} W of {:.0} W",
+        "  staggered start      {:.1} W of {:.0} W",
         it.staggered_start_w, it.breaker_w
     )?;
     for step in &it.steps {
@@ -292,7 +289,7 @@ fn breaker(f: &mut Formatter<'_>, it: &CircuitBudget) -> fmt::Result {
         };
         writeln!(
             f,
-            "  inrush               {:.0} A ({} {supplies}); a fast breaker may open from {:.0} A",
+            "  inrush               {:.0} A ({} {supplies}); a fast breaker may trip at {:.0} A",
             inrush.inrush_a, inrush.supplies, inrush.instant_trip_a
         )?;
     }
@@ -313,13 +310,11 @@ fn saving(f: &mut Formatter<'_>, hint: &Hint, money: &str) -> fmt::Result {
     } = hint;
     write!(
         f,
-        "  {name} idles at {idle_w:.1} W; {instead} at {instead_idle_w:.1} W saves {saved_kwh_per_month:.1} kWh a month"
+        "  {name} idles at {idle_w:.1} W; {instead} at {instead_idle_w:.1} W saves {saved_kwh_per_month:.1} \
+         kWh per month"
     )?;
     match payback_months {
-        Some(months) => writeln!(
-            f,
-            "; {instead_price:.0} {money} are paid back in {months:.0} months"
-        ),
+        Some(months) => writeln!(f, "; {instead_price:.0} {money}, payback in {months:.0} months"),
         None => writeln!(f, " for {instead_price:.0} {money}"),
     }
 }

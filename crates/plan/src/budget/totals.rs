@@ -50,11 +50,11 @@ pub(super) fn of(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>) -
     let (levels, silent) = levels(lab);
     let (price, unpriced) = prices(lab);
     if lab.lab.tariff_per_kwh.is_none() {
-        notes.push("What a month costs is not known: state `tariff_per_kwh`.".to_owned());
+        notes.push("Monthly cost unknown: set `tariff_per_kwh`.".to_owned());
     }
     if !silent.is_empty() {
         notes.push(format!(
-            "Noise not known, so not in the sum: {}.",
+            "Noise unknown, excluded from the total: {}.",
             listed(&silent)
         ));
     }
@@ -62,12 +62,12 @@ pub(super) fn of(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>) -
         let names: Vec<&str> = unpriced.iter().map(String::as_str).collect();
         let rate = match lab.lab.price_per_usd {
             None if !lab.lab.currency.is_empty() && !lab.lab.currency.eq_ignore_ascii_case("USD") => {
-                " The catalogue's prices are in dollars: `price_per_usd` makes them count."
+                " Catalogue prices are in US dollars: set `price_per_usd` to include them."
             }
             _ => "",
         };
         notes.push(format!(
-            "Price not known, so not in the sum: {}.{rate}",
+            "Price unknown, excluded from the total: {}.{rate}",
             listed(&names)
         ));
     }

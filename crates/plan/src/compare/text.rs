@@ -9,6 +9,29 @@ const WIDTHS: [usize; 3] = [36, 27, 27];
 /// Of what is not there.
 const NOTHING: &str = "–";
 
+/// The display name for a row's `what`, which scripts select by in JSON and so cannot change.
+fn label(what: &str) -> String {
+    if let Some(data) = what.strip_prefix("room for ") {
+        format!("capacity for {data}")
+    } else if let Some(data) = what.strip_prefix("what there is of ") {
+        format!("size of {data}")
+    } else if let Some(circuit) = what.strip_suffix(", of what it bears") {
+        format!("load on {circuit}")
+    } else if let Some(ups) = what.strip_suffix(" lasts, at work") {
+        format!("runtime of {ups} at full load")
+    } else {
+        let label = match what {
+            "at rest" => "idle",
+            "at work" => "full load",
+            "cold start, at once" => "simultaneous start",
+            "a month of power" => "monthly energy cost",
+            "price, as far as known" => "known price",
+            other => other,
+        };
+        label.to_owned()
+    }
+}
+
 /// Words in lines of this width; a word that is wider is cut.
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
@@ -58,7 +81,7 @@ fn thing(f: &mut Formatter<'_>, change: &Change) -> fmt::Result {
     let name = format!("{} {}", change.kind, change.name);
     let (sign, old, new) = match change.happened {
         Happened::Came => ('+', NOTHING, "new"),
-        Happened::Went => ('-', "there", "gone"),
+        Happened::Went => ('-', "present", "removed"),
         Happened::Changed => ('~', "", ""),
     };
     row(f, 0, [&format!("{sign} {}", name.trim_end()), old, new], "")?;
@@ -85,13 +108,13 @@ fn shift(f: &mut Formatter<'_>, shift: &Shift) -> fmt::Result {
         None => NOTHING.to_owned(),
     };
     let (old, new) = (says(shift.old), says(shift.new));
-    row(f, 2, [&shift.what, &old, &new], shift.trend.words())
+    row(f, 2, [&label(&shift.what), &old, &new], shift.trend.words())
 }
 
 fn turn(f: &mut Formatter<'_>, turn: &Turn) -> fmt::Result {
     let says = |text: &Option<String>| text.clone().unwrap_or_else(|| NOTHING.to_owned());
     let (old, new) = (says(&turn.old), says(&turn.new));
-    row(f, 2, [&turn.what, &old, &new], turn.trend.words())
+    row(f, 2, [&label(&turn.what), &old, &new], turn.trend.words())
 }
 
 /// A part with its head, where there is something in it.
@@ -116,7 +139,7 @@ impl Comparison {
             turns.filter(|turn| turn.trend == trend).count()
         };
         format!(
-            "Verdicts that got better: {}; worse: {}.",
+            "Verdicts: {} better, {} worse.",
             count(Trend::Better),
             count(Trend::Worse)
         )
@@ -126,13 +149,13 @@ impl Comparison {
 impl Display for Comparison {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.is_same() {
-            return writeln!(f, "Nothing differs between {} and {}.", self.old, self.new);
+            return writeln!(f, "No differences between {} and {}.", self.old, self.new);
         }
         row(f, 0, ["", &self.old, &self.new], "")?;
-        part(f, "WHAT THERE IS", &self.things, thing)?;
-        part(f, "WHAT IT TAKES, COSTS AND HOLDS", &self.figures, shift)?;
+        part(f, "INVENTORY", &self.things, thing)?;
+        part(f, "POWER, COST AND CAPACITY", &self.figures, shift)?;
         part(f, "LIMITS", &self.limits, turn)?;
-        part(f, "WHAT ONE FAILURE DOES", &self.failures, turn)?;
+        part(f, "SINGLE FAILURES", &self.failures, turn)?;
         writeln!(f, "\n{}", self.summary())
     }
 }

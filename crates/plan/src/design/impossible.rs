@@ -6,7 +6,7 @@ use serde::Serialize;
 
 /// Why there is no design.
 #[derive(Clone, Debug, PartialEq, Serialize, thiserror::Error)]
-#[error("no design of the catalogue fits all of these wishes")]
+#[error("no design from the catalogue meets all requirements")]
 pub struct Impossible {
     /// Each wish that would have to give, alone, and how far.
     pub give: Vec<String>,
@@ -52,7 +52,7 @@ pub(super) fn why(space: &mut Space, wish: &Wish) -> Impossible {
         let mut without = wish.clone();
         without.survive.remove(kind);
         if least(&without, &|one| one.middle_price()).is_some() {
-            give.push(format!("not to survive the failure of a {}", kind.words()));
+            give.push(format!("no tolerance for this failure: {}", kind.words()));
         }
     }
     if give.is_empty() {
@@ -65,13 +65,12 @@ pub(super) fn why(space: &mut Space, wish: &Wish) -> Impossible {
         let watts = least(&without, &|one| one.watts.high);
         match price.zip(watts) {
             Some((price, watts)) => give.push(format!(
-                "more than one wish: it takes {:.0} USD at least, and {:.0} W at least",
+                "several requirements relaxed: at least {:.0} USD and {:.0} W are needed",
                 price.ceil(),
                 watts.ceil()
             )),
             None => give.push(
-                "no budget is enough: at most 7 machines with 2 disks each, on one site, are tried"
-                    .to_owned(),
+                "a larger lab than the search covers (7 machines with 2 disks each, at one site)".to_owned(),
             ),
         }
     }

@@ -24,8 +24,7 @@ use std::collections::BTreeSet;
 /// Designs that are proposed.
 pub const SHOWN: usize = 5;
 /// What no design is chosen by.
-pub const NOT_COMPARED: &str =
-    "Not compared: how fast the machines are, and how much memory they have beyond 1 GB each.";
+pub const NOT_COMPARED: &str = "Not compared: performance, and memory beyond 1 GB per machine.";
 /// Machines with data that a design has at most.
 pub const MOST_NODES: usize = 7;
 

@@ -153,7 +153,7 @@ pub(super) fn disk_lines(disk: DiskOption) -> String {
     let price = prices::disk_per_tb(disk.kind) * (disk.size_gb / 1e3);
     let _ = writeln!(
         text,
-        "# Reckoned with {price:.0} USD, a bound of ours; state `price` when you know it."
+        "# Estimated at {price:.0} USD. Set `price` to the actual price."
     );
     text
 }

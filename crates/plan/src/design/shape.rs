@@ -126,13 +126,20 @@ impl Shape {
         for at in 1..=self.circuits {
             let _ = write!(
                 text,
-                "\n[[circuit]]\nname = \"circuit-{at}\"\n# Change both to what your breaker says.\nvolts = 120\namps = 20\n\n\
-                 [[outlet]]\nname = \"outlet-{at}\"\ncircuit = \"circuit-{at}\"\n"
+                "\n\
+                 [[circuit]]\n\
+                 name = \"circuit-{at}\"\n\
+                 # Set both to your breaker's rating.\n\
+                 volts = 120\n\
+                 amps = 20\n\n\
+                 [[outlet]]\n\
+                 name = \"outlet-{at}\"\n\
+                 circuit = \"circuit-{at}\"\n"
             );
             if self.ups {
                 let _ = write!(
                     text,
-                    "\n[[ups]]\nname = \"ups-{at}\"\npower = [\"outlet-{at}\"]\n# State `battery_wh` and `max_w` of yours.\n"
+                    "\n[[ups]]\nname = \"ups-{at}\"\npower = [\"outlet-{at}\"]\n# Set `battery_wh` and `max_w` for your UPS.\n"
                 );
             }
         }
@@ -143,8 +150,13 @@ impl Shape {
         for at in 0..self.switches {
             let _ = write!(
                 text,
-                "\n[[switch]]\nname = \"switch-{}\"\n{}ports = 8\n# A bound of ours for a small switch; measure yours.\n\
-                 idle_w = [{}, {}]\nstress_w = [{}, {}]\n",
+                "\n\
+                 [[switch]]\n\
+                 name = \"switch-{}\"\n\
+                 {}ports = 8\n\
+                 # An estimate for a small switch; measure yours.\n\
+                 idle_w = [{}, {}]\n\
+                 stress_w = [{}, {}]\n",
                 at + 1,
                 plug(at),
                 SWITCH_W.low,

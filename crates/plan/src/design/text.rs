@@ -31,7 +31,7 @@ pub(super) fn title(shape: &Shape, machine: &Machine) -> String {
     if shape.ups {
         parts.push(number(shape.circuits, "UPS", "UPSes"));
     }
-    format!("{}; data kept as `{}`", parts.join(", "), shape.policy)
+    format!("{}; redundancy `{}`", parts.join(", "), shape.policy)
 }
 
 fn words(kinds: impl Iterator<Item = FailureKind>) -> String {
@@ -50,29 +50,26 @@ pub(super) fn explained(design: &Design, shape: &Shape, wish: &Wish) -> String {
     let missing = SURVIVABLE
         .into_iter()
         .filter(|kind| !design.survives.contains(kind));
-    let mut sentences = vec![format!(
-        "It goes on when any one of these fails: {}.",
-        words(survived)
-    )];
+    let mut sentences = vec![format!("Tolerates any single failure of: {}.", words(survived))];
     if design.survives.contains(&FailureKind::Power) {
-        sentences.push("Through a power cut it goes on while the batteries last.".to_owned());
+        sentences.push("Runs on battery during a power cut.".to_owned());
     }
-    sentences.push(format!("It does not bear the loss of: {}.", words(missing)));
+    sentences.push(format!("Does not tolerate: {}.", words(missing)));
     let voters = crate::votes::odd(shape.nodes + usize::from(shape.witness));
     let stored = shape.policy.overhead();
     sentences.push(format!(
-        "{} {}, and each byte takes {stored:.1} on disk.",
+        "Has {} as {} and a storage overhead of {stored:.1}×.",
         number(voters, "machine", "machines"),
-        if voters == 1 { "decides" } else { "vote" },
+        if voters == 1 { "voter" } else { "voters" },
     ));
     if shape.policy.writes() == Writes::Fewest {
         sentences.push(
-            "What is written while a machine is away has nothing in reserve until it is back.".to_owned(),
+            "Data written while a node is offline has no redundancy until the node returns.".to_owned(),
         );
     }
     if let Some(budget) = wish.budget_usd.filter(|budget| design.price_usd.high > *budget) {
         sentences.push(format!(
-            "It may cost more than {budget:.0} USD: prices of disks, switches and cables are bounds of ours."
+            "May cost more than {budget:.0} USD: disk, switch and cable prices are estimates."
         ));
     }
     sentences.join(" ")
@@ -96,7 +93,13 @@ fn wrapped(f: &mut fmt::Formatter<'_>, indent: &str, text: &str) -> fmt::Result 
 
 impl fmt::Display for Design {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        wrapped(f, "", &format!("{}: {}", self.best_at.join(", "), self.title))?;
+        // `best_at` holds stable JSON values; two of them have a different display name.
+        let best_at = self
+            .best_at
+            .join(", ")
+            .replace("most room", "most capacity")
+            .replace("bears most", "most resilient");
+        wrapped(f, "", &format!("{best_at}: {}", self.title))?;
         writeln!(
             f,
             "    {:.0} USD, {:.1} W, {:.1} TB usable",

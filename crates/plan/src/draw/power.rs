@@ -220,21 +220,21 @@ fn says(scene: &Scene<'_>, id: ThingId, carried: &BTreeMap<&str, Carried>) -> Sa
     let own = figures::device_watts(lab, id);
     let further = match thing.feeds.len() {
         0 | 1 => String::new(),
-        _ => format!("all or part of it from {}", scene.feeds(id).join(", ")),
+        _ => format!("fully or partly powered by {}", scene.feeds(id).join(", ")),
     };
     match carried.get(thing.name.as_str()) {
         Some(Carried { load, limit, over }) => {
             let word = match thing.kind {
-                ThingKind::Circuit => " for hours",
-                ThingKind::Switch => " over Ethernet",
+                ThingKind::Circuit => " continuous",
+                ThingKind::Switch => " PoE",
                 _ => "",
             };
             let text = match limit {
                 Some(limit) => format!("{} of {} W{word}", figures::span(*load), figures::plain(*limit)),
-                None => format!("{}{word}, limit not known", figures::watts(*load)),
+                None => format!("{}{word}, limit unknown", figures::watts(*load)),
             };
             let more = match thing.kind {
-                ThingKind::Switch => format!("itself {own}"),
+                ThingKind::Switch => format!("own draw {own}"),
                 _ => further,
             };
             Says {
@@ -252,7 +252,7 @@ fn says(scene: &Scene<'_>, id: ThingId, carried: &BTreeMap<&str, Carried>) -> Sa
             };
             let nowhere = thing.kind.is_device() && thing.feeds.is_empty();
             let more = if nowhere {
-                "plugged in nowhere".to_owned()
+                "no power source".to_owned()
             } else {
                 further
             };
@@ -271,7 +271,7 @@ fn beside(says: &Says, x: f64, y: f64, block: &mut Block) {
     let style = if says.bad { Style::Bad } else { Style::Small };
     let line = style.line();
     let text = match says.bad {
-        true => format!("{}: too much, or may be", says.text),
+        true => format!("{}: may be overloaded", says.text),
         false => says.text.clone(),
     };
     let Some((load, limit, over)) = says.carried else {

@@ -38,7 +38,7 @@ pub fn racks(lab: &Resolved, side: Side, theme: Theme) -> Picture {
             continue;
         };
         if several {
-            let name = site.map_or("No site stated", |id| lab.thing(id).name.as_str());
+            let name = site.map_or("No site", |id| lab.thing(id).name.as_str());
             all.text((0.0, y), block.width.max(200.0), Style::Head, Anchor::Start, name);
             y += Style::Head.line() + GAP;
         }
@@ -101,7 +101,7 @@ fn of_site(scene: &Scene<'_>, site: Option<ThingId>) -> Option<Block> {
         let below = if row > 0.0 { y + row + 2.0 * GAP } else { 0.0 };
         let across = ((block.width + GAP) / (DEVICE + GAP)).floor().clamp(1.0, 6.0) as usize;
         let across = if row > 0.0 { across } else { ON_BOARD };
-        block.put(0.0, below, listed(scene, "In no rack", &loose, across));
+        block.put(0.0, below, listed(scene, "Not in a rack", &loose, across));
     }
     (block.height > 0.0).then_some(block)
 }
@@ -206,7 +206,7 @@ fn frame(scene: &Scene<'_>, id: ThingId, inside: &[ThingId], (width, units): (f6
         block.put(
             NUMBERS + width + 2.0 * GAP,
             top - 4.0,
-            listed(scene, "Without a unit", &beside, 1),
+            listed(scene, "No position", &beside, 1),
         );
     }
     block

@@ -57,18 +57,18 @@ fn carries(at: &Forecaster<'_>, id: ThingId, whole: &Moment) -> Option<String> {
     let apart = at.moment(&cut, true, &mut scratch);
     let switching = thing.kind == ThingKind::Switch && (!apart.reached || apart.together.count() <= 1);
     let what = match (power, switching) {
-        (true, true) => "all power and all switching",
-        (true, false) => "all power",
-        (false, true) => "all switching",
+        (true, true) => "power and network",
+        (true, false) => "power",
+        (false, true) => "network",
         (false, false) => return None,
     };
     let verdict = at.look(&broken, dark, &mut scratch).verdict;
     let has_cable = |member: &usize| at.lab.switches_of(ThingId(*member)).contains(&id);
     if !power && !members.iter().all(has_cable) {
         let who = if apart.reached {
-            "the machines do not reach each other"
+            "the machines cannot reach each other"
         } else {
-            "nobody reaches the machines"
+            "the machines are unreachable"
         };
         return Some(format!("Without {} {who}: {verdict}.", thing.name));
     }
@@ -77,7 +77,7 @@ fn carries(at: &Forecaster<'_>, id: ThingId, whole: &Moment) -> Option<String> {
         _ => thing.name.clone(),
     };
     Some(format!(
-        "{name} alone carries {what} of the {powered} machines: without it, {verdict}."
+        "{name} is a single point of failure for the {what} of {powered} machines: {verdict}."
     ))
 }
 
@@ -98,7 +98,7 @@ fn writing_stops(at: &Forecaster<'_>) -> Vec<String> {
         });
         if stops && family.has_place() {
             found.push(format!(
-                "{} is kept as `{}`: writing stops when one machine dies, until it is back.",
+                "{} uses `{}`: writes stop while any one node is offline.",
                 family.names.join(", "),
                 family.policy
             ));
@@ -120,11 +120,9 @@ fn votes_of_one(at: &Forecaster<'_>, singles: &[Single]) -> Option<String> {
         .collect();
     let voters = at.voters.count();
     let vote = match (voters, at.graph.members.len()) {
-        (1, 1) => {
-            "it alone votes, and two more machines, or one and a witness, would make it three".to_owned()
-        }
-        (1, _) => "it alone votes, and a third machine or a witness would make it three".to_owned(),
-        _ => format!("{voters} of the machines vote"),
+        (1, 1) => "it is the only voter; add two nodes, or a node and a witness".to_owned(),
+        (1, _) => "it is the only voter; add a third node or a witness".to_owned(),
+        _ => format!("the cluster has {voters} voters"),
     };
-    (!names.is_empty()).then(|| format!("Nothing is decided without {}: {vote}.", listed(&names)))
+    (!names.is_empty()).then(|| format!("Quorum is lost without {}: {vote}.", listed(&names)))
 }

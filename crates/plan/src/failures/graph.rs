@@ -152,11 +152,12 @@ impl Graph {
             .collect();
         if !names.is_empty() {
             let names = super::reasons::listed(&names);
-            let note = format!("Nothing says where the power of {names} comes from: taken as always there.");
+            let note =
+                format!("No power source is listed for {names}: power is assumed to be always available.");
             self.notes.push(note);
         }
         if self.links.is_empty() && self.members.len() > 1 {
-            let note = "No network cable is described: all machines are taken to reach each other.";
+            let note = "No network cables are listed: all machines are assumed to be connected.";
             self.notes.push(note.to_owned());
         }
         let closing = self.closing().into_iter();
@@ -164,8 +165,8 @@ impl Graph {
         if !closing.is_empty() {
             let names = super::reasons::listed(&closing);
             self.notes.push(format!(
-                "Switches are cabled in a ring, which is closed by {names}: that stops the network unless they have \
-                 spanning tree (STP), as unmanaged ones have not."
+                "The switches form a loop, closed by {names}. This takes down the network unless they run \
+                 spanning tree (STP), which unmanaged switches do not."
             ));
         }
     }

@@ -160,15 +160,15 @@ impl<'l> Forecaster<'l> {
     pub fn notes(&self) -> Vec<String> {
         let mut notes = self.graph.notes.clone();
         let weak = overloaded(&self.budget);
-        notes.extend(weak.map(|ups| {
-            format!("{ups} is to give more than it can: nothing is counted to go on by its battery.")
-        }));
+        notes.extend(
+            weak.map(|ups| format!("{ups} is overloaded: it is assumed to provide no battery backup.")),
+        );
         for family in self.families.iter().filter(|family| family.most > 0) {
             let (most, wanted) = (family.most, family.policy.stored());
             if most < wanted {
                 let names = family.names.join(", ");
                 notes.push(format!(
-                    "{names} is kept as {}, which takes {wanted} machines with disks; there are {most}.",
+                    "{names} uses {}, which needs {wanted} storage nodes; the lab has {most}.",
                     family.policy
                 ));
             }

@@ -65,7 +65,7 @@ impl Reason {
         let (names, is) = (listed(&names), if names.len() == 1 { "is" } else { "are" });
         let text = match minutes {
             Some(minutes) => format!("{names} {is} empty after {minutes:.0} minutes"),
-            None => format!("{names} {is} empty, after a time that is not known"),
+            None => format!("{names} {is} empty after an unknown time"),
         };
         Self::new(ReasonKind::BatteryEmpty, text)
     }
@@ -111,22 +111,19 @@ pub(super) fn chain(
         let (votes, of) = (now.votes, at.voters.count());
         let needed = votes::quorum(of);
         let text = match decides {
-            true => format!("{votes} of {of} voters are together, which is enough"),
-            false => format!("{votes} of {of} voters together, {needed} needed"),
+            true => format!("quorum holds ({votes} of {of} voters)"),
+            false => format!("no quorum ({votes} of {of} voters, {needed} needed)"),
         };
         chain.push(Reason::new(ReasonKind::Votes, text));
     }
     if now.verdict == Verdict::Down && quorum_is_gone(at, failures) {
-        let text = "most voters are gone for good: recover on a survivor; the newest writes may be lost";
+        let text = "a majority of voters is permanently lost: recover on a surviving node; recent writes may be lost";
         chain.push(Reason::new(ReasonKind::QuorumGone, text));
     }
     chain.extend(copies(at, now, decides));
     let had_internet = |moment: &Moment| at.graph.uplinks.iter().any(|switch| moment.alive.has(*switch));
     if had_internet(whole) && !had_internet(now) {
-        chain.push(Reason::new(
-            ReasonKind::NoInternet,
-            "there is no way to the internet",
-        ));
+        chain.push(Reason::new(ReasonKind::NoInternet, "no internet uplink"));
     }
     if now.verdict == Verdict::Safe {
         chain.extend(reserve(at, failures));
@@ -179,8 +176,8 @@ fn power(at: &Forecaster<'_>, broken: &Broken, now: &Moment, whole: &Moment) -> 
         let thing = &at.lab.things[ups];
         if thing.kind == ThingKind::Ups {
             let text = match at.minutes(ThingId(ups)) {
-                Some(minutes) => format!("{} runs on its battery for {minutes:.0} minutes", thing.name),
-                None => format!("{} runs on its battery, for a time that is not known", thing.name),
+                Some(minutes) => format!("{} runs on battery for {minutes:.0} minutes", thing.name),
+                None => format!("{} runs on battery for an unknown time", thing.name),
             };
             reasons.push(Reason::new(ReasonKind::OnBattery, text));
         }
@@ -195,8 +192,11 @@ fn network(at: &Forecaster<'_>, now: &Moment) -> Option<Reason> {
     let thing = |member: &usize| at.graph.members[*member];
     if !up.is_empty() && !now.reached {
         let text = match at.graph.switched() {
-            true => format!("nobody reaches {}", listed(&named(at, up.iter().map(thing)))),
-            false => "nobody reaches the cluster".to_owned(),
+            true => format!(
+                "clients cannot reach {}",
+                listed(&named(at, up.iter().map(thing)))
+            ),
+            false => "clients cannot reach the cluster".to_owned(),
         };
         return Some(Reason::new(ReasonKind::Unreachable, text));
     }
@@ -216,7 +216,7 @@ fn network(at: &Forecaster<'_>, now: &Moment) -> Option<Reason> {
         _ => {
             let is = if away.len() == 1 { "is" } else { "are" };
             let away = listed(&named(at, away.iter().map(thing)));
-            format!("{away} {is} cut off from the others")
+            format!("{away} {is} isolated from the other nodes")
         }
     };
     Some(Reason::new(ReasonKind::CutOff, text))
@@ -227,38 +227,38 @@ fn copies(at: &Forecaster<'_>, now: &Moment, decides: bool) -> Vec<Reason> {
     for (family, left) in at.families.iter().zip(&now.left) {
         let what = format!("{} ({})", family.names.join(", "), family.policy);
         let piece = if family.policy.to_read() > 1 {
-            "pieces"
+            "shards"
         } else {
-            "copies"
+            "replicas"
         };
         let (read, kind) = (family.policy.to_read(), ReasonKind::Copies);
         if !family.has_place() {
             let (most, wanted) = (family.most, family.policy.stored());
-            let text = format!("{what} takes {wanted} machines with disks, and there are {most}");
+            let text = format!("{what} needs {wanted} storage nodes, but the lab has {most}");
             reasons.push(Reason::new(ReasonKind::NoPlace, text));
         } else if left.gone {
             let text = match left.kept {
-                0 => format!("of some of {what} no copy is left"),
-                kept => format!("of some of {what} {kept} {piece} are left, {read} needed to read it"),
+                0 => format!("part of {what} has no replica left"),
+                kept => format!("part of {what} has {kept} {piece} left, and reads need {read}"),
             };
             reasons.push(Reason::new(kind, text));
         } else if left.unread && decides {
             let text = format!(
-                "of some of {what} {} {piece} are there now, {read} needed to read it",
+                "part of {what} has {} {piece} online, and reads need {read}",
                 left.now
             );
             reasons.push(Reason::new(kind, text));
         } else if left.unwritten && left.alone && decides {
-            let text = format!("{what} is written on several machines, and one alone is there");
+            let text = format!("writes to {what} need several nodes, but only one is online");
             reasons.push(Reason::new(kind, text));
         } else if left.unwritten && decides {
             let text = format!(
-                "of some of {what} {} of {} {piece} are there, and writing takes {}",
+                "part of {what} has {} of {} {piece} online, and writes need {}",
                 left.now, left.of, left.to_write
             );
             reasons.push(Reason::new(kind, text));
         } else if left.fewer && decides {
-            let text = format!("of some of {what} {} of {} {piece} are there", left.now, left.of);
+            let text = format!("part of {what} has {} of {} {piece} online", left.now, left.of);
             reasons.push(Reason::new(kind, text));
         }
     }
@@ -280,8 +280,8 @@ fn reserve(at: &Forecaster<'_>, failures: &[Failure]) -> Option<Reason> {
         .map(|(thing, what)| {
             let name = &at.lab.thing(thing).name;
             match what {
-                "" => format!("{name} carries nothing through a power cut"),
-                what => format!("{name} goes on with another {what}"),
+                "" => format!("{name} provides no battery backup"),
+                what => format!("{name} keeps running on another {what}"),
             }
         })
         .collect();

@@ -137,9 +137,9 @@ fn counted(counts: &Counts) -> String {
 fn price(price: Option<Interval>, currency: &str, assumed: bool) -> String {
     let money = if currency.is_empty() { "USD" } else { currency };
     match price {
-        None => "price not known".to_owned(),
+        None => "price unknown".to_owned(),
         Some(price) if price.high <= 0.0 => "free".to_owned(),
-        Some(price) if assumed => format!("{price:.0} {money}, a bound of ours"),
+        Some(price) if assumed => format!("{price:.0} {money}, estimated"),
         Some(price) => format!("{price:.0} {money}"),
     }
 }
@@ -154,7 +154,7 @@ impl fmt::Display for Report {
         if self.voters.is_empty() {
             return writeln!(
                 f,
-                "{name}: no machine of it votes, so there is no cluster, and nothing is kept."
+                "{name}: no voters, so there is no cluster and no data is stored."
             );
         }
         writeln!(
@@ -165,7 +165,7 @@ impl fmt::Display for Report {
         )?;
         writeln!(f, "Voters: {}.\n", self.voters.join(", "))?;
         if self.now.verdict != Verdict::Safe {
-            f.write_str("AS IT IS NOW\n")?;
+            f.write_str("CURRENT STATE\n")?;
             outcome(f, &self.now)?;
             f.write_str("\n")?;
         }
@@ -175,19 +175,19 @@ impl fmt::Display for Report {
         if !self.findings.is_empty() {
             f.write_str("\n")?;
         }
-        f.write_str("IF ONE THING FAILS\n")?;
+        f.write_str("SINGLE FAILURES\n")?;
         for single in &self.singles {
             outcome(f, &single.outcome)?;
             let same: Vec<&str> = single.same.iter().map(|named| named.name.as_str()).collect();
             if !same.is_empty() {
-                wrapped(f, "", &format!("the same: {}", same.join(", ")))?;
+                wrapped(f, "", &format!("same effect: {}", same.join(", ")))?;
             }
         }
         if let Some(doubles) = &self.doubles {
             pairs(f, doubles)?;
         }
         if !self.fixes.is_empty() {
-            f.write_str("\nWHAT HELPS\n")?;
+            f.write_str("\nRECOMMENDATIONS\n")?;
         }
         for (at, fix) in self.fixes.iter().enumerate() {
             helps(f, at + 1, fix)?;
@@ -203,7 +203,7 @@ fn helps(f: &mut fmt::Formatter<'_>, number: usize, fix: &Fix) -> fmt::Result {
     wrapped(
         f,
         &format!("{number}."),
-        &format!("{} ({price}; {removed:.1} % of the risk)", fix.title),
+        &format!("{} ({price}; {removed:.1} % less risk)", fix.title),
     )?;
     let mut better: Vec<String> = fix
         .better
@@ -229,16 +229,16 @@ fn helps(f: &mut fmt::Formatter<'_>, number: usize, fix: &Fix) -> fmt::Result {
 fn pairs(f: &mut fmt::Formatter<'_>, doubles: &Doubles) -> fmt::Result {
     writeln!(
         f,
-        "\nIF TWO THINGS FAIL\n{} pairs: {}.",
+        "\nDOUBLE FAILURES\n{} pairs: {}.",
         doubles.counts.all(),
         counted(&doubles.counts)
     )?;
     if doubles.worst.is_empty() {
-        return f.write_str("No pair is worse than the worse one of its two alone.\n");
+        return f.write_str("No pair is worse than its worst single failure.\n");
     }
     writeln!(
         f,
-        "{} are worse than either alone; the worst:",
+        "{} are worse than either failure alone. The worst:",
         doubles.worse_together
     )?;
     for Pair {
@@ -247,7 +247,7 @@ fn pairs(f: &mut fmt::Formatter<'_>, doubles: &Doubles) -> fmt::Result {
     {
         outcome(f, done)?;
         if *pairs > 1 {
-            wrapped(f, "", &format!("{pairs} pairs do the same"))?;
+            wrapped(f, "", &format!("{pairs} pairs have the same effect"))?;
         }
     }
     Ok(())
@@ -265,7 +265,7 @@ fn notes(f: &mut fmt::Formatter<'_>, notes: &[String]) -> fmt::Result {
 
 impl fmt::Display for WhatIf {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "Understood: {}.\n", self.understood)?;
+        writeln!(f, "Scenario: {}.\n", self.understood)?;
         outcome(f, &self.outcome)?;
         notes(f, &self.notes)
     }

@@ -49,27 +49,27 @@ macro_rules! kinds {
 }
 
 kinds! {
-    TooLarge "too-large" "More bytes, or more things, than a plan may have.";
-    Syntax "syntax" "The file is not TOML.";
-    UnknownField "unknown-field" "A table has a field that there is none of.";
-    MissingField "missing-field" "A field that a table must have is not there.";
-    WrongType "wrong-type" "A field holds another kind of value.";
-    WrongUnit "wrong-unit" "A figure is written with a unit, which is in the field's name already.";
-    WrongFigure "wrong-figure" "A figure is negative, not finite, or beyond what can be.";
-    WrongWord "wrong-word" "A field takes one of a few words, and this is none of them.";
-    BadName "bad-name" "A name is empty, too long, or has characters that are not to be seen.";
-    BadText "bad-text" "A text has control characters.";
-    NameTwice "name-twice" "Two things have the same name.";
-    UnknownName "unknown-name" "Something is named that is not in the file.";
-    WrongKind "wrong-kind" "Something is named that cannot be used so, such as a plug in a rack.";
-    PowerCycle "power-cycle" "Power goes round in a circle.";
-    CableLoop "cable-loop" "A cable goes from a device to itself.";
-    TooFewPlugs "too-few-plugs" "More is plugged in than there are plugs.";
-    TooFewPorts "too-few-ports" "More cables than a switch has ports.";
-    UnitTaken "unit-taken" "Two devices in one unit of a rack.";
+    TooLarge "too-large" "The inventory exceeds the size or item limit.";
+    Syntax "syntax" "The file is not valid TOML.";
+    UnknownField "unknown-field" "A table has an unknown field.";
+    MissingField "missing-field" "A required field is missing.";
+    WrongType "wrong-type" "A value has the wrong type.";
+    WrongUnit "wrong-unit" "A value includes a unit; the field name already specifies it.";
+    WrongFigure "wrong-figure" "A value is negative, not finite, or out of range.";
+    WrongWord "wrong-word" "A value is not one of the allowed choices.";
+    BadName "bad-name" "A name is empty, too long, or contains invisible characters.";
+    BadText "bad-text" "A string contains control characters.";
+    NameTwice "name-twice" "Two items have the same name.";
+    UnknownName "unknown-name" "A reference names an undefined item.";
+    WrongKind "wrong-kind" "A reference names the wrong kind of item, such as a rack as a power source.";
+    PowerCycle "power-cycle" "The power connections form a loop.";
+    CableLoop "cable-loop" "A cable connects a device to itself.";
+    TooFewPlugs "too-few-plugs" "A UPS or power strip has more devices than outlets.";
+    TooFewPorts "too-few-ports" "A switch has more cables than ports.";
+    UnitTaken "unit-taken" "Two devices occupy the same rack unit.";
     OutsideRack "outside-rack" "A device is below the bottom or above the top of its rack.";
-    UnknownPart "unknown-part" "A part that is neither in the catalogue nor in the file.";
-    NoStorage "no-storage" "There is data, and no node to keep it.";
+    UnknownPart "unknown-part" "A part is defined in neither the catalogue nor the file.";
+    NoStorage "no-storage" "The inventory has data but no storage node.";
 }
 
 impl fmt::Display for LabErrorKind {

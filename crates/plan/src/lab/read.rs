@@ -51,11 +51,11 @@ impl Lab {
     /// All that is wrong in it, in the order of the file, though not more than 50. What is no TOML ends there.
     pub fn read_or_all(text: &str) -> Result<Self, Vec<LabError>> {
         if text.len() > MAX_BYTES {
-            let message = format!("the file has {} bytes; at most {MAX_BYTES} are read", text.len());
+            let message = format!("the file is {} bytes long; the limit is {MAX_BYTES}", text.len());
             return Err(vec![LabError::new(
                 Kind::TooLarge,
                 message,
-                "Split it into one file a lab.",
+                "Use one file per lab.",
             )]);
         }
         let tables = DeTable::parse(text).map_err(|error| vec![syntax(text, &error)])?;
@@ -146,8 +146,9 @@ impl Walk<'_> {
                 Some(field) => self.value(field, value),
                 None => {
                     let names = || all().map(|field| field.name);
-                    let next = did_you_mean(name, names())
-                        .unwrap_or_else(|| format!("It has: {}.", names().collect::<Vec<_>>().join(", ")));
+                    let next = did_you_mean(name, names()).unwrap_or_else(|| {
+                        format!("Valid fields: {}.", names().collect::<Vec<_>>().join(", "))
+                    });
                     let message = format!("{what} has no field `{}`", short(name));
                     Err(self.wrong(Kind::UnknownField, &key.span(), message, next))
                 }
@@ -157,7 +158,7 @@ impl Walk<'_> {
         // What is missing may be what is misspelt.
         let missing = all().find(|field| field.required && !table.contains_key(field.name));
         if let Some(field) = missing.filter(|_| self.errors.len() == before && before < MAX_ERRORS) {
-            let message = format!("{what} has no `{}`, which it must have", field.name);
+            let message = format!("{what} is missing the required field `{}`", field.name);
             let next = format!("Add `{} = …`.", field.name);
             let error = self.wrong(Kind::MissingField, &span, message, next);
             self.errors.push(error);
@@ -170,7 +171,7 @@ impl Walk<'_> {
             (Holds::Flag, DeValue::Boolean(_)) => Ok(()),
             (Holds::Text, DeValue::String(text)) if text.chars().any(steers) => {
                 let message = format!("`{}` has control characters", field.name);
-                Err(self.wrong(Kind::BadText, &span, message, "Write it without them."))
+                Err(self.wrong(Kind::BadText, &span, message, "Remove them."))
             }
             (Holds::Text, DeValue::String(_)) => Ok(()),
             (Holds::Name, DeValue::String(name)) => self.name(name, &span),
@@ -181,7 +182,7 @@ impl Walk<'_> {
             (Holds::Word(words), DeValue::String(word)) => self.word(field, words, word, &span),
             (Holds::Policy, DeValue::String(policy)) => match policy.parse::<Policy>() {
                 Ok(_) => Ok(()),
-                Err(error) => Err(self.wrong(Kind::WrongWord, &span, error.to_string(), "Such as \"3\".")),
+                Err(error) => Err(self.wrong(Kind::WrongWord, &span, error.to_string(), "Example: \"3\".")),
             },
             (Holds::Count, DeValue::Integer(number)) => {
                 match u32::from_str_radix(number.as_str(), number.radix()) {
@@ -226,11 +227,11 @@ impl Walk<'_> {
         } else if name.chars().count() > MAX_NAME {
             "a name is longer than 100 characters"
         } else if name.chars().any(steers) {
-            "a name has control characters, or such as turn text around"
+            "a name contains control or bidirectional formatting characters"
         } else {
             return Ok(());
         };
-        Err(self.wrong(Kind::BadName, span, problem.to_owned(), "Write another one."))
+        Err(self.wrong(Kind::BadName, span, problem.to_owned(), "Choose another name."))
     }
 
     fn word(&self, field: &Field, words: &[&'static str], word: &str, span: &Range<usize>) -> Checked {
@@ -238,8 +239,8 @@ impl Walk<'_> {
             return Ok(());
         }
         let next = did_you_mean(word, words.iter().copied())
-            .unwrap_or_else(|| format!("Write one of: {}.", words.join(", ")));
-        let message = format!("`{}` is not \"{}\"", field.name, short(word));
+            .unwrap_or_else(|| format!("Use one of: {}.", words.join(", ")));
+        let message = format!("`{}` cannot be \"{}\"", field.name, short(word));
         Err(self.wrong(Kind::WrongWord, span, message, next))
     }
 
@@ -274,51 +275,49 @@ impl Walk<'_> {
         if low <= high {
             return Ok(());
         }
-        let message = format!("`{}` goes from {low} down to {high}", field.name);
-        Err(self.wrong(Kind::WrongFigure, span, message, "Write the smaller one first."))
+        let message = format!("`{}` has a reversed range: {low} to {high}", field.name);
+        Err(self.wrong(Kind::WrongFigure, span, message, "Put the smaller value first."))
     }
 
     fn figure_error(&self, field: &Field, written: &str, span: &Range<usize>) -> LabError {
         let message = format!("`{}` cannot be {}", field.name, short(written));
         let next = match field.holds {
-            Holds::Count => "Write a whole number, 0 or more.".to_owned(),
+            Holds::Count => "Use a non-negative integer.".to_owned(),
             Holds::Figure(unit) | Holds::Range(unit) => {
-                format!(
-                    "Write a number from 0 to {MAX_FIGURE:e}, in {unit}; leave it out if it is not known."
-                )
+                format!("Use a number from 0 to {MAX_FIGURE:e}, in {unit}, or omit the field if unknown.")
             }
-            _ => "Write another one.".to_owned(),
+            _ => "Choose another name.".to_owned(),
         };
         self.wrong(Kind::WrongFigure, span, message, next)
     }
 
     fn unit_error(&self, field: &Field, unit: &str, text: &str, span: &Range<usize>) -> LabError {
         let message = format!(
-            "`{}` is in {unit} already; \"{}\" is a text, not a number",
+            "`{}` must be a number in {unit}, not the string \"{}\"",
             field.name,
             short(text)
         );
         let next = match in_unit(text, unit) {
             Some(number) => format!("Write `{} = {number}` if that is {number} {unit}.", field.name),
-            None => format!("Write a number in {unit}, without quotes and unit."),
+            None => format!("Use a number in {unit}, without quotes or a unit."),
         };
         self.wrong(Kind::WrongUnit, span, message, next)
     }
 
     fn type_error(&self, field: &Field, span: &Range<usize>) -> LabError {
         let takes = match field.holds {
-            Holds::Text | Holds::Name => "a text in quotes".to_owned(),
+            Holds::Text | Holds::Name => "a quoted string".to_owned(),
             Holds::Word(words) => format!("one of \"{}\"", words.join("\", \"")),
-            Holds::Policy => "a text such as \"3\" or \"4+2 strict\"".to_owned(),
+            Holds::Policy => "a string such as \"3\" or \"4+2 strict\"".to_owned(),
             Holds::Flag => "true or false".to_owned(),
-            Holds::Count => "a whole number".to_owned(),
+            Holds::Count => "an integer".to_owned(),
             Holds::Figure(unit) => format!("a number in {unit}"),
             Holds::Range(unit) => format!("a number in {unit}, or [low, high]"),
-            Holds::Names => "names in brackets: [\"one\", \"two\"]".to_owned(),
-            Holds::Tables(_) => format!("tables, each headed [[{}]]", field.name),
+            Holds::Names => "a list of names: [\"one\", \"two\"]".to_owned(),
+            Holds::Tables(_) => format!("an array of [[{}]] tables", field.name),
         };
-        let message = format!("`{}` takes {takes}", field.name);
-        self.wrong(Kind::WrongType, span, message, "Write it so.")
+        let message = format!("`{}` must be {takes}", field.name);
+        self.wrong(Kind::WrongType, span, message, "Correct the value.")
     }
 }
 

@@ -101,7 +101,7 @@ fn a_start_that_is_too_much_at_once_is_borne_in_groups() {
         .collect();
     assert_eq!(steps, [(0, "a".to_owned()), (30, "b".to_owned())]);
     assert!(
-        found.findings[0].contains("in the groups"),
+        found.findings[0].contains("a staggered start stays within"),
         "{:?}",
         found.findings
     );
@@ -248,11 +248,11 @@ fn fewer_machines_than_copies_are_said_with_what_would_be_enough() {
     assert!(found.is_within(), "{found}");
     let text = found.to_string();
     assert!(
-        text.contains("kept as 3 (1 for now)\n  usable               1.00 TB of 1.00 TB"),
+        text.contains("redundancy 3 (1 for now)\n  usable               1.00 TB of 1.00 TB"),
         "{text}"
     );
     assert!(
-        text.contains("`d` is kept as 1 copy until there is a second node with disks."),
+        text.contains("`d` has only 1 replica until a second storage node is added."),
         "{text}"
     );
 }
@@ -287,16 +287,16 @@ fn what_is_known_of_some_is_not_told_as_if_of_all() {
     };
     let text = lab("noise_dba = 31\n", "price = 20\n");
     assert!(
-        text.contains("noise                at least 31 dB(A) at 1 m; 1 not known\n"),
+        text.contains("noise                at least 31 dB(A) at 1 m; 1 unknown\n"),
         "{text}"
     );
     assert!(
-        text.contains("price                at least 20.00 EUR; 1 not known\n"),
+        text.contains("price                at least 20.00 EUR; 1 unknown\n"),
         "{text}"
     );
     let text = lab("noise_dba = 0\n", "");
     assert!(
-        !text.contains("dB(A)") && text.contains("price                not known\n"),
+        !text.contains("dB(A)") && text.contains("price                unknown\n"),
         "{text}"
     );
 }
@@ -310,15 +310,10 @@ fn what_is_not_known_is_wide_and_said() {
         found
             .notes
             .iter()
-            .any(|note| note.starts_with("Watts not known") && note.contains("box"))
+            .any(|note| note.starts_with("Power draw is partly or fully estimated") && note.contains("box"))
     );
     let apart = budget(&node("n", "", 5.0, 5.0));
-    assert!(
-        apart
-            .notes
-            .iter()
-            .any(|note| note.starts_with("Plugged in nowhere"))
-    );
+    assert!(apart.notes.iter().any(|note| note.starts_with("No power source")));
     assert_eq!(apart.totals.continuous_w, range(5.0, 5.0));
 }
 

@@ -36,7 +36,7 @@ fn what_says_the_same_is_the_same() {
     assert!(same.is_same(), "{same}");
     assert_eq!(
         same.to_string(),
-        "Nothing differs between old.toml and new.toml.\n"
+        "No differences between old.toml and new.toml.\n"
     );
 }
 

@@ -70,7 +70,7 @@ fn what_cannot_be_is_said_with_what_can() {
     );
     assert!(
         none.give
-            .contains(&"not to survive the failure of a node".to_owned()),
+            .contains(&"no tolerance for this failure: node".to_owned()),
         "{none:?}"
     );
     let none = search(&wish(10_000.0, 400.0, 1e9, &[]), &[]).expect_err("none");

@@ -77,12 +77,12 @@ fn the_page_says_of_failures_what_is_forecast_of_them_and_no_sum_of_nothing() {
     };
     assert_eq!(what, "hub fails");
     assert!(
-        says.starts_with("nobody reaches a and b → ") && says.contains(" → down. "),
+        says.starts_with("clients cannot reach a and b → ") && says.contains(" → down. "),
         "{says}"
     );
     let page = report(&lab, &budget, &runbook);
     assert!(
-        page.contains(says) && page.contains("<td class=\"n\">not known</td>"),
+        page.contains(says) && page.contains("<td class=\"n\">unknown</td>"),
         "{page}"
     );
 }

@@ -126,7 +126,7 @@ proptest! {
             let outcome = at.judge(&[Failure::Node(lab.by_name(&loss.name).expect("it"))]);
             prop_assert_eq!(outcome.verdict != Verdict::DataLost, loss.data_stays, "{:?} {:?}", loss, outcome);
             // Of a machine that is cut off all along, and holds data, it does not know either.
-            let wires = outcome.chain.iter().any(|reason| reason.text.contains("cut off") || reason.text.contains("no power"));
+            let wires = outcome.chain.iter().any(|reason| reason.text.contains("isolated") || reason.text.contains("no power"));
             if outcome.votes.0 == loss.votes.0 && !wires {
                 let strict = outcome.verdict == Verdict::ReadOnly;
                 prop_assert_eq!(outcome.verdict.goes_on() || strict, loss.service_goes_on, "{:?} {:?}", loss, outcome);
@@ -182,7 +182,7 @@ fn said(text: &str, failures: &[fn(ThingId) -> Failure], what: &str) -> bool {
 #[test]
 fn voters_that_never_come_back_are_told_from_those_that_are_off() {
     let text = include_str!("../labs/three-cm4.toml").replace("2 strict", "3");
-    let gone = |failures: &[fn(ThingId) -> Failure]| said(&text, failures, "gone for good");
+    let gone = |failures: &[fn(ThingId) -> Failure]| said(&text, failures, "permanently lost");
     let disk = |node| Failure::Disk { node, disk: 0 };
     assert!(gone(&[Failure::Node, Failure::Node]));
     assert!(gone(&[Failure::Node, disk]));
@@ -236,8 +236,8 @@ fn a_battery_that_is_to_give_more_than_it_can_carries_nothing() {
     };
     assert!(outcome(text).verdict.goes_on() && outcome(text).beyond.is_some());
     assert!(!outcome(&weak).verdict.goes_on());
-    assert!(said(&weak, &[], "nothing is counted to go on by its battery"));
-    assert!(!said(text, &[], "by its battery"));
+    assert!(said(&weak, &[], "assumed to provide no battery backup"));
+    assert!(!said(text, &[], "no battery backup"));
 }
 
 #[test]
@@ -251,16 +251,13 @@ fn what_is_said_first_is_true_of_one_machine_and_of_switches_in_a_row() {
         |name: &str, switch: &str| format!("[[node]]\nname = \"{name}\"\nnetwork = [{switch}]\n{disk}\n");
     assert_eq!(
         findings(&node("a", "")),
-        [
-            "Nothing is decided without a: it alone votes, and two more machines, or one and a witness, would make it \
-             three."
-        ]
+        ["Quorum is lost without a: it is the only voter; add two nodes, or a node and a witness."]
     );
     let switches = "[[switch]]\nname = \"s1\"\n[[switch]]\nname = \"s2\"\nnetwork = [\"s1\"]\n";
     let nodes = node("a", "\"s1\"") + &node("b", "\"s1\"") + &node("c", "\"s2\"");
     assert_eq!(
         findings(&format!("{switches}{nodes}")),
-        ["Without s1 the machines do not reach each other: down."]
+        ["Without s1 the machines cannot reach each other: down."]
     );
 }
 
@@ -271,6 +268,6 @@ fn a_lab_without_a_cluster_says_so() {
     let said = Report::of(&Forecaster::new(&lab), false).to_string();
     assert_eq!(
         said,
-        "box: no machine of it votes, so there is no cluster, and nothing is kept.\n"
+        "box: no voters, so there is no cluster and no data is stored.\n"
     );
 }

@@ -19,8 +19,8 @@ fn its_one_router_carries_all_power_and_all_switching() {
     let router = lab.by_name("router").expect("it");
     assert_eq!(
         said(&lab, Failure::Switch(router)),
-        "router fails → cm4-1, cm4-2 and cm4-3 have no power → 0 of 3 voters together, 2 needed → there is no way to \
-         the internet → down"
+        "router fails → cm4-1, cm4-2 and cm4-3 have no power → no quorum (0 of 3 voters, 2 needed) → no \
+         internet uplink → down"
     );
 }
 
@@ -32,8 +32,8 @@ fn two_copies_with_strict_writes_stop_when_a_node_dies() {
         assert_eq!(
             said,
             format!(
-                "{name} dies → 2 of 3 voters are together, which is enough → of some of everything (2 strict) 1 of 2 \
-                 copies are there, and writing takes 2 → read-only"
+                "{name} dies → quorum holds (2 of 3 voters) → part of everything (2 strict) has 1 of 2 \
+                 replicas online, and writes need 2 → read-only"
             )
         );
     }
@@ -71,8 +71,8 @@ fn all_of_it() {
     let worst = &doubles.worst[0];
     assert_eq!(
         line(&worst.outcome.chain, worst.outcome.worst()),
-        "cm4-1 dies and cm4-2 dies → 1 of 3 voters together, 2 needed → of some of everything \
-         (2 strict) no copy is left → data lost"
+        "cm4-1 dies and cm4-2 dies → no quorum (1 of 3 voters, 2 needed) → part of everything \
+         (2 strict) has no replica left → data lost"
     );
 }
 
@@ -83,14 +83,14 @@ fn it_says_so_by_itself_and_what_helps() {
     assert_eq!(
         report.findings,
         [
-            "router alone carries all power and all switching of the 3 machines: without it, down.",
-            "outlet wall alone carries all power of the 3 machines: without it, down.",
-            "circuit kitchen alone carries all power of the 3 machines: without it, down.",
-            "everything is kept as `2 strict`: writing stops when one machine dies, until it is back.",
+            "router is a single point of failure for the power and network of 3 machines: down.",
+            "outlet wall is a single point of failure for the power of 3 machines: down.",
+            "circuit kitchen is a single point of failure for the power of 3 machines: down.",
+            "everything uses `2 strict`: writes stop while any one node is offline.",
         ]
     );
     let first = &report.fixes[0];
-    assert_eq!(first.title, "Keep everything as `2` instead of `2 strict`.");
+    assert_eq!(first.title, "Store everything as `2` instead of `2 strict`.");
     assert_eq!(first.change, ["# [[data]] everything:", "redundancy = \"2\""]);
     // A second switch, and supplies of their own, help only together.
     let both = report

@@ -37,7 +37,7 @@ fn unknown_fields_are_refused_with_place_and_proposal_in_flattened_tables_too() 
     let (_, place, _, next) = told("[[nodes]]\nname = \"a\"\n");
     assert_eq!((place, next.as_str()), ((1, 3), "Did you mean `node`?"));
     let (_, _, _, next) = told("[[site]]\nname = \"a\"\ncolour = \"red\"\n");
-    assert_eq!(next, "It has: name.");
+    assert_eq!(next, "Valid fields: name.");
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn figures_are_finite_at_least_nothing_and_without_units() {
     assert_eq!(place, (3, 10));
     assert_eq!(
         message,
-        "`idle_w` is in watts already; \"65 W\" is a text, not a number"
+        "`idle_w` must be a number in watts, not the string \"65 W\""
     );
     assert_eq!(next, "Write `idle_w = 65` if that is 65 watts.");
     let (_, _, _, next) = node("memory_gb = \"1TB\"");
@@ -150,7 +150,7 @@ fn what_is_no_toml_says_where() {
     assert_eq!((kind, place), (Kind::WrongWord, (3, 14)), "{message}");
     let (kind, place, message, _) = told("[[rack]]\nname = \"r\"\n");
     assert_eq!((kind, place.0), (Kind::MissingField, 1), "{message}");
-    assert_eq!(message, "a [[rack]] has no `units`, which it must have");
+    assert_eq!(message, "a [[rack]] is missing the required field `units`");
 }
 
 #[test]

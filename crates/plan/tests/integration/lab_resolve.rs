@@ -31,7 +31,7 @@ fn a_ups_in_itself_and_longer_circles_are_told_once() {
     assert_eq!(errors[0].kind, Kind::PowerCycle);
     assert_eq!(
         errors[0].message,
-        "power goes in a circle: `u` is plugged into `u`"
+        "power connections form a loop: `u` is plugged into `u`"
     );
     let text = format!(
         "{WALL}[[pdu]]\nname = \"p\"\npower = [\"u\"]\n[[ups]]\nname = \"u\"\npower = [\"q\", \"o\"]\n\
@@ -95,7 +95,7 @@ fn plugs_and_ports_are_counted_and_a_cable_with_power_is_one() {
     let errors = wrong(&three(2));
     assert_eq!(
         errors[0].message,
-        "`s` has 2 ports (stated in this file), and 3 are taken"
+        "`s` has 2 ports (stated in this file), but 3 are in use"
     );
     let strip = format!(
         "{WALL}[[pdu]]\nname = \"p\"\npower = [\"o\"]\nplugs = 1\n[[node]]\nname = \"a\"\npower = [\"p\", \"p\"]\n"

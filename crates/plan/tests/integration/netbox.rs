@@ -21,7 +21,7 @@ fn answers_of_netbox_become_this_inventory() {
     assert_eq!(text, include_str!("../labs/netbox.toml"), "\n{text}");
     assert_eq!(
         made.notes,
-        ["not in the catalogue, so without figures: APC Smart-UPS 750, Axis P3245"]
+        ["not in the catalogue, so no specifications are available: APC Smart-UPS 750, Axis P3245"]
     );
     let lab = resolved(&made.lab);
     let budget = Budget::of(&lab);

@@ -22,7 +22,7 @@ fn failures_are_as_the_page_shows_them() {
     let report = Report::of(&at, false).to_string();
     let until = report.find("read-only  cm4-2 dies").expect("another machine");
     has(&report[..until]);
-    let helps = report.find("WHAT HELPS").expect("what helps");
+    let helps = report.find("RECOMMENDATIONS").expect("what helps");
     let until = report.find("\n3.  ").expect("a third thing");
     has(&report[helps..until]);
     let words = "unplug router";

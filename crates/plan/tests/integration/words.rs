@@ -104,31 +104,47 @@ fn what_people_type_is_understood() {
 fn what_is_not_understood_is_said_with_what_would_be() {
     let lab = lab();
     for (typed, why, next) in [
-        ("", "no words are there", "Name what fails."),
+        ("", "the scenario is empty", "Name the item that fails."),
         (
             "unplug swich-1",
-            "\"swich-1\" is no name",
+            "\"swich-1\" is neither an inventory name",
             "Did you mean `switch-1`?",
         ),
-        ("paint n1", "\"paint\" is no name", "Use names"),
-        ("unplug", "it names nothing of the lab", "Name what fails."),
+        ("paint n1", "\"paint\" is neither an inventory name", "Use names"),
+        (
+            "unplug",
+            "no inventory item is named",
+            "Name the item that fails.",
+        ),
         (
             "disk of n1 dies",
             "n1 has 2 disks",
-            "Say which, or `all disks`: disk-1, disk-2.",
+            "Specify one or `all disks`: disk-1, disk-2.",
         ),
-        ("disk-1 dies", "several machines have a disk", "Say of which"),
+        (
+            "disk-1 dies",
+            "several machines have a disk",
+            "Specify the machine",
+        ),
         ("disk-1 of n2", "n2 has no such disk", "system"),
-        ("cable of n1", "there are 2 cables", "Say which"),
+        ("cable of n1", "there are 2 cables", "Specify one"),
         ("battery of n1", "n1 has no battery", "Name a UPS."),
-        ("home", "a site can lose its power", "`home burns down`"),
-        ("n1 n2 die", "it names several things", "Put `and` between them."),
+        ("home", "a site can only lose power", "`home burns down`"),
+        (
+            "n1 n2 die",
+            "more than one item is named",
+            "Separate them with `and`.",
+        ),
         (
             "pull the cable between n2 and switch-2",
             "there are 0 cables",
-            "Name something else.",
+            "Name another item.",
         ),
-        ("\"nobody\" dies", "\"nobody\" is no name", "Use names"),
+        (
+            "\"nobody\" dies",
+            "\"nobody\" is neither an inventory name",
+            "Use names",
+        ),
     ] {
         let refused = understand(&lab, typed).expect_err(typed);
         assert!(refused.message.contains(why), "{typed}: {}", refused.message);
@@ -269,15 +285,18 @@ fn what_is_no_failure_is_not_taken_for_one() {
     ] {
         let refused = understand(&lab, typed).expect_err(typed);
         assert!(
-            refused.message.ends_with("that is no failure"),
+            refused.message.ends_with("this does not describe a failure"),
             "{typed}: {}",
             refused.message
         );
     }
     for (typed, why) in [
         ("a1 is on battery", "a1 has no battery"),
-        ("loose is on battery", "nothing says what feeds loose"),
-        ("pull a1 from router and a2", "what is pulled from what"),
+        ("loose is on battery", "loose has no power source"),
+        (
+            "pull a1 from router and a2",
+            "the connection to unplug is ambiguous",
+        ),
     ] {
         let refused = understand(&lab, typed).expect_err(typed);
         assert!(refused.message.contains(why), "{typed}: {}", refused.message);

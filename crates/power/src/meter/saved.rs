@@ -60,7 +60,7 @@ impl Meter {
     /// Where it is of another version, or a value in it cannot be; the meter is as it was then.
     pub fn resume(&mut self, saved: Saved) -> Result<(), Why> {
         if saved.version != VERSION {
-            return Err(Why::Answer(format!("it is of version {}", saved.version)));
+            return Err(Why::Answer(format!("unsupported version {}", saved.version)));
         }
         if saved.devices.len() > MAX_DEVICES {
             return Err(Why::Answer(format!("it has more than {MAX_DEVICES} devices")));

@@ -17,9 +17,12 @@ pub(super) struct Session {
 
 /// Server's words that are about one UPS, and not about what was asked.
 const SILENT: &[(&str, &str)] = &[
-    ("DATA-STALE", "its data are stale: the driver has no word from it"),
-    ("DRIVER-NOT-CONNECTED", "its driver does not run"),
-    ("UNKNOWN-UPS", "it was taken away while it was asked"),
+    (
+        "DATA-STALE",
+        "stale data: the driver has lost contact with the UPS",
+    ),
+    ("DRIVER-NOT-CONNECTED", "the driver is not running"),
+    ("UNKNOWN-UPS", "the UPS was removed during the query"),
 ];
 
 impl Session {
@@ -47,7 +50,7 @@ impl Session {
             return Err(if full {
                 Why::TooLong(MAX_REPLY_BYTES)
             } else {
-                Why::Unreachable("it hung up".into())
+                Why::Unreachable("connection closed".into())
             });
         }
         Ok(String::from_utf8_lossy(&bytes).trim_end_matches('\r').to_owned())
@@ -114,7 +117,7 @@ fn refused(error: &str) -> Why {
     let kind = error.split_whitespace().next().unwrap_or_default();
     match kind {
         "ACCESS-DENIED" | "INVALID-USERNAME" | "INVALID-PASSWORD" | "USERNAME-REQUIRED"
-        | "PASSWORD-REQUIRED" => Why::Login(format!("it says {kind}")),
+        | "PASSWORD-REQUIRED" => Why::Login(format!("the server returned {kind}")),
         known if SILENT.iter().any(|(word, _)| *word == known) => Why::Answer(known.to_owned()),
         _ => Why::Answer(format!("error {}", quote(error))),
     }
@@ -125,7 +128,7 @@ pub(super) fn word(text: &str) -> Result<&str, Why> {
     let fits = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
     if text.is_empty() || !text.chars().all(fits) {
         return Err(Why::answer(format!(
-            "{} is no name of a UPS or variable",
+            "{} is not a valid UPS or variable name",
             quote(text)
         )));
     }
@@ -162,10 +165,7 @@ pub(super) fn words(line: &str) -> Result<Vec<String>, Why> {
             }
         }
         if !closed {
-            return Err(Why::answer(format!(
-                "a quote that does not end in {}",
-                quote(line)
-            )));
+            return Err(Why::answer(format!("unterminated quote in {}", quote(line))));
         }
         words.push(word);
     }

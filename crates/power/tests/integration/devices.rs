@@ -177,17 +177,17 @@ async fn a_tasmota_is_read_with_its_login_and_channels() {
 #[tokio::test]
 async fn what_measures_nothing_or_lies_is_an_error_that_names_the_device() {
     let cases = [
-        (r#"{"switch:0":{"id":0,"output":true}}"#, "measures no power"),
-        (r#"{"switch:0":{"apower":-12.5}}"#, "cannot be"),
-        (r#"{"em1:0":{"act_power":-1e9}}"#, "cannot be"),
-        (r#"{"switch:0":{"apower":1e9}}"#, "cannot be"),
-        (r#"{"switch:0":{"apower":"12"}}"#, "not understood"),
+        (r#"{"switch:0":{"id":0,"output":true}}"#, "no power reading"),
+        (r#"{"switch:0":{"apower":-12.5}}"#, "implausible value"),
+        (r#"{"em1:0":{"act_power":-1e9}}"#, "implausible value"),
+        (r#"{"switch:0":{"apower":1e9}}"#, "implausible value"),
+        (r#"{"switch:0":{"apower":"12"}}"#, "invalid response"),
         (
             r#"{"switch:0":{"apower":12,"errors":["power_meter_failure"]}}"#,
-            "its meter failed",
+            "meter failure",
         ),
-        ("[]", "not understood"),
-        ("{", "not understood"),
+        ("[]", "invalid response"),
+        ("{", "invalid response"),
     ];
     for (answer, wanted) in cases {
         let address = device(move |_| ok(answer)).await;

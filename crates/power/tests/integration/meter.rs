@@ -64,7 +64,7 @@ fn a_counter_is_believed_first_and_its_reset_is_no_energy() {
     let jump = meter
         .take(&reading("a", 86_446, Some(100.0), Some(9e6)))
         .unwrap_err();
-    assert!(jump.to_string().contains("cannot be"), "{jump}");
+    assert!(jump.to_string().contains("implausible value"), "{jump}");
     assert_eq!(meter.watts(micros(86_446)), None);
     meter
         .take(&reading("a", 86_456, Some(100.0), Some(9e6 + 1.0)))

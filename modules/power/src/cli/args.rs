@@ -5,9 +5,9 @@ use clap::{Args, Subcommand};
 /// `power`
 #[derive(Debug, Subcommand)]
 pub enum PowerCommand {
-    /// Ask meters and UPSes what they say now
+    /// Show current meter and UPS readings
     Read(PowerRead),
-    /// Wake the nodes that are away, in groups that breakers bear
+    /// Wake offline nodes in groups, without overloading a circuit
     Start(PowerStart),
 }
 
@@ -15,17 +15,17 @@ pub enum PowerCommand {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  stead power start --dry-run      the order, with watts and times
+  stead power start --dry-run      show the order, load and delays
   stead power start
 
-Voters come first, then who is worth most (power.ups_nodes). The next group is
-woken when the last has settled (power.start_seconds). Behind a UPS this goes by
-itself when the mains are back.")]
+Voters start first, then other nodes by priority (power.ups_nodes). Groups start
+power.start_seconds apart. Nodes on a UPS are woken automatically when mains
+power returns.")]
 pub struct PowerStart {
     /// Only show the order
     #[arg(long)]
     pub dry_run: bool,
-    /// Do not wait until they are back
+    /// Do not wait for the nodes to come online
     #[arg(long, conflicts_with = "dry_run")]
     pub no_wait: bool,
 }
@@ -36,32 +36,32 @@ pub struct PowerStart {
 Examples:
   stead power read --shelly http://10.0.0.5
   stead power read --nut 10.0.0.4 --json | jq .ups
-  stead power read --rapl --hwmon --ipmi       what this machine says itself
+  stead power read --rapl --hwmon --ipmi       read local sensors
 
-Each source is given two seconds (IPMI five) and asked once; options repeat. A
-device that wants a login takes it in its address: http://USER:PASSWORD@HOST,
-which other users of this machine can see while the command runs.
+Each source is queried once, with a 2-second timeout (IPMI: 5). Options can be
+repeated. Put credentials in the address: http://USER:PASSWORD@HOST. Other local
+users can see them while the command runs.
 
-Exit codes: 0 all was read, 1 a source failed or a UPS is unknown, 2 not
-understood.")]
+Exit codes: 0 success, 1 a source failed or a UPS state is unknown, 2 invalid
+arguments.")]
 #[group(required = true, multiple = true)]
 pub struct PowerRead {
     /// A Shelly plug or meter, of any generation
     #[arg(long, value_name = "URL")]
     pub shelly: Vec<String>,
-    /// A device with Tasmota
+    /// A Tasmota device
     #[arg(long, value_name = "URL")]
     pub tasmota: Vec<String>,
     /// The UPSes of a NUT server
     #[arg(long, value_name = "HOST[:PORT]")]
     pub nut: Vec<String>,
-    /// This machine's processor counters (Intel and AMD; needs root)
+    /// Local CPU energy counters (Intel and AMD; requires root)
     #[arg(long)]
     pub rapl: bool,
-    /// This machine's power sensors
+    /// Local power sensors
     #[arg(long)]
     pub hwmon: bool,
-    /// This machine's management controller, by ipmitool
+    /// The local management controller, through ipmitool
     #[arg(long)]
     pub ipmi: bool,
 }

@@ -47,7 +47,7 @@ impl Power {
             .collect();
         for UpsAt { source, ups } in &self.ups {
             if let Supply::Unknown(why) = &ups.supply {
-                wrong.push(format!("{source}: UPS {} is unknown: {why}", ups.name));
+                wrong.push(format!("{source}: state of UPS {} is unknown: {why}", ups.name));
             }
         }
         let nothing = self.readings.is_empty() && self.ups.is_empty();
@@ -124,9 +124,9 @@ fn show(power: &Power) {
     table.print();
     let mut table = Table::new(&[
         ("UPS", Align::Left),
-        ("FED BY", Align::Left),
+        ("STATUS", Align::Left),
         ("CHARGE", Align::Right),
-        ("LASTS", Align::Right),
+        ("RUNTIME", Align::Right),
         ("LOAD", Align::Right),
         ("NOTES", Align::Left),
     ]);
@@ -149,7 +149,7 @@ fn fed_by(supply: &Supply) -> String {
         Supply::Mains => "mains",
         Supply::Battery => "battery",
         Supply::BatteryLow => "battery, low",
-        Supply::SwitchesOff => "it switches off",
+        Supply::SwitchesOff => "forced shutdown",
         Supply::Unknown(_) => "unknown",
     }
     .to_owned()
@@ -159,10 +159,10 @@ fn fed_by(supply: &Supply) -> String {
 fn notes(ups: &Ups) -> String {
     let mut notes = Vec::new();
     if ups.replace_battery {
-        notes.push("wants a new battery".to_owned());
+        notes.push("replace battery".to_owned());
     }
     if !ups.doubts.is_empty() {
-        notes.push(format!("not believed: {}", ups.doubts.join(", ")));
+        notes.push(format!("ignored as implausible: {}", ups.doubts.join(", ")));
     }
     notes.join("; ")
 }

@@ -28,10 +28,13 @@ pub async fn node(global: &Global, name: &str, wait: bool) -> Result<u8, Failure
         let spinner = progress::spinner("wakes", global.json);
         let begun = Instant::now();
         let mut called = begun;
-        progress::message(&spinner, &format!("{name}: called by {}", callers(&woken)));
+        progress::message(
+            &spinner,
+            &format!("{name}: wake packet sent by {}", callers(&woken)),
+        );
         while !answers(&client, &woken.node).await? {
             if begun.elapsed() > PATIENCE {
-                let message = format!("{name} was called for {} s and did not come", PATIENCE.as_secs());
+                let message = format!("{name} did not wake within {} s", PATIENCE.as_secs());
                 return Err(Failure::new(codes::WAKE, message));
             }
             if called.elapsed() > AGAIN {
@@ -46,11 +49,11 @@ pub async fn node(global: &Global, name: &str, wait: bool) -> Result<u8, Failure
     if global.json {
         output::json(&woken);
     } else if woken.answers {
-        output::line(format!("node {name} is up already"));
+        output::line(format!("node {name} is already online"));
     } else if wait {
-        output::line(format!("node {name} is back"));
+        output::line(format!("node {name} is online"));
     } else {
-        output::line(format!("node {name} was called by {}", callers(&woken)));
+        output::line(format!("wake packet sent to node {name} by {}", callers(&woken)));
     }
     Ok(failure::OK)
 }
@@ -93,11 +96,11 @@ pub(super) async fn start(global: &Global, args: &PowerStart) -> Result<u8, Fail
     }
     match end.missing.is_empty() {
         true if global.json => {}
-        true if args.no_wait => output::line("they are woken in this order"),
-        true => output::line("every node that was woken is back"),
+        true if args.no_wait => output::line("waking nodes in this order"),
+        true => output::line("all woken nodes are online"),
         false => {
             let message = format!(
-                "woken several times, and did not come: {}",
+                "still offline after several wake attempts: {}",
                 end.missing.join(", ")
             );
             return Err(Failure::new(codes::WAKE, message));
@@ -113,10 +116,10 @@ async fn all_up(global: &Global, client: &Client, dry_run: bool) -> Result<u8, F
     if global.json {
         output::json(&plan);
     } else if dry_run {
-        output::line("Every node is up. From the dark they would be woken so:");
+        output::line("All nodes are online. Startup order after an outage:");
         show(&plan);
     } else {
-        output::line("every node is up");
+        output::line("all nodes are online");
     }
     Ok(failure::OK)
 }
@@ -135,7 +138,7 @@ async fn until_over(global: &Global, client: &Client) -> Result<wire::StartPlan,
             .flat_map(|step| &step.nodes)
             .map(String::as_str)
             .collect();
-        progress::message(&spinner, &format!("still away: {}", away.join(", ")));
+        progress::message(&spinner, &format!("still offline: {}", away.join(", ")));
         tokio::time::sleep(TICK).await;
     }
 }
@@ -145,26 +148,26 @@ fn show(plan: &wire::StartPlan) {
         ("AFTER", Align::Right),
         ("NODES", Align::Left),
         ("BREAKER", Align::Left),
-        ("DRAWN", Align::Right),
+        ("LOAD", Align::Right),
         ("LIMIT", Align::Right),
     ]);
     for step in &plan.steps {
         let over = step.limit_watts.is_some_and(|limit| step.watts > limit);
         let limit = step
             .limit_watts
-            .map_or("not said".to_owned(), |limit| format!("{limit} W"));
+            .map_or("not set".to_owned(), |limit| format!("{limit} W"));
         table.row([
             format!("{} s", step.at_seconds),
             step.nodes.join(", "),
             step.circuit.clone().unwrap_or_default(),
             format!("{} W", step.watts),
-            if over { format!("{limit}, passed") } else { limit },
+            if over { format!("{limit}, exceeded") } else { limit },
         ]);
     }
     table.print();
     if !plan.by_hand.is_empty() {
         output::line(format!(
-            "by hand, as no hardware address is known: {}",
+            "start manually (MAC address unknown): {}",
             plan.by_hand.join(", ")
         ));
     }

@@ -34,10 +34,7 @@ pub(super) async fn run(global: &Global, args: &PlanApply) -> Result<u8, Failure
     let lab = resolved(global, &args.file)?;
     let places = places(lab.cluster_map());
     if places.is_empty() {
-        let why = format!(
-            "{} has no machine that is a member of a cluster",
-            args.file.display()
-        );
+        let why = format!("{} lists no cluster members", args.file.display());
         return Err(wrong(why));
     }
     let client = find(global, Needs::Node).await?;
@@ -47,9 +44,9 @@ pub(super) async fn run(global: &Global, args: &PlanApply) -> Result<u8, Failure
         alike.count() > 1
     };
     if let Some(node) = cluster.nodes.iter().find(is_twice) {
-        let why = format!("more than one node is called {}", node.name);
+        let why = format!("more than one node is named {}", node.name);
         return Err(
-            Failure::new(codes::CLUSTER, why).next("Give each a name of its own: stead up --name NAME")
+            Failure::new(codes::CLUSTER, why).next("Give each node a unique name: stead up --name NAME")
         );
     }
     let changed = share_places(&client, &places, args.dry_run).await?;
@@ -66,16 +63,16 @@ pub(super) async fn run(global: &Global, args: &PlanApply) -> Result<u8, Failure
     for node in &cluster.nodes {
         if !rows.iter().any(|row| row.place.node == node.name) {
             output::aside(format_args!(
-                "{} is a member, and not in the file: it stays where its own stead.toml says",
+                "{} is a cluster member but is not in the file: its own stead.toml applies",
                 node.name
             ));
         }
     }
     match (args.dry_run, changed.changes.is_empty()) {
         (true, _) => output::line("nothing was changed (--dry-run)"),
-        (false, true) => output::line("this was shared already"),
+        (false, true) => output::line("already applied"),
         (false, false) => output::line(format_args!(
-            "copies go by this from now on: revision {} of the shared settings",
+            "placement updated: revision {} of the shared settings",
             changed.revision
         )),
     }
@@ -118,9 +115,9 @@ fn table(rows: &[Row]) -> Table {
     for Row { place, before } in rows {
         let said = place.said().map(|(_, name)| name.unwrap_or("-").to_owned());
         let before = match before {
-            Before::AsHere => "the same",
-            Before::Otherwise => "otherwise",
-            Before::NoMember => "no member yet",
+            Before::AsHere => "same",
+            Before::Otherwise => "different",
+            Before::NoMember => "not a member",
         };
         let cells = std::iter::once(place.node.clone()).chain(said);
         table.row(cells.chain([before.to_owned()]));

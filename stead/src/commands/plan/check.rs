@@ -21,7 +21,7 @@ pub(super) fn run(global: &Global, args: &PlanCheck) -> Result<u8, Failure> {
     }
     output::print(&budget.to_string());
     if code == failure::FAILED {
-        let message = "the lab is not within its limits, or not for certain";
+        let message = "the lab exceeds or may exceed its limits";
         return Err(Failure::new(codes::FOUND, message));
     }
     Ok(code)

@@ -35,7 +35,7 @@ pub(super) fn run(global: &Global, args: &PlanDesign) -> Result<u8, Failure> {
                 output::line(format_args!("Possible with {give}."));
             }
             let failed = Failure::new(codes::FOUND, none.to_string());
-            return Err(failed.next("Give up one of the wishes as far as the lines above say."));
+            return Err(failed.next("Relax a requirement as suggested above."));
         }
     };
     let files = match &args.write {
@@ -76,7 +76,7 @@ fn terabytes(text: &str) -> Result<f64, Failure> {
     let size = number.parse::<f64>().ok().map(|number| number * factor);
     size.filter(|size| (1e-3..=MOST).contains(size)).ok_or_else(|| {
         Failure::usage(format!(
-            "--usable cannot be {text:?}; write a size such as 8TB, 500GB or 8TiB"
+            "--usable cannot be {text:?}; use a size such as 8TB, 500GB or 8TiB"
         ))
     })
 }
@@ -84,7 +84,7 @@ fn terabytes(text: &str) -> Result<f64, Failure> {
 fn positive(name: &str, value: Option<f64>) -> Result<Option<f64>, Failure> {
     match value {
         Some(value) if !(value > 0.0 && value <= MOST) => Err(Failure::usage(format!(
-            "--{name} cannot be {value}; write a number above 0"
+            "--{name} cannot be {value}; use a number above 0"
         ))),
         value => Ok(value),
     }

@@ -10,9 +10,7 @@ use stead_plan::draw::{Runbook, Side, Theme, network, power, racks, report};
 
 pub(super) fn draw(global: &Global, args: &PlanDraw) -> Result<u8, Failure> {
     if args.rear && !matches!(args.what, PlanPicture::Rack) {
-        return Err(Failure::usage(
-            "--rear is for racks; power and network have no rear",
-        ));
+        return Err(Failure::usage("--rear applies only to rack diagrams"));
     }
     is_for("svg", args.output.as_deref())?;
     let lab = resolved(global, &args.file)?;
@@ -53,7 +51,7 @@ fn is_for(kind: &str, file: Option<&Path>) -> Result<(), Failure> {
     let next = format!(
         "Write {instead} and print it from a browser, or: chromium --headless --print-to-pdf=FILE.pdf {instead}"
     );
-    let message = format!("{} cannot be written: what is made is {kind}", file.display());
+    let message = format!("cannot write {}: the output format is {kind}", file.display());
     Err(Failure::usage(message).next(next))
 }
 

@@ -52,10 +52,10 @@ pub(super) fn lose(global: &Global, args: &PlanLose) -> Result<u8, Failure> {
         return Err(Failure::new(codes::FOUND, problem).next("Complete or correct the inventory."));
     }
     let next = match report.fixes.is_empty() {
-        true => "`stead plan design` proposes labs that bear what you ask for.",
-        false => "WHAT HELPS, above, has the changes to make.",
+        true => "`stead plan design` proposes labs that meet your requirements.",
+        false => "See RECOMMENDATIONS above.",
     };
-    told(worst, "one failure can be too much", next)
+    told(worst, "a single failure can interrupt service", next)
 }
 
 /// A lab as a file says, or as the cluster is now, or both; what of the state is to be said besides.
@@ -95,7 +95,7 @@ pub(super) async fn what_if(global: &Global, args: &PlanWhatIf) -> Result<u8, Fa
             }
         }
         Failure {
-            next: format!("{} The lines above are understood.", error.next),
+            next: format!("{} See the examples above.", error.next),
             ..wrong(error.message)
         }
     })?;
@@ -113,8 +113,8 @@ pub(super) async fn what_if(global: &Global, args: &PlanWhatIf) -> Result<u8, Fa
     output::print(&answer.to_string());
     told(
         worst,
-        "not everything goes on",
-        "`stead plan lose` says what helps.",
+        "service is interrupted",
+        "Run `stead plan lose` for recommendations.",
     )
 }
 

@@ -22,7 +22,7 @@ pub(super) async fn run(global: &Global, args: &PlanInit) -> Result<u8, Failure>
         return Ok(crate::failure::OK);
     }
     output::line(format_args!(
-        "Wrote {path}. Change it to what is there, then: stead plan check {path}"
+        "Wrote {path}. Edit it to match your hardware, then run: stead plan check {path}"
     ));
     Ok(crate::failure::OK)
 }

@@ -32,7 +32,7 @@ pub(super) fn kinds(words: &[String], some: &[FailureKind]) -> Result<BTreeSet<F
         let found = known.find(|kind| own(*kind) == asked || also == Some(*kind));
         found.ok_or_else(|| {
             let all: Vec<String> = some.iter().copied().map(own).collect();
-            Failure::usage(format!("--survive knows {}, not {word:?}", all.join(", ")))
+            Failure::usage(format!("--survive accepts {}, not {word:?}", all.join(", ")))
         })
     };
     words.iter().map(kind).collect()

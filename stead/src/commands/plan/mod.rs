@@ -66,7 +66,7 @@ fn text(path: &Path, most: usize) -> Result<String, Failure> {
         let is_inventory = path.extension().is_some_and(|it| it == "toml");
         match e.kind() == ErrorKind::NotFound && is_inventory {
             true => failure.next(format!(
-                "Name another file, or begin one: stead plan init {}",
+                "Specify another file, or create it: stead plan init {}",
                 path.display()
             )),
             false => failure,
@@ -88,8 +88,8 @@ fn create(path: &Path, text: &str, over: bool) -> Result<(), Failure> {
         .open(path)
         .and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|e| match e.kind() {
-        ErrorKind::AlreadyExists => Failure::new(codes::FILE, format!("{} is there already", path.display()))
-            .next("Name another file, or write over it with --force."),
+        ErrorKind::AlreadyExists => Failure::new(codes::FILE, format!("{} already exists", path.display()))
+            .next("Specify another file, or overwrite it with --force."),
         _ => Failure::io(format_args!("cannot write {}", path.display()), &e),
     })
 }
@@ -119,10 +119,6 @@ fn refuse(global: &Global, path: &Path, errors: &[LabError]) -> Failure {
             error.next
         ));
     }
-    let things = if errors.len() == 1 {
-        "thing is"
-    } else {
-        "things are"
-    };
-    wrong(format!("{} {things} wrong with {}", errors.len(), path.display()))
+    let things = if errors.len() == 1 { "error" } else { "errors" };
+    wrong(format!("{} {things} in {}", errors.len(), path.display()))
 }

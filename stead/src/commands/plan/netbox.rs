@@ -15,7 +15,7 @@ pub(super) fn import(global: &Global, path: &Path) -> Result<u8, Failure> {
     let tables = toml::to_string(&made.lab).map_err(|error| wrong(named(&error)))?;
     // What is printed must be readable, whatever NetBox said.
     let lab = Lab::read(&tables)
-        .map_err(|error| wrong(named(&error)).next("Change it in NetBox, and ask again."))?;
+        .map_err(|error| wrong(named(&error)).next("Correct it in NetBox and export again."))?;
     let mut notes = made.notes;
     if let Err(errors) = lab.resolve() {
         notes.extend(errors.into_iter().map(|error| error.message));
@@ -33,7 +33,7 @@ pub(super) fn import(global: &Global, path: &Path) -> Result<u8, Failure> {
 
 /// Which field of NetBox's each of ours is, as comments.
 fn sources() -> String {
-    let mut all = String::from("# Made from NetBox. Where each field comes from:\n");
+    let mut all = String::from("# Imported from NetBox. Field mapping:\n");
     for (ours, theirs) in netbox::SOURCES {
         all.push_str(&format!("#   {ours}: {theirs}\n"));
     }

@@ -17,15 +17,12 @@ pub(super) fn run(global: &Global, args: &PlanParts) -> Result<u8, Failure> {
     let mut found: Vec<&Part> = Catalogue::built_in().parts().filter(has_all).collect();
     found.sort_by_key(|part| part.kind);
     if found.is_empty() {
-        let why = format!(
-            "no part of the catalogue has {:?} in its name",
-            args.words.join(" ")
-        );
+        let why = format!("no catalogue part matches {:?}", args.words.join(" "));
         return Err(Failure {
             exit: failure::FAILED,
             ..wrong(why)
         }
-        .next("`stead plan parts` lists all. Of one that is not there, state `idle_w` and `stress_w` in the inventory."));
+        .next("`stead plan parts` lists all parts. For other hardware, set `idle_w` and `stress_w` in the inventory."));
     }
     if global.json {
         output::json(&found);
@@ -34,10 +31,10 @@ pub(super) fn run(global: &Global, args: &PlanParts) -> Result<u8, Failure> {
     let mut table = Table::new(&[
         ("KIND", Align::Left),
         ("PART", Align::Left),
-        ("AT REST", Align::Right),
-        ("AT WORK", Align::Right),
+        ("IDLE", Align::Right),
+        ("FULL LOAD", Align::Right),
         ("PRICE", Align::Right),
-        ("FIGURES", Align::Left),
+        ("METHOD", Align::Left),
     ]);
     let watts = |watts: Interval| format!("{watts:.1} W");
     let no = || "-".to_owned();
@@ -48,7 +45,7 @@ pub(super) fn run(global: &Global, args: &PlanParts) -> Result<u8, Failure> {
             part.idle_w.map_or_else(no, watts),
             // Of some only that is known which they mostly take.
             match (part.hardest_w(), part.typical_w) {
-                (None, Some(typical)) => format!("mostly {}", watts(typical)),
+                (None, Some(typical)) => format!("typically {}", watts(typical)),
                 (hardest, _) => hardest.map_or_else(no, watts),
             },
             part.price_usd.map_or_else(no, |price| format!("{price:.0} USD")),

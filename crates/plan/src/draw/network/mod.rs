@@ -70,7 +70,7 @@ fn bands(scene: &Scene<'_>, graph: &Graph, layout: &Layout, (left, right): (f64,
     let left = left - BOW - 14.0;
     for (site, (y, height)) in graph.bands.iter().zip(&layout.bands) {
         let area = Area::new(left, *y, right + 14.0 - left, *height);
-        let name = site.map_or("No site stated", |id| scene.lab.thing(id).name.as_str());
+        let name = site.map_or("No site", |id| scene.lab.thing(id).name.as_str());
         block.open(area, 8.0, "site", name);
         block.text(
             (area.x + 12.0, y + 8.0),
@@ -204,7 +204,7 @@ fn lines(
     }
     if !uplinks.is_empty() {
         let area = Area::new(0.0, outside - 16.0, OUTSIDE, 32.0);
-        block.open(area, 16.0, "device", "the way to the internet");
+        block.open(area, 16.0, "device", "internet uplink");
         let middle = (
             area.x + OUTSIDE / 2.0,
             area.y + (area.height - Style::Small.line()) / 2.0,

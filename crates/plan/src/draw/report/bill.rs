@@ -47,7 +47,7 @@ pub fn bill(lab: &Resolved) -> Vec<Item> {
     let mut items: Vec<Item> = Vec::new();
     let mut at: BTreeMap<(String, String, u64), usize> = BTreeMap::new();
     let mut add = |part: String, price: Option<(f64, &str)>| {
-        let source = price.map_or("not known", |(_, source)| source).to_owned();
+        let source = price.map_or("unknown", |(_, source)| source).to_owned();
         let each = price.map(|(price, _)| price);
         let key = (part.clone(), source.clone(), each.map_or(u64::MAX, f64::to_bits));
         match at.get(&key) {
@@ -94,7 +94,7 @@ pub fn bill(lab: &Resolved) -> Vec<Item> {
 /// Where a price is from, as short as a sheet needs it.
 fn from(source: &str) -> &str {
     match source {
-        "not known" => "",
+        "unknown" => "",
         "the inventory" | HERE => "the inventory",
         _ => "the catalogue",
     }
@@ -105,7 +105,7 @@ pub(super) fn table(lab: &Resolved, currency: &str, items: &[Item], html: &mut H
     let money = escape(currency);
     html.raw("<section class=\"bill\"><h2>Bill of materials</h2>\n<div><table><thead><tr><th>Part</th><th class=\"n\">Count</th>");
     html.raw(&format!(
-        "<th class=\"n\">Each, {money}</th><th class=\"n\">Sum</th><th>Price from</th></tr></thead><tbody>\n"
+        "<th class=\"n\">Each, {money}</th><th class=\"n\">Total</th><th>Source</th></tr></thead><tbody>\n"
     ));
     let money = |value: Option<f64>| value.map_or("–".to_owned(), |value| format!("{value:.2}"));
     for item in items {
@@ -132,7 +132,7 @@ pub(super) fn table(lab: &Resolved, currency: &str, items: &[Item], html: &mut H
         .sum();
     let sum: f64 = known.iter().sum();
     let sum = match (known.len(), unknown) {
-        (0, _) => "not known".to_owned(),
+        (0, _) => "unknown".to_owned(),
         (_, 0) => format!("{sum:.2}"),
         _ => format!("at least {sum:.2}"),
     };
@@ -141,7 +141,7 @@ pub(super) fn table(lab: &Resolved, currency: &str, items: &[Item], html: &mut H
     let more: Vec<String> = unknown.into_iter().chain(cables).collect();
     let more = more.join(", ");
     html.raw(&format!(
-        "<tr class=\"all\"><td colspan=\"3\">All</td><td class=\"n\">{sum}</td><td class=\"q\">{more}</td></tr>\n"
+        "<tr class=\"all\"><td colspan=\"3\">Total</td><td class=\"n\">{sum}</td><td class=\"q\">{more}</td></tr>\n"
     ));
     html.raw("</tbody></table></div></section>\n");
 }

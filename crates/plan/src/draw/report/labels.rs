@@ -20,7 +20,7 @@ pub(super) fn all(lab: &Resolved) -> Vec<String> {
             .map(|number| circuits::letter(*number))
             .collect();
         let plug = match scene.feeds(id).join(" + ") {
-            none if none.is_empty() => "plugged in nowhere".to_owned(),
+            none if none.is_empty() => "no power source".to_owned(),
             feeds if letters.is_empty() => feeds,
             feeds => format!("{} · {feeds}", letters.join("+")),
         };

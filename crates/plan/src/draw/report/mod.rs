@@ -38,7 +38,7 @@ pub fn report(lab: &Resolved, budget: &Budget, runbook: &Runbook) -> String {
         Form::Front(scale) => {
             first(&pictures, (scale, false), &texts, &mut html);
             let rear = pictures.behind(&texts);
-            html.raw(&format!("<section><h2>From behind</h2>\n{rear}</section>\n"));
+            html.raw(&format!("<section><h2>Rear view</h2>\n{rear}</section>\n"));
         }
         Form::Apart => {
             html.raw("<div class=\"columns\">\n");
@@ -102,7 +102,7 @@ fn first(pictures: &Pictures, (scale, rear): (f64, bool), texts: &Texts<'_>, htm
 }
 
 fn by_hand(runbook: &Runbook, html: &mut Html) {
-    for (head, steps) in [("Switching off", &runbook.stop), ("Switching on", &runbook.start)] {
+    for (head, steps) in [("Shutdown", &runbook.stop), ("Startup", &runbook.start)] {
         let row = |(at, step): (usize, &String)| {
             let (number, step) = (at + 1, escape(step));
             format!("<td class=\"q\">{number}</td><td><bdi>{step}</bdi></td>")
@@ -113,9 +113,5 @@ fn by_hand(runbook: &Runbook, html: &mut Html) {
         let (what, says) = (escape(what), escape(says));
         format!("<td><b><bdi>{what}</bdi></b><br><bdi>{says}</bdi></td>")
     };
-    html.table(
-        "says",
-        ("When something fails", 1),
-        runbook.failures.iter().map(row),
-    );
+    html.table("says", ("Failure response", 1), runbook.failures.iter().map(row));
 }

@@ -23,9 +23,9 @@ pub struct Runbook {
 }
 
 /// When a breaker trips.
-const TRIPPED: &str = "Find out why before you close it; then switch on in groups, as above.";
+const TRIPPED: &str = "Find the cause before resetting the breaker, then follow the startup order.";
 /// When a switch fails.
-const BROKEN: &str = "Put another switch in its place and plug the cables in by their labels.";
+const BROKEN: &str = "Replace the switch and reconnect the cables according to their labels.";
 
 fn names(lab: &Resolved, ids: &[ThingId]) -> String {
     let all: Vec<&str> = ids.iter().map(|id| lab.thing(*id).name.as_str()).collect();
@@ -70,14 +70,11 @@ fn stop(lab: &Resolved) -> Vec<String> {
     let mut feeding = kinds(&[ThingKind::Ups, ThingKind::Pdu]);
     feeding.reverse();
     let groups = [
-        (nodes(Role::Other), "Shut down what is no member of the cluster"),
-        (
-            nodes(Role::Storage),
-            "Shut down the machines with data, one after the other",
-        ),
+        (nodes(Role::Other), "Shut down machines outside the cluster"),
+        (nodes(Role::Storage), "Shut down the storage nodes one at a time"),
         (nodes(Role::Witness), "Shut down the witnesses"),
         (kinds(&[ThingKind::Switch]), "Switch off the network"),
-        (feeding, "Switch off batteries and power strips"),
+        (feeding, "Switch off UPSes and power strips"),
     ];
     let full = groups.iter().filter(|(ids, _)| !ids.is_empty());
     full.map(|(ids, what)| format!("{what}: {}.", names(lab, ids)))

@@ -13,7 +13,7 @@ pub(super) fn rows(budget: &Budget) -> Vec<Row> {
     let verdict = if budget.is_within() {
         "within all limits"
     } else {
-        "not within its limits, or not for certain"
+        "limits are or may be exceeded"
     };
     let passed = |verdict: Verdict| match verdict.is_bad() {
         true => format!(": {verdict}"),
@@ -38,7 +38,7 @@ pub(super) fn rows(budget: &Budget) -> Vec<Row> {
     for ups in &budget.upses {
         let lasts = ups
             .runtime_stress_minutes
-            .map(|time| format!("; {} min at work", figures::span(time)));
+            .map(|time| format!("; {} min at full load", figures::span(time)));
         rows.push((
             format!("UPS {}", ups.name),
             figures::watts(ups.load_w) + &passed(ups.verdict) + &lasts.unwrap_or_default(),
@@ -52,7 +52,7 @@ pub(super) fn rows(budget: &Budget) -> Vec<Row> {
         rows.push((what, figures::watts(load) + &passed(verdict)));
     }
     rows.push((
-        "At rest, at work".to_owned(),
+        "Idle, full load".to_owned(),
         format!(
             "{}, {}",
             figures::watts(totals.idle_w),
@@ -64,12 +64,12 @@ pub(super) fn rows(budget: &Budget) -> Vec<Row> {
         format!("{} BTU/h", figures::span(totals.heat_btu_per_hour)),
     ));
     rows.push((
-        "Energy a month".to_owned(),
+        "Monthly energy".to_owned(),
         format!("{} kWh", figures::span(totals.energy_kwh_per_month)),
     ));
     if let Some(cost) = totals.cost_per_month {
         rows.push((
-            "That costs".to_owned(),
+            "Monthly cost".to_owned(),
             format!("{} {}", figures::span(cost), budget.currency),
         ));
     }
@@ -80,7 +80,7 @@ pub(super) fn rows(budget: &Budget) -> Vec<Row> {
             ""
         };
         rows.push((
-            format!("Room for {}", usable.name),
+            format!("Capacity for {}", usable.name),
             format!("{} TB{fits}", figures::plain(usable.usable_tb)),
         ));
     }
@@ -93,5 +93,5 @@ pub(super) fn table(rows: &[Row], html: &mut Html) {
         let (what, says) = (escape(what), escape(says));
         format!("<td><bdi>{what}</bdi></td><td class=\"n\">{says}</td>")
     };
-    html.table("", ("Power and room", 2), rows.iter().map(row));
+    html.table("", ("Power and capacity", 2), rows.iter().map(row));
 }

@@ -56,11 +56,7 @@ pub(super) fn second_switch(lab: &Resolved, edit: &mut Edit, power: &[String]) -
     let priced = priced_switch(lab, all.len() + 1);
     let switch = priced.map_or(prices::SWITCH, |(_, price)| Interval::exactly(price));
     let price = switch + (prices::CARD + prices::CABLE) * count + prices::CABLE;
-    let there = if all.len() < members {
-        " of its building"
-    } else {
-        ""
-    };
+    let there = if all.len() < members { " at its site" } else { "" };
     let title = format!("Add {name}, a second switch, with a cable and a card for each machine{there}.");
     Some(Made::assumed(title, price).note("A machine that has a free network port needs no card."))
 }
@@ -103,13 +99,13 @@ pub(super) fn own_supplies(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
         return None;
     }
     let title = format!(
-        "Give {} a power supply of their own beside the cable.",
+        "Give {} a separate power supply in addition to PoE.",
         fed.join(", ")
     );
     let price = prices::SUPPLY * fed.len() as f64;
     Some(
         Made::assumed(title, price)
-            .note("Look up whether the boards take both at once; else the supply alone."),
+            .note("Check that the boards support both at once; otherwise use only the power supply."),
     )
 }
 
@@ -154,7 +150,7 @@ pub(super) fn witness(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
         network: switch.map(|(_, it)| it.name.clone()).into_iter().collect(),
         ..Node::default()
     });
-    let title = format!("Add {name} on a {}, which votes and holds no data.", part.name);
+    let title = format!("Add {name}, a witness on a {}.", part.name);
     Some(Made {
         price: Some(Interval::exactly(price)),
         ..Made::free(title)
@@ -192,7 +188,7 @@ pub(super) fn ups(lab: &Resolved, edit: &mut Edit, outlet: &str) -> Option<Made>
         };
         edit.power(device, common.power.iter().map(plug).collect());
     }
-    let title = format!("Add {name}, a UPS, between {outlet} and what is plugged into it.");
+    let title = format!("Add {name}, a UPS, between {outlet} and its devices.");
     let with = edit.lab.resolve().ok()?;
     let load = load_of(&with, with.by_name(&name)?).high;
     let made = Made {
@@ -200,7 +196,7 @@ pub(super) fn ups(lab: &Resolved, edit: &mut Edit, outlet: &str) -> Option<Made>
         ..Made::assumed(title, prices::UPS)
     };
     Some(made.note(format!(
-        "Through a power cut, what it feeds goes on until its battery is empty. It has to give up to {load:.0} W. State \
-         its `battery_wh` to know for how many minutes."
+        "Its devices run on battery during a power cut. It must supply up to {load:.0} W. Set `battery_wh` \
+         to calculate the runtime."
     )))
 }

@@ -211,12 +211,12 @@ impl Candidate {
 fn keep_as(lab: &Resolved, edit: &mut Edit, data: &str, policy: Policy) -> Option<Made> {
     let was = lab.lab.data.iter().find(|it| it.name == data)?.redundancy;
     edit.redundancy(data, policy);
-    let made = Made::free(format!("Keep {data} as `{policy}` instead of `{was}`."));
+    let made = Made::free(format!("Store {data} as `{policy}` instead of `{was}`."));
     let factor = policy.overhead() / was.overhead();
     Some(match factor {
-        more if more > 1.0 => made.note(format!("It takes {more:.2} times the space.")),
+        more if more > 1.0 => made.note(format!("Uses {more:.2} times the space.")),
         _ if was.writes() == Writes::Strict => made.note(
-            "A write is then answered before every copy is made; one that fails in that moment has fewer.",
+            "Writes are then acknowledged before all replicas exist, so new data briefly has less redundancy.",
         ),
         _ => made,
     })
@@ -318,8 +318,8 @@ fn second_circuit(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
     for device in &moved {
         edit.power(device, vec![outlet.clone()]);
     }
-    let title = format!("Plug {} into an outlet behind another breaker.", moved.join(", "));
-    Some(Made::free(title).note("Free where another breaker's outlet is in reach."))
+    let title = format!("Plug {} into an outlet on another circuit.", moved.join(", "));
+    Some(Made::free(title).note("Free if such an outlet is within reach."))
 }
 
 #[cfg(test)]

@@ -91,7 +91,6 @@ pub(super) fn elsewhere(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
         .things
         .iter()
         .all(|thing| stays(&thing.name) == Some(thing.site));
-    let note = "It needs room for a copy of everything. A disk that is kept elsewhere helps, too: `stead guide \
-                restoring-everything`.";
+    let note = "It needs capacity for a full replica. An off-site backup also helps: `stead guide restoring-everything`.";
     all_stay.then(|| priced(lab, id, title).note(note))
 }

@@ -149,7 +149,7 @@ impl Clause {
     }
 
     fn no_failure<T>(&self) -> Result<T, Refusal> {
-        self.refuse("that is no failure", "Say what fails.")
+        self.refuse("this does not describe a failure", "Describe a failure.")
     }
 
     fn add(&mut self, found: Vec<Target>, words: usize) -> usize {
@@ -200,10 +200,10 @@ impl Clause {
                     sites.map(|(id, _)| Failure::Power(Some(id))).collect()
                 }
             }),
-            [] => self.refuse("it names nothing of the lab", "Name what fails."),
+            [] => self.refuse("no inventory item is named", "Name the item that fails."),
             [thing] => self.one(lab, thing),
             [one, other] if self.pairs() => self.between(lab, one, other),
-            _ => self.refuse("it names several things", "Put `and` between them."),
+            _ => self.refuse("more than one item is named", "Separate them with `and`."),
         }
     }
 
@@ -264,7 +264,7 @@ impl Clause {
                 _ => {
                     return self.refuse(
                         "several machines have a disk of this name",
-                        "Say of which: `disk-1 of …`.",
+                        "Specify the machine: `disk-1 of …`.",
                     );
                 }
             }
@@ -311,7 +311,7 @@ impl Clause {
         }
         if verb == Some(Verb::Unplug) && self.has(Part::From) && !power {
             let next = "Write `pull … from …` for each.";
-            return self.refuse("it does not say what is pulled from what", next);
+            return self.refuse("the connection to unplug is ambiguous", next);
         }
         self.whole(lab, id, power, verb)
     }
@@ -336,12 +336,12 @@ impl Clause {
             ThingKind::Site if matches!(verb, Some(Verb::Burns | Verb::Dies)) => vec![Failure::Site(id)],
             ThingKind::Site => {
                 let next = format!("Write `power goes out at {name}` or `{name} burns down`.");
-                return self.refuse("a site can lose its power, or be lost itself", next);
+                return self.refuse("a site can only lose power or be destroyed", next);
             }
             ThingKind::Circuit => vec![Failure::Circuit(id)],
             ThingKind::Outlet => vec![Failure::Outlet(id)],
             ThingKind::Ups | ThingKind::Pdu if no_input && thing.feeds.is_empty() => {
-                return self.refuse(format!("nothing says what feeds {name}"), "State its `power`.");
+                return self.refuse(format!("{name} has no power source"), "Set its `power`.");
             }
             ThingKind::Ups | ThingKind::Pdu if no_input => plugs().collect(),
             ThingKind::Ups => vec![Failure::Ups(id)],
@@ -358,7 +358,7 @@ impl Clause {
                     .map(|(id, _)| id)
                     .collect();
                 if inside.is_empty() {
-                    return self.refuse(format!("nothing is in {name}"), "Name what fails.");
+                    return self.refuse(format!("{name} is empty"), "Name the item that fails.");
                 }
                 let each = inside
                     .into_iter()
@@ -375,8 +375,8 @@ impl Clause {
         }
         let names: Vec<String> = all.iter().map(|failure| failure.name(lab)).collect();
         let next = match names.is_empty() {
-            true => "Name something else.".to_owned(),
-            false => format!("Say which (`from …`), or `all`: {}.", names.join("; ")),
+            true => "Name another item.".to_owned(),
+            false => format!("Specify one (`from …`) or `all`: {}.", names.join("; ")),
         };
         self.refuse(format!("there are {} {what}", all.len()), next)
     }
@@ -428,6 +428,6 @@ fn had_disks(lab: &Resolved, things: &[ThingId]) -> String {
     let names: Vec<&str> = disks.map(|disk| disk.name.as_str()).collect();
     match names.is_empty() {
         true => "Name a machine that has disks.".to_owned(),
-        false => format!("Say which, or `all disks`: {}.", names.join(", ")),
+        false => format!("Specify one or `all disks`: {}.", names.join(", ")),
     }
 }

@@ -51,8 +51,11 @@ pub fn understand(lab: &Resolved, text: &str) -> Result<Understood, NotUnderstoo
         understood: examples(lab),
     };
     if text.len() > MAX_WORDS {
-        let message = format!("the text has {} bytes; at most {MAX_WORDS} are read", text.len());
-        return Err(refuse((message, "Name what fails, in a few words.".to_owned())));
+        let message = format!(
+            "the scenario is {} bytes long; the limit is {MAX_WORDS}",
+            text.len()
+        );
+        return Err(refuse((message, "Use a shorter description.".to_owned())));
     }
     let names = Names::of(lab);
     let clauses = tokens::clauses(text)
@@ -60,8 +63,8 @@ pub fn understand(lab: &Resolved, text: &str) -> Result<Understood, NotUnderstoo
         .map(|clause| Clause::read(&names, clause));
     let mut clauses: Vec<Clause> = clauses.collect::<Result<_, _>>().map_err(refuse)?;
     if clauses.is_empty() {
-        let next = "Name what fails.".to_owned();
-        return Err(refuse(("no words are there".to_owned(), next)));
+        let next = "Name the item that fails.".to_owned();
+        return Err(refuse(("the scenario is empty".to_owned(), next)));
     }
     share(lab, &mut clauses);
     let mut failures: Vec<Failure> = Vec::new();

@@ -61,10 +61,10 @@ impl<'l> Names<'l> {
 pub(super) fn unknown(names: &Names<'_>, word: &str) -> Refusal {
     let next = match names.nearest(word) {
         Some(name) => format!("Did you mean `{name}`?"),
-        None => "Use names of the file and words as in the examples.".to_owned(),
+        None => "Use names from the inventory and keywords from the examples.".to_owned(),
     };
     (
-        format!("\"{word}\" is no name of the lab, and no word that is understood here"),
+        format!("\"{word}\" is neither an inventory name nor a known keyword"),
         next,
     )
 }

@@ -28,7 +28,7 @@ impl Import<'_> {
             .map(|it| it.name.clone())
             .collect();
         for name in lost {
-            self.note(format!("outlet `{name}` is on no power feed: name its circuit"));
+            self.note(format!("outlet `{name}` has no power feed: set its circuit"));
         }
     }
 
@@ -70,7 +70,7 @@ impl Import<'_> {
                 }
             }
             (End::Interface(_), End::Interface(_)) => self.network(one, other, label),
-            _ => self.note("a cable of another kind was left out".to_owned()),
+            _ => self.note("skipped a cable of an unsupported type".to_owned()),
         }
     }
 
@@ -105,7 +105,7 @@ impl Import<'_> {
 
     fn network(&mut self, one: End, other: End, label: Option<&str>) {
         let (Some(from), Some(to)) = (self.device(one), self.device(other)) else {
-            self.note("a cable between interfaces that are not in the file was left out".to_owned());
+            self.note("skipped a cable between interfaces that are not in the file".to_owned());
             return;
         };
         let (End::Interface(a), End::Interface(b)) = (one, other) else {

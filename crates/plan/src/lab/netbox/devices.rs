@@ -44,9 +44,7 @@ impl Import<'_> {
             let name = self.name(feed, "circuit");
             self.feeds.insert(id(feed), name.clone());
             let (Some(volts), Some(amps)) = (number(feed, "/voltage"), number(feed, "/amperage")) else {
-                self.note(format!(
-                    "power feed `{name}` without voltage or amperage: left out"
-                ));
+                self.note(format!("skipped power feed `{name}`: no voltage or amperage"));
                 continue;
             };
             self.lab.circuits.push(Circuit {

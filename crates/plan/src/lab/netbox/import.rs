@@ -27,16 +27,21 @@ pub struct Imported {
 /// That it is not such an object.
 pub fn import(text: &str) -> Result<Imported, LabError> {
     let wrong = |message: String| {
-        let next = "Give an object with what GET /api/dcim/devices/ and so on answer, by kind.";
+        let next =
+            "Provide an object that maps each list name to its API response, such as GET /api/dcim/devices/.";
         LabError::new(Kind::Syntax, message, next)
     };
     if text.len() > super::MAX_BYTES {
         let message = format!("the file has more than {} bytes", super::MAX_BYTES);
-        return Err(LabError::new(Kind::TooLarge, message, "Ask NetBox for one site."));
+        return Err(LabError::new(
+            Kind::TooLarge,
+            message,
+            "Export one site at a time.",
+        ));
     }
     let answers: Value = serde_json::from_str(text).map_err(|error| wrong(error.to_string()))?;
     if list(&answers, "devices").is_empty() {
-        return Err(wrong("there are no `devices` in it".to_owned()));
+        return Err(wrong("the file contains no `devices`".to_owned()));
     }
     let mut import = Import::new(&answers);
     import.places();
@@ -48,7 +53,7 @@ pub fn import(text: &str) -> Result<Imported, LabError> {
     if !unknown.is_empty() {
         let names: Vec<_> = unknown.into_iter().take(20).collect();
         import.notes.push(format!(
-            "not in the catalogue, so without figures: {}",
+            "not in the catalogue, so no specifications are available: {}",
             names.join(", ")
         ));
     }
@@ -94,7 +99,7 @@ impl<'a> Import<'a> {
         for (kind, list_of) in answers.as_object().into_iter().flatten() {
             if list_of.get("next").is_some_and(|next| !next.is_null()) {
                 notes.push(format!(
-                    "`{}` is one page of several: ask with limit=0 for all",
+                    "`{}` is one page of several: request all results with limit=0",
                     short(kind)
                 ));
             }

@@ -31,7 +31,7 @@ pub const SOURCES: &[(&str, &str)] = &[
         "outlet",
         "devices with the role wall-outlet, else one for each power feed",
     ),
-    ("ups, pdu, switch, node", "devices: by the words of their role"),
+    ("ups, pdu, switch, node", "devices: by keywords in their role"),
     (
         "part",
         "device_type: manufacturer and model, or model, where the catalogue has it",
@@ -53,7 +53,7 @@ pub const SOURCES: &[(&str, &str)] = &[
         "cables between interfaces; mbit_per_second from the interface's speed",
     ),
     (
-        "all else",
-        "the JSON custom field `stead` of each object, and `stead` beside the lists: the export fills them",
+        "other fields",
+        "the JSON custom field `stead` of each object and the top-level `stead` key, both written by the export",
     ),
 ];

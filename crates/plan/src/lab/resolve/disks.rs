@@ -39,7 +39,7 @@ pub(super) fn one_disk(from: &From<'_>, at: usize, disk: &Disk, part: Option<&Pa
         let bound = bound?;
         Some(Figure {
             value: bound.start_w?,
-            source: format!("bound: {}", said(bound)),
+            source: format!("estimate: {}", said(bound)),
             known: false,
         })
     };

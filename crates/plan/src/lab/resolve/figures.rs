@@ -59,8 +59,8 @@ fn positive(lab: &Lab, errors: &mut Errors) {
         if value <= 0.0 || value > most {
             let message = format!("`{field}` of `{name}` cannot be {value}");
             let next = match most.is_finite() {
-                true => format!("Write a number above 0, and at most {most}."),
-                false => "Write a number above 0.".to_owned(),
+                true => format!("Use a number above 0 and at most {most}."),
+                false => "Use a number above 0.".to_owned(),
             };
             errors.push(name, Kind::WrongFigure, message, next);
         }
@@ -90,10 +90,8 @@ fn ordered(name: &str, (idle, hard): (Option<Interval>, Option<Interval>), field
     if let (Some(idle), Some(hard)) = (idle, hard)
         && hard.high < idle.low
     {
-        let message = format!(
-            "`{field}` of `{name}` is {hard} W, and its `idle_w` {idle} W: less at work than at rest"
-        );
-        let next = "Put them the other way round, or measure again.";
+        let message = format!("`{field}` of `{name}` is {hard} W, which is below its `idle_w` of {idle} W");
+        let next = "Swap the values, or measure again.";
         errors.push(name, Kind::WrongFigure, message, next);
     }
 }
@@ -109,12 +107,12 @@ pub(super) fn part<'c>(
     match catalogue.get(name) {
         Some(part) if part.kind == kind => Some(part),
         Some(_) => {
-            let message = format!("`{of}` names the part `{name}`, which is another kind of thing");
+            let message = format!("`{of}` refers to part `{name}`, which is a different kind of device");
             errors.push(
                 of,
                 Kind::WrongKind,
                 message,
-                "Name a part of its own kind, or none.",
+                "Use a part of the same kind, or omit `part`.",
             );
             None
         }
@@ -122,10 +120,9 @@ pub(super) fn part<'c>(
         None => {
             let fitting = catalogue.parts().filter(|part| part.kind == kind);
             let next = did_you_mean(name, fitting.map(|part| part.name.as_str())).unwrap_or_else(|| {
-                "`stead plan parts` lists what is. Or leave `part` out, and state its figures here."
-                    .to_owned()
+                "List parts with `stead plan parts`, or omit `part` and set the values directly.".to_owned()
             });
-            let message = format!("`{of}` names the part `{name}`, which is not in the catalogue");
+            let message = format!("`{of}` refers to part `{name}`, which is not in the catalogue");
             errors.push(of, Kind::UnknownPart, message, next);
             None
         }
@@ -184,7 +181,7 @@ impl From<'_> {
                 .or_else(|| of_part(|part| part.height_u))
                 .unwrap_or(Figure {
                     value: 1.0,
-                    source: "not known; 1 U taken".to_owned(),
+                    source: "unknown; 1 U assumed".to_owned(),
                     known: false,
                 }),
             memory_gb: here(node.and_then(|node| node.memory_gb)).or_else(|| of_part(|part| part.memory_gb)),
@@ -221,7 +218,7 @@ impl From<'_> {
                     low: idle.value.low,
                     high: hard.value.high,
                 },
-                source: "from rest to hard work".to_owned(),
+                source: "from idle to full load".to_owned(),
                 known: idle.known && hard.known,
             },
         };

@@ -76,7 +76,7 @@ pub(super) fn cables(lab: &Lab, things: &[Thing], by_name: &ByName, errors: &mut
     for (from, to, name, mbit_per_second) in ends {
         let (one, other) = (&things[from.0].name, &things[to.0].name);
         if from == to {
-            let message = format!("a cable goes from `{one}` to itself");
+            let message = format!("a cable connects `{one}` to itself");
             errors.push(
                 one,
                 Kind::CableLoop,
@@ -141,7 +141,7 @@ pub(super) fn room(things: &[Thing], links: &[Link], errors: &mut Errors) {
         {
             let name = &thing.name;
             let message = format!(
-                "`{name}` has {} {what} ({}), and {used} are taken",
+                "`{name}` has {} {what} ({}), but {used} are in use",
                 room.value, room.source
             );
             errors.push(name, kind, message, "Move some to another device.");

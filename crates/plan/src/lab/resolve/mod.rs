@@ -54,11 +54,11 @@ impl Lab {
         let mut errors = Errors::default();
         let count = names::count(self);
         if count > MAX_THINGS {
-            let message = format!("the lab has {count} things; a plan has at most {MAX_THINGS}");
+            let message = format!("the lab has {count} items; the limit is {MAX_THINGS}");
             return Err(vec![LabError::new(
                 Kind::TooLarge,
                 message,
-                "Split it into one file a site.",
+                "Use one file per site.",
             )]);
         }
         let catalogue = Catalogue::built_in().clone().with(&self.parts);

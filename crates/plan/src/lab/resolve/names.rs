@@ -63,11 +63,11 @@ pub(super) fn index(lab: &Lab, errors: &mut Errors) -> (Vec<Thing>, ByName) {
         });
         if let Some(first) = by_name.insert(name.to_owned(), id) {
             let message = format!(
-                "two things are named `{name}` ({}, {})",
+                "two items are named `{name}` ({}, {})",
                 things[first.0].kind.word(),
                 kind.word()
             );
-            errors.push(name, Kind::NameTwice, message, "Give one of them another name.");
+            errors.push(name, Kind::NameTwice, message, "Rename one of them.");
         }
     }
     twice(lab, errors);
@@ -83,7 +83,7 @@ fn twice(lab: &Lab, errors: &mut Errors) {
                 let whose = inside.map_or(String::new(), |inside| format!(" of `{inside}`"));
                 let message = format!("two {what}{whose} are named `{name}`");
                 let about = inside.unwrap_or(name);
-                errors.push(about, Kind::NameTwice, message, "Give one of them another name.");
+                errors.push(about, Kind::NameTwice, message, "Rename one of them.");
             }
         }
     };
@@ -93,7 +93,7 @@ fn twice(lab: &Lab, errors: &mut Errors) {
         &mut lab.parts.iter().map(|part| part.name.as_str()),
     );
     check(
-        "kinds of data",
+        "datasets",
         None,
         &mut lab.data.iter().map(|data| data.name.as_str()),
     );
@@ -127,8 +127,8 @@ pub(super) fn look_up(
         if !errors.is_full() {
             let fitting = things.iter().filter(|thing| kinds.contains(&thing.kind));
             let next = did_you_mean(name, fitting.map(|thing| thing.name.as_str()))
-                .unwrap_or_else(|| format!("Add it to the file, or name another one of: {}.", words()));
-            let message = format!("`{from}` names `{name}` as its `{field}`, and there is no such thing");
+                .unwrap_or_else(|| format!("Define it in the file, or refer to an existing: {}.", words()));
+            let message = format!("`{from}` refers to undefined `{name}` in `{field}`");
             errors.push(from, Kind::UnknownName, message, next);
         }
         return None;
@@ -137,12 +137,15 @@ pub(super) fn look_up(
     if kinds.contains(&kind) {
         return Some(id);
     }
-    let message = format!("`{from}` names the {} `{name}` as its `{field}`", kind.word());
+    let message = format!(
+        "`{from}` cannot use the {} `{name}` as its `{field}`",
+        kind.word()
+    );
     errors.push(
         from,
         Kind::WrongKind,
         message,
-        format!("Name one of these: {}.", words()),
+        format!("Expected one of: {}.", words()),
     );
     None
 }
@@ -151,15 +154,12 @@ pub(super) fn look_up(
 pub(super) fn data(lab: &Lab, errors: &mut Errors) {
     let keeps = lab.nodes.iter().any(|node| node.role() == Role::Storage);
     if let (Some(data), false) = (lab.data.first(), keeps) {
-        let message = format!(
-            "there is data (`{}`), and no node with the role `storage`",
-            data.name
-        );
+        let message = format!("dataset `{}` needs a node with the role `storage`", data.name);
         errors.push(
             &data.name,
             Kind::NoStorage,
             message,
-            "Add a node, or take the [[data]] out.",
+            "Add a storage node, or remove the [[data]] table.",
         );
     }
 }

@@ -49,7 +49,7 @@ fn circles(things: &[Thing], waits: &[usize], errors: &mut Errors) {
             0..=8 => names.join("` is plugged into `"),
             many => format!("{}` … {many} in all", names[..8].join("` is plugged into `")),
         };
-        let message = format!("power goes in a circle: `{shown}`");
+        let message = format!("power connections form a loop: `{shown}`");
         errors.push(
             &things[at].name,
             Kind::PowerCycle,

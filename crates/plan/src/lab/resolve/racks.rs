@@ -18,13 +18,8 @@ pub(super) fn place(lab: &Lab, things: &mut [Thing], by_name: &ByName, errors: &
                 look_up(rack, (&common.name, "rack"), &[ThingKind::Rack], all, errors)
             }
             (None, Some(_)) => {
-                let message = format!("`{}` has `at_u` and no `rack`", common.name);
-                errors.push(
-                    &common.name,
-                    Kind::MissingField,
-                    message,
-                    "Say which rack it is in.",
-                );
+                let message = format!("`{}` has `at_u` but no `rack`", common.name);
+                errors.push(&common.name, Kind::MissingField, message, "Set `rack`.");
                 None
             }
             (None, None) => None,
@@ -48,14 +43,14 @@ pub(super) fn room(lab: &Lab, things: &[Thing], errors: &mut Errors) {
         let top = bottom + figures.height_u.value;
         if at_u == 0 || top > f64::from(rack.units) + 1.0 {
             let message = format!(
-                "`{}` takes {} U from unit {at_u} up, and `{}` has the units 1 to {}",
+                "`{}` needs {} U starting at unit {at_u}, but `{}` has units 1 to {}",
                 thing.name, figures.height_u.value, rack.name, rack.units
             );
             errors.push(
                 &thing.name,
                 Kind::OutsideRack,
                 message,
-                "Put it where there is room.",
+                "Move it to a free position.",
             );
         }
         if rack.kind != RackKind::Shelf {

@@ -30,7 +30,9 @@ pub(super) fn watts(part: Option<&Part>, bound: Option<&Part>) -> (Figure<Interv
         source: why.to_owned(),
         known: false,
     };
-    let bounded = bound.map_or("a bound".to_owned(), |bound| format!("bound: {}", said(bound)));
+    let bounded = bound.map_or("an estimate".to_owned(), |bound| {
+        format!("estimate: {}", said(bound))
+    });
     let typical = part.and_then(|part| part.typical_w);
     let idle = match (part.and_then(|part| part.idle_w), typical, part) {
         (Some(idle), _, Some(part)) => figure(idle, said(part)),
@@ -39,7 +41,7 @@ pub(super) fn watts(part: Option<&Part>, bound: Option<&Part>) -> (Figure<Interv
                 low: bound_idle.low.min(typical.high),
                 high: typical.high,
             };
-            unknown(value, &format!("not more than typical of {}", said(part)))
+            unknown(value, &format!("at most the typical draw from {}", said(part)))
         }
         _ => unknown(bound_idle, &bounded),
     };
@@ -52,7 +54,7 @@ pub(super) fn watts(part: Option<&Part>, bound: Option<&Part>) -> (Figure<Interv
             };
             unknown(
                 value,
-                &format!("not less than typical of {}; {bounded}", said(part)),
+                &format!("at least the typical draw from {}; {bounded}", said(part)),
             )
         }
         _ => unknown(bound_hard, &bounded),
