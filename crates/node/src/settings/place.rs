@@ -32,7 +32,7 @@ stead_module::settings! {
     pub struct Places in "" {
         /// Failure domains by node name. Each table has `node` and any of `site`, `rack`, `circuit` and `switch`.
         /// A node's own `[node]` values take precedence, key by key. `stead plan apply lab.toml` writes these tables
-        /// ([planner.md](planner.md#the-cluster-goes-by-the-file)).
+        /// ([planner.md](planner.md#applying-an-inventory)).
         live place: Vec<Placed> = Vec::new(), format("`[[place]]` tables");
     }
     check Placed::validate;
