@@ -1,3 +1,5 @@
+//! Property tests for the index parsers.
+
 use super::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
