@@ -31,9 +31,10 @@ def running(command, port, **env):
 
 
 def certificate(directory):
-    """Writes a self-signed certificate for 127.0.0.1 and its key, and returns their paths."""
+    """Writes a self-signed certificate for loopback and its key, and returns their paths."""
     public, private = directory / "public.crt", directory / "private.key"
     command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-    command += ["-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
+    command += ["-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost"]
+    command += ["-addext", "basicConstraints=CA:FALSE"]
     subprocess.run([*command, "-out", public, "-keyout", private], check=True, capture_output=True)
     return public, private

@@ -190,6 +190,33 @@ def test_a_rerun_copies_changes_and_keeps_local_ones(cluster, minio, versioned):
     assert minio.copy(node, "data")["copied"] == 0
 
 
+def test_a_rerun_follows_the_versioning_state(cluster, minio):
+    bucket, node = minio.bucket("data", versioned=True), cluster.found()
+    for status in ("Suspended", "Enabled", "Suspended"):
+        minio.versioning("data", status)
+        minio.copy(node, "data")
+        assert node.s3().get_bucket_versioning(**bucket)["Status"] == status
+
+
+def test_deletions_are_reported_after_the_source_address_changes(cluster, minio):
+    bucket, node = minio.bucket("data"), cluster.found()
+    for key in ("kept", "removed"):
+        minio.s3.put_object(**bucket, Key=key)
+    minio.copy(node, "data")
+    minio.s3.delete_object(**bucket, Key="removed")
+    node.s3().put_object(**bucket, Key="local")
+    minio.url = minio.url.replace("127.0.0.1", "localhost")
+    assert resources(minio.copy(node, "data"), "warnings") == ["data/removed"]
+
+
+def test_importing_a_revoked_key_names_the_cause(cluster):
+    node = cluster.found()
+    key = node.json("key", "create", "app")["access_key"]
+    node.run("key", "revoke", key)
+    command = [BINARY, "--data", node.data, "key", "import", "app", key]
+    assert "revoked" in subprocess.run(command, input=PASSWORD, capture_output=True, text=True, check=False).stderr
+
+
 @pytest.mark.parametrize("count", [120, pytest.param(1200, marks=pytest.mark.full)])
 def test_resumes_after_the_node_or_the_command_is_killed(cluster, minio, count):
     bucket, node = minio.bucket("data", versioned=True), cluster.found()

@@ -1,5 +1,6 @@
 //! API routes, and the rule that a cluster runs one import at a time.
 
+use crate::error::Error;
 use crate::job::Job;
 use crate::report::ImportReport;
 use crate::source::Source;
@@ -14,7 +15,7 @@ use stead_module::Host;
 use stead_module::api::{
     ApiContext, ApiError, Endpoint, JsonBody, Response, Service, StatusCode, post, steps,
 };
-use stead_objects::{KeyRequest, Objects};
+use stead_objects::{KeyRequest, ObjectError, Objects};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 const MAX_CONCURRENCY: usize = 64;
@@ -134,9 +135,18 @@ async fn buckets(
         let job = Job::new(&importer.host, caller, source, request, progress)?;
         job.run().await.map_err(|error| {
             let message = format!("cannot read {}: {error}", job.source.address);
-            ApiError::new(StatusCode::BAD_GATEWAY, SOURCE_FAILED.code, message).next(SOURCE_FAILED.next)
+            ApiError::new(StatusCode::BAD_GATEWAY, SOURCE_FAILED.code, message).next(next_step(&error))
         })
     }))
+}
+
+fn next_step(error: &Error) -> &'static str {
+    match error {
+        Error::Status(_, detail) if detail.contains("RequestTimeTooSkewed") => {
+            "synchronize the clocks of the node and the source"
+        }
+        _ => SOURCE_FAILED.next,
+    }
 }
 
 async fn key(
@@ -154,6 +164,23 @@ async fn key(
     };
     Objects::new(api.write()?.clone())
         .create_key(request, caller)
-        .await?;
+        .await
+        .map_err(|error| match error {
+            ObjectError::AccessKeyExists(_) => ApiError::from(error).next(
+                "an access key cannot be reused, even if revoked; run `stead key create` for a new one",
+            ),
+            error => error.into(),
+        })?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clock_skew_is_not_blamed_on_the_credentials() {
+        let body = b"<Error><Code>RequestTimeTooSkewed</Code></Error>";
+        assert!(next_step(&Error::from_response(StatusCode::FORBIDDEN, body)).contains("clocks"));
+    }
 }

@@ -14,7 +14,7 @@ use stead_event::body::Versioning;
 use stead_event::{Position, Via};
 use stead_module::codes;
 use stead_objects::LockConfig;
-use stead_view::ListQuery;
+use stead_view::{ListQuery, ObjectRecord};
 
 const PROTOCOL: &str = "import";
 /// After this many keys in a row have failed because of an outage or a full disk, the rest are not attempted.
@@ -117,6 +117,7 @@ impl<'a> Bucket<'a> {
             objects.create_bucket(name, caller.clone()).await?;
         }
         configuration::adopt(self).await?;
+        configuration::resume_versioning(self).await?;
         if self.versioning != Versioning::Off && self.local_versioning()? == Some(Versioning::Off) {
             objects
                 .set_versioning(name, Versioning::Enabled, caller.clone())
@@ -166,14 +167,19 @@ impl<'a> Bucket<'a> {
             max: 1000,
             ..ListQuery::default()
         };
-        let check = |key: String| async move {
+        let check = |(key, record): (String, ObjectRecord)| async move {
             let url = bucket_url(&self.name).key(&key);
             match retry(|| self.job.source.head(&url)).await {
                 Err(Error::Status(StatusCode::NOT_FOUND, _)) => {
-                    self.job.warn(
-                        self.resource(&key),
-                        "deleted at the source; the local copy is kept",
-                    );
+                    // Another address may be the same server, so its objects are reported too.
+                    let reason = match origin(&record.via) {
+                        Some((other, _)) if other != self.location() => {
+                            format!("imported from {other}, but missing at this source")
+                        }
+                        _ => "deleted at the source".into(),
+                    };
+                    self.job
+                        .warn(self.resource(&key), reason + "; the local copy is kept");
                     Ok(())
                 }
                 result => result.map(drop),
@@ -182,9 +188,9 @@ impl<'a> Bucket<'a> {
         loop {
             let mut page = self.job.names()?.list(&self.name, &query)?;
             page.objects
-                .retain(|(_, record)| record.seq <= start && self.is_imported(&record.via));
-            let keys: Vec<_> = page.objects.into_iter().map(|(key, _)| Ok(key)).collect();
-            stream::iter(keys)
+                .retain(|(_, record)| record.seq <= start && origin(&record.via).is_some());
+            stream::iter(page.objects)
+                .map(Ok)
                 .try_for_each_concurrent(self.job.options.concurrency, check)
                 .await?;
             query.after = page.next;

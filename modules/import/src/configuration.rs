@@ -90,6 +90,20 @@ pub(crate) async fn adopt(bucket: &Bucket<'_>) -> Result {
     Baseline::default().save(bucket).await
 }
 
+/// Enables versioning if an earlier import suspended it and the source has enabled it since.
+pub(crate) async fn resume_versioning(bucket: &Bucket<'_>) -> Result {
+    let Bucket { job, name, .. } = bucket;
+    let mut baseline = Baseline::load(bucket)?.unwrap_or_default();
+    if baseline.suspended && bucket.versioning == Versioning::Enabled {
+        job.objects
+            .set_versioning(name, Versioning::Enabled, job.caller.clone())
+            .await?;
+        baseline.suspended = false;
+        baseline.save(bucket).await?;
+    }
+    Ok(())
+}
+
 /// Versioning is suspended only once all versions are copied, which `complete` indicates.
 pub(crate) async fn import(bucket: &Bucket<'_>, complete: bool) -> Result {
     let Bucket { job, name, .. } = bucket;
