@@ -42,11 +42,14 @@ impl LeaseKeeper {
 
     /// Ends leases that have run out, as long as this node leads; for ever.
     pub async fn run(self: Arc<Self>) {
+        let mut failing = false;
         loop {
             tokio::time::sleep(TICK).await;
-            if let Err(error) = self.tick().await {
-                tracing::warn!(%error, "resumed lock lease timers");
+            let result = self.tick().await;
+            if !failing && let Err(error) = &result {
+                tracing::warn!(%error, "cannot check lock leases; will retry");
             }
+            failing = result.is_err();
         }
     }
 
