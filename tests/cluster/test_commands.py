@@ -3,6 +3,8 @@
 import json
 import re
 import subprocess
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from botocore.exceptions import ClientError
@@ -42,6 +44,46 @@ def test_stop_releases_the_directory_and_requires_an_administrator(cluster):
     assert node.status()["running"]
     assert "stopping" in stop_with(node.ready).stdout
     assert node.process.wait(60) == 0
+
+
+def test_stop_ends_a_node_that_awaits_approval(cluster):
+    ticket = cluster.found().ticket()
+    node = cluster.new().start("--join", ticket, wait=False)
+    cluster.nodes.append(node)
+    node.wait_code()
+    assert node.json("stop") == {"state": "stopped"}
+    assert node.process.wait(60) == 130
+
+
+def test_stop_does_not_mistake_a_web_server_for_a_node():
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.send_response(200)
+            self.end_headers()
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        done = stead("stop", f"--server=http://127.0.0.1:{server.server_port}", "--access-key=a", "--secret-key=b")
+        server.shutdown()
+    assert done.returncode == 1 and "not a Stead API" in done.stderr
+
+
+def test_context_add_explains_the_console_port(cluster):
+    console = cluster.found().ready["endpoints"]["web"]
+    assert "API port" in stead("context", "add", "x", "--server", console, "--access-key=a", "--secret-key=b").stderr
+
+
+def test_cluster_status_of_a_single_node_has_no_unknown_state(cluster):
+    assert "unknown" not in cluster.found().run("cluster", "status").stdout
+
+
+def test_cluster_status_does_not_count_a_node_that_just_failed(three):
+    first, _, third = three.nodes
+    first.s3().create_bucket(Bucket="data")
+    first.s3().put_object(Bucket="data", Key="key", Body=bytes(100_000))
+    three.settle()
+    third.kill()
+    assert first.json("cluster", "status")["can_lose"] == 0
 
 
 def test_cluster_status_follows_the_quorum(three):

@@ -282,7 +282,14 @@ pub(super) fn find<'a>(nodes: &'a [NodeStatus], name: &str) -> Result<&'a NodeSt
 
 /// The cluster as the API tells it.
 pub(super) async fn cluster(raft: &Arc<RaftLog>, own: &NodeId) -> wire::Cluster {
-    let (nodes, waiting, copies) = tokio::join!(raft.nodes(), raft.waiting(), raft.copies());
+    let (mut nodes, waiting, copies) = tokio::join!(raft.nodes(), raft.waiting(), raft.copies());
+    // A member that has just failed is marked offline while the requests above time out.
+    if nodes
+        .iter()
+        .any(|node| node.up == Some(true) && node.node != *own && !copies.contains_key(&node.node))
+    {
+        nodes = raft.nodes().await;
+    }
     let survival = raft.survival(&nodes, &copies).await;
     let survivable = raft.survivable_once_verified(&nodes).await;
     let (can_lose, because) = can_lose(&nodes, &survival);

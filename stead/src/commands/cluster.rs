@@ -160,7 +160,10 @@ pub(super) fn print_nodes(cluster: &wire::Cluster) {
             node.name.clone(),
             state,
             role(node),
-            copies_of(node),
+            match (cluster.nodes.len(), &node.copies) {
+                (1, None) => "-".into(),
+                _ => copies_of(node),
+            },
             node.addresses.join(" "),
         ]);
     }

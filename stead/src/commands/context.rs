@@ -21,6 +21,11 @@ pub(super) async fn run(global: &Global, command: ContextCommand) -> Result<u8, 
                 .get::<serde_json::Value>(Url::new("/api/v1/status"))
                 .await
             {
+                // The request was signed, so the server ignored the signature or never received it.
+                Err(failure) if failure.is(codes::UNSIGNED) => {
+                    return Err(Failure::new(codes::UNSIGNED, "this address does not accept signed requests")
+                        .next("use the API port (7301 by default), not the console's; a proxy must forward Authorization"));
+                }
                 Err(failure) if !failure.is(codes::ACCESS_DENIED) => return Err(failure),
                 _ => context.save(&name, force)?,
             }
