@@ -97,7 +97,8 @@ def test_a_token_enrols_one_edge_until_it_is_revoked(fleet):
     edge = fleet.edge()
     wait_served()
     assert_fails(fleet.edge(name="second"), "STEAD-0535")
-    assert "STEAD-0001" in edge.run("mirror", "edge", check=False).stderr
+    locked = edge.run("mirror", "edge", check=False).stderr
+    assert "STEAD-0001" in locked and "stop the other edge" in locked
 
     # As if the edge had crashed before it received the response to its enrolment.
     edge.kill()

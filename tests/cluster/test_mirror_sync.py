@@ -17,7 +17,7 @@ from mirrors import Edge, apply, endpoint, fetch, free_port, wait_rotation
 from nodes import wait_for
 from upstreams import AptClient, AptRepository, SigningKey, Upstream, run
 
-UPSTREAM, TIMEOUT, EMPTY, INCONSISTENT, SIGNATURE, OUTDATED, MASS_DELETION, NO_SPACE = range(520, 528)
+UPSTREAM, TIMEOUT, EMPTY, INCONSISTENT, SIGNATURE, OUTDATED, MASS_DELETION, NO_SPACE, LOCAL = range(520, 529)
 
 
 def contents(root):
@@ -113,6 +113,64 @@ def test_empty_upstream_and_mass_deletion(mirror, upstream):
     mirror.fails(MASS_DELETION, "16 of 18", "--confirm-deletion")
     mirror.sync("--confirm-deletion")
     assert contents(mirror.tree) == contents(upstream.root)
+
+
+def test_a_directory_with_other_data_or_without_its_disk_is_refused(mirror, tmp_path):
+    def refused(text):
+        done = mirror.node.run("up", "--listen", "127.0.0.1:0", "--enable", "mirror", check=False)
+        assert done.returncode == 1 and text in done.stderr, done
+
+    disk, address = tmp_path / "disk", f"127.0.0.1:{free_port()}"
+    mirror.node.stop()
+    mirror.root.with_name("stead.toml").write_text(f"[mirror]\ndirectory = '{disk}'\nrsync_listen = '{address}'")
+    for name in ("work", "trees"):
+        (disk / name / "thesis").mkdir(parents=True)
+        (disk / name / "thesis/draft").write_text("mine")
+        refused("already has files")
+        assert contents(disk) == {f"{name}/thesis/draft": b"mine"}
+        shutil.rmtree(disk / name)
+
+    (disk / "rsyncd.conf").write_text("mine")
+    mirror.start()
+    mirror.sync()
+    assert "readme" in run("rsync", f"rsync://{address}/demo/")
+    assert (disk / "rsyncd.conf").read_text() == "mine"
+
+    mirror.node.stop()
+    disk.rename(tmp_path / "unmounted")
+    disk.mkdir()
+    refused("mount its disk")
+    assert not os.listdir(disk)
+    (disk / "STEAD_MIRROR").touch()
+    mirror.start()
+    mirror.sync()
+
+
+def test_a_deleted_tree_or_replaced_directory_leaves_rotation(mirror, upstream, tmp_path):
+    mirror.sync()
+    for delete in ((mirror.tree / "readme").unlink, lambda: shutil.rmtree(mirror.tree)):
+        delete()
+        assert "missing or empty" in str(wait_rotation(mirror.node, "demo", [])["local"]["problems"])
+        wait_for(lambda: "no mirror is in rotation" in mirror.node.run("doctor", check=False).stdout)
+        mirror.sync("--full")
+        wait_rotation(mirror.node, "demo", ["local"])
+
+    shutil.copytree(mirror.root.rename(tmp_path / "old"), mirror.root)
+    upstream.write("readme", "newer")
+    wait_rotation(mirror.node, "demo", [])
+    mirror.fails(LOCAL, "replaced or unmounted")
+    mirror.node.stop()
+    mirror.start()
+    mirror.sync()
+    assert fetch(f"{mirror.url}/readme").text == "newer"
+
+
+def test_removals_print_warnings(mirror, tmp_path):
+    mirror.configure(f"[node.a]\nhostname = '127.0.0.1'\nhttp_port = {free_port()}\nrsync_port = 0")
+    with mirror.edge(tmp_path, "a"):
+        warnings = apply(mirror.node, "[fleet]").stderr
+        assert "takes /demo/ offline" in warnings and "stead mirror revoke a" in warnings
+        mirror.node.run("mirror", "revoke", "a")
 
 
 def test_hung_upstream_and_failover(mirror, upstream):

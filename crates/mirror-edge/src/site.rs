@@ -35,7 +35,11 @@ impl Site {
         let supervisor = Supervisor::open(dir, &runtime.tasks, runtime.clock.clone())?;
         let dir = dir.canonicalize()?;
         let site = Self {
-            server: Server::new(&supervisor.trees(), dir.join("rsyncd.conf"), runtime.clone())?,
+            server: Server::new(
+                &supervisor.trees(),
+                dir.join("stead-rsyncd.conf"),
+                runtime.clone(),
+            )?,
             changes: Arc::new(supervisor.subscribe().into()),
             supervisor,
             store: Store(dir),

@@ -36,7 +36,8 @@ impl Store {
             Err(TryLockError::WouldBlock) => Err(Failure::new(
                 codes::LOCKED,
                 format!("another edge is using {dir}"),
-            )),
+            )
+            .next("stop the other edge, or choose a different --data directory")),
         }
     }
 

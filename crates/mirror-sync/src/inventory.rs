@@ -76,7 +76,7 @@ impl Inventory {
                 if !is_safe_link(path, &target) {
                     tracing::warn!(
                         ?path,
-                        ?target,
+                        link_target = ?target,
                         "skipping a symbolic link that could leave the tree"
                     );
                     return Ok(fs::remove_file(store.stage.join(path))?);

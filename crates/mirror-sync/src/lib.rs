@@ -6,6 +6,7 @@
 
 mod apt;
 mod attempt;
+mod directory;
 mod download;
 mod error;
 pub mod index;
@@ -18,6 +19,7 @@ mod supervisor;
 mod verify;
 mod worker;
 
+pub use directory::DIRECTORY_MARKER;
 pub use error::{Error, PAGES};
 pub use process::ProcessGroup;
 pub use signature::verify_signature;

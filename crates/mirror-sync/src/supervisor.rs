@@ -1,14 +1,14 @@
 //! The public interface, and the state that all workers share.
 
+use crate::directory::Directory;
 use crate::error::{Result, bail};
-use crate::store::create_public_dir;
 use crate::worker::{Status, Worker};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
-use stead_mirror_fleet::{Assignment, ProjectReport, Size};
+use stead_mirror_fleet::{Assignment, ProjectReport, Size, SyncState};
 use stead_runtime::{Clock, TaskKind, Tasks};
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -22,9 +22,8 @@ impl Supervisor {
     /// Opens a directory, which the caller must own exclusively. Workers start with the first assignment, and stop
     /// when `tasks` shuts down.
     pub fn open(root: &Path, tasks: &Tasks, clock: Clock) -> io::Result<Self> {
-        create_public_dir(&root.join("trees"))?;
-        fs::create_dir_all(root.join("work"))?;
         Ok(Self(Arc::new(Shared {
+            directory: Directory::open(root)?,
             root: root.canonicalize()?,
             tasks: tasks.clone(),
             clock,
@@ -66,11 +65,19 @@ impl Supervisor {
         }
     }
 
-    /// The status of each assigned project.
+    /// The status of each assigned project. Blocks while it checks that the trees exist.
     pub fn reports(&self) -> BTreeMap<String, ProjectReport> {
         let assignment = self.0.assignment();
-        let statuses = self.0.statuses.lock();
-        let report = |name: &String| Some((name.clone(), statuses.get(name)?.report()));
+        let report = |name: &String| {
+            let mut report = self.0.statuses.lock().get(name)?.report();
+            if let Some(error) = self.0.directory.problem(name, &report) {
+                report.revision = None;
+                if report.state != SyncState::Syncing {
+                    (report.state, report.error) = (SyncState::Failed, Some(error));
+                }
+            }
+            Some((name.clone(), report))
+        };
         assignment.projects.keys().filter_map(report).collect()
     }
 
@@ -82,6 +89,7 @@ impl Supervisor {
 
 pub struct Shared {
     pub root: PathBuf,
+    pub directory: Directory,
     pub tasks: Tasks,
     clock: Clock,
     pub assignment: watch::Sender<Arc<Assignment>>,

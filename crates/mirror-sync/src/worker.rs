@@ -91,7 +91,7 @@ pub struct Worker {
 impl Worker {
     pub fn new(shared: Arc<Shared>, name: &str) -> (Self, Status) {
         let mut store = Store::open(&shared.root, name);
-        if let Err(error) = store.recover() {
+        if let Err(error) = shared.directory.check().and_then(|()| store.recover()) {
             store.state.error = Some(Error::from(error).into());
         }
         // A time in the future means that the clock is wrong, so the age is unknown.
@@ -277,10 +277,12 @@ impl Worker {
     /// Runs work that may take hours, and so must not occupy the blocking pool or delay the exit.
     async fn on_thread(&self, work: impl FnOnce(&mut Store) -> Result + Send + 'static) -> Result {
         let (store, (sender, receiver)) = (self.store.clone(), oneshot::channel());
+        let shared = self.shared.clone();
         self.shared
             .tasks
             .thread(TaskKind::Background, "mirror sync", move || {
-                let result = work(&mut store.lock());
+                let checked = shared.directory.check().map_err(Error::from);
+                let result = checked.and_then(|()| work(&mut store.lock()));
                 let _ = sender.send(result);
             })?;
         receiver

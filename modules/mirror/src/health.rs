@@ -211,7 +211,9 @@ fn checks(status: &Status) -> Vec<(Code, Check)> {
         } else if copies.any(|(node, copy)| match node.state {
             NodeState::Offline | NodeState::Revoked => true,
             // A project is not missing before its first sync, or before the first probe.
-            state => state != NodeState::Unknown && copy.state != CopyState::Pending,
+            state => {
+                state != NodeState::Unknown && (copy.state != CopyState::Pending || copy.age_secs.is_some())
+            }
         }) {
             unavailable.push(project.as_str());
         }

@@ -5,6 +5,7 @@
 
 mod api;
 mod cli;
+mod directory;
 mod edges;
 mod errors;
 mod geo;

@@ -1,7 +1,7 @@
 //! The manifest, the settings and the workers.
 
 use crate::service::Mirror;
-use crate::{api, cli, errors, geo, health, metrics, monitor, peers, public, upgrade};
+use crate::{api, cli, directory, errors, geo, health, metrics, monitor, peers, public, upgrade};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ stead_module::settings! {
         /// City, country and ASN databases for the redirector. They are reloaded when they change.
         local mmdb: Vec<PathBuf> = Vec::new(), format("list of paths");
         /// Where this node keeps its trees if the fleet lists no nodes. Relative to the data directory.
-        local directory: PathBuf = "mirror".into(), format("path");
+        local directory: PathBuf = directory::DEFAULT.into(), format("path");
         /// Also serves those trees over `rsync://` on this address.
         local rsync_listen: Option<SocketAddr> = None, format("`ADDRESS:PORT`");
         /// Seconds between reachability probes of each edge.
@@ -73,9 +73,7 @@ impl Module for MirrorModule {
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let (settings, listener) = (host.settings::<Settings>()?, host.listener()?);
-        let directory = host.data().join(&settings.directory);
-        let site = Site::open(&directory, host.runtime())
-            .map_err(|error| Failure::io(format_args!("cannot open {}", directory.display()), &error))?;
+        let site = directory::open(host, &settings.directory)?;
         if let Some(address) = settings.rsync_listen {
             let listener = Listener::bind(address).await.map_err(|error| {
                 Failure::new(

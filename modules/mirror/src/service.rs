@@ -53,6 +53,27 @@ pub fn internal_caller(name: &str) -> Caller {
     Caller::new(Identity::local(name), Default::default())
 }
 
+/// Explains the consequences of removals, which are easy to overlook in a diff.
+fn removal_warnings(old: &Snapshot, new: &Fleet) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for name in old.fleet.projects.keys() {
+        if !new.projects.contains_key(name) {
+            warnings.push(format!(
+                "removing project {name} takes /{name}/ offline; nodes with other projects delete its files \
+                 after 24 hours, or sooner if they run out of space"
+            ));
+        }
+    }
+    for name in old.fleet.nodes.keys() {
+        if !new.nodes.contains_key(name) && old.is_active(name) {
+            warnings.push(format!(
+                "removing node {name} does not stop its edge; run `stead mirror revoke {name}`"
+            ));
+        }
+    }
+    warnings
+}
+
 impl Mirror {
     pub fn new(host: Host, settings: Settings, listener: &Listener) -> Self {
         let ca = settings.probe_ca.as_ref().map(|file| host.data().join(file));
@@ -180,7 +201,8 @@ impl Mirror {
         let old = self.refresh().await?;
         let fleet = Fleet::parse(&request.text).map_err(errors::fleet)?;
         let placement = fleet.carry_placement(&old.fleet, &old.placement);
-        let warnings = self.check_budgets(&fleet, &placement)?;
+        let mut warnings = self.check_budgets(&fleet, &placement)?;
+        warnings.extend(removal_warnings(&old, &fleet));
         let changes = stead_mirror_fleet::diff(&old.fleet, &fleet);
         let applied = !request.dry_run && request.text != old.text;
         if applied {
