@@ -1,6 +1,7 @@
 //! Requests to other members, and their liveness.
 
 use super::Consensus;
+use super::forward::{LEADER_WAIT, TICK};
 use crate::error::ClusterError;
 use crate::mesh::{Incarnation, Mesh, MeshError, MeshOptions, NodeHealth, Reply, Request, Traffic};
 use crate::options::PeerOptions;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_runtime::TaskKind;
+use tokio::time::Instant;
 
 /// Timeout of a status request.
 pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -84,6 +86,20 @@ impl Consensus {
             Some((peer.clone(), reply))
         });
         join_all(requests).await.into_iter().flatten().collect()
+    }
+
+    /// Repeats a membership change that fails for lack of a leader, for as long as an append would wait for one.
+    pub(crate) async fn retry_during_election<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, ClusterError>
+    where
+        F: Future<Output = Result<T, ClusterError>>,
+    {
+        let until = Instant::now() + LEADER_WAIT;
+        loop {
+            match attempt().await {
+                Err(ClusterError::NoLeader(_)) if Instant::now() < until => tokio::time::sleep(TICK).await,
+                result => return result,
+            }
+        }
     }
 
     /// Sends a request to the leader. `what` names the operation in errors.

@@ -36,6 +36,12 @@ impl Membership {
         node: &NodeId,
         request: &JoinRequest,
     ) -> Result<Grant, ClusterError> {
+        self.consensus
+            .retry_during_election(|| self.try_admit(node, request))
+            .await
+    }
+
+    async fn try_admit(&self, node: &NodeId, request: &JoinRequest) -> Result<Grant, ClusterError> {
         if self.consensus.leads() {
             return self.handle_admit(node, request).await;
         }
@@ -172,7 +178,7 @@ impl Membership {
         node: &'a NodeId,
         judged: Option<(u64, u64)>,
     ) -> BoxFuture<'a, Result<bool, ClusterError>> {
-        Box::pin(async move {
+        Box::pin(self.consensus.retry_during_election(move || async move {
             if *node == self.consensus.node && self.consensus.leads() && self.consensus.members().len() > 1 {
                 self.step_down().await?;
             }
@@ -188,7 +194,7 @@ impl Membership {
                 .request_leader(&request, "remove a node", CHANGE_TIMEOUT * 3)
                 .await?;
             Ok(!matches!(reply, Reply::Changed))
-        })
+        }))
     }
 
     /// The leader's side of [`Self::remove`].

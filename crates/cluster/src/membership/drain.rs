@@ -20,7 +20,7 @@ impl Membership {
         node: &'a NodeId,
         drain: bool,
     ) -> BoxFuture<'a, Result<(), ClusterError>> {
-        Box::pin(async move {
+        Box::pin(self.consensus.retry_during_election(move || async move {
             if self.consensus.leads() {
                 return self.handle_drain(node, drain).await;
             }
@@ -29,7 +29,7 @@ impl Membership {
                 .request_leader(&request, "drain a node", CHANGE_TIMEOUT)
                 .await
                 .map(drop)
-        })
+        }))
     }
 
     pub(crate) async fn handle_drain(&self, node: &NodeId, drain: bool) -> Result<(), ClusterError> {

@@ -56,10 +56,11 @@ impl Membership {
                 self.step_down().await?;
             }
             self.sleep.sleeping.store(true, Ordering::SeqCst);
-            let asked = self
-                .consensus
-                .request_leader(&Request::Sleep(true), "put a node to sleep", COMMIT_TIMEOUT)
-                .await;
+            let request = || {
+                self.consensus
+                    .request_leader(&Request::Sleep(true), "put a node to sleep", COMMIT_TIMEOUT)
+            };
+            let asked = self.consensus.retry_during_election(request).await;
             let allowed = asked.and_then(|_| self.replication.ensure_handoff_done());
             allowed.inspect_err(|_| self.mark_awake())
         })
