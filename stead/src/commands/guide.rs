@@ -13,8 +13,10 @@ use stead_guide::{Found, Guide, Kind, Method, Recommendation};
 /// How wide prose is at most.
 const WIDTH: usize = 80;
 
-/// How long a node may take to say how it is: who reads this has an outage, and the guide has to come.
-const PATIENCE: Duration = Duration::from_secs(4);
+/// Timeout for a first response. It is short because the reader has an outage and needs the guide.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Timeout for the status of a node that responds. During an outage, the node first waits for its offline peers.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(global: &Global, args: &Args) -> Result<u8, Failure> {
     if args.recommendations {
@@ -159,24 +161,35 @@ async fn one(global: &Global, name: &str, markdown: bool) -> Result<u8, Failure>
     Ok(failure::OK)
 }
 
-/// How the node that this command would ask is; that it does not answer is an answer.
+/// The node's current state. A node that does not respond is a finding, not an error.
 async fn live(global: &Global) -> wire::GuideLive {
-    let asked = tokio::time::timeout(PATIENCE, ask(global)).await;
-    let why = match asked {
-        Ok(Ok(live)) => return live,
-        Ok(Err(failure)) => failure.message,
-        Err(_) => format!("timed out after {} s", PATIENCE.as_secs()),
-    };
-    stead_guide::silent(&why)
+    query(global)
+        .await
+        .unwrap_or_else(|reason| stead_guide::silent(&reason))
 }
 
-async fn ask(global: &Global) -> Result<wire::GuideLive, Failure> {
-    let client = find(global, Needs::Node).await?;
-    let status: wire::Status = client.get(Url::new("/api/v1/status")).await?;
-    // A node that answers the first and not the second still tells most of it.
-    let overview: Result<wire::Overview, Failure> = client.get(Url::new("/api/v1/overview")).await;
-    let warnings = overview.map(|overview| overview.warnings).unwrap_or_default();
-    Ok(stead_guide::live(&status, &warnings))
+async fn query(global: &Global) -> Result<wire::GuideLive, String> {
+    let client = within(RESPONSE_TIMEOUT, async {
+        let client = find(global, Needs::Node).await?;
+        client.call(http::Method::GET, Url::new("/healthz")).await?;
+        Ok(client)
+    })
+    .await?;
+    let status: wire::Status = within(STATUS_TIMEOUT, client.get(Url::new("/api/v1/status"))).await?;
+    if status.health.is_some() {
+        return Ok(stead_guide::live(&status, &status.warnings));
+    }
+    // Older releases report warnings only in the overview.
+    let overview = client.get::<wire::Overview>(Url::new("/api/v1/overview"));
+    let warnings = within(STATUS_TIMEOUT, overview).await.map(|all| all.warnings);
+    Ok(stead_guide::live(&status, &warnings.unwrap_or_default()))
+}
+
+async fn within<T>(limit: Duration, request: impl Future<Output = Result<T, Failure>>) -> Result<T, String> {
+    match tokio::time::timeout(limit, request).await {
+        Ok(result) => result.map_err(|failure| failure.message),
+        Err(_) => Err(format!("timed out after {} s", limit.as_secs())),
+    }
 }
 
 fn text(guide: &Guide, page: &wire::Guide) -> String {
