@@ -244,17 +244,20 @@ mod tests {
 
     #[test]
     fn every_command_has_an_example_that_fits_a_terminal() {
+        let mut problems = Vec::new();
         walk(&parser(&crate::modules::registry().unwrap()), &mut |command| {
             let name = command.get_name();
             let text = command
                 .get_after_help()
                 .map(ToString::to_string)
                 .unwrap_or_default();
-            assert!(text.starts_with("Example"), "{name}: {text:?}");
-            for line in text.lines() {
-                assert!(line.chars().count() <= 80, "{name}: {line}");
+            if !text.starts_with("Example") {
+                problems.push(format!("{name} has no example"));
             }
+            let long = text.lines().filter(|line| line.chars().count() > 80);
+            problems.extend(long.map(|line| format!("{name} exceeds 80 columns: {line}")));
         });
+        assert!(problems.is_empty(), "{problems:#?}");
     }
 
     #[test]

@@ -149,6 +149,6 @@ def test_another_node_is_timed(tmp_path):
     assert "cannot connect to the node" in refused.stderr
 
 
-@pytest.mark.parametrize("bad", ["https://127.0.0.1:1", "nowhere"])
+@pytest.mark.parametrize("bad", ["ftp://127.0.0.1:1", "nowhere"])
 def test_a_peer_that_is_no_address_is_not_understood(bad):
     assert "--peer" in stead("bench", "host", "--peer", bad, code=2).stderr

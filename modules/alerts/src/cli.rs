@@ -50,14 +50,14 @@ pub(crate) enum Action {
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("type").required(true), after_help = "\
-A URL may contain USER:PASSWORD@. Give `-` to read it from standard input,
-which keeps it out of the process list and the shell history.
-
 Examples:
   stead alert add phone --ntfy https://ntfy.example.org/stead
   stead alert add chat --webhook - < url.txt
   stead alert add mail --smtp smtp://mail.example.org \\
-      --from stead@example.org --to ops@example.org")]
+      --from stead@example.org --to ops@example.org
+
+A URL may contain USER:PASSWORD@. Give `-` to read it from standard input,
+which keeps it out of the process list and the shell history.")]
 pub(crate) struct Add {
     /// A name for the receiver
     name: String,

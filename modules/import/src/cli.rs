@@ -34,12 +34,12 @@ pub(crate) enum Protocol {
 
 #[derive(Args)]
 #[command(after_help = "\
-Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to the source's credentials.
-Repeat the command to resume, or to copy what has changed.
-
 Examples:
   stead import s3 https://minio.example.org:9000
-  stead import s3 https://minio.example.org:9000/photos --concurrency 16")]
+  stead import s3 https://minio.example.org:9000/photos --concurrency 16
+
+Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to the source's credentials.
+Repeat the command to resume, or to copy what has changed.")]
 pub(crate) struct ImportS3 {
     /// The source as the node reaches it, optionally followed by /BUCKET
     url: String,
@@ -169,11 +169,11 @@ fn print(report: &ImportReport) {
 /// The arguments of `stead key import`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The secret key is read from standard input. Imported buckets belong to `root`,
-so other users need --bucket or a bucket policy to access them.
-
 Example:
-  stead key import backup restic-key --bucket backups < secret.txt")]
+  stead key import backup restic-key --bucket backups < secret.txt
+
+The secret key is read from standard input. Imported buckets belong to `root`,
+so other users need --bucket or a bucket policy to access them.")]
 pub struct ImportKey {
     /// The user who owns the key; `root` is the administrator
     name: String,

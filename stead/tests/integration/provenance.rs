@@ -235,7 +235,7 @@ fn what_does_not_exist_is_refused_and_not_passed_over() {
     ] {
         let (code, said) = home.fails(args);
         assert!(
-            code == 1 && said.contains("no tenant nope") && said.contains("main"),
+            code == 1 && said.contains("tenant nope does not exist") && said.contains("main"),
             "{args:?}: {said}"
         );
     }

@@ -95,7 +95,7 @@ pub fn run(bench: &Bench) -> Outcome {
     refused(
         &settings,
         "a second process on the same directory",
-        &["another", "process"],
+        &["in use by process"],
     )?;
     all_good(&server, std::slice::from_ref(&object))?;
     server.stop(STOP)?;

@@ -9,13 +9,13 @@ use stead_module::failure::{Failure, OK};
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-The smallest fleet file mirrors one project on this node:
-  [project.demo]
-  upstream = \"rsync://127.0.0.1:8730/demo\"
-
 Examples:
   stead mirror apply fleet.toml --dry-run
-  stead mirror apply fleet.toml")]
+  stead mirror apply fleet.toml
+
+The smallest fleet file mirrors one project on this node:
+  [project.demo]
+  upstream = \"rsync://127.0.0.1:8730/demo\"")]
 pub struct Args {
     /// The fleet file, or - for standard input
     file: PathBuf,

@@ -10,11 +10,11 @@ use stead_module::failure::{FAILED, Failure, OK};
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-Exits with 1 if the registrations differ from what the nodes host.
-
 Examples:
   stead mirror drift almalinux mirrors/mirrors.d --domain mm.example.org
-  stead mirror drift archlinux status.json")]
+  stead mirror drift archlinux status.json
+
+Exits with 1 if the registrations differ from what the nodes host.")]
 pub struct Args {
     /// The project
     project: String,

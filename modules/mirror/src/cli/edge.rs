@@ -13,12 +13,12 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-The first start needs a token from `stead mirror token NODE`. Projects, ports
-and ACME settings come from the fleet file.
-
 Examples:
   stead mirror edge --data /srv/mirror --token-file token.txt
-  stead mirror edge --data /srv/mirror --tls-cert chain.pem --tls-key key.pem")]
+  stead mirror edge --data /srv/mirror --tls-cert chain.pem --tls-key key.pem
+
+The first start needs a token from `stead mirror token NODE`. Projects, ports
+and ACME settings come from the fleet file.")]
 pub struct Args {
     /// Enrolment token; - is standard input [default: $STEAD_EDGE_TOKEN]
     #[arg(long, value_name = "FILE")]

@@ -13,15 +13,15 @@ use stead_runtime::blocking;
 
 #[derive(clap::Args)]
 #[command(after_help = "\
+Examples:
+  stead mirror image ams
+  stead mirror image ams --ssh-key ~/.ssh/id_ed25519.pub --output /tmp/ams.img
+
 The image boots on x86-64 with BIOS or UEFI. It contains the node's addresses
 and a new enrolment token, which replaces the node's unused token.
 
 The build needs 5 GB of free space and these Debian packages: mmdebstrap,
-fakeroot, fdisk, e2fsprogs and mtools. Users other than root also need uidmap.
-
-Examples:
-  stead mirror image ams
-  stead mirror image ams --ssh-key ~/.ssh/id_ed25519.pub --output /tmp/ams.img")]
+fakeroot, fdisk, e2fsprogs and mtools. Users other than root also need uidmap.")]
 pub struct Args {
     /// The node's name in the fleet file
     node: String,

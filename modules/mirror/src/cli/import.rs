@@ -10,11 +10,11 @@ use stead_module::failure::{Failure, OK};
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-Reads host_vars/*.yaml and templates/update-mirror.sh. Nothing is applied.
-
 Examples:
   stead mirror import micromirrors > fleet.toml
-  stead mirror import host_vars --upstream rsync://hub.example.org")]
+  stead mirror import host_vars --upstream rsync://hub.example.org
+
+Reads host_vars/*.yaml and templates/update-mirror.sh. Nothing is applied.")]
 pub struct Args {
     /// The Ansible repository, or its host_vars directory
     dir: PathBuf,

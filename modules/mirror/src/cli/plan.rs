@@ -15,13 +15,13 @@ use stead_module::failure::{Failure, OK};
 
 #[derive(clap::Args)]
 #[command(group = clap::ArgGroup::new("demand"), after_help = "\
-Plans the nodes with projects = \"auto\". By default, demand comes from the
-fleet's traffic statistics. Nothing changes without --apply.
-
 Examples:
   stead mirror plan
   stead mirror plan --access-log /var/log/nginx/access.log* --apply
-  stead mirror plan --file fleet.toml --synthetic")]
+  stead mirror plan --file fleet.toml --synthetic
+
+Plans the nodes with projects = \"auto\". By default, demand comes from the
+fleet's traffic statistics. Nothing changes without --apply.")]
 pub struct Args {
     /// Read demand from nginx or Apache logs (plain or gzip; - is standard input)
     #[arg(long, value_name = "FILE", num_args = 1.., group = "demand")]

@@ -12,12 +12,12 @@ use stead_module::failure::{Failure, OK};
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-Generates one document for each node that hosts the project. Nothing is sent.
-
 Examples:
   stead mirror register almalinux --output mirrors/mirrors.d
   stead mirror register epel --format fedora --password-file secret -o checkin
-  stead mirror register gimp --template request.md")]
+  stead mirror register gimp --template request.md
+
+Generates one document for each node that hosts the project. Nothing is sent.")]
 pub struct Args {
     /// The project
     project: String,

@@ -11,11 +11,11 @@ use stead_module::failure::{Failure, OK};
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-A new token replaces the node's unused one. When an edge enrols with it,
-the node's previous key is revoked.
-
 Example:
-  stead mirror token ams > ams.token")]
+  stead mirror token ams > ams.token
+
+A new token replaces the node's unused one. When an edge enrols with it,
+the node's previous key is revoked.")]
 pub struct TokenArgs {
     /// The node's name in the fleet file
     #[arg(value_parser = NonEmptyStringValueParser::new())]
@@ -27,10 +27,10 @@ pub struct TokenArgs {
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-The node leaves rotation at once. The edge stops serving and keeps its files.
-
 Example:
-  stead mirror revoke ams")]
+  stead mirror revoke ams
+
+The node leaves rotation at once. The edge stops serving and keeps its files.")]
 pub struct RevokeArgs {
     /// The node's name
     #[arg(value_parser = NonEmptyStringValueParser::new())]
@@ -39,11 +39,11 @@ pub struct RevokeArgs {
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-A new token replaces the project's previous one.
-
 Examples:
   stead mirror push-token debian
-  stead mirror push-token debian --revoke")]
+  stead mirror push-token debian --revoke
+
+A new token replaces the project's previous one.")]
 pub struct PushArgs {
     /// The project that the token may sync
     #[arg(value_parser = NonEmptyStringValueParser::new())]

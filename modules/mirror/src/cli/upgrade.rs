@@ -43,11 +43,11 @@ enum Command {
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-An edge rolls back if the executable fails, and that halts the rollout.
-
 Examples:
   stead mirror upgrade start ./stead --wait
-  stead mirror upgrade start ./stead --signature stead.sig --node ams,fra")]
+  stead mirror upgrade start ./stead --signature stead.sig --node ams,fra
+
+An edge rolls back if the executable fails, and that halts the rollout.")]
 struct Start {
     /// The new stead executable
     file: PathBuf,
