@@ -19,6 +19,7 @@ mod package;
 mod paths;
 mod powercut;
 mod process;
+mod revision;
 mod server;
 mod sign;
 mod sim;
@@ -69,6 +70,8 @@ Benchmarks (complete runs update docs/benchmarks.md):
       S3 against Garage, s3s-fs and nginx
   bench https [--rounds N] [--smoke]
       S3 over TLS against MinIO
+  bench release [--from REV] [--rounds N]
+      S3 against an earlier commit (default: the last release)
   bench sse [--subscribers N] [--rate N] [--seconds N]
       Event stream fan-out; every subscriber must receive every event
   bench ipfs [--quick] [--rounds N] [--keys N]

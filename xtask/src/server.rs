@@ -29,6 +29,16 @@ pub enum Build {
     Release,
 }
 
+impl Build {
+    /// The subdirectory of the target directory that holds this build.
+    pub fn directory(self) -> &'static str {
+        match self {
+            Self::Test => "debug",
+            Self::Release => "release",
+        }
+    }
+}
+
 /// The test build, once this process has made sure of it. Held while it is built, so that it is built once.
 static TESTED: Mutex<Option<PathBuf>> = Mutex::new(None);
 
@@ -60,8 +70,7 @@ fn made(build: Build) -> Outcome<PathBuf> {
     if !command.status()?.success() {
         return Err("stead does not build".into());
     }
-    let profile = if build == Build::Test { "debug" } else { "release" };
-    Ok(paths::target().join(profile).join("stead"))
+    Ok(paths::target().join(build.directory()).join("stead"))
 }
 
 /// How to start it.

@@ -13,12 +13,14 @@ mod mirror;
 mod notifications;
 mod page;
 mod peers;
+mod release;
 mod report;
 mod scenarios;
 mod socket;
 mod sse;
 mod table;
 mod transport;
+mod versus;
 mod work;
 
 use crate::args::Args;
@@ -51,12 +53,8 @@ pub fn run(mut args: Args) -> Outcome {
         Some("ipfs") => return ipfs::run(args),
         Some("mirror") => return mirror::run(args),
         Some("notifications") => return notifications::run(args),
-        _ => {
-            return Err(
-                "there are `cargo xtask bench s3`, `https`, `ipfs`, `mirror`, `notifications`, `sse`, `console`, `cluster` and `copies`"
-                    .into(),
-            );
-        }
+        Some("release") => return release::run(args),
+        _ => return Err("unknown benchmark; `cargo xtask help` lists them".into()),
     }
     if cfg!(debug_assertions) {
         return in_release();

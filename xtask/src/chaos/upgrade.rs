@@ -1,6 +1,6 @@
 //! `cargo xtask upgrade --from REV`: nodes of an earlier commit are replaced one by one under load, also backwards.
 //!
-//! Owns: the order of it, and building REV (in a worktree below `target/`, which is kept: the next time is quick).
+//! Owns: the order of the upgrade.
 //! Promises: the same checks as after chaos, and none of the faults but killed leaders among mixed nodes.
 
 use super::ended;
@@ -12,9 +12,9 @@ use super::trial::trial;
 use crate::args::Args;
 use crate::content::Random;
 use crate::server::{Build, binary};
-use crate::{Outcome, paths, process};
+use crate::{Outcome, paths, revision};
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 use std::time::Duration;
 
 const NODES: usize = 3;
@@ -30,7 +30,7 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
     let new = binary(Build::Test)?;
     let old = match old {
         Some(old) => PathBuf::from(old),
-        None => build(&from)?,
+        None => revision::binary(&from, Build::Test)?,
     };
     let mut arguments = ["upgrade".to_owned(), format!("--from={from}")].to_vec();
     arguments.push(format!("--old={}", old.display()));
@@ -60,41 +60,6 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
         roll(hand, &old, &new, stay)
     })?;
     ended(&report, json, false, &work)
-}
-
-/// Builds the binary of another commit, beside this one's.
-fn build(revision: &str) -> Outcome<PathBuf> {
-    let git = |words: &[&str]| process::output(Command::new("git").args(words).current_dir(paths::root()));
-    let commit = git(&["rev-parse", "--verify", &format!("{revision}^{{commit}}")])?
-        .trim()
-        .to_owned();
-    let dir = paths::target().join("upgrade").join(&commit[..12]);
-    let kept = dir.join("stead");
-    if kept.is_file() {
-        return Ok(kept);
-    }
-    println!("building {revision} ({})", &commit[..12]);
-    let tree = dir.join("tree");
-    let place = tree.to_string_lossy().into_owned();
-    if !tree.is_dir() {
-        git(&["worktree", "add", "--detach", &place, &commit])?;
-    }
-    // One directory for all revisions: what they depend on is mostly the same.
-    let target = paths::target().join("upgrade").join("build");
-    let mut command = process::cargo();
-    command.args(["build", "--quiet", "--locked", "--package", "stead"]);
-    // Never what this tree is built in: there the same crates of two trees take each other's place.
-    command.current_dir(&tree);
-    command
-        .env("CARGO_TARGET_DIR", &target)
-        .env("CARGO_BUILD_BUILD_DIR", &target);
-    let built = command.status()?;
-    git(&["worktree", "remove", "--force", &place])?;
-    if !built.success() {
-        return Err(format!("{revision} does not build").into());
-    }
-    std::fs::copy(target.join("debug/stead"), &kept)?;
-    Ok(kept)
 }
 
 /// One by one to the new binary, the first one back and forth again, as after second thoughts; after each step

@@ -1,6 +1,7 @@
 //! The steps of the test suite, in the order of the summary. `schedule` decides when each one runs.
 
 use super::{Session, clients, cluster, console, helia, licences, scripts, tools};
+use crate::revision::RELEASE;
 use crate::server::{self, Build};
 use crate::{Outcome, paths, process};
 use std::process::Command;
@@ -75,9 +76,6 @@ impl Step {
 pub fn all() -> Outcome<Vec<Step>> {
     Ok([FIXED, &cluster::files("cluster")?, &cluster::files("power")?].concat())
 }
-
-/// The released commit from which a rolling upgrade must work.
-const RELEASE: &str = "3c48d1b";
 
 const FIXED: &[Step] = &[
     source("format", "rustfmt", |session| {

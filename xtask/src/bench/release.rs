@@ -1,0 +1,40 @@
+//! `cargo xtask bench release`: S3 throughput against an earlier commit, to detect regressions.
+
+use super::page::Section;
+use super::versus::Comparison;
+use super::{made, peers};
+use crate::args::Args;
+use crate::server::{Build, binary};
+use crate::{Outcome, paths, revision};
+
+/// `cargo xtask bench release [--from REV] [--rounds N]`
+pub fn run(mut args: Args) -> Outcome {
+    if cfg!(debug_assertions) {
+        return super::in_release();
+    }
+    let from = args.value("--from")?;
+    let from = from.as_deref().unwrap_or(revision::RELEASE);
+    let rounds = args.number("--rounds", 7)?;
+    args.done()?;
+    let (new, old) = (binary(Build::Release)?, revision::binary(from, Build::Release)?);
+    let dir = paths::scratch("bench-release")?;
+    let comparison = Comparison {
+        servers: [
+            peers::stead(&new, &made(&dir, "new")?, None)?.0,
+            peers::stead(&old, &made(&dir, "old")?, None)?.0,
+        ],
+        peer: from,
+        targets: [Some(0.95); 4],
+        tls: None,
+        rounds,
+        smoke: false,
+    };
+    let about = format!(
+        "`cargo xtask bench release`: release builds of this tree and of `{from}`, one node each, measured in turns \
+         over HTTP. Median and range of {rounds} rounds."
+    );
+    let mut section = Section::new("Against the last release", &about);
+    comparison.run(&mut section)?;
+    std::fs::remove_dir_all(&dir)?;
+    section.write()
+}
