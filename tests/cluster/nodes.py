@@ -206,9 +206,14 @@ class Cluster:
     def running(self):
         return [node for node in self.nodes if node.process and node.process.poll() is None]
 
-    def settle(self, voters=None, limit=PATIENCE):
-        """Waits until every running node is a member that is up to date, and so many vote."""
+    def settle(self, voters=None, limit=PATIENCE, writing=False):
+        """Waits until every running node is a member that is up to date, and so many vote.
+
+        While clients are `writing`, the logs may never be seen at one position. Each node must then reach the highest
+        position that any node had at the start.
+        """
         running = self.running()
+        start = [head for node in running for head in node.head()] if writing else []
         if voters is None:
             most = min(len(self.nodes), 5)
             voters = most if most % 2 else most - 1
@@ -221,7 +226,9 @@ class Cluster:
                 up = [one for one in status["nodes"] if one["state"] == "up"]
                 if len(up) < len(running) or len(status["voters"]) != voters or not status.get("leader"):
                     return False
-            return len(heads) == 1
+            reached = [{tenant: position for tenant, position, _ in logs} for logs in heads]
+            caught_up = all(logs.get(tenant, 0) >= position for logs in reached for tenant, position, _ in start)
+            return caught_up if writing else len(heads) == 1
 
         wait_for(settled, limit, "the cluster has not settled")
 

@@ -50,7 +50,7 @@ class Deaths:
         self.count += 1
         time.sleep(1)
         victim.start()
-        self.cluster.settle()
+        self.cluster.settle(writing=True)
 
 
 @pytest.mark.parametrize(
