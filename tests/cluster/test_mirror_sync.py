@@ -24,6 +24,13 @@ def contents(root):
     return {str(path.relative_to(root)): path.read_bytes() for path in root.rglob("*") if path.is_file()}
 
 
+def damage(file):
+    """Changes the content, but neither the size nor the modification time."""
+    mtime = file.stat().st_mtime_ns
+    file.write_bytes(bytes(byte ^ 1 for byte in file.read_bytes()))
+    os.utime(file, ns=(mtime, mtime))
+
+
 class Mirror:
     """A node that mirrors the project `demo` on request."""
 
@@ -206,11 +213,68 @@ def test_freshness_check_and_repair(mirror, upstream):
     mirror.sync()
     assert readme.read_text() == "new"
 
-    mtime = readme.stat().st_mtime_ns
-    readme.write_text("rot")
-    os.utime(readme, ns=(mtime, mtime))
+    damage(readme)
     mirror.sync()
     assert readme.read_text() == "new"
+
+
+def test_damaged_files_are_replaced(mirror, upstream):
+    names = {f"file{number}" for number in range(12)} | {"readme"}
+    for name in names:
+        upstream.write(name, f"content of {name}")
+    # The second sync changes nothing, and leaves its stage behind.
+    mirror.sync()
+    mirror.sync()
+    samples = mirror.node.json("mirror", "status")["nodes"]["local"]["report"]["projects"]["demo"]["samples"]
+    unsampled = mirror.tree / min(names - {sample["path"] for sample in samples})
+
+    def repair(*options):
+        assert contents(mirror.tree) != contents(upstream.root)
+        mirror.sync(*options)
+        assert contents(mirror.tree) == contents(upstream.root)
+
+    damage(unsampled)
+    unsampled.unlink()
+    repair("--full")
+    damage(unsampled)
+    repair("--checksum")
+    for name in names:
+        damage(mirror.tree / name)
+    repair()
+
+    upstream.configure("refuse options = checksum")
+    mirror.fails(UPSTREAM, "refuse --checksum", "--checksum")
+    damage(mirror.tree / samples[0]["path"])
+    repair()
+
+
+@pytest.mark.parametrize("transport", ["rsync", "http"])
+def test_a_release_file_from_the_future_does_not_block_later_ones(mirror, upstream, key, transport):
+    repository, future = AptRepository(upstream.root, key), time.time() + 365 * 86400
+    if transport == "http":
+        mirror.configure_apt(key)
+    repository.publish(date=future)
+    mirror.sync()
+    package = mirror.tree / repository.publish(1)[0]
+    mirror.sync()
+    intact = package.read_bytes()
+    damage(package)
+    mirror.sync("--checksum")
+    assert package.read_bytes() == intact
+    repository.publish(2, date=future)
+    mirror.fails(OUTDATED, "in the future")
+
+
+def test_mistakes_in_the_fleet_file_and_options_are_named(mirror):
+    project = f"[project.demo]\nupstream = '{mirror.upstream.rsync_url}'\n"
+    warned = apply(mirror.node, project + "schedule = '1d'\nfreshness.max_age = '1h'", "--dry-run")
+    assert "leaves rotation between syncs" in warned.stderr
+    project += "[node.a]\nhostname = 'a.test'\n"
+    assert '"GB"' in apply(mirror.node, project + "location.country = 'UK'", check=False).stderr
+    apply(mirror.node, project)
+    token = mirror.node.run("mirror", "token", "a").stdout.strip()
+    refused = mirror.node.run("mirror", "edge", "--token-file", token, check=False)
+    assert refused.returncode == 2 and token[-40:] not in refused.stderr
 
 
 def test_filters_links_and_modes(mirror, upstream, tmp_path):

@@ -63,7 +63,7 @@ class Upstream:
 
         with socket.create_server((address, 0)) as probe:
             port = probe.getsockname()[1]
-        config = self.directory / f"{name}.conf"
+        self.config = config = self.directory / f"{name}.conf"
         config.write_text(
             f"use chroot = no\nmunge symlinks = no\nreverse lookup = no\nlog file = {self.log}\n"
             + ("uid = 0\ngid = 0\n" if os.getuid() == 0 else "")
@@ -84,6 +84,10 @@ class Upstream:
 
     def write(self, path, content):
         write(self.root / path, content)
+
+    def configure(self, line):
+        """Adds a setting to the rsync module. The daemon reads its file for each connection."""
+        self.config.write_text(f"{self.config.read_text()}{line}\n")
 
     def hang(self):
         """Stops the rsync daemon; its port still accepts connections."""
@@ -154,7 +158,7 @@ class AptRepository:
         self.key = key
         self.date = int(time.time()) - 3600
 
-    def publish(self, revision=0, packages=PACKAGES, suite="stable", architectures=("amd64",), fields=""):
+    def publish(self, revision=0, packages=PACKAGES, suite="stable", architectures=("amd64",), fields="", date=None):
         """Replaces the suite, and returns the paths of its packages. Each revision has new versions and paths."""
         dists, paths, sums = self.root / "dists" / suite, [], ""
         for directory in (self.root / "pool" / suite, *dists.glob("main/*/by-hash")):
@@ -177,7 +181,7 @@ class AptRepository:
                     write(dists / directory / "by-hash/SHA256" / digest, content)
         self.date += 1
         release = (
-            f"Suite: {suite}\nCodename: {suite}\nDate: {email.utils.formatdate(self.date, usegmt=True)}\n{fields}"
+            f"Suite: {suite}\nCodename: {suite}\nDate: {email.utils.formatdate(date or self.date, usegmt=True)}\n{fields}"
             f"Acquire-By-Hash: yes\nArchitectures: {' '.join(architectures)}\nComponents: main\nSHA256:\n{sums}"
         )
         write(dists / "Release", release)

@@ -216,7 +216,10 @@ impl Edge {
                 return Err(revoked(&client.identity));
             }
             // The cluster may have been restored from a backup that predates this edge.
-            Reply::Refused(reason) => client.fail_over(&format!("refused: {reason}")).await,
+            Reply::Refused(reason) => {
+                let error = format!("refused: {reason}; {}", NOT_ENROLLED.next);
+                client.fail_over(&error).await;
+            }
             Reply::Update(_) | Reply::Unchanged | Reply::Retry(_) => {}
         }
         Ok(())

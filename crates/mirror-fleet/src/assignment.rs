@@ -44,6 +44,8 @@ pub struct AssignedProject {
     pub sync_request: u64,
     /// The latest `sync_request` that must skip the freshness check.
     pub full_sync_request: u64,
+    /// The latest `sync_request` that must also compare the content of every file.
+    pub checksum_request: u64,
     /// The [`PendingDeletion::id`](crate::PendingDeletion::id) that an operator confirmed.
     pub confirmed_deletion: Option<String>,
 }

@@ -280,6 +280,14 @@ impl Checker {
                 "a two-letter code such as \"US\"",
             )
         });
+        self.require(
+            "location.country",
+            !location
+                .country
+                .as_ref()
+                .is_some_and(|code| code.eq_ignore_ascii_case("UK")),
+            "the code of the United Kingdom is \"GB\"",
+        );
         self.values("location.region", &location.region, text);
         self.values("location.city", &location.city, text);
         let valid = match (location.latitude, location.longitude) {

@@ -6,7 +6,7 @@ use crate::error::{Result, bail};
 use crate::index::{Entry, Format, MAX_RECORD_BYTES, Release};
 use crate::inventory::{hash_path, walk};
 use crate::store::{Store, create_public_dir, link, remove};
-use crate::verify::{HashCache, check_rollback, sha256};
+use crate::verify::{HashCache, check_date, sha256};
 use futures::{TryStreamExt, stream};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -76,7 +76,7 @@ fn load_release(store: &Store, apt: &Apt, directory: &str, now: i64) -> Result<R
         Some(&apt.signing_key),
         &store.scratch,
     )?;
-    check_rollback(store, directory.as_ref(), &release)?;
+    check_date(store, directory.as_ref(), &release, now)?;
     let valid_until = release.value("Valid-Until");
     if !valid_until.is_empty() && release.time("Valid-Until") < Some(now) {
         bail!(OUTDATED, "the Release file expired on {valid_until}");

@@ -9,6 +9,7 @@ use crate::rsync;
 use crate::store::{Store, Tree, remove};
 use crate::supervisor::Shared;
 use crate::verify::{HashCache, Verifier, invalidate, sha256};
+use std::cell::Cell;
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -49,6 +50,8 @@ pub struct Attempt {
     pub cancel: CancellationToken,
     pub deadline: Instant,
     pub runtime: Handle,
+    /// Whether to compare content, instead of trusting sizes, times and cached hashes.
+    pub checksum: Cell<bool>,
 }
 
 impl Attempt {
@@ -65,7 +68,15 @@ impl Attempt {
     fn try_sources(&self, store: &mut Store) -> Result {
         store.state.pending_deletion = None;
         store.recover()?;
-        if self.needs_full_sync(store) {
+        let completed = store.state.completed_request;
+        // Damage in a few samples suggests more in the other files.
+        let checksum = has_damaged_sample(store) || self.job.checksum_request > completed;
+        self.checksum.set(checksum);
+        if checksum || self.job.full_sync_request > completed {
+            // After a sync that changed nothing, the stage still links to files that an operator has since deleted.
+            if store.state.full_sync_at != 0 {
+                store.discard_stage()?;
+            }
             store.state.full_sync_at = 0;
         }
         self.prefill(store);
@@ -94,20 +105,6 @@ impl Attempt {
             }
         }
         Err(first_error.unwrap_or_else(|| Error::new(&UPSTREAM, "the project has no upstream")))
-    }
-
-    /// Whether to skip the freshness check. Marks damaged samples for replacement.
-    fn needs_full_sync(&self, store: &Store) -> bool {
-        let mut damaged = false;
-        for sample in store.state.tree.iter().flat_map(|tree| &tree.samples) {
-            let file = store.live.join(&sample.path);
-            if !sha256(&file).is_ok_and(|digest| hex::encode(digest) == sample.sha256) {
-                tracing::warn!(?file, "replacing a damaged file");
-                invalidate(&file);
-                damaged = true;
-            }
-        }
-        damaged || self.job.full_sync_request > store.state.completed_request
     }
 
     /// Copies a newly assigned rsync project from a sibling, so that the upstream sends only the difference.
@@ -179,7 +176,10 @@ impl Attempt {
 
     /// Builds and verifies the stage.
     fn stage(&self, store: &Store, url: &str, suites: Option<Suites>) -> Result<Inventory> {
-        let mut cache = HashCache::load(store);
+        let mut cache = match self.checksum.get() {
+            true => HashCache::default(),
+            false => HashCache::load(store),
+        };
         let result = match suites {
             Some(suites) => suites.transfer(self, store, url, &mut cache).and_then(|()| {
                 let mut inventory = Inventory::scan(store, &self.job)?;
@@ -188,7 +188,8 @@ impl Attempt {
             }),
             None => rsync::transfer(self, store, url).and_then(|()| {
                 let inventory = Inventory::scan(store, &self.job)?;
-                Verifier::new(store, &self.job.project, &mut cache).run(&inventory.indexes)?;
+                Verifier::new(store, &self.job.project, &mut cache, self.shared.now())
+                    .run(&inventory.indexes)?;
                 Ok(inventory)
             }),
         };
@@ -264,4 +265,18 @@ impl Attempt {
             sleep(SPACE_CHECK_INTERVAL).await;
         }
     }
+}
+
+/// Hashes the samples, and marks damaged ones for replacement.
+fn has_damaged_sample(store: &Store) -> bool {
+    let mut damaged = false;
+    for sample in store.state.tree.iter().flat_map(|tree| &tree.samples) {
+        let file = store.live.join(&sample.path);
+        if !sha256(&file).is_ok_and(|digest| hex::encode(digest) == sample.sha256) {
+            tracing::warn!(?file, "found a damaged file; comparing the content of all files");
+            invalidate(&file);
+            damaged = true;
+        }
+    }
+    damaged
 }

@@ -98,7 +98,7 @@ pub(crate) const EMPTY: Page = Page {
     code: Code(522),
     title: "Upstream is empty",
     meaning: "The upstream has no files that match the project's filters.",
-    next: "check the upstream URL and the project's filters",
+    next: "check the upstream URL, the project's filters and the node's subtrees",
 };
 
 pub(crate) const INCONSISTENT: Page = Page {
@@ -118,7 +118,7 @@ pub(crate) const SIGNATURE: Page = Page {
 pub(crate) const OUTDATED: Page = Page {
     code: Code(525),
     title: "Upstream is outdated",
-    meaning: "A Release file has expired, or is older than the published one.",
+    meaning: "A Release file has expired, is dated in the future, or is older than the published one.",
     next: "use an upstream that is up to date, and check this node's clock",
 };
 

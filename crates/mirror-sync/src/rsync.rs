@@ -32,7 +32,28 @@ pub fn fetch_marker(attempt: &Attempt, store: &Store, url: &str) -> Result<Optio
 
 /// Makes the stage a copy of the source.
 pub fn transfer(attempt: &Attempt, store: &Store, url: &str) -> Result {
+    if !attempt.checksum.get() {
+        return copy(attempt, store, url, false);
+    }
+    match copy(attempt, store, url, true) {
+        // A repair that the node started itself can still replace the files that indexes and samples cover.
+        Err(error)
+            if error.to_string().contains("refuse --checksum")
+                && attempt.job.checksum_request <= store.state.completed_request =>
+        {
+            tracing::warn!(
+                url,
+                "the upstream refuses --checksum; files outside indexes are not verified"
+            );
+            copy(attempt, store, url, false)
+        }
+        result => result,
+    }
+}
+
+fn copy(attempt: &Attempt, store: &Store, url: &str, checksum: bool) -> Result {
     let mut command = command(attempt);
+    command.args(checksum.then_some("--checksum"));
     command.args([
         "--recursive",
         "--links",
@@ -153,6 +174,10 @@ async fn run(attempt: &Attempt, mut command: Command) -> Result {
     let (status, message) = (child.wait().await?, messages.join("; "));
     match status.code() {
         Some(0) => Ok(()),
+        Some(23) if message.contains("Permission denied") => bail!(
+            UPSTREAM,
+            "some paths are not readable; add them to `exclude`: {message}"
+        ),
         Some(24) => bail!(
             INCONSISTENT,
             "the upstream changed during the transfer: {message}"

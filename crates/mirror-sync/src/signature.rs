@@ -43,11 +43,14 @@ pub fn verify_signature(keys: &str, file: &Path, signature: &[u8], scratch: &Pat
             bail!(SIGNATURE, "{reason} {key}");
         }
     }
-    bail!(
-        SIGNATURE,
-        "no valid signature: {}",
-        String::from_utf8_lossy(&output.stderr).trim()
-    )
+    let details = String::from_utf8_lossy(&output.stderr);
+    if details.contains("in the future") {
+        bail!(
+            OUTDATED,
+            "the signing key was created after this node's current date"
+        );
+    }
+    bail!(SIGNATURE, "no valid signature: {}", details.trim())
 }
 
 /// Returns the keys in binary form, which is all that gpgv reads.

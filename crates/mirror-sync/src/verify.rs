@@ -13,6 +13,9 @@ use std::time::UNIX_EPOCH;
 use stead_mirror_fleet::Project;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+/// How far a Release file may be ahead of this node's clock.
+const MAX_CLOCK_SKEW_SECS: i64 = 86_400;
+
 pub fn sha256(path: &Path) -> io::Result<[u8; 32]> {
     let (mut file, mut hasher) = (
         BufReader::with_capacity(1 << 16, File::open(path)?),
@@ -31,6 +34,7 @@ pub fn invalidate(path: &Path) {
 }
 
 /// Remembers which files matched which digests, so that each file is hashed once.
+#[derive(Default)]
 pub struct HashCache {
     /// Sorted fingerprints from the last complete sync.
     previous: Vec<[u8; 8]>,
@@ -117,34 +121,43 @@ fn parent(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
 
-/// Rejects a Release file that is older than the published one in the directory `suite`.
-pub fn check_rollback(store: &Store, suite: &Path, release: &Release) -> Result {
-    if let Ok(published) = Release::load(&store.live.join(suite), None, &store.scratch)
-        && release.time("Date") < published.time("Date")
-    {
-        let (new, old) = (release.value("Date"), published.value("Date"));
-        bail!(
+/// Rejects a Release file that is older than the published one in the directory `suite`, or dated in the future.
+///
+/// If both files are in the future, this node's clock is probably behind, and only their order counts.
+pub fn check_date(store: &Store, suite: &Path, release: &Release, now: i64) -> Result {
+    let Ok(published) = Release::load(&store.live.join(suite), None, &store.scratch) else {
+        return Ok(());
+    };
+    let is_future = |release: &Release| release.time("Date") > Some(now + MAX_CLOCK_SKEW_SECS);
+    let (new, old) = (release.value("Date"), published.value("Date"));
+    match (is_future(release), is_future(&published)) {
+        (true, false) => bail!(OUTDATED, "the Release file is dated in the future ({new})"),
+        // The publisher has corrected its clock.
+        (false, true) => Ok(()),
+        _ if release.time("Date") < published.time("Date") => bail!(
             OUTDATED,
             "the Release file ({new}) is older than the published one ({old})"
-        );
+        ),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 pub struct Verifier<'a> {
     store: &'a Store,
     project: &'a Project,
     cache: &'a mut HashCache,
+    now: i64,
     first_problem: Option<String>,
     problems: u64,
 }
 
 impl<'a> Verifier<'a> {
-    pub fn new(store: &'a Store, project: &'a Project, cache: &'a mut HashCache) -> Self {
+    pub fn new(store: &'a Store, project: &'a Project, cache: &'a mut HashCache, now: i64) -> Self {
         Self {
             store,
             project,
             cache,
+            now,
             first_problem: None,
             problems: 0,
         }
@@ -212,7 +225,7 @@ impl<'a> Verifier<'a> {
     fn check_suite(&mut self, suite: &Path) -> Result {
         let (staged, published) = (self.store.stage.join(suite), self.store.live.join(suite));
         let release = Release::load(&staged, None, &self.store.scratch)?;
-        check_rollback(self.store, suite, &release)?;
+        check_date(self.store, suite, &release, self.now)?;
         let mut intact = HashSet::new();
         for entry in &release.entries {
             // apt-ftparchive lists the incomplete Release file that it is writing.

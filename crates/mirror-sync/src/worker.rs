@@ -131,6 +131,12 @@ impl Worker {
             let assignment = assignments.borrow_and_update().clone();
             let job = assignment.projects.get(&self.name);
             let is_unassigned = job.is_none() && !assignment.projects.is_empty();
+            if is_unassigned && delete_at.is_none() && self.store.lock().state.tree.is_some() {
+                tracing::warn!(
+                    project = self.name,
+                    "the project is not assigned; deleting it in 24 hours"
+                );
+            }
             delete_at = is_unassigned.then(|| delete_at.unwrap_or(Instant::now() + UNASSIGNED_RETENTION));
             let due = job.and_then(|job| self.due(job));
             shared.with_status(&self.name, |status| status.due = due);
@@ -223,6 +229,7 @@ impl Worker {
             cancel: cancel.clone(),
             deadline: Instant::now() + job.project.max_duration.duration(),
             runtime: tokio::runtime::Handle::current(),
+            checksum: false.into(),
         };
         let mut running = std::pin::pin!(self.on_thread(move |store| attempt.run(store)));
         let mut assignments = self.shared.assignment.subscribe();

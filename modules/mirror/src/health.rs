@@ -3,6 +3,7 @@
 use crate::errors::{CERTIFICATE, CORRUPT, DISK, NODE, STALE, UNAVAILABLE};
 use crate::rotation::{REPORT_OVERDUE_SECS, View};
 use crate::service::Mirror;
+use crate::state::SyncKind;
 use crate::wire::{CopyState, CopyStatus, NodeState, NodeStatus, Problem, Status};
 use std::sync::Arc;
 use stead_mirror_appliance::UPGRADE_FAILED;
@@ -25,7 +26,7 @@ impl Mirror {
                     state: view.copy_state(name, project),
                     in_rotation: view.in_rotation(name, project),
                     selection: selection.clone(),
-                    sync_request: view.snapshot.sync_requests(name, project).0,
+                    sync_request: view.snapshot.last_request(name, project, SyncKind::Normal),
                     age_secs: view.copy_age_secs(name, project),
                 };
                 (project.clone(), copy)
@@ -73,7 +74,12 @@ fn problems(view: &View, name: &str, now_secs: u64, needs_https: bool) -> Vec<Pr
         .or(watched)
         .filter(|age| *age > REPORT_OVERDUE_SECS)
     {
-        found.push(problem(&NODE, format!("no report for {}", duration(age))));
+        found.push(Problem {
+            next: format!(
+                "check the edge's log; if the cluster refuses its key, as after a restore, run `stead mirror token {name}`"
+            ),
+            ..problem(&NODE, format!("no report for {}", duration(age)))
+        });
     }
     if let Some(Err(error)) = &observation.https.state {
         found.push(problem(&CERTIFICATE, format!("HTTPS probes fail: {error}")));
@@ -135,7 +141,10 @@ fn machine_problems(report: &Report, now_secs: u64) -> Vec<Problem> {
     let mut found: Vec<_> = report
         .errors
         .iter()
-        .map(|error| problem(&NODE, error.clone()))
+        .map(|error| Problem {
+            next: "check the edge's log and disk".into(),
+            ..problem(&NODE, error.clone())
+        })
         .collect();
     if let Some(disk) = report
         .disk

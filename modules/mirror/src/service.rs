@@ -74,6 +74,17 @@ fn removal_warnings(old: &Snapshot, new: &Fleet) -> Vec<String> {
     warnings
 }
 
+/// Names the projects whose copies become stale before their next sync.
+fn schedule_warnings(fleet: &Fleet) -> impl Iterator<Item = String> {
+    let affected = fleet.projects.iter().filter(|(_, project)| {
+        let periods = project.max_age().zip(project.schedule.interval());
+        periods.is_some_and(|(max_age, interval)| max_age <= interval)
+    });
+    affected.map(|(name, _)| {
+        format!("project {name} leaves rotation between syncs; set freshness.max_age above its schedule")
+    })
+}
+
 impl Mirror {
     pub fn new(host: Host, settings: Settings, listener: &Listener) -> Self {
         let ca = settings.probe_ca.as_ref().map(|file| host.data().join(file));
@@ -203,6 +214,7 @@ impl Mirror {
         let placement = fleet.carry_placement(&old.fleet, &old.placement);
         let mut warnings = self.check_budgets(&fleet, &placement)?;
         warnings.extend(removal_warnings(&old, &fleet));
+        warnings.extend(schedule_warnings(&fleet));
         let changes = stead_mirror_fleet::diff(&old.fleet, &fleet);
         let applied = !request.dry_run && request.text != old.text;
         if applied {

@@ -177,16 +177,17 @@ impl Snapshot {
         self.requests.get(subject).map_or(0, |row| row.0)
     }
 
-    /// The last request that selects a copy, and the last one for a full sync.
-    pub fn sync_requests(&self, node: &str, project: &str) -> (Position, Position) {
+    /// The last request that selects a copy, and is at least as thorough as `minimum`.
+    pub fn last_request(&self, node: &str, project: &str, minimum: SyncKind) -> Position {
         let (node, project) = (Some(node), Some(project));
-        let last = |full| {
-            let scopes = [(None, None), (project, None), (None, node), (project, node)];
-            let requests =
-                scopes.map(|(project, node)| self.sync_request(&sync_subject(full, project, node)));
-            requests.into_iter().fold(0, Position::max)
-        };
-        (last(false).max(last(true)), last(true))
+        let scopes = [(None, None), (project, None), (None, node), (project, node)];
+        [SyncKind::Normal, SyncKind::Full, SyncKind::Checksum]
+            .into_iter()
+            .filter(|kind| *kind >= minimum)
+            .flat_map(|kind| {
+                scopes.map(|(project, node)| self.sync_request(&sync_subject(kind, project, node)))
+            })
+            .fold(0, Position::max)
     }
 
     pub fn push_token(&self, project: &str) -> Option<&str> {
@@ -206,7 +207,9 @@ impl Snapshot {
             .as_ref()
             .and_then(|(_, event)| event.rollout.offer(node));
         for (name, project) in &mut assignment.projects {
-            (project.sync_request, project.full_sync_request) = self.sync_requests(node, name);
+            project.sync_request = self.last_request(node, name, SyncKind::Normal);
+            project.full_sync_request = self.last_request(node, name, SyncKind::Full);
+            project.checksum_request = self.last_request(node, name, SyncKind::Checksum);
             let confirmed = self.deletions.get(&format!("deletion/{name}/{node}"));
             project.confirmed_deletion = confirmed.map(|(_, deletion)| deletion.id.clone());
         }
@@ -214,9 +217,21 @@ impl Snapshot {
     }
 }
 
+/// The kinds of sync request, from the least to the most thorough.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub enum SyncKind {
+    Normal,
+    Full,
+    Checksum,
+}
+
 /// The subject of a sync request. `None` selects all projects or all nodes.
-pub fn sync_subject(full: bool, project: Option<&str>, node: Option<&str>) -> String {
-    let kind = if full { "full-sync" } else { "sync" };
+pub fn sync_subject(kind: SyncKind, project: Option<&str>, node: Option<&str>) -> String {
+    let kind = match kind {
+        SyncKind::Normal => "sync",
+        SyncKind::Full => "full-sync",
+        SyncKind::Checksum => "checksum-sync",
+    };
     format!("{kind}/{}/{}", project.unwrap_or("*"), node.unwrap_or("*"))
 }
 

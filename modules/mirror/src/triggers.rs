@@ -2,7 +2,7 @@
 
 use crate::public::{Response, no_quorum, text};
 use crate::service::{Mirror, internal_caller};
-use crate::state::{DeletionConfirmed, PushToken, Snapshot, SyncRequested, sync_subject};
+use crate::state::{DeletionConfirmed, PushToken, Snapshot, SyncKind, SyncRequested, sync_subject};
 use crate::{errors, wire};
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -64,7 +64,12 @@ impl Mirror {
                 transaction.append(&subject, &event).map_err(Failure::from)?;
             }
         }
-        let subject = sync_subject(request.full, request.project.as_deref(), request.node.as_deref());
+        let kind = match (request.checksum, request.full) {
+            (true, _) => SyncKind::Checksum,
+            (false, true) => SyncKind::Full,
+            (false, false) => SyncKind::Normal,
+        };
+        let subject = sync_subject(kind, request.project.as_deref(), request.node.as_deref());
         transaction
             .append(&subject, &SyncRequested {})
             .map_err(Failure::from)?;
@@ -112,7 +117,7 @@ impl Mirror {
                 .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
             return response;
         }
-        let subject = sync_subject(false, Some(project), None);
+        let subject = sync_subject(SyncKind::Normal, Some(project), None);
         let revision = snapshot.sync_request(&subject);
         tokio::time::sleep(stead_runtime::scaled(PUSH_WINDOW)).await;
         let caller = internal_caller("mirror-push");

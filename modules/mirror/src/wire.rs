@@ -165,8 +165,10 @@ pub struct Sync {
     pub project: Option<String>,
     /// The default is all nodes.
     pub node: Option<String>,
-    /// Compare all files, even if the freshness file is unchanged.
+    /// Compare the size and time of all files, even if the freshness file is unchanged.
     pub full: bool,
+    /// Compare the content of all files.
+    pub checksum: bool,
     /// Also approve the mass deletions that these nodes currently report.
     pub confirm_deletion: bool,
 }

@@ -57,6 +57,11 @@ impl Token {
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
     }
 
+    /// Whether text looks like a token, even a damaged one, and so must not be printed.
+    pub fn is_token(text: &str) -> bool {
+        text.split_once(PREFIX).is_some_and(|(_, rest)| rest.len() >= 64)
+    }
+
     /// Parses the text, ignoring a byte order mark and white space.
     pub fn decode(text: &str) -> Result<Self, ProtocolError> {
         let text: String = text.trim_start_matches('\u{feff}').split_whitespace().collect();

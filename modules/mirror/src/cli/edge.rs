@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use stead_cli::Global;
 use stead_cli::client::given_directory;
 use stead_metrics::Metrics;
+use stead_mirror_edge::protocol::Token;
 use stead_mirror_edge::{CertificateFiles, Edge, EdgeOptions, upgrade};
 use stead_module::{Failure, failure};
 use stead_net::Runtime;
@@ -44,6 +45,11 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     if args.accept_upgrades && [&args.token_file, &args.upgrade_key].contains(&&Some("-".into())) {
         let failure = Failure::usage("--accept-upgrades restarts the edge, so it cannot use standard input");
         return Err(failure.next("pass a file"));
+    }
+    let file_name = args.token_file.as_ref().map(|file| file.to_string_lossy());
+    if file_name.is_some_and(|name| Token::is_token(&name)) {
+        let failure = Failure::usage("--token-file takes a file name, not the token");
+        return Err(failure.next("save the token in a file, or set STEAD_EDGE_TOKEN"));
     }
     let no_directory = || Failure::usage("an edge needs its own data directory").next("add --data DIR");
     let options = EdgeOptions {

@@ -23,7 +23,9 @@ const ENROLMENT_TIMEOUT: Duration = Duration::from_secs(10);
 Examples:
   stead mirror sync demo --wait
   stead mirror sync --node ams
-  stead mirror sync demo --confirm-deletion --wait")]
+  stead mirror sync demo --confirm-deletion --wait
+
+Without --full or --checksum, a sync stops if the freshness file is unchanged.")]
 pub struct Args {
     /// The project [default: all]
     project: Option<String>,
@@ -36,9 +38,12 @@ pub struct Args {
     /// Stop waiting after this long, such as 30m; the sync continues
     #[arg(long, requires = "wait", value_name = "DURATION", value_parser = humantime::parse_duration)]
     timeout: Option<Duration>,
-    /// Compare all files, even if the freshness file is unchanged
+    /// Compare the size and time of all files, even if the freshness file is unchanged
     #[arg(long)]
     full: bool,
+    /// Compare the content of all files; an rsync upstream must read all of them too
+    #[arg(long)]
+    checksum: bool,
     /// Approve the mass deletion that stopped the last sync
     #[arg(long, requires = "project")]
     confirm_deletion: bool,
@@ -59,6 +64,7 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         project: args.project,
         node: args.node,
         full: args.full,
+        checksum: args.checksum,
         confirm_deletion: args.confirm_deletion,
     };
     let requested: wire::SyncRequested = client.post(url("sync"), &request).await?;
@@ -114,7 +120,7 @@ async fn wait(
             let error = match (finished, reason_to_stop(node, waited, timeout)) {
                 (Some(report), _) => (report.error.as_ref())
                     .map(|error| Failure::new(Code(error.code), &error.message).next(&error.next)),
-                (None, Some(reason)) => Some(errors::failure(&errors::UNFINISHED, reason)),
+                (None, Some(failure)) => Some(failure),
                 (None, None) => {
                     transferred =
                         transferred.saturating_add(report.map_or(0, |report| report.transferred_bytes));
@@ -152,20 +158,25 @@ fn reason_to_stop(
     node: Option<&wire::NodeStatus>,
     waited: Duration,
     timeout: Option<Duration>,
-) -> Option<String> {
+) -> Option<Failure> {
+    let unfinished = |reason: String| errors::failure(&errors::UNFINISHED, reason);
     let Some(node) = node else {
-        return Some("the project is no longer assigned to the node".into());
+        return Some(unfinished("the project is no longer assigned to the node".into()));
     };
     let silence = node.report_age_secs.unwrap_or(waited.as_secs());
     if matches!(node.state, NodeState::Unenrolled | NodeState::Revoked) && waited >= ENROLMENT_TIMEOUT {
-        Some(format!("the node is {}", node.state.name()))
+        let next = "enrol it with `stead mirror token NODE`, or remove it from the fleet file";
+        Some(unfinished(format!("the node is {}", node.state.name())).next(next))
     } else if silence >= REPORT_TIMEOUT_SECS {
-        Some(format!(
+        Some(unfinished(format!(
             "the node has not reported for {}",
             output::duration(silence)
-        ))
+        )))
     } else {
         let timeout = timeout.filter(|timeout| waited >= *timeout)?;
-        Some(format!("timed out after {}", humantime::format_duration(timeout)))
+        Some(unfinished(format!(
+            "timed out after {}",
+            humantime::format_duration(timeout)
+        )))
     }
 }
