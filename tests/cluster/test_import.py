@@ -5,6 +5,7 @@ import datetime
 import json
 import os
 import random
+import signal
 import subprocess
 
 import boto3
@@ -61,7 +62,8 @@ def minio(tmp_path):
     server = Minio(tmp_path, port)
     command = ["minio", "server", "--quiet", "--address", f"127.0.0.1:{port}", "--certs-dir", tmp_path, server.data]
     env = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": PASSWORD, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
-    with running(command, port, **env, MINIO_KMS_SECRET_KEY="test:" + base64.b64encode(bytes(32)).decode()):
+    env["MINIO_KMS_SECRET_KEY"] = "test:" + base64.b64encode(bytes(32)).decode()
+    with running(command, port, **env) as server.process:
         yield server
 
 
@@ -215,6 +217,32 @@ def test_importing_a_revoked_key_names_the_cause(cluster):
     node.run("key", "revoke", key)
     command = [BINARY, "--data", node.data, "key", "import", "app", key]
     assert "revoked" in subprocess.run(command, input=PASSWORD, capture_output=True, text=True, check=False).stderr
+
+
+def test_a_key_for_a_misspelled_bucket_is_refused_and_can_be_imported_later(cluster):
+    node = cluster.found()
+    node.run("bucket", "create", "photos")
+    for bucket, code in (("phtos", 1), ("photos", 0)):
+        command = [BINARY, "--data", node.data, "key", "import", "app", USER, "--bucket", bucket]
+        assert subprocess.run(command, input=PASSWORD, capture_output=True, text=True, check=False).returncode == code
+
+
+@pytest.mark.full
+def test_an_import_ends_if_the_source_stops_responding(cluster, minio):
+    bucket, node = minio.bucket("data"), cluster.found()
+    for number in range(300):
+        minio.s3.put_object(**bucket, Key=str(number), Body=b"data")
+    node.run("bucket", "create", "data")
+    with minio.start_import(node, "data", "--concurrency", "1") as process:
+        wait_for(lambda: node.status()["objects"])
+        minio.process.send_signal(signal.SIGSTOP)
+        try:
+            stdout, _ = process.communicate(timeout=240)
+        finally:
+            minio.process.send_signal(signal.SIGCONT)
+    assert process.returncode == 1 and "has not responded" in stdout
+    report = minio.copy(node, "data")
+    assert report["copied"] + report["skipped"] == 300
 
 
 @pytest.mark.parametrize("count", [120, pytest.param(1200, marks=pytest.mark.full)])

@@ -154,6 +154,11 @@ async fn key(
     caller: Caller,
     JsonBody(key): JsonBody<ImportKeyRequest>,
 ) -> Result<StatusCode, ApiError> {
+    // A key cannot be changed or imported again, so a misspelled bucket would be permanent.
+    for bucket in &key.buckets {
+        let found = api.read().access().existing(bucket).map(drop);
+        found.map_err(|error| ApiError::from(error).next("check the name, or import the bucket first"))?;
+    }
     let request = KeyRequest {
         name: key.name,
         scope: Scope {

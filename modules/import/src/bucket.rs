@@ -140,6 +140,9 @@ impl<'a> Bucket<'a> {
         let failures = &AtomicU32::new(0);
         let copy = |versions: Vec<Version>| async move {
             let result = retry(|| self.import_key(&versions)).await;
+            if let Err(Error::Offline) = result {
+                return result;
+            }
             let outage = result.as_ref().is_err_and(|error| {
                 error.is_transient()
                     || matches!(error, Error::Local(error) if error.code() == codes::DISK_FULL)

@@ -17,6 +17,9 @@ pub(crate) enum Error {
     Status(StatusCode, String),
     #[error("{0}")]
     Network(String),
+    /// The source stopped responding, which ends the import.
+    #[error("the source has not responded for two minutes")]
+    Offline,
     #[error("{0}")]
     Invalid(String),
     /// Importing would replace a local change.
@@ -50,7 +53,7 @@ impl Error {
             Self::Status(status, _) => matches!(status.as_u16(), 408 | 429 | 500 | 502..=504),
             Self::Network(_) | Self::Local(ObjectError::Body(_)) => true,
             Self::Local(error) => [codes::UNAVAILABLE, codes::NO_LEADER, codes::BUSY].contains(&error.code()),
-            Self::Invalid(_) | Self::Conflict(_) => false,
+            Self::Offline | Self::Invalid(_) | Self::Conflict(_) => false,
         }
     }
 }

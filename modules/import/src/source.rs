@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::header::{HOST, USER_AGENT};
 use http::{HeaderMap, Method, Request, Response};
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use std::io::Write;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use stead_module::Host;
 use stead_net::client::{Endpoint, HttpClient, HttpError, TcpEndpoint, read_body};
 use stead_sigv4::{Signer, UNSIGNED_PAYLOAD};
 use tempfile::NamedTempFile;
+use tokio::time::Instant;
 use url::Position;
 
 /// Limit on the wait for a response, a document or the next bytes of an object.
@@ -30,6 +32,8 @@ pub(crate) struct Source {
     signer: Signer,
     session_token: Option<String>,
     host: Host,
+    /// When the first request since the last response was sent.
+    waiting_since: Mutex<Option<Instant>>,
     /// The HTTP client reads certificate authorities from a file.
     _ca: Option<NamedTempFile>,
 }
@@ -67,6 +71,7 @@ impl Source {
             signer: Signer::new(&request.access_key, &request.secret_key, &request.region),
             session_token: request.session_token.clone(),
             host: host.clone(),
+            waiting_since: Mutex::default(),
             _ca: ca,
         })
     }
@@ -107,7 +112,17 @@ impl Source {
                 now,
             )
             .map_err(Error::invalid)?;
+        if self
+            .waiting_since
+            .lock()
+            .get_or_insert_with(Instant::now)
+            .elapsed()
+            >= 2 * TIMEOUT
+        {
+            return Err(Error::Offline);
+        }
         let response = with_timeout(self.client.send(Request::from_parts(head, body))).await?;
+        *self.waiting_since.lock() = None;
         match response.status() {
             status if status.is_success() => Ok(response),
             status => Err(Error::from_response(status, &read(response).await?)),
