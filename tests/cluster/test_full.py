@@ -1,5 +1,6 @@
 """A voter whose disk is full: the others have room, so the cluster goes on. One that is alone still reads."""
 
+import os
 import pathlib
 import subprocess
 
@@ -57,6 +58,19 @@ def test_a_node_whose_disk_is_full_reads_on_and_is_ready(on_a_small_disk):
         s3.put_object(Bucket="box", Key="behind", Body=b"there is none")
     assert s3.get_object(Bucket="box", Key="before")["Body"].read() == b"there was room"
     assert probe(node, "/readyz") == (200, "ready\n")
+
+
+def test_a_disk_that_uploads_have_filled_is_critical(on_a_small_disk):
+    [node] = on_a_small_disk.nodes
+    s3, filler = node.s3(), fill(node)
+    # The reserve is 30 MiB.
+    os.truncate(filler, filler.stat().st_size - 35 * MIB)
+    s3.create_bucket(Bucket="box")
+    with pytest.raises(ClientError):
+        for number in range(35):
+            s3.put_object(Bucket="box", Key=str(number), Body=os.urandom(MIB))
+    doctor = node.run("doctor", check=False)
+    assert doctor.returncode == 1 and "writes are refused" in doctor.stdout
 
 
 @pytest.mark.parametrize("leads", [False, True])

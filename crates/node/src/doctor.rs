@@ -107,24 +107,27 @@ pub(super) fn settings(node: &NodeState) -> Check {
 }
 
 pub(super) fn space(node: &NodeState) -> Check {
+    const BLOCK_BYTES: u64 = 1 << 20;
     let reserve = super::opening::reserve(&node.data, node.live.begun());
     let next = "free space on the disk; `stead gc --free-now` permanently drops deleted and overwritten data";
     match free_bytes(&node.data) {
         Ok(free) => {
-            let message = format!("{} free", stead_module::text::size(free));
-            if free < reserve {
+            let [shown, limit] = [free, reserve].map(stead_module::text::size);
+            // Uploads stop just above the reserve, so they alone never bring the free space below it.
+            if free < reserve || !node.read.store.has_space_for(BLOCK_BYTES) {
                 fail(
                     "disk",
-                    format!(
-                        "{message}: writes are refused below {}",
-                        stead_module::text::size(reserve)
-                    ),
+                    format!("{shown} free: writes are refused, to keep {limit} in reserve"),
                     next,
                 )
             } else if free < reserve.saturating_mul(8) {
-                warn("disk", message, next)
+                warn(
+                    "disk",
+                    format!("{shown} free, of which {limit} is reserved"),
+                    next,
+                )
             } else {
-                ok("disk", message)
+                ok("disk", format!("{shown} free"))
             }
         }
         Err(e) => warn(
