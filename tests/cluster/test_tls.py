@@ -177,6 +177,18 @@ def test_certificate_files_are_shared_and_bad_ones_keep_the_previous(cluster, tm
     assert_keys_are_sealed(node)
 
 
+def test_certificate_files_are_never_silently_ignored(cluster, tmp_path):
+    node, file = cluster.found(), str(self_signed(tmp_path / "own.pem"))
+    node.run("config", "set", "tls.mode", "off")
+    node.stop()
+    assert node.start("--tls-cert", file, "--tls-key", file).ready["endpoints"]["s3"].startswith("https://")
+    node.stop()
+    pathlib.Path(node.data, "stead.toml").write_text(f"[tls]\ncert_file = '{file}'\nkey_file = '{file}'")
+    assert "tls.mode is off" in json.dumps(node.start().status()["warnings"])
+    refused = node.run("service", "install", "--dry-run", "--tls-cert", "/root/a.pem", "--tls-key", file, check=False)
+    assert refused.returncode == 2 and "hides /root/a.pem" in refused.stderr
+
+
 def test_contexts_remember_a_cluster(cluster, tmp_path):
     node = cluster.found("--tls", "auto")
     ca, url, secret = cluster_ca(node), node.ready["endpoints"]["api"], node.ready["secret_key"]
@@ -200,6 +212,10 @@ def test_contexts_remember_a_cluster(cluster, tmp_path):
     stead("context", "use", "prod")
     assert "remote" in stead("ls").stdout
     assert stead("ls", "--data", tmp_path / "none", check=False).returncode == 1
+    wrong_clock = run("faketime", "2 years ago", BINARY, "ls", env={"HOME": str(tmp_path)}, check=False)
+    assert "check this machine's clock" in wrong_clock.stderr
+    node.stop()
+    assert "stead context use local" in stead("ls", check=False).stderr
     assert stead("ls", "--context", "prod", "--data", node.data, check=False).returncode == 2
     assert secret not in stead("context", "list", "--json").stdout
     assert all(path.stat().st_mode & 0o077 == 0 for path in tmp_path.rglob("*"))

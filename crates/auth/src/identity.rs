@@ -217,7 +217,7 @@ impl Identity {
         if self.may_oversee() {
             Ok(())
         } else {
-            Err(self.denied("oversee", "this node"))
+            Err(self.denied("view the state of", "this node"))
         }
     }
 

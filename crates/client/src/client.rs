@@ -216,6 +216,10 @@ async fn refusal(response: Response<Answer>) -> Error {
         .map(|bytes| serde_json::from_slice::<Problem>(&bytes))
     {
         Ok(Ok(problem)) => Error::Refused(Box::new(problem)),
-        _ => Error::NotUnderstood(format!("the node returned {status} without details")),
+        _ => Error::NotUnderstood(match status.as_u16() {
+            413 => format!("a proxy refused the request with {status}: raise its limit on request bodies"),
+            502..=504 => format!("a proxy returned {status}: check that the node behind it is running"),
+            _ => format!("the node returned {status} without details"),
+        }),
     }
 }

@@ -15,7 +15,7 @@ use stead_module::text;
 /// The TLS options of a command that starts a node.
 #[derive(Clone, Debug, clap::Args)]
 pub struct TlsArgs {
-    /// Require TLS on every listener, with certificates from the cluster CA; later starts and joining nodes keep it on
+    /// Require TLS on every listener, with certificates from the cluster CA; later starts and joining nodes keep it on, unless tls.mode is off
     #[arg(long, value_name = "MODE")]
     tls: Option<Mode>,
     /// Additional host names or IP addresses for the certificate from the cluster CA
@@ -30,10 +30,19 @@ pub struct TlsArgs {
 }
 
 impl TlsArgs {
+    /// The files that the node must be able to read.
+    pub fn files(&self) -> impl Iterator<Item = &str> {
+        self.tls_cert.iter().chain(&self.tls_key).map(String::as_str)
+    }
+
     /// The options as local settings in TOML.
     pub fn settings(&self) -> String {
         let values = [
-            ("mode", json!(self.tls)),
+            // Certificate files override a shared `off`.
+            (
+                "mode",
+                json!(self.tls.or(self.tls_cert.as_ref().map(|_| Mode::Auto))),
+            ),
             (
                 "names",
                 json!(Some(&self.tls_name).filter(|names| !names.is_empty())),
@@ -112,7 +121,9 @@ pub(crate) async fn run(global: &Global, Command::Tls(command): Command) -> Resu
                 .await?;
             match global.json {
                 true => output::json(&json!({ "removed": id })),
-                false => output::line(format!("Removed certificate {id}.")),
+                false => output::line(format!(
+                    "Removed certificate {id}. It returns if a node still has its settings."
+                )),
             }
         }
     }

@@ -42,7 +42,7 @@ pub(crate) const PAGES: [Page; 4] = [
 const NAME: &str = "certificates";
 const INSPECT: &str = "run `stead tls status` and `stead doctor`";
 pub(crate) const RETRY: &str = "check DNS, port 80 or the DNS hook, then run `stead tls renew`";
-pub(crate) const ENABLE: &str = "restart the node with --tls auto";
+pub(crate) const ENABLE: &str = "run `stead config set tls.mode auto`, and restart the node";
 const EXPIRY_WARNING: i64 = 14 * DAY;
 
 /// A recurring operation that can fail.
@@ -84,6 +84,12 @@ pub(crate) fn restart_required() -> (Code, Check) {
             "restart this node, or set tls.mode = \"off\" on it",
         ),
     )
+}
+
+pub(crate) fn unused_files() -> (Code, Check) {
+    let message = "tls.cert_file is set, but this node serves plaintext because tls.mode is off";
+    let next = format!("{ENABLE}; or remove tls.cert_file");
+    (DISABLED, health::warn(NAME, message, next))
 }
 
 pub(crate) fn register(manager: Arc<Manager>) {
@@ -155,7 +161,7 @@ fn check_expiry(id: &str, certificate: &Certificate, now: i64) -> Option<Check> 
     let subject = format!("certificate {id} for {}", certificate.names()[0]);
     let next = match id {
         NODE => INSPECT.to_owned(),
-        _ => format!("renew it, or run `stead tls remove {id}` if it is no longer needed"),
+        _ => format!("renew it, or remove its settings and run `stead tls remove {id}`"),
     };
     if let Err(error) = certificate.check_validity(now) {
         return Some(health::fail(NAME, format!("{subject}: {error}"), next));

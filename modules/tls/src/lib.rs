@@ -41,9 +41,10 @@ impl Module for TlsModule {
         let store = Store::new(host.clone());
         if !is_required(host, &store)? {
             store.delete_cache();
-            let node = host.clone();
+            let (node, has_files) = (host.clone(), host.settings::<Settings>()?.cert_file.is_some());
             host.health_check(move || match is_required(&node, &store) {
                 Ok(true) => vec![health::restart_required()],
+                _ if has_files => vec![health::unused_files()],
                 _ => Vec::new(),
             });
             return Ok(());

@@ -71,6 +71,16 @@ async fn install(
 ) -> Result<(), Failure> {
     // Reject invalid options now, not when the service starts.
     up::builder(global, &args.up).map(drop)?;
+    if let Some(file) = args
+        .up
+        .how
+        .tls
+        .files()
+        .find(|file| unit::is_hidden(file.as_ref()))
+    {
+        return Err(Failure::usage(format!("the service's sandbox hides {file}"))
+            .next("move the certificate and key to /etc/stead, readable by the user `stead`"));
+    }
     let binary =
         std::env::current_exe().map_err(|error| Failure::io("cannot locate this program", &error))?;
     let program = if unit::is_hidden(&binary) {

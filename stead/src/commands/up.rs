@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 use stead_cluster::Relay;
+use stead_module::net::tls::ServerTls;
 use stead_node::{Builder, JoinTarget, Node};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -201,12 +202,13 @@ fn screen(node: &Node) {
              aws s3 mb s3://photos && aws s3 sync Pictures s3://photos\n  \
              rclone lsd \":s3,provider=Other,env_auth=true,endpoint='{s3}':\"\n"
         ));
-    } else {
+    } else if node.context().credentials().find(key).is_ok() {
         text.push_str(&format!(
             "\nThe root access key is {key}; its secret is in {data}/root.json.\n"
         ));
     }
-    if s3.starts_with("https:") {
+    let certificate = node.service::<ServerTls>().and_then(|tls| tls.certificate());
+    if certificate.is_some_and(|certificate| certificate.private_ca().is_some()) {
         text.push_str(&format!(
             "\nTLS is on. To trust the cluster CA (`stead tls ca` prints it):\n\
              \n  aws --ca-bundle {data}/tls-ca.pem ...\

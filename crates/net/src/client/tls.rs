@@ -54,6 +54,12 @@ pub async fn connect(
                 Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
                     format!("TLS with {host}: invalid peer certificate: its issuer is not trusted")
                 }
+                Some(Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
+                    format!("TLS with {host}: the certificate has expired; renew it, or check this machine's clock")
+                }
+                Some(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })) => {
+                    format!("TLS with {host}: the certificate is not valid yet; check this machine's clock")
+                }
                 _ => format!("TLS with {host}: {error}"),
             },
         )

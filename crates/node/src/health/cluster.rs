@@ -64,7 +64,7 @@ pub(super) async fn checks(node: &NodeState) -> Vec<(Code, Check)> {
     let peers = online.iter().filter(|member| member.node != node.read.node);
     let peers: Vec<_> = peers.map(|member| member.node.clone()).collect();
     let (sync, reported) = tokio::join!(
-        replication(raft, &online, &peers),
+        replication(raft, &members, &online, &peers),
         peer_problems(raft, &online, &peers)
     );
     let mut checks = vec![
@@ -103,7 +103,12 @@ fn reachability(node: &NodeState, members: &[NodeStatus]) -> Check {
     }
 }
 
-async fn replication(raft: &RaftLog, online: &[&NodeStatus], peers: &[NodeId]) -> Check {
+async fn replication(
+    raft: &RaftLog,
+    members: &[NodeStatus],
+    online: &[&NodeStatus],
+    peers: &[NodeId],
+) -> Check {
     let in_sync = raft.in_sync(peers).await;
     let is_syncing =
         |member: &&NodeStatus| !member.witness && !member.asleep && !in_sync.contains(&member.node);
@@ -112,11 +117,14 @@ async fn replication(raft: &RaftLog, online: &[&NodeStatus], peers: &[NodeId]) -
         return ok("replication", "all online nodes are in sync");
     }
     let message = format!("replicas are not verified yet on {}", names(&syncing));
-    warn(
-        "replication",
-        message,
-        "wait for the sync to finish; `stead node list` shows its progress",
-    )
+    let is_awaited = |member: &NodeStatus| member.up != Some(true) && !member.asleep && !member.out;
+    let next = match members.iter().any(is_awaited) {
+        true => {
+            "start the offline nodes; a restarted node must compare its replicas with them, or wait until theirs are reassigned"
+        }
+        false => "wait for the sync to finish; `stead node list` shows its progress",
+    };
+    warn("replication", message, next)
 }
 
 /// A peer's problem degrades this node's health. Lost data is critical on every node.
