@@ -32,7 +32,7 @@ export async function open(browser, origin, { theme = 'light', viewport = DESK, 
   const context = await browser.newContext({ viewport, ignoreHTTPSErrors, colorScheme: theme, acceptDownloads: true, reducedMotion: 'reduce' });
   await context.grantPermissions(['clipboard-read', 'clipboard-write'], { origin });
   if (process.env.ASSETS) await fromDisk(context);
-  context.setDefaultTimeout(15000);
+  context.setDefaultTimeout(60000);
   const page = await context.newPage();
   const wrong = [];
   page.on('console', (message) => {

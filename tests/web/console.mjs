@@ -13,6 +13,7 @@ import { everyPage, look } from './pages.mjs';
 import { bucketTools } from './buckets.mjs';
 import { keySignIn } from './signin.mjs';
 import { hostile } from './hostile.mjs';
+import { mirrors } from './mirrors.mjs';
 import { listening, plug, power } from './power.mjs';
 
 const { WORK, SHOTS, STEAD_ENDPOINT } = process.env;
@@ -320,6 +321,7 @@ await bucketTools(browser, origin);
 await keySignIn(browser);
 await everyPage({ browser, context, origin, step, shots: SHOTS });
 await power({ browser, step });
+await mirrors(browser);
 
 await step('the pages said nothing wrong and asked nobody else', () => holds(wrong.length === 0, wrong.join('\n')));
 

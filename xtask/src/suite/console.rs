@@ -16,7 +16,7 @@ pub fn scripts() -> Outcome<PathBuf> {
 
 /// Sign-in to sign-out, beside the AWS command line as another client.
 pub fn console(session: &Session) -> Outcome {
-    tools::programs(&["aws"])?;
+    tools::programs(&["aws", "rsync"])?;
     let scripts = scripts()?;
     std::fs::create_dir_all(paths::target().join("console-shots"))?;
     let script = scripts.join("console.mjs");
