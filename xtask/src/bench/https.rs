@@ -13,7 +13,8 @@ use std::process::Command;
 use std::sync::Arc;
 
 const ABOUT: &str = "`cargo xtask bench https`: one node and single-drive MinIO with default settings, measured in \
-    turns over HTTP/1.1 and TLS 1.3 with the same P-256 certificate. Every response is verified. Median and range.";
+    turns over HTTP/1.1 and TLS 1.3 with the same P-256 certificate. Every response is verified. The median ratio \
+    of the rounds, and each median and range.";
 
 /// `cargo xtask bench https [--rounds N] [--smoke]`. A smoke run is tiny, works in a debug build and writes no report.
 pub fn run(mut args: Args) -> Outcome {
@@ -21,7 +22,7 @@ pub fn run(mut args: Args) -> Outcome {
     if cfg!(debug_assertions) && !smoke {
         return super::in_release();
     }
-    let rounds = args.number("--rounds", if smoke { 1 } else { 3 })?;
+    let rounds = args.number("--rounds", if smoke { 1 } else { 7 })?;
     args.done()?;
     let dir = paths::scratch("bench-https")?;
     let tls = Some(trust_new_certificate(&dir)?);

@@ -1,11 +1,12 @@
 //! `cargo xtask bench release`: S3 throughput against an earlier commit, to detect regressions.
 
-use super::page::Section;
+use super::page::{Row, Section};
 use super::versus::Comparison;
 use super::{made, peers};
 use crate::args::Args;
 use crate::server::{Build, binary};
-use crate::{Outcome, paths, revision};
+use crate::{Outcome, paths, process, revision};
+use std::time::Duration;
 
 /// `cargo xtask bench release [--from REV] [--rounds N]`
 pub fn run(mut args: Args) -> Outcome {
@@ -14,15 +15,21 @@ pub fn run(mut args: Args) -> Outcome {
     }
     let from = args.value("--from")?;
     let from = from.as_deref().unwrap_or(revision::RELEASE);
-    let rounds = args.number("--rounds", 7)?;
+    let rounds = args.number("--rounds", 25)?;
     args.done()?;
     let (new, old) = (binary(Build::Release)?, revision::binary(from, Build::Release)?);
     let dir = paths::scratch("bench-release")?;
+    let servers = [
+        peers::stead(&new, &made(&dir, "new")?, None)?.0,
+        peers::stead(&old, &made(&dir, "old")?, None)?.0,
+    ];
+    std::thread::sleep(Duration::from_secs(3));
+    let [ours, theirs] = [
+        process::resident(servers[0].pid())? >> 20,
+        process::resident(servers[1].pid())? >> 20,
+    ];
     let comparison = Comparison {
-        servers: [
-            peers::stead(&new, &made(&dir, "new")?, None)?.0,
-            peers::stead(&old, &made(&dir, "old")?, None)?.0,
-        ],
+        servers,
         peer: from,
         targets: [Some(0.95); 4],
         tls: None,
@@ -31,10 +38,16 @@ pub fn run(mut args: Args) -> Outcome {
     };
     let about = format!(
         "`cargo xtask bench release`: release builds of this tree and of `{from}`, one node each, measured in turns \
-         over HTTP. Median and range of {rounds} rounds."
+         over HTTP. The median ratio of {rounds} rounds, and each median and range."
     );
     let mut section = Section::new("Against the last release", &about);
     comparison.run(&mut section)?;
+    section.row(&Row {
+        what: "Idle resident memory, MiB".into(),
+        bar: String::new(),
+        figure: format!("**{ours}** against {theirs}"),
+        met: None,
+    });
     std::fs::remove_dir_all(&dir)?;
     section.write()
 }

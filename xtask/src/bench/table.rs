@@ -6,6 +6,14 @@ use super::work::Sample;
 #[derive(Clone, Debug, Default)]
 pub struct Figure(Vec<f64>);
 
+impl FromIterator<f64> for Figure {
+    fn from_iter<I: IntoIterator<Item = f64>>(rounds: I) -> Self {
+        let mut figure = Self::default();
+        rounds.into_iter().for_each(|value| figure.push(value));
+        figure
+    }
+}
+
 impl Figure {
     /// Adds a round's.
     pub fn push(&mut self, value: f64) {

@@ -1,4 +1,6 @@
 //! Runs the same S3 workloads against two servers in turns, and reports the ratios.
+//!
+//! A shared machine's speed drifts by more than the differences of interest, so rounds are short and compared in pairs.
 
 use super::load::{self, Expect, Measured, Request, Target};
 use super::page::{Row, Section};
@@ -38,8 +40,12 @@ impl Comparison<'_> {
     pub fn run(self, section: &mut Section) -> Outcome {
         let [ours, theirs] = self.measure()?;
         for (index, target) in self.targets.into_iter().enumerate() {
-            let (ours, theirs) = (&ours[index], &theirs[index]);
-            let ratio = ours.median() / theirs.median();
+            let ratios = ours[index]
+                .iter()
+                .zip(&theirs[index])
+                .map(|(own, other)| own / other);
+            let ratio = Figure::from_iter(ratios).median();
+            let [ours, theirs] = [&ours, &theirs].map(|rounds| Figure::from_iter(rounds[index].clone()));
             section.row(&Row {
                 what: WORKLOADS[index].into(),
                 bar: target.map_or_else(String::new, |target| format!("≥ {target}× {}", self.peer)),
@@ -50,10 +56,10 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    fn measure(&self) -> Outcome<[[Figure; 4]; 2]> {
+    fn measure(&self) -> Outcome<[[Vec<f64>; 4]; 2]> {
         let (window, writes, reads, large_size) = match self.smoke {
             true => (Duration::from_millis(300), 100, 50, 4 << 20),
-            false => (Duration::from_secs(3), 75_000, 2_000, 256 << 20),
+            false => (Duration::from_secs(1), 25_000, 2_000, 256 << 20),
         };
         let small_objects =
             |first: u64, count: u64| Vec::from_iter((first..first + count).map(|id| Object::new(id, 4096)));
@@ -65,7 +71,7 @@ impl Comparison<'_> {
             let puts = puts.map(|object| object.put(&signer, false));
             self.send(server, CLIENTS, Duration::MAX, puts)?;
         }
-        let mut figures: [[Figure; 4]; 2] = Default::default();
+        let mut figures: [[Vec<f64>; 4]; 2] = Default::default();
         for round in 1..=self.rounds {
             let fresh = small_objects(round * writes, writes);
             // New content in each round, because Stead does not store a block twice.

@@ -20,7 +20,7 @@ const PARTS: &[(&str, Part)] = &[
 ];
 
 const ABOUT: &str = "`cargo xtask bench mirror`. An edge and nginx serve the same cached files to wrk over \
-    loopback, each on one core. Figures are per second of server CPU time, and the median of three alternating \
+    loopback, each on one core. Figures are per second of server CPU time, and the median of nine alternating \
     rounds. HTTPS is TLS 1.3 with AES-128-GCM.";
 
 /// `cargo xtask bench mirror [--part NAME]...`. Only a run of all parts updates docs/benchmarks.md.

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
 
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 9;
 const SCHEMES: [&str; 2] = ["http", "https"];
 const MIB: f64 = (1 << 20) as f64;
 const WRK_SCRIPT: &str = "function done(s) local e = s.errors \
