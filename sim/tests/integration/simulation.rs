@@ -4,8 +4,14 @@ use std::collections::BTreeMap;
 use stead_sim::labs::{self, agreement, tried};
 use stead_sim::{Schedule, Spoil, run, shrink::shrink};
 
-/// Schedules of the ordinary run.
-const SCHEDULES: u64 = 1_500;
+/// Multiplies the number of seeds. `cargo xtask test --full` sets the variable.
+fn scale() -> u64 {
+    if std::env::var_os("STEAD_TEST_FULL").is_some() {
+        5
+    } else {
+        1
+    }
+}
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
@@ -25,7 +31,7 @@ fn the_same_seed_gives_the_same_trace() {
 #[test]
 fn nothing_that_must_not_happen_happens() {
     let mut sum = stead_sim::world::Counts::default();
-    for seed in 0..SCHEDULES {
+    for seed in 0..300 * scale() {
         let ran = run(&Schedule::of(seed), None);
         if ran.violation.is_some() {
             let (small, ran) = shrink(&Schedule::of(seed), None);
@@ -40,11 +46,11 @@ fn nothing_that_must_not_happen_happens() {
     }
     // What is checked did occur.
     assert!(
-        sum.written > 10_000 && sum.given_up > 5_000 && sum.versions > 5_000,
+        sum.written > 2_000 * scale() && sum.given_up > 1_000 * scale() && sum.versions > 1_000 * scale(),
         "{sum:?}"
     );
     assert!(
-        sum.probed > 1_000 && sum.refused > 100 && sum.borne_not > 0,
+        sum.probed > 200 * scale() && sum.refused > 20 * scale() && sum.borne_not > 0,
         "{sum:?}"
     );
 }
@@ -78,14 +84,14 @@ fn a_failing_schedule_shrinks_to_one_that_fails_the_same() {
 #[test]
 fn the_planner_says_of_a_failure_what_happens_when_it_is_injected() {
     let (mut injected, mut verdicts) = (0, [0; 5]);
-    for (seed, agreement) in tried(1, 150) {
+    for (seed, agreement) in tried(1, 30 * scale()) {
         assert_eq!(agreement.differ, [], "lab {seed}");
         injected += agreement.injected;
         (0..5).for_each(|at| verdicts[at] += agreement.verdicts[at]);
     }
-    assert!(injected > 4_000, "{injected}");
+    assert!(injected > 800 * scale(), "{injected}");
     assert!(
-        verdicts.iter().all(|count| *count > 100),
+        verdicts.iter().all(|count| *count > 20 * scale()),
         "all verdicts occur: {verdicts:?}"
     );
 }

@@ -283,6 +283,7 @@ fn chaos(session: &Session, options: &str) -> Outcome {
 
 fn tests(session: &Session) -> Outcome {
     let mut command = process::cargo();
+    command.envs(session.full.then_some(("STEAD_TEST_FULL", "1")));
     if process::installed("cargo-nextest") {
         command.args(["nextest", "run"]);
     } else {

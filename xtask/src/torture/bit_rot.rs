@@ -16,6 +16,8 @@ struct Prepared {
     random: Random,
 }
 
+const OBJECTS: usize = 600;
+
 type Case = fn(&mut Prepared) -> Outcome;
 
 /// All of them; each with whether the server ended well before.
@@ -59,11 +61,12 @@ fn prepare(bench: &Bench, name: &str, clean: bool) -> Outcome<Prepared> {
     let server = Server::start(&settings, None)?;
     server.client().create_bucket(BUCKET)?;
     let length = |number: usize, random: &mut Random| match number % 50 {
-        0 => 3_000_000,
-        1 => 200_000,
+        // Further objects only have to fill a log segment.
+        0 if number < OBJECTS => 3_000_000,
+        1 if number < OBJECTS => 200_000,
         _ => 100 + random.below(3_000) as usize,
     };
-    let count = if name == "sealed-segment" { 3_000 } else { 600 };
+    let count = if name == "sealed-segment" { 3_000 } else { OBJECTS };
     let objects: Vec<Object> = (0..count)
         .map(|number| {
             let length = length(number, &mut random);
