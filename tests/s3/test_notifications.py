@@ -399,10 +399,11 @@ def test_figures(node, receiver, bucket):
     for number in range(7):
         node.s3.put_object(Bucket=bucket, Key=f"k{number}", Body=b"")
     until = time.monotonic() + 20
-    while receiver.hits < hits + 2 and time.monotonic() < until:
-        time.sleep(0.02)
-    stuck = metrics(node)
-    assert stuck[name("retries_total")] >= before.get(name("retries_total"), 0) + 2
+    # The node counts a failure only after it has read the response.
+    retries = before.get(name("retries_total"), 0) + 2
+    while (stuck := metrics(node)).get(name("retries_total"), 0) < retries and time.monotonic() < until:
+        time.sleep(0.05)
+    assert stuck[name("retries_total")] >= retries and receiver.hits >= hits + 2
     assert stuck[name("lag_positions")] >= 7
     receiver.status = 200
     receiver.wait(7)
