@@ -7,7 +7,8 @@ use crate::{Outcome, paths, process};
 use std::path::Path;
 use std::time::Duration;
 
-/// Installs the committed `HEAD`, reusing the release dependencies in the target directory.
+/// Installs the committed `HEAD`. The build starts empty: Cargo takes a Git checkout's crates as up to date if the
+/// target directory has them from any other commit.
 pub fn from_git(session: &Session) -> Outcome {
     let root = std::env::temp_dir().join(format!("stead-install-{}", std::process::id()));
     std::fs::create_dir(&root)?;
@@ -27,7 +28,7 @@ fn install_and_serve(session: &Session, root: &Path) -> Outcome {
             .arg("--root")
             .arg(root)
             .arg("--target-dir")
-            .arg(paths::target()),
+            .arg(root.join("build")),
     )?;
 
     let mut settings = Settings::new(&root.join("bin/stead"), &root.join("data"), &session.log);
