@@ -80,7 +80,10 @@ class Node:
         self.process.wait()
 
     def pause(self):
+        """Returns once every thread has stopped. The signal alone is asynchronous."""
         self.process.send_signal(signal.SIGSTOP)
+        if self.process.returncode is None:
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def go_on(self):
         self.process.send_signal(signal.SIGCONT)
