@@ -14,6 +14,8 @@ pub fn node(data: &Path) -> Builder {
     Node::builder(data)
         .module(stead_tls::TlsModule)
         .module(stead_module_power::PowerModule)
+        .module(stead_stores::StoresModule)
+        .module(stead_backups::BackupsModule)
         .module(stead_locks::LocksModule)
         .module(stead_ipfs::IpfsModule)
         .module(stead_gateway_ipfs::IpfsGatewayModule)

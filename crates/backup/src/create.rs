@@ -50,17 +50,23 @@ impl Repository {
         progress: Progress,
     ) -> Result<Created> {
         let numbers = self.numbers()?;
-        let previous = numbers
-            .iter()
-            .rev()
-            .find_map(|number| self.snapshot(*number).ok());
+        let readable = |number: &u64| match self.snapshot(*number) {
+            // Without the last manifest, a diverged cluster would go unnoticed.
+            Err(BackupError::Storage(error)) if error.is_unavailable() => Some(Err(error)),
+            result => result.ok().map(Ok),
+        };
+        let previous = numbers.iter().rev().find_map(readable).transpose()?;
         let mut snapshot = Snapshot {
             created: now,
             files,
-            number: numbers.last().map_or(1, |last| last + 1),
+            number: numbers
+                .last()
+                .map_or(0, |last| *last)
+                .max(self.catalog.last_used())
+                + 1,
             ..previous.unwrap_or_default()
         };
-        let recheck = self.needs_recheck();
+        let recheck = self.catalog.needs_recheck();
         let mut copier = Copier {
             target: &self.store,
             lookup: if recheck { read } else { probe },
@@ -79,7 +85,7 @@ impl Repository {
         snapshot.complete = missing.blocks.is_empty();
         self.commit(&snapshot)?;
         if recheck {
-            self.set_recheck(false);
+            self.catalog.set_recheck(false);
         }
         Ok(Created {
             snapshot,
@@ -103,8 +109,7 @@ impl Repository {
                 return Err(BackupError::Refused(format!(
                     "{} holds the backup of another cluster, or of a state that this cluster never reached: \
                      the log of {tenant} differs at position {}",
-                    self.path.display(),
-                    end.seq
+                    self.name, end.seq
                 )));
             }
         }
@@ -121,7 +126,7 @@ impl Repository {
                 .inspect(|root| has_module_data |= root.name.starts_with("module:")))
         })?;
         if has_module_data {
-            self.require_module_support()?;
+            self.catalog.require_module_support()?;
         }
         for (tenant, head) in heads {
             let pages = snapshot.logs.entry(tenant.clone()).or_default();

@@ -8,7 +8,9 @@
 // Block errors carry a CID, which makes them large.
 #![allow(clippy::result_large_err)]
 
+mod catalog;
 mod create;
+mod directory;
 mod error;
 mod log;
 mod prune;
@@ -18,6 +20,7 @@ mod snapshot;
 mod verify;
 mod walk;
 
+pub use catalog::Catalog;
 pub use create::{Created, Source};
 pub use error::BackupError;
 pub use prune::Pruned;

@@ -20,8 +20,16 @@ pub struct Pruned {
 impl Repository {
     /// Removes all snapshots older than the newest `keep` complete ones.
     pub fn prune(&self, keep: NonZeroUsize) -> Result<Pruned> {
+        self.prune_with(keep, 10)
+    }
+
+    /// Like [`Self::prune`], and rewrites only packs with more than `compact_percent` of garbage.
+    pub fn prune_with(&self, keep: NonZeroUsize, compact_percent: u8) -> Result<Pruned> {
         // After a failed verification, the index alone cannot show that a snapshot is complete.
-        let mut verification = self.needs_recheck().then(|| Verification::new(self, &|_| {}));
+        let mut verification = self
+            .catalog
+            .needs_recheck()
+            .then(|| Verification::new(self, &|_| {}));
         let mut removed = self.numbers()?;
         let (mut log_blocks, mut pages, mut absent) = (HashSet::new(), HashSet::new(), HashSet::new());
         let mut complete = 0;
@@ -38,7 +46,9 @@ impl Repository {
             pages.extend(snapshot.roots);
             absent.extend(missing.blocks.into_iter().chain(snapshot.absent));
         }
-        removed.iter().try_for_each(|number| self.remove(*number))?;
+        removed
+            .iter()
+            .try_for_each(|number| self.catalog.remove(*number))?;
         let content = pages.iter().flat_map(|page| match self.roots(page) {
             Ok(roots) => roots.into_iter().map(|root| Ok(root.cid)).collect(),
             Err(error) => vec![Err(BlockError::io("reading a snapshot", io::Error::other(error)))],
@@ -47,7 +57,7 @@ impl Repository {
         let options = CollectOptions {
             grace: Duration::ZERO,
             absent,
-            compact_percent: 10,
+            compact_percent,
             ..CollectOptions::default()
         };
         let report = self.store.collect(|| live, options)?;

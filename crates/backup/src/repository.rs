@@ -1,185 +1,55 @@
-//! A backup directory: its format marker, lock, block store and manifests.
+//! An open backup: a block store and a catalog of manifests.
 
 use crate::walk::read;
-use crate::{BackupError, Result, Snapshot};
+use crate::{BackupError, Catalog, Result, Snapshot};
 use bytes::Bytes;
-use std::fs::{self, File, Permissions, TryLockError};
-use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, PermissionsExt};
-use std::path::{Path, PathBuf};
-use stead_block::{Block, BlockStore, LocalOptions};
+use stead_block::{Block, BlockStore};
 use stead_event::Cid;
-use stead_runtime::{Space, total_bytes};
 
-const MARKER: &str = "stead-backup";
-const FORMAT: &str = "1";
-/// The same layout, with module data. A release without modules would restore that data and then collect it.
-const MODULE_FORMAT: &str = "2";
-const SNAPSHOTS: &str = "snapshots";
-/// Left by a failed verification. The next backup rereads every block instead of trusting the index.
-const RECHECK: &str = "recheck";
-/// Free space kept for the index, the manifest and pruning.
-const MIN_RESERVE_BYTES: u64 = 12 << 20;
-const MAX_RESERVE_BYTES: u64 = 64 << 20;
-
-/// An open backup directory. Readers share it; a writer excludes all other processes.
+/// An open backup.
 pub struct Repository {
-    pub(crate) path: PathBuf,
+    /// For messages.
+    pub(crate) name: String,
     pub(crate) store: BlockStore,
-    /// The locked format file.
-    marker: File,
+    pub(crate) catalog: Box<dyn Catalog>,
 }
 
 impl Repository {
-    /// Opens a backup for writing. A missing or empty directory becomes a new backup.
-    pub fn open_or_init(path: &Path) -> Result<Self> {
-        let io = BackupError::io(path);
-        fs::create_dir_all(path).map_err(&io)?;
-        if !path.join(MARKER).exists() {
-            for entry in fs::read_dir(path).map_err(&io)? {
-                let name = entry.map_err(&io)?.file_name();
-                if name != "lost+found" && !name.to_string_lossy().starts_with('.') {
-                    return Err(refused(
-                        path,
-                        &format!("is not a Stead backup and is not empty: it holds {name:?}"),
-                    ));
-                }
-            }
-            if let Err(error) = fs::set_permissions(path, Permissions::from_mode(0o700)) {
-                tracing::warn!(%error, "cannot restrict access to the backup, which holds the cluster's keys");
-            }
-            write_new(path, MARKER, format!("{FORMAT}\n").as_bytes()).map_err(&io)?;
-            if let Ok(parent) = File::open(path.join("..")) {
-                parent.sync_all().map_err(&io)?;
-            }
-        }
-        Self::open(path)
-    }
-
-    /// Opens an existing backup for writing.
-    pub fn open(path: &Path) -> Result<Self> {
-        Self::open_as(path, false)
-    }
-
-    /// Opens an existing backup, which may be on a read-only file system.
-    pub fn open_read_only(path: &Path) -> Result<Self> {
-        Self::open_as(path, true)
-    }
-
-    fn open_as(path: &Path, read_only: bool) -> Result<Self> {
-        let io = BackupError::io(path);
-        let marker = path.join(MARKER);
-        match fs::read(&marker) {
-            Ok(format)
-                if [FORMAT, MODULE_FORMAT]
-                    .map(str::as_bytes)
-                    .contains(&format.trim_ascii()) => {}
-            Ok(_) => {
-                return Err(refused(
-                    &marker,
-                    "names a newer backup format, or is damaged and should contain `1` or `2`",
-                ));
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(refused(
-                    path,
-                    "is not a Stead backup: it has no `stead-backup` file",
-                ));
-            }
-            Err(error) => return Err(io(error)),
-        }
-        // NFS grants an exclusive lock only on a file that is open for writing.
-        let lock = File::options()
-            .read(true)
-            .write(!read_only)
-            .open(marker)
-            .map_err(&io)?;
-        let locked = if read_only {
-            lock.try_lock_shared()
-        } else {
-            lock.try_lock()
-        };
-        locked.map_err(|error| match error {
-            TryLockError::WouldBlock => refused(path, "is in use by another `stead backup` command"),
-            TryLockError::Error(error) => io(error),
-        })?;
-        if !read_only {
-            // Opening the store syncs the parent directory.
-            fs::create_dir_all(path.join(SNAPSHOTS)).map_err(&io)?;
-        }
-        let options = LocalOptions {
-            read_only,
-            ..LocalOptions::default()
-        };
-        let space = Space::new(
-            path,
-            (total_bytes(path).map_err(&io)? / 10).clamp(MIN_RESERVE_BYTES, MAX_RESERVE_BYTES),
-        );
-        Ok(Self {
-            path: path.to_owned(),
-            store: BlockStore::open(&path.join("packs"), &path.join("index"), options, space)?,
-            marker: lock,
-        })
-    }
-
-    /// Keeps releases without modules from opening the backup. Writes in place, because the file holds the lock.
-    pub(crate) fn require_module_support(&self) -> Result<()> {
-        let written = self
-            .marker
-            .write_all_at(format!("{MODULE_FORMAT}\n").as_bytes(), 0);
-        written
-            .and_then(|()| self.marker.sync_data())
-            .map_err(BackupError::io(&self.path))
+    /// A backup on any storage. The caller must exclude other writers.
+    pub fn new(name: String, store: BlockStore, catalog: Box<dyn Catalog>) -> Self {
+        Self { name, store, catalog }
     }
 
     /// Numbers of all snapshots, oldest first.
     pub fn numbers(&self) -> Result<Vec<u64>> {
-        let directory = self.path.join(SNAPSHOTS);
-        let io = BackupError::io(&directory);
-        let mut numbers = Vec::new();
-        for entry in fs::read_dir(&directory).map_err(&io)? {
-            let name = entry.map_err(&io)?.file_name();
-            numbers.extend(name.to_string_lossy().parse::<u32>().map(u64::from));
-        }
+        let mut numbers = self.catalog.numbers()?;
         numbers.sort_unstable();
         Ok(numbers)
     }
 
     /// Number of the newest snapshot.
     pub fn latest(&self) -> Result<u64> {
-        let none = || {
-            format!(
-                "{} holds no snapshot: no backup into it has finished",
-                self.path.display()
-            )
-        };
+        let none = || format!("{} holds no snapshot: no backup into it has finished", self.name);
         self.numbers()?.pop().ok_or_else(|| BackupError::Damaged(none()))
     }
 
     /// Reads a manifest and checks its checksum.
     pub fn snapshot(&self, number: u64) -> Result<Snapshot> {
-        let path = self.path.join(SNAPSHOTS).join(file_name(number));
-        let file = fs::read(&path).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => refused(&self.path, &format!("has no snapshot {number}")),
-            _ => BackupError::io(&path)(error),
-        })?;
+        let absent = || BackupError::Refused(format!("{} has no snapshot {number}", self.name));
+        let file = self.catalog.read(number)?.ok_or_else(absent)?;
         let snapshot = Snapshot::decode(&file).filter(|snapshot| snapshot.number == number);
-        snapshot.ok_or_else(|| BackupError::Damaged(format!("{} fails its checksum", path.display())))
+        snapshot.ok_or_else(|| {
+            BackupError::Damaged(format!(
+                "the manifest of snapshot {number} in {} fails its checksum",
+                self.name
+            ))
+        })
     }
 
     /// Makes all blocks durable, then publishes the manifest.
     pub(crate) fn commit(&self, snapshot: &Snapshot) -> Result<()> {
         self.store.close()?;
-        let directory = self.path.join(SNAPSHOTS);
-        write_new(&directory, &file_name(snapshot.number), &snapshot.encode()?)
-            .map_err(BackupError::io(&directory))
-    }
-
-    pub(crate) fn remove(&self, number: u64) -> Result<()> {
-        let directory = self.path.join(SNAPSHOTS);
-        fs::remove_file(directory.join(file_name(number)))
-            .and_then(|()| File::open(&directory)?.sync_all())
-            .map_err(BackupError::io(&directory))
+        self.catalog.write(snapshot.number, &snapshot.encode()?)
     }
 
     pub(crate) fn put(&self, bytes: Vec<u8>) -> Result<Cid> {
@@ -194,37 +64,21 @@ impl Repository {
         read(&self.store, cid)?.ok_or_else(damaged)
     }
 
-    pub(crate) fn needs_recheck(&self) -> bool {
-        self.path.join(RECHECK).exists()
-    }
-
-    /// Makes the next backup reread all stored blocks and replace the damaged ones.
-    pub(crate) fn set_recheck(&self, needed: bool) {
-        let path = self.path.join(RECHECK);
-        let changed = if needed {
-            fs::write(&path, "")
-        } else {
-            fs::remove_file(&path)
+    /// Passes every block below `root` to `each`. Returns false if one is missing or damaged.
+    pub fn read_tree(&self, root: Cid, mut each: impl FnMut(Block) -> Result<()>) -> Result<bool> {
+        let mut load = |cid: &Cid| {
+            let bytes = read(&self.store, cid)?;
+            bytes
+                .clone()
+                .map(|bytes| each(Block { cid: *cid, bytes }))
+                .transpose()?;
+            Ok(bytes)
         };
-        if let Err(error) = changed {
-            tracing::warn!(path = %path.display(), %error, "cannot update the file that makes the next backup repair damage");
-        }
+        let roots = [crate::Root {
+            cid: root,
+            name: String::new(),
+            partial: false,
+        }];
+        Ok(crate::walk::walk(&roots, |batch| batch.iter().map(&mut load).collect())?.is_empty())
     }
-}
-
-fn refused(path: &Path, reason: &str) -> BackupError {
-    BackupError::Refused(format!("{} {reason}", path.display()))
-}
-
-fn file_name(number: u64) -> String {
-    format!("{number:08}")
-}
-
-/// Writes a private file atomically and durably.
-fn write_new(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let mut file = tempfile::NamedTempFile::new_in(directory)?;
-    file.write_all(bytes)?;
-    file.as_file().sync_all()?;
-    file.persist_noclobber(directory.join(name))?;
-    File::open(directory)?.sync_all()
 }

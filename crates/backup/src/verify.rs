@@ -35,8 +35,9 @@ impl<'a> Verification<'a> {
         let result = self
             .check_log(snapshot)
             .and_then(|()| self.check_content(snapshot));
-        if !result.as_ref().is_ok_and(|missing| missing.blocks.is_empty()) {
-            self.repository.set_recheck(true);
+        let offline = matches!(&result, Err(BackupError::Storage(error)) if error.is_unavailable());
+        if !offline && !result.as_ref().is_ok_and(|missing| missing.blocks.is_empty()) {
+            self.repository.catalog.set_recheck(true);
         }
         result
     }

@@ -92,6 +92,7 @@ pub(crate) fn read(store: &BlockStore, cid: &Cid) -> Result<Option<Bytes>> {
     }
     match read {
         Ok(bytes) => Ok(cids::verify(cid, &bytes).then_some(bytes)),
+        Err(error) if error.is_unavailable() => Err(error.into()),
         Err(BlockError::NotFound(_) | BlockError::Damaged { .. } | BlockError::Io { .. }) => Ok(None),
         Err(error) => Err(error.into()),
     }

@@ -91,7 +91,21 @@ fn location(pack: u32, offset: u64) -> String {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Unavailable(String);
+
 impl BlockError {
+    /// A remote storage system failed a request. It says nothing about the stored blocks.
+    pub fn unavailable(what: impl Into<String>, why: impl ToString) -> Self {
+        Self::io(what, io::Error::other(Unavailable(why.to_string())))
+    }
+
+    /// Whether the error came from [`Self::unavailable`].
+    pub fn is_unavailable(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if source.get_ref().is_some_and(|inner| inner.is::<Unavailable>()))
+    }
+
     /// A damaged block on a backend without packs.
     pub fn damaged(cid: Cid, why: &'static str) -> Self {
         Self::Damaged {

@@ -6,6 +6,14 @@ use stead_event::{Cid, cids};
 /// Bytes of a [`Key`].
 pub(crate) const KEY_BYTES: usize = 34;
 
+/// The number of partitions.
+pub const PARTITIONS: usize = 4096;
+
+/// The partition of a block: the first 12 bits of its digest.
+pub fn partition(cid: &Cid) -> u16 {
+    Key::of(cid).map_or(0, |key| key.partition())
+}
+
 /// A CID in canonical form: its codec (big-endian) and SHA-256 digest. Keys sort bytewise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub [u8; KEY_BYTES]);
@@ -35,6 +43,10 @@ impl Key {
         let mut prefix = [0; 8];
         prefix.copy_from_slice(&self.0[2..10]);
         u64::from_be_bytes(prefix)
+    }
+
+    pub(crate) fn partition(&self) -> u16 {
+        (self.prefix() >> 52) as u16
     }
 
     /// One of `count` (at most 65,536) buckets, evenly filled.

@@ -25,11 +25,13 @@ pub mod unixfs;
 
 pub use backend::{Backend, MemoryBackend};
 pub use block_store::{
-    BlockStore, BlockWriter, CollectOptions, CollectReport, Evicted, Pin, WriteGuard, Written,
+    BlockStore, BlockWriter, CollectOptions, CollectReport, Evicted, External, ExternalRead, Holds, Mark,
+    Marks, Need, Pin, WriteGuard, Written,
 };
 pub use checked_file::CheckedFile;
 pub use conformance::{backend_conformance, store_conformance};
 pub use error::BlockError;
+pub use key::{PARTITIONS, partition};
 pub use local::{Directory, DirectoryState, Emptied, LocalOptions, PackStore};
 pub use overlay::Overlay;
 pub use replicator::{Batch, Fetched, Replication, Replicator};

@@ -16,12 +16,15 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, channel, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stead_event::{NodeId, Position, Tenant};
-use stead_log::{Committed, Machine, MachineError, Marker};
+use stead_log::{Committed, Machine, MachineError, Marker, StatePages};
 use stead_runtime::{TaskKind, Tasks, blocking};
 use tokio::sync::{oneshot, watch};
 
 #[cfg(test)]
 mod tests;
+mod views;
+
+pub(crate) use views::ViewExport;
 
 /// One call of the machine takes up no more entries, and not many more bytes, than this.
 const CHUNK_ENTRIES: usize = 64;
@@ -36,8 +39,12 @@ enum Job {
     Checkpoint(oneshot::Sender<Result<Marker, MachineError>>),
     Heads(oneshot::Sender<Vec<(Tenant, Position)>>),
     Adopt(Takeover, oneshot::Sender<io::Result<()>>),
+    Export(oneshot::Sender<(Progress, Heads, ViewExport)>),
+    Stage(StatePages, oneshot::Sender<Result<(), MachineError>>),
     Stop,
 }
+
+type Heads = Vec<(Tenant, Position)>;
 
 /// The next lines of another node's log, why there are none, or that those were all.
 type Lines = io::Result<Option<(Tenant, Vec<Bytes>)>>;
@@ -54,6 +61,7 @@ struct Takeover {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Content {
     pub from: Option<NodeId>,
+    pub views: ViewExport,
     pub heads: Vec<(Tenant, Position)>,
 }
 
@@ -62,6 +70,11 @@ pub(crate) struct Content {
 pub(crate) trait LineSource: Send + Sync + 'static {
     /// What has to be here before lines that name it: blocks.
     async fn prepare(&self, from: &NodeId) -> io::Result<()>;
+
+    /// A page of the views in the snapshot that `from` is offering.
+    async fn views(&self, _from: &NodeId, _page: u64) -> io::Result<Bytes> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     async fn lines(&self, from: &NodeId, tenant: &Tenant, after: Position) -> io::Result<Vec<Bytes>>;
 }
@@ -204,12 +217,19 @@ impl MachineThread {
         let lost = || io::Error::other("the snapshot has no source node");
         let from = content.from.clone().ok_or_else(lost)?;
         let source = self.source.get().cloned().ok_or_else(lost)?;
-        source.prepare(&from).await?;
+
         let own: BTreeMap<Tenant, Position> = {
             let (send, heads) = oneshot::channel();
             self.jobs.send(Job::Heads(send)).map_err(|_| gone())?;
             heads.await.map_err(|_| gone())?.into_iter().collect()
         };
+        if own.values().all(|position| *position == 0) {
+            match self.stage_views(&*source, &from).await {
+                Ok(()) => tracing::info!("received a snapshot of the views"),
+                Err(error) => tracing::info!(%error, "no view snapshot is available; folding the log"),
+            }
+        }
+        source.prepare(&from).await?;
         let (feed, lines) = sync_channel(2);
         let (done, taken) = oneshot::channel();
         let takeover = Takeover {
@@ -317,6 +337,14 @@ impl Worker {
                 Job::Checkpoint(done) => drop(done.send(self.checkpoint())),
                 Job::Heads(done) => drop(done.send(self.machine.heads())),
                 Job::Adopt(takeover, done) => drop(done.send(self.adopt(takeover))),
+                Job::Export(done) => {
+                    let (progress, views) = (
+                        self.progress.lock().clone(),
+                        ViewExport::new(self.machine.export()),
+                    );
+                    drop(done.send((progress, self.machine.heads(), views)));
+                }
+                Job::Stage(pages, done) => drop(done.send(self.machine.stage(pages))),
                 Job::Stop => return,
             }
         }
@@ -491,7 +519,11 @@ impl RaftStateMachine<TypeConfig> for MachineThread {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, Content>>, io::Error> {
-        Ok(self.durable())
+        // At startup, before there are peers, Raft asks how far it may purge. Later it asks only in order to send.
+        match self.durable() {
+            Some(_) if self.source.get().is_some() => self.export().await.map(Some),
+            durable => Ok(durable),
+        }
     }
 }
 
@@ -505,7 +537,10 @@ impl MachineThread {
             last_membership: membership,
         };
         let heads = progress.heads.clone();
-        let snapshot = Content { from: None, heads };
+        let snapshot = Content {
+            heads,
+            ..Content::default()
+        };
         Some(Snapshot { meta, snapshot })
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::convert::{append_out, appended_in, ask_vote, vote_in, vote_out, voted_in};
 use crate::integrity::Integrity;
-use crate::machine::Content;
+use crate::machine::{Content, ViewExport};
 use crate::members::DriverState;
 use crate::mesh::{Mesh, MeshError, Reply, Request, SnapshotOffer};
 use crate::types::{Member, TypeConfig, Vote, id_out};
@@ -14,7 +14,7 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::SnapshotOf;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -34,7 +34,7 @@ pub(crate) struct Link {
     mesh: Arc<OnceLock<Arc<Mesh>>>,
     pub integrity: Arc<Integrity>,
     /// Who takes this node's log over now.
-    receivers: Arc<Mutex<BTreeSet<NodeId>>>,
+    receivers: Arc<Mutex<BTreeMap<NodeId, ViewExport>>>,
     /// Who said, when it was last asked, that it takes over a log, whoever's.
     heard: Arc<Mutex<BTreeSet<NodeId>>>,
 }
@@ -57,8 +57,13 @@ impl Link {
 
     /// Whether a node takes a log over. It answers nothing else of Raft's meanwhile.
     pub fn is_snapshot_receiver(&self, node: &NodeId) -> bool {
-        let offered = self.receivers.lock().contains(node);
+        let offered = self.receivers.lock().contains_key(node);
         offered || self.heard.lock().contains(node)
+    }
+
+    /// The views of the snapshot that a node is being offered.
+    pub fn offered_views(&self, node: &NodeId) -> ViewExport {
+        self.receivers.lock().get(node).cloned().unwrap_or_default()
     }
 
     /// Notes who says that it takes a log over.
@@ -95,8 +100,8 @@ struct SnapshotReceiver {
 }
 
 impl SnapshotReceiver {
-    fn new(link: &Link, node: &NodeId) -> Self {
-        link.receivers.lock().insert(node.clone());
+    fn new(link: &Link, node: &NodeId, views: ViewExport) -> Self {
+        link.receivers.lock().insert(node.clone(), views);
         Self {
             link: link.clone(),
             node: node.clone(),
@@ -143,13 +148,13 @@ impl Peer {
     }
 
     /// Offers this node's log; returns when it is taken over.
-    async fn offer(&self, offer: SnapshotOffer) -> Result<Reply, RPCError<TypeConfig>> {
+    async fn offer(&self, offer: SnapshotOffer, views: ViewExport) -> Result<Reply, RPCError<TypeConfig>> {
         // One that is away takes nothing over, however often it is offered.
         if let Some(mesh) = self.link.get() {
             let reached = mesh.reach(&self.node).await;
             reached.map_err(|error| unreachable(&error))?;
         }
-        let _taker = SnapshotReceiver::new(&self.link, &self.node);
+        let _taker = SnapshotReceiver::new(&self.link, &self.node, views);
         self.request(&Request::Snapshot(offer), SNAPSHOT).await
     }
 
@@ -218,7 +223,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             heads: snapshot.snapshot.heads.clone(),
         };
         let answer = tokio::select! {
-            answer = self.offer(offer) => answer?,
+            answer = self.offer(offer, snapshot.snapshot.views.clone()) => answer?,
+            never = snapshot.snapshot.views.expire() => match never {},
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
         match answer {

@@ -113,6 +113,11 @@ pub trait ReplicationPolicy: Send + Sync + 'static {
     /// Changes whenever the result of [`Self::classes`] may have changed.
     fn revision(&self) -> u64;
 
+    /// The position of the log that [`Self::classes`] reads, if known. While it stays, no rescan is needed.
+    fn position(&self) -> Option<u64> {
+        None
+    }
+
     /// The policies in use.
     fn kept(&self) -> BTreeSet<Keep>;
 

@@ -126,6 +126,20 @@ pub trait Machine: Send + 'static {
         Vec::new()
     }
 
+    /// Captures the derived state as of now, so that a new node need not fold the whole log.
+    fn export(&self) -> Option<StatePages> {
+        None
+    }
+
+    /// Receives another machine's [export](Self::export). If this succeeds, the next [`Self::adopt`] installs it
+    /// instead of folding the lines.
+    fn stage(&mut self, pages: StatePages) -> Result<(), MachineError> {
+        drop(pages);
+        Err(MachineError::Damaged(
+            "this state machine cannot install derived state".into(),
+        ))
+    }
+
     /// Takes lines over that another machine has applied, those that follow each other behind this one's own,
     /// and then `marker`; durable when it returns. After an error the machine must be opened again, which brings
     /// it back to where it was.
@@ -136,6 +150,9 @@ pub trait Machine: Send + 'static {
         ))
     }
 }
+
+/// Returns the next page of a machine's derived state; an empty page at the end.
+pub type StatePages = Box<dyn FnMut() -> std::io::Result<Bytes> + Send>;
 
 /// Brings the next lines of one tenant's log, in order; `None` at the end.
 pub type NextLines<'a> = &'a mut dyn FnMut() -> Result<Option<(Tenant, Vec<Bytes>)>, MachineError>;
@@ -177,6 +194,14 @@ impl Machine for Box<dyn Machine> {
 
     fn heads(&self) -> Vec<(Tenant, Position)> {
         (**self).heads()
+    }
+
+    fn export(&self) -> Option<StatePages> {
+        (**self).export()
+    }
+
+    fn stage(&mut self, pages: StatePages) -> Result<(), MachineError> {
+        (**self).stage(pages)
     }
 
     fn adopt(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), MachineError> {

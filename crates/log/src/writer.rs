@@ -131,6 +131,21 @@ impl SegmentWriter {
         Ok(event)
     }
 
+    /// Like [`Self::push_line`], but checks only that the line contains the CID of the last one.
+    pub fn push_unparsed(&mut self, line: &[u8]) -> Result<(), SegmentError> {
+        let head = self.point.head;
+        if line.len() > MAX_LINE
+            || memchr::memchr(b'\n', line).is_some()
+            || !crate::tail::links_to(line, head)
+        {
+            return Err(
+                EventError::Malformed(format!("a line does not follow position {}", head.seq)).into(),
+            );
+        }
+        self.put(head.seq + 1, line);
+        Ok(())
+    }
+
     /// Buffers a line that follows the last one.
     fn put(&mut self, seq: Position, line: &[u8]) {
         if self.point.offset >= self.options.rotate_bytes {

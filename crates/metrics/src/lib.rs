@@ -253,7 +253,7 @@ impl Metrics {
         self.0.events.inc_by(events);
     }
 
-    /// Counts what lifecycle rules did: `delete` or `abort`.
+    /// Counts what lifecycle rules did: `delete`, `transition` or `abort`.
     pub fn lifecycle(&self, action: &'static str, count: u64) {
         if count > 0 {
             let label = ActionLabel { action };
@@ -343,7 +343,7 @@ impl Inner {
         registry.register("log_events", "Events in accepted appends", self.events.clone());
         registry.register(
             "lifecycle_actions",
-            "Deletions and aborted uploads by lifecycle rules",
+            "Deletions, transitions and aborted uploads by lifecycle rules",
             self.lifecycle.clone(),
         );
         registry.register(

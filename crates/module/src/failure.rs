@@ -102,6 +102,10 @@ impl From<BackupError> for Failure {
                 Ok(failure) => *failure,
                 Err(error) => Self::new(codes::LOG_DAMAGED, error.to_string()),
             },
+            BackupError::Storage(error) if error.is_unavailable() => {
+                Self::new(codes::BACKUP_REFUSED, error.to_string())
+                    .next("check the backup storage and repeat the command, which resumes")
+            }
             error if error.is_full() => Self::new(codes::DISK_FULL, "the destination disk is full").next(
                 "free space there and repeat the command, which resumes; on a backup disk, \
                  `stead backup prune` needs 12 MiB free to reclaim old snapshots",

@@ -18,6 +18,7 @@ pub mod s3;
 pub mod selector;
 pub mod settings;
 pub mod state;
+pub mod stores;
 pub mod text;
 
 pub use async_trait::async_trait;

@@ -10,6 +10,8 @@ use stead_block::BlockStore;
 use stead_event::NodeId;
 use stead_log::Tail;
 use stead_metrics::Metrics;
+use stead_module::Registry;
+use stead_module::stores::AttachStores;
 use stead_objects::context::{Limits, Parts, ReadContext};
 use stead_runtime::{Clock, Rng, Space, TaskKind, Tasks};
 use stead_view::Views;
@@ -46,9 +48,10 @@ impl Ambient {
         views: Views,
         tail: Tail,
         secrets: SecretBox,
+        (registry, data): (&Registry, &Path),
     ) -> ReadContext {
         self.cluster_clock.recover(&tail).await;
-        ReadContext::new(Parts {
+        let context = ReadContext::new(Parts {
             tenant: stead_view::DATA_TENANT.clone(),
             node,
             views,
@@ -61,7 +64,11 @@ impl Ambient {
             metrics: Metrics::new(),
             secrets,
             limits: Limits::default(),
-        })
+        });
+        if let Some((_, attach)) = registry.declared::<AttachStores>().next() {
+            context.set_stores(attach.0(&context, data));
+        }
+        context
     }
 
     /// Runs `work` in the background. At shutdown it is dropped wherever it waits.

@@ -7,6 +7,7 @@ use crate::{Node, key_files, last_backup, module_state, restore};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use stead_backup::{BackupError, Repository, Root, Source};
 use stead_block::BlockError;
 use stead_client::wire::LastBackup;
@@ -26,18 +27,14 @@ impl Node {
     /// # Errors
     /// If there is no quorum, if this program lacks a module that has state, or if the snapshot is incomplete.
     pub async fn backup(&self, dir: impl Into<PathBuf>) -> Result<Created, Failure> {
-        let (node, dir) = (self.state.clone(), dir.into());
-        let mut source = LocalSource {
-            context: self.context().clone(),
-            runtime: Handle::current(),
-            roots: Box::new(std::iter::empty()),
-        };
+        let (backups, dir) = (Backups(self.state.clone()), dir.into());
         blocking(move || {
-            check_separate(&dir, &node.data)?;
-            let (repository, at) = (Repository::open_or_init(&dir)?, node.read.now());
-            let created = create(&node, &repository, &mut source);
+            check_separate(&dir, &backups.0.data)?;
+            let (repository, at) = (Repository::open_or_init(&dir)?, backups.0.read.now());
+            let created = backups.create(&repository, &|_| {});
+            let created = created.and_then(|created| require_complete(&created).map(|()| created));
             if let Err(error) = last_backup::record(
-                &node,
+                &backups.0,
                 LastBackup {
                     at,
                     complete: created.is_ok(),
@@ -51,14 +48,32 @@ impl Node {
     }
 }
 
-fn create(node: &NodeState, repository: &Repository, source: &mut LocalSource) -> Result<Created, Failure> {
-    // A lagging node would otherwise appear older than the previous snapshot.
-    source.catch_up()?;
-    key_files::check_shared(node)?;
-    let files = restore::node_files(&node.data, &node.registry)?;
-    let created = repository.create(source, files, node.read.now(), &|_| {})?;
-    require_complete(&created)?;
-    Ok(created)
+/// The service through which modules back up the cluster.
+pub struct Backups(pub(crate) Arc<NodeState>);
+
+impl Backups {
+    /// Adds a snapshot, which may be [incomplete](require_complete). Blocking; call it within the node's runtime.
+    pub fn create(
+        &self,
+        repository: &Repository,
+        progress: stead_backup::Progress,
+    ) -> Result<Created, Failure> {
+        let node = &self.0;
+        let running = node
+            .running
+            .as_ref()
+            .ok_or_else(|| Failure::new(codes::NOT_RUNNING, "the node is not running"))?;
+        let mut source = LocalSource {
+            context: running.write.clone(),
+            runtime: Handle::current(),
+            roots: Box::new(std::iter::empty()),
+        };
+        // A lagging node would otherwise appear older than the previous snapshot.
+        source.catch_up()?;
+        key_files::check_shared(node)?;
+        let files = restore::node_files(&node.data, &node.registry)?;
+        Ok(repository.create(&mut source, files, node.read.now(), progress)?)
+    }
 }
 
 /// Fails if the cluster could not read all data for a new snapshot.
@@ -140,6 +155,11 @@ impl Source for LocalSource {
     }
 
     fn blocks(&mut self, cids: &[Cid]) -> Result<Vec<Option<Bytes>>, BackupError> {
+        if self.context.tasks.shutdown_signal().is_set() {
+            return Err(BackupError::Source(
+                Failure::new(codes::NOT_RUNNING, "the node is stopping").into(),
+            ));
+        }
         let read = |cid| match self.context.store.read(cid) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(BlockError::NotFound(_) | BlockError::Damaged { .. } | BlockError::Io { .. }) => Ok(None),

@@ -6,7 +6,7 @@
 mod once;
 mod pause;
 
-pub(super) use once::run;
+pub(super) use once::{run, run_as_member};
 
 use super::due::{after, share, until};
 use super::state::NodeState;
@@ -89,9 +89,11 @@ pub(super) async fn by_itself(node: &NodeState) {
     }
     // From here on the clock on the wall is not asked: set ahead, it would make a collection due that forgets all history.
     let mut pause = Pause::since(until(now, kept.since), share, clocks(node));
+    let moves = || node.read.stores().map(|stores| stores.move_generation());
+    let (mut moved, mut clean) = (moves(), None);
     loop {
         let period = period(node);
-        if is_further(pruned(node).await, seen, period) {
+        if is_further(pruned(node).await, seen, period) || moved != moves() {
             pause.follow(period);
         }
         let left = if period.is_zero() {
@@ -106,7 +108,8 @@ pub(super) async fn by_itself(node: &NodeState) {
             }
             continue;
         }
-        if let Err(error) = collect(node).await {
+        moved = moves();
+        if let Err(error) = collect(node, &mut clean).await {
             tracing::warn!(%error, "garbage collection failed");
             tokio::time::sleep(AGAIN).await;
             continue;
@@ -135,8 +138,32 @@ fn is_further(now: Option<Timestamp>, seen: Option<Timestamp>, period: Duration)
     }
 }
 
-async fn collect(node: &NodeState) -> Result<(), ApiError> {
-    let done = run(node, wire::Collect::default()).await?;
+/// The log positions and the number of blocks. While they stay the same, only expiring history makes garbage.
+type Contents = (Vec<u64>, u64);
+
+fn contents(node: &NodeState) -> Contents {
+    let views = &node.read.views;
+    let positions = views.tenants().into_iter().map(|tenant| views.position(&tenant));
+    (positions.collect(), node.read.store.stat().blocks)
+}
+
+/// `clean` is the state in which the last run left no garbage. An idle node skips the run, so its disks can sleep.
+async fn collect(node: &NodeState, clean: &mut Option<Contents>) -> Result<(), ApiError> {
+    let before = contents(node);
+    let cutoff = node.clock.cutoff(node.live.now().gc.retention());
+    if clean.take().as_ref() == Some(&before) && !node.read.views.names()?.has_history_before(cutoff)? {
+        *clean = Some(before);
+        tracing::info!("garbage collection skipped: nothing has changed");
+        return Ok(());
+    }
+    let done = run_as_member(node, wire::Collect::default()).await?;
+    let (after, events) = (contents(node), |contents: &Contents| {
+        contents.0.iter().sum::<u64>()
+    });
+    // The only new event may be the run's own.
+    let undisturbed =
+        events(&after) == events(&before) + u64::from(done.pruned) && after.1 + done.deleted == before.1;
+    *clean = (undisturbed && done.protected + done.unreadable == 0).then_some(after);
     tracing::info!(
         deleted = done.deleted,
         freed_bytes = done.freed_bytes,

@@ -44,7 +44,7 @@ pub(super) fn serve_peers(node: &Arc<NodeState>) {
         .add_rpc(crate::CORE, move |Request::Collect(options)| {
             let node = shared.clone();
             async move {
-                let outcome = collect::run(&node, options).await;
+                let outcome = collect::run_as_member(&node, options).await;
                 Ok(outcome.map_err(|error| format!("{error}. Next step: {}", error.body.next)))
             }
         });

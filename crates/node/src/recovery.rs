@@ -61,7 +61,12 @@ pub async fn losses(
     let ambient = Ambient::new(&data, settings);
     let own = node_id(&held.node_key(&ambient.rng)?);
     let (store, views, tail) = offline::parts(&data, settings, &ambient, registry).await?;
-    let looked = blocking(move || look(&data, &own, (&store, &views, &tail), progress)).await;
+    // The context attaches the external stores, whose blocks are not lost. Listing them needs no key.
+    let secrets = stead_auth::SecretBox::new([0; 32]);
+    let read = ambient
+        .context(own.clone(), store, views, tail, secrets, (registry, &data))
+        .await;
+    let looked = blocking(move || look(&data, &own, (&read.store, &read.views, &read.tail), progress)).await;
     looked.map_err(|why| Failure::new(codes::START, format!("cannot inspect the local data: {why}")))
 }
 

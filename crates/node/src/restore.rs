@@ -81,7 +81,9 @@ pub async fn run(
     progress: &(dyn Fn(Totals) + Sync),
 ) -> Result<(Totals, Missing), Failure> {
     if !allow_incomplete {
-        require_complete(&repository.find_missing(snapshot)?)?;
+        require_complete(&block_in_place(|| {
+            repository.find_missing(snapshot).map_err(Failure::from)
+        })?)?;
     }
     let schema = Schema::new(registry)?;
     let (prepared, prepared_text) = schema.read_file(data)?;
@@ -113,6 +115,10 @@ pub async fn run(
         write(name, text)?;
     }
 
+    write(
+        stead_module::stores::RESTORED_FILE,
+        &snapshot.position().to_string(),
+    )?;
     let live = Live::load(data, registry)?;
     let settings = live.begun();
     let ambient = Ambient::new(data, settings);

@@ -174,6 +174,17 @@ async fn go_on(node: &NodeState, rate: u64) -> Result<wire::Scrubbed, ApiError> 
         node.scrubs.kept().part = Some(part.clone());
         node.scrubs.save().await;
     }
+    // All members share the external stores, so one scheduled pass is enough.
+    if node.running.as_ref().is_some_and(|running| running.write.leads()) {
+        let options = ScrubOptions {
+            bytes_per_second: Some(rate),
+            shutdown: Some(halt.0.shutdown_signal()),
+            ..ScrubOptions::default()
+        };
+        if let Err(error) = scrub_stores(node, options, &mut part.found).await {
+            tracing::warn!(%error, "cannot scrub the external stores");
+        }
+    }
     part.found.complete = true;
     finish(node, part.found).await
 }
@@ -192,7 +203,7 @@ pub(super) async fn by_hand(
         shutdown: Some(node.read.tasks.shutdown_signal()),
         ..ScrubOptions::default()
     };
-    let reading = node.read.store.scrub(options, move |at| {
+    let reading = node.read.store.scrub(options.clone(), move |at| {
         progress(wire::Progress {
             done: at.bytes,
             total: at.total_bytes,
@@ -201,7 +212,23 @@ pub(super) async fn by_hand(
     let report = reading.await.map_err(ObjectError::from)?;
     found.complete = report.complete;
     add(&mut found, report);
-    finish(node, found).await
+    // An offline store must not discard the results of the disks.
+    let stores = scrub_stores(node, options, &mut found).await;
+    let found = finish(node, found).await?;
+    Ok(stores.map(|()| found)?)
+}
+
+async fn scrub_stores(
+    node: &NodeState,
+    options: ScrubOptions,
+    found: &mut wire::Scrubbed,
+) -> Result<(), ObjectError> {
+    if let Some(stores) = node.read.stores() {
+        let report = stores.scrub(options).await?;
+        found.complete &= report.complete;
+        add(found, report);
+    }
+    Ok(())
 }
 
 /// Saves the blocks of packs that were deleted while open. Runs first, because a restart would lose them.

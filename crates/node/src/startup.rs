@@ -23,6 +23,7 @@ use stead_auth::SecretBox;
 use stead_block::BlockStore;
 use stead_cluster::{Door, FOUNDER, Facts, RaftLog, Relay, Ticket, Together};
 use stead_module::machine::SleepInhibitor;
+use stead_module::stores::MESH_PORT_FILE;
 use stead_module::{Core, Failure, Registry, codes};
 use stead_net::Listener;
 use stead_objects::WriteContext;
@@ -190,9 +191,17 @@ impl Startup {
             (Some(_), Some(joining)) => mesh.hint = joining.target.hint(listen.ip()).await,
             (_, None) => {}
         }
-        // The other members know the port that was picked before.
-        if let (Some(membership), 0) = (&mesh.membership, listen.port()) {
-            mesh.listen.set_port(membership.port);
+        // The other members and friends know the port that was picked before.
+        if listen.port() == 0 {
+            let for_friends = || {
+                std::fs::read_to_string(self.data().join(MESH_PORT_FILE))
+                    .ok()?
+                    .trim()
+                    .parse()
+                    .ok()
+            };
+            let port = mesh.membership.as_ref().map(|membership| membership.port);
+            mesh.listen.set_port(port.or_else(for_friends).unwrap_or(0));
         }
         self.live.listens(Listening {
             setting: "mesh.listen".into(),
@@ -247,7 +256,9 @@ impl Startup {
             binding,
             directory: self.directory.clone(),
         });
-        let read = ambient.context(node, store, views, tail, secrets).await;
+        let read = ambient
+            .context(node, store, views, tail, secrets, (&self.registry, data))
+            .await;
         let buffers = settings.storage.buffer_mib.saturating_mul(1 << 20);
         read.set_transfers(Budget::new(buffers, data, read.space.clone(), &read.metrics));
         Ok((guard, raft.clone(), WriteContext::new(read, raft)))
@@ -323,6 +334,7 @@ impl Startup {
         registry.provide(CORE, state.clone());
         registry.provide(CORE, Arc::new(crate::api::context(state.clone())));
         registry.provide(CORE, live.clone());
+        registry.provide(CORE, Arc::new(crate::backup::Backups(state.clone())));
 
         health::serve_peers(&state);
         reclaim::serve_peers(&state);

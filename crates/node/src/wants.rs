@@ -133,6 +133,10 @@ impl Wants for BucketWants {
         hasher.finish()
     }
 
+    fn position(&self) -> Option<u64> {
+        Some(self.views.position(&stead_view::DATA_TENANT))
+    }
+
     fn kept(&self) -> BTreeSet<Keep> {
         let wanted = self.buckets().unwrap_or_default();
         wanted.into_values().collect()

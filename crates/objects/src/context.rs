@@ -1,6 +1,7 @@
 //! What a gateway may touch, by type: a [`ReadContext`] has no log, so whoever holds only that cannot
 //! write. Built by the binary alone, from its components.
 
+use crate::stores::Stores;
 use crate::transfer::Budget;
 use crate::{ObjectError, Peers};
 use parking_lot::RwLock;
@@ -98,6 +99,7 @@ pub struct ReadContext(Arc<Inner>);
 struct Inner {
     parts: Parts,
     transfers: OnceLock<Budget>,
+    stores: OnceLock<Arc<dyn Stores>>,
     credentials: Credentials,
     access: Access,
     published: OnceLock<stead_view::published::Index>,
@@ -114,6 +116,7 @@ impl ReadContext {
         Self(Arc::new(Inner {
             parts,
             transfers: OnceLock::new(),
+            stores: OnceLock::new(),
             credentials,
             access,
             published: OnceLock::new(),
@@ -135,6 +138,17 @@ impl ReadContext {
     /// Sets the buffer budget. Has no effect after the first transfer.
     pub fn set_transfers(&self, budget: Budget) {
         let _ = self.0.transfers.set(budget);
+    }
+
+    /// The external stores, if the program supports them.
+    pub fn stores(&self) -> Option<&Arc<dyn Stores>> {
+        self.0.stores.get()
+    }
+
+    /// Attaches external stores. Only the first call has an effect.
+    pub fn set_stores(&self, stores: Arc<dyn Stores>) {
+        let external: Arc<dyn stead_block::External> = self.0.stores.get_or_init(|| stores).clone();
+        self.store.set_external(Arc::downgrade(&external));
     }
 
     /// Who may do what.
@@ -239,7 +253,9 @@ impl WriteContext {
     /// [`ObjectError::Behind`] where nobody leads, or this node is too far behind.
     pub async fn caught_up(&self) -> Result<(), ObjectError> {
         self.log.caught_up().await.map_err(|error| match error {
-            LogError::Unavailable(why) => ObjectError::Behind(why),
+            LogError::Unavailable(why) => {
+                ObjectError::Behind(format!("cannot confirm the current state: {why}"))
+            }
             error => error.into(),
         })
     }

@@ -14,6 +14,7 @@ mod history;
 pub mod partial;
 mod peers;
 mod service;
+pub mod stores;
 pub mod tokens;
 pub mod transfer;
 

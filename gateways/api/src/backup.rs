@@ -162,8 +162,8 @@ async fn block(
     let local = blocking(move || store.read_here(&cid)).await;
     let read = shared.context().store.or_elsewhere(&cid, local).await;
     read.map_err(|error| match error.into() {
-        // An unreadable sector must not stop the backup of all other blocks.
-        ObjectError::Internal(reason) => ObjectError::Damaged(reason).into(),
+        // An unreadable sector or an offline store must not stop the backup of all other blocks.
+        ObjectError::Internal(reason) | ObjectError::Behind(reason) => ObjectError::Damaged(reason).into(),
         other => other.into(),
     })
 }

@@ -90,7 +90,8 @@ impl S3Gateway {
             at: None,
             range: None,
         };
-        let record = self.seen(ask, Action::GetObject, &request)?;
+        let mut record = self.seen(ask, Action::GetObject, &request)?;
+        self.show_class(&mut record);
         let key = sse::of_read(ask.headers)?;
         self.objects
             .check_key(&record, key.as_ref())

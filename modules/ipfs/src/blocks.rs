@@ -84,7 +84,7 @@ impl PublishedBlocks {
         Ok(match &self.index {
             Some(index) => index.is_public(cid, now)?,
             None => {
-                self.context.store.contains(cid)
+                self.context.store.stored_size(cid).is_some()
                     && !self.denied.contains(&Cid::new_v1(cid.codec(), *cid.hash()))
             }
         })
@@ -128,7 +128,7 @@ impl PublishedBlocks {
         if !self.is_public(cid)? {
             return Ok(None);
         }
-        Ok(self.context.store.size_of(cid))
+        Ok(self.context.store.stored_size(cid))
     }
 }
 

@@ -51,7 +51,7 @@ pub enum BucketCommand {
     /// List buckets
     #[command(visible_alias = "ls", after_help = "Example:\n  stead bucket list --json")]
     List,
-    /// Set a bucket's redundancy or write quorum
+    /// Set a bucket's redundancy, write quorum or store
     #[command(after_help = "\
 Examples:
   stead bucket set photos --copies 5
@@ -59,11 +59,12 @@ Examples:
   stead bucket set photos --copies usual     the default: up to 3 replicas
   stead bucket set films --erasure 4+2       4 data and 2 parity shards
   stead bucket set films --writes local      do not wait for other sites
+  stead bucket set films --store main        move it to an external store
 
 Erasure coding requires one node per shard. 4+2 uses 1.5 times the size of the
 data and survives the loss of any two nodes. Existing objects are converted in
 the background.")]
-    #[command(group = clap::ArgGroup::new("how").args(["copies", "erasure", "writes"]).required(true).multiple(true))]
+    #[command(group = clap::ArgGroup::new("how").args(["copies", "erasure", "writes", "store"]).required(true).multiple(true))]
     Set {
         /// The bucket
         name: String,
@@ -76,6 +77,9 @@ the background.")]
         /// Write quorum: a `majority` of replicas, two nodes at the `local` site, or replicas `across-sites`
         #[arg(long, value_name = "QUORUM", value_parser = ["majority", "local", "across-sites"])]
         writes: Option<String>,
+        /// Move the data to this external store, or back to `local`; see `stead store`
+        #[arg(long, value_name = "NAME")]
+        store: Option<String>,
     },
     /// Delete an empty bucket
     #[command(visible_alias = "rm", after_help = "Example:\n  stead bucket delete photos")]

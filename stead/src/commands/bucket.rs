@@ -27,9 +27,15 @@ pub(super) async fn run(global: &Global, command: BucketCommand) -> Result<u8, F
             copies,
             erasure,
             writes,
+            store,
         } => {
             let client = find(global, Needs::Node).await?;
             let url = |document| Url::new("/api/v1/buckets").segment(&name).segment(document);
+            if let Some(store) = store {
+                client
+                    .put(url("store"), &serde_json::json!({ "store": store }))
+                    .await?;
+            }
             if copies.is_some() || erasure.is_some() {
                 let copies = copies.and_then(|copies| copies.0);
                 client

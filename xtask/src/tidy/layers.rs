@@ -21,6 +21,7 @@ const LAYERS: &[&[&str]] = &[
         "crates/view",
         "crates/cluster",
         "crates/backup",
+        "crates/remote",
         "crates/net",
         "crates/plan",
         "crates/mirror-fleet",
@@ -30,6 +31,7 @@ const LAYERS: &[&[&str]] = &[
         "crates/client",
         "crates/power",
         "crates/acme",
+        "stores/",
         "sim",
     ],
     &[
@@ -41,6 +43,7 @@ const LAYERS: &[&[&str]] = &[
     ],
     &["crates/module"],
     &["crates/node", "crates/cli", "crates/mirror-edge"],
+    &["crates/location"],
     &["modules/"],
     &["crates/gateway"],
     &["gateways/"],
@@ -60,7 +63,11 @@ const FENCES: &[(&str, &[&str])] = &[
     ("libp2p", &["gateways/bitswap"]),
     ("redb", &["crates/block", "crates/view"]),
     ("zstd", &["crates/log", "crates/mirror-sync"]),
-    ("clap", &["stead", "crates/cli", "modules/", "gateways/"]),
+    (
+        "clap",
+        &["stead", "crates/cli", "crates/location", "modules/", "gateways/"],
+    ),
+    ("opendal", &["stores/opendal"]),
     ("pulldown-cmark", &["crates/guide"]),
     ("indicatif", &["stead", "crates/cli"]),
     (

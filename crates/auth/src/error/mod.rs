@@ -145,8 +145,8 @@ pub enum ObjectError {
     Busy,
     #[error("the node cannot accept writes: {0}; the outcome of this write is unknown")]
     Unavailable(String),
-    /// This node may lack what others have acknowledged: refused before anything was begun, be it a read or a write.
-    #[error("cannot confirm the current state: {0}; nothing was read or changed")]
+    /// A read or write was refused: this node may lack acknowledged writes, or an external store is unavailable.
+    #[error("{0}; nothing was read or changed")]
     Behind(String),
     #[error("state is being rebuilt; try again in a moment")]
     Rebuilding,
@@ -225,6 +225,7 @@ impl From<BlockError> for ObjectError {
     fn from(error: BlockError) -> Self {
         match error {
             BlockError::Full => Self::Full,
+            error if error.is_unavailable() => Self::Behind(error.to_string()),
             BlockError::IndexRebuilding => Self::Rebuilding,
             BlockError::Elsewhere(why) => Self::Unavailable(why),
             BlockError::NotFound(_) | BlockError::Damaged { .. } | BlockError::NotAFile { .. } => {

@@ -4,17 +4,17 @@
 //! Owns: that memory, which is bounded and does not outlast a stop. What is forgotten comes back once and is collected anew.
 //! Promises: a block that something names again, though nobody stored it again, is missed until the next collection at most.
 
-use super::BlockStore;
+use super::{BlockStore, Marks};
 use crate::key::Key;
 use parking_lot::Mutex;
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 use stead_event::Cid;
 
 /// Collections that are remembered, of those that deleted something.
 const RUNS: usize = 8;
 /// Blocks that are remembered, of all of them.
-const BLOCKS: usize = 1 << 20;
+const BLOCKS: usize = 1 << 19;
 /// Times are kept in whole seconds, at both ends.
 const ROUNDED: u64 = 1;
 
@@ -25,7 +25,7 @@ struct Run {
     /// Since when nobody had used the blocks, in seconds since 1970.
     unused_since: u64,
     /// The first bytes of their digests.
-    blocks: HashSet<u64>,
+    blocks: BTreeSet<u64>,
 }
 
 impl Collected {
@@ -38,14 +38,15 @@ impl Collected {
         }
         runs.push_back(Run {
             unused_since,
-            blocks: HashSet::new(),
+            blocks: BTreeSet::new(),
         });
     }
 
     /// These are reached, by the first bytes of their digests: something names them that was there all the time elsewhere.
-    pub fn forget(&self, reached: &HashSet<u64>) {
+    pub fn forget(&self, reached: &mut Marks) {
         for run in self.0.lock().iter_mut() {
-            run.blocks.retain(|block| !reached.contains(block));
+            run.blocks
+                .retain(|block| !reached.has_prefix(*block).unwrap_or(true));
         }
     }
 

@@ -6,8 +6,7 @@
 //!
 //! A pinned node protects its descendants. To copy a tree, pin its root and then check that the source still exists.
 
-use super::mark::Marker;
-use super::{BlockStore, WriteGuard};
+use super::{BlockStore, Holds, Marks, Need, WriteGuard};
 use crate::BlockError;
 use crate::key::Key;
 use std::collections::HashSet;
@@ -71,11 +70,25 @@ impl BlockStore {
         R: FnOnce() -> I,
         I: IntoIterator<Item = Result<Cid, BlockError>>,
     {
+        let roots = || roots().into_iter().map(|root| Ok((root?, Need::Here)));
+        self.collect_with(roots, &|_, _| Ok(false), options)
+    }
+
+    /// Like [`Self::collect`], but also deletes data blocks that all their roots keep in external stores.
+    pub fn collect_with<I>(
+        &self,
+        roots: impl FnOnce() -> I,
+        holds: Holds<'_>,
+        options: CollectOptions,
+    ) -> Result<CollectReport, BlockError>
+    where
+        I: IntoIterator<Item = Result<(Cid, Need), BlockError>>,
+    {
         let _exclusive = self.0.collecting.lock();
         let _writes = self.protect_writes();
         let started = self.now_seconds();
-        let (reachable, unreadable) = Marker::run(self, &options, roots())?;
-        self.0.collected.forget(&reachable);
+        let (mut reachable, unreadable) = self.mark(roots(), holds, &options)?;
+        self.0.collected.forget(&mut reachable);
         let report = CollectReport {
             unreadable,
             ..CollectReport::default()
@@ -94,9 +107,10 @@ impl BlockStore {
             store: self,
             started,
             reachable: Some(reachable),
+            failure: None,
         };
         self.0.backend.sweep(&mut sweep)?;
-        Ok(sweep.report)
+        sweep.failure.map_or(Ok(sweep.report), Err)
     }
 
     /// Starts protecting new writes ahead of [`Self::collect`]. In a cluster, take the guard before asking peers
@@ -121,17 +135,23 @@ pub struct Sweep<'a> {
     store: &'a BlockStore,
     /// Ages are measured at the start of the run.
     started: u64,
-    reachable: Option<HashSet<u64>>,
+    reachable: Option<Marks>,
+    /// An error from reading the marks. The affected blocks are retained.
+    failure: Option<BlockError>,
 }
 
 impl Sweep<'_> {
     /// Whether a block is reachable or within the grace period. If so, it is counted in the report.
     pub fn retains(&mut self, key: &Key, stored_at: u64) -> bool {
         let grace = self.options.grace.as_secs();
-        let reachable = self
+        let marked = self
             .reachable
-            .as_ref()
-            .is_none_or(|set| set.contains(&key.prefix()));
+            .as_mut()
+            .map_or(Ok(true), |marks| marks.retains(key));
+        let reachable = marked.unwrap_or_else(|error| {
+            self.failure = Some(error);
+            true
+        });
         let recent = grace > 0 && self.started < stored_at.saturating_add(grace);
         self.report.reachable += u64::from(reachable);
         self.report.protected += u64::from(recent && !reachable);

@@ -1,5 +1,6 @@
 //! The mark phase of GC: finds the blocks that roots and pins reach.
 
+use super::marks::{Mark, MarkWriter, Marks};
 use super::{BlockStore, CollectOptions};
 use crate::key::Key;
 use crate::{BlockError, ipld};
@@ -7,45 +8,79 @@ use bytes::Bytes;
 use std::collections::HashSet;
 use stead_event::{Cid, cids};
 
-pub(super) struct Marker<'a> {
+/// Inner nodes that are remembered to avoid a second visit.
+const MAX_VISITED: usize = 50_000;
+
+/// Decides on the data blocks below one root. Inner nodes are always kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Need {
+    /// [`Mark::Keep`].
+    Here,
+    /// [`Mark::AnyCopy`].
+    AnyCopy,
+    /// [`Mark::Elsewhere`] for the blocks that the store with this id holds, and [`Mark::Keep`] for the others.
+    Store(u64),
+}
+
+/// Tells whether the store with an id holds a block.
+pub type Holds<'a> = &'a dyn Fn(u64, &Key) -> Result<bool, BlockError>;
+
+struct Marker<'a> {
     store: &'a BlockStore,
     options: &'a CollectOptions,
-    /// Digest prefixes of reachable blocks. A collision only retains garbage.
-    reachable: HashSet<u64>,
-    /// Full keys of visited inner nodes, where a collision would lose data.
-    visited: HashSet<Key>,
+    holds: Holds<'a>,
+    marks: MarkWriter,
+    /// Full keys, because a collision would lose data.
+    visited: HashSet<(Key, Need)>,
     unreadable: u64,
 }
 
-impl<'a> Marker<'a> {
-    /// Returns the digest prefixes of reachable blocks, and the number of unreadable inner nodes.
-    pub fn run(
-        store: &'a BlockStore,
-        options: &'a CollectOptions,
-        roots: impl IntoIterator<Item = Result<Cid, BlockError>>,
-    ) -> Result<(HashSet<u64>, u64), BlockError> {
-        let mut marker = Self {
-            store,
+impl BlockStore {
+    /// Marks the blocks that roots and pins reach. Also returns the number of unreadable inner nodes: if there are
+    /// any, the marks are incomplete. Blocking.
+    pub fn mark(
+        &self,
+        roots: impl IntoIterator<Item = Result<(Cid, Need), BlockError>>,
+        holds: Holds<'_>,
+        options: &CollectOptions,
+    ) -> Result<(Marks, u64), BlockError> {
+        let directory = self
+            .packs()
+            .map_or_else(std::env::temp_dir, |packs| packs.index_directory());
+        let mut marker = Marker {
+            store: self,
             options,
-            reachable: HashSet::new(),
+            holds,
+            marks: MarkWriter::new(directory),
             visited: HashSet::new(),
             unreadable: 0,
         };
         for root in roots {
-            marker.mark_tree(root?)?;
+            let (root, need) = root?;
+            marker.mark_tree(root, need)?;
         }
         // Pins come last: any pin that is not in this list was taken after the roots were read.
-        for key in store.0.pins.protected() {
+        for key in self.0.pins.protected() {
             let cid = key.cid();
             // A pinned node may not be stored yet. Its writer then pins its children too.
-            if cid.codec() == cids::DAG_PB && store.0.backend.stored_at(&key)?.is_some() {
-                marker.mark_tree(cid)?;
+            if cid.codec() == cids::DAG_PB && self.0.backend.stored_at(&key)?.is_some() {
+                marker.mark_tree(cid, Need::Here)?;
             }
         }
-        Ok((marker.reachable, marker.unreadable))
+        Ok((marker.marks.finish()?, marker.unreadable))
     }
 
-    fn mark_tree(&mut self, root: Cid) -> Result<(), BlockError> {
+    /// The blocks that running reads and writes have pinned.
+    pub fn pinned(&self) -> Vec<Cid> {
+        self.0.pins.protected().iter().map(Key::cid).collect()
+    }
+}
+
+impl Marker<'_> {
+    fn mark_tree(&mut self, root: Cid, need: Need) -> Result<(), BlockError> {
+        if self.visited.len() >= MAX_VISITED {
+            self.visited.clear();
+        }
         let mut pending = vec![root];
         while let Some(cid) = pending.pop() {
             // An inline block is not stored, but may link to stored blocks.
@@ -55,21 +90,37 @@ impl<'a> Marker<'a> {
             }
             // A partial DAG may link to unsupported CIDs.
             let Ok(key) = Key::of(&cid) else { continue };
-            self.reachable.insert(key.prefix());
-            if cid.codec() == cids::RAW || !self.visited.insert(key) {
+            let mark = match need {
+                _ if cid.codec() != cids::RAW => Mark::Keep,
+                Need::AnyCopy => Mark::AnyCopy,
+                Need::Store(store) if (self.holds)(store, &key)? => Mark::Elsewhere,
+                _ => Mark::Keep,
+            };
+            self.marks.add(&key, mark);
+            if cid.codec() == cids::RAW || self.visited.contains(&(key, need)) {
                 continue;
             }
-            match self.read_node(&cid).and_then(|bytes| ipld::links(&cid, &bytes)) {
-                Ok(links) => pending.extend(links),
-                Err(BlockError::NotFound(_)) if self.options.absent.contains(&cid) => {}
-                Err(error @ (BlockError::Io { .. } | BlockError::IndexRebuilding)) => return Err(error),
-                Err(error) => {
-                    tracing::error!(%cid, %error, "cannot read an inner tree node; skipping garbage collection");
-                    self.unreadable += 1;
-                }
+            let links = self.links(&cid)?;
+            // Revisiting a node that links only to data is cheap. Revisiting others could take exponential time.
+            if self.visited.len() < MAX_VISITED || links.iter().any(|link| link.codec() != cids::RAW) {
+                self.visited.insert((key, need));
             }
+            pending.extend(links);
         }
         Ok(())
+    }
+
+    fn links(&mut self, cid: &Cid) -> Result<Vec<Cid>, BlockError> {
+        match self.read_node(cid).and_then(|bytes| ipld::links(cid, &bytes)) {
+            Ok(links) => return Ok(links),
+            Err(BlockError::NotFound(_)) if self.options.absent.contains(cid) => {}
+            Err(error @ (BlockError::Io { .. } | BlockError::IndexRebuilding)) => return Err(error),
+            Err(error) => {
+                tracing::error!(%cid, %error, "cannot read an inner tree node; skipping garbage collection");
+                self.unreadable += 1;
+            }
+        }
+        Ok(Vec::new())
     }
 
     /// Reads an inner node. Falls back to a peer if it is damaged or missing, as on a witness.

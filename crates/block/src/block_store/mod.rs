@@ -5,8 +5,11 @@ mod async_store;
 mod collected;
 mod compat;
 mod evict;
+mod external;
 mod gc;
 mod mark;
+mod marks;
+mod partitions;
 mod pin;
 mod read;
 mod replication;
@@ -14,7 +17,10 @@ mod whole;
 mod writer;
 
 pub use evict::Evicted;
+pub use external::{External, ExternalRead};
 pub use gc::{CollectOptions, CollectReport, Sweep};
+pub use mark::{Holds, Need};
+pub use marks::{Mark, Marks};
 pub use pin::{Pin, Pins, WriteGuard};
 pub use writer::{BlockWriter, Written};
 
@@ -24,7 +30,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::any::Any;
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use stead_event::Cid;
 use stead_runtime::{Clock, Space};
 
@@ -41,6 +47,7 @@ struct Shared {
     collecting: Mutex<()>,
     collected: collected::Collected,
     replicator: OnceLock<Arc<dyn Replicator>>,
+    external: OnceLock<Weak<dyn External>>,
 }
 
 impl std::fmt::Debug for BlockStore {
@@ -64,6 +71,7 @@ impl BlockStore {
             collecting: Mutex::default(),
             collected: Default::default(),
             replicator: OnceLock::new(),
+            external: OnceLock::new(),
         }))
     }
 

@@ -12,9 +12,17 @@ use stead_runtime::{Threads, blocking};
 static FETCHING: Threads = Threads::new(16);
 
 impl BlockStore {
-    /// Reads a block. A missing or damaged block is fetched from a peer, and stored if it belongs here. Blocking.
+    /// Reads a block. A missing or damaged block is read from an external store, or fetched from a peer and stored if
+    /// it belongs here. Blocking.
     pub fn read(&self, cid: &Cid) -> Result<Bytes, BlockError> {
         let local = self.read_local(cid);
+        if !should_fetch(&local) {
+            return local;
+        }
+        self.or_peers(cid, self.read_external_blocking(cid).unwrap_or(local))
+    }
+
+    fn or_peers(&self, cid: &Cid, local: Result<Bytes, BlockError>) -> Result<Bytes, BlockError> {
         if !should_fetch(&local) {
             return local;
         }
@@ -33,11 +41,17 @@ impl BlockStore {
     /// Returns `local`, the result of [`Self::read_local`], or falls back to [`Self::read`]. The fallback uses its
     /// own thread pool, so slow peers do not delay other blocking work.
     pub async fn or_fetch(&self, cid: &Cid, local: Result<Bytes, BlockError>) -> Result<Bytes, BlockError> {
-        if !should_fetch(&local) || self.0.replicator.get().is_none() {
-            return local;
+        let result = match should_fetch(&local).then(|| self.read_external(cid)).flatten() {
+            Some(read) => read.await,
+            None => local,
+        };
+        if !should_fetch(&result) || self.0.replicator.get().is_none() {
+            return result;
         }
         let (store, cid) = (self.clone(), *cid);
-        FETCHING.run(move || store.read(&cid)).await
+        FETCHING
+            .run(move || store.or_peers(&cid, store.read_local(&cid).or(result)))
+            .await
     }
 
     /// Reads a block from this node's backend only. Blocking.
@@ -130,9 +144,11 @@ impl BlockStore {
     }
 }
 
+/// An offline external store does not count: asking the peers would hold up reads that they can serve.
 fn should_fetch(local: &Result<Bytes, BlockError>) -> bool {
-    matches!(
-        local,
-        Err(BlockError::NotFound(_) | BlockError::Damaged { .. } | BlockError::Io { .. })
-    )
+    match local {
+        Err(BlockError::NotFound(_) | BlockError::Damaged { .. }) => true,
+        Err(error @ BlockError::Io { .. }) => !error.is_unavailable(),
+        _ => false,
+    }
 }

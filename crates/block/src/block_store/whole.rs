@@ -29,7 +29,7 @@ impl BlockStore {
             let Some(leaf) = found(leaf)? else {
                 return Ok(false);
             };
-            if found(self.has_local(&leaf.cid))? == Some(true) {
+            if found(self.has_local(&leaf.cid))? == Some(true) || self.external_size(&leaf.cid)?.is_some() {
                 continue;
             }
             match Key::of(&leaf.cid) {

@@ -119,6 +119,8 @@ pub(crate) struct Index {
     damaged: AtomicBool,
     /// Blocks marked as damaged since the index was opened.
     damage_count: AtomicU64,
+    /// Changes to each partition.
+    versions: Box<[AtomicU64]>,
 }
 
 impl Index {
@@ -133,6 +135,7 @@ impl Index {
             epoch: AtomicU64::new(0),
             damaged: AtomicBool::new(false),
             damage_count: AtomicU64::new(0),
+            versions: (0..crate::PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
         }
     }
 
@@ -183,6 +186,7 @@ impl Index {
             memory.totals.change(old, new);
             memory.active.insert(key, new);
         }
+        self.versions[usize::from(key.partition())].fetch_add(1, Ordering::AcqRel);
         if new.is_some_and(|loc| loc.bad) && !old.is_some_and(|loc| loc.bad) {
             self.damage_count.fetch_add(1, Ordering::AcqRel);
         }
@@ -190,6 +194,12 @@ impl Index {
             self.epoch.fetch_add(1, Ordering::AcqRel);
             self.cache.remove(&key);
         }
+    }
+
+    pub fn versions(&self) -> impl Iterator<Item = u64> {
+        self.versions
+            .iter()
+            .map(|version| version.load(Ordering::Acquire))
     }
 
     pub fn damage_count(&self) -> u64 {
@@ -276,24 +286,31 @@ impl Index {
         memory.totals = totals;
         *self.db.write() = Some(Arc::new(db));
         self.damaged.store(false, Ordering::Release);
+        for version in &self.versions {
+            version.fetch_add(1, Ordering::AcqRel);
+        }
         Ok(replaced)
     }
 
     /// Up to `max` keys behind `after`, in order.
     pub fn list(&self, after: Option<Key>, max: usize) -> Result<Vec<Key>, BlockError> {
         let is_after = |key: &Key| after.is_none_or(|after| *key > after);
-        let mut overlay: BTreeMap<Key, bool> = BTreeMap::new();
+        let mut overlay: Vec<(Key, bool)> = Vec::new();
         let db = {
             let memory = self.memory.read();
             let frozen = memory.frozen.iter().flat_map(|frozen| frozen.iter());
-            for (key, change) in frozen
-                .chain(memory.active.iter())
-                .filter(|(key, _)| is_after(key))
-            {
-                overlay.insert(*key, change.is_some());
-            }
+            let frozen = frozen.filter(|(key, _)| is_after(key) && !memory.active.contains_key(key));
+            let changes = frozen.chain(memory.active.iter().filter(|(key, _)| is_after(key)));
+            overlay.extend(changes.map(|(key, change)| (*key, change.is_some())));
             self.db.read().clone().ok_or(BlockError::IndexRebuilding)?
         };
+        // Changes after the first `max` additions cannot be on this page, so they need no sorting.
+        if overlay.len() > max {
+            let (_, &mut (last, there), _) =
+                overlay.select_nth_unstable_by_key(max, |(key, there)| (!there, *key));
+            overlay.retain(|(key, _)| !there || *key <= last);
+        }
+        overlay.sort_unstable();
         let mut listed = Vec::with_capacity(max.min(1024));
         let mut overlay = overlay.into_iter().peekable();
         let walked = db.walk(after, &mut |key, _| {

@@ -129,4 +129,14 @@ impl PackStore {
     pub fn open(packs: &Path, state: &Path, options: LocalOptions, space: Space) -> Result<Self, BlockError> {
         Ok(Self(Arc::new(open::open(packs, state, options, space)?)))
     }
+
+    pub(crate) fn index_directory(&self) -> PathBuf {
+        self.0.index_path.with_file_name("")
+    }
+
+    /// A fault may affect any partition, so it changes all versions.
+    pub(crate) fn partition_versions(&self) -> Vec<u64> {
+        let faults = self.fault_count();
+        self.0.index.versions().map(|version| version + faults).collect()
+    }
 }

@@ -68,6 +68,7 @@ async fn take_over(refuses: Option<&'static str>, lines: u64) -> (Option<io::Res
     let source = Arc::new(Source { lines, silent });
     machine.set_source(source.clone());
     let content = Content {
+        views: Default::default(),
         from: Some(NodeId("02".repeat(32))),
         heads: vec![(Tenant::main(), 10)],
     };

@@ -10,6 +10,7 @@ mod book;
 mod drill;
 mod find;
 mod frame;
+mod guest;
 mod handshake;
 mod relay;
 mod serve;
@@ -20,6 +21,7 @@ mod version;
 mod whole;
 mod wire;
 
+pub use guest::{Guest, GuestHandler, GuestStream};
 pub(crate) use handshake::{Incarnation, Session};
 pub use relay::{Relay, RelayError};
 pub(crate) use serve::Service;
@@ -124,6 +126,7 @@ pub(crate) struct Mesh {
     making: Mutex<HashMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
     /// What answers, once somebody does.
     service: OnceLock<Arc<dyn Service>>,
+    guests: OnceLock<guest::Guests>,
     drill: drill::CutOff,
     /// Nodes that could not be reached the last time: nobody but the one who tries again waits for them.
     away: Mutex<BTreeSet<NodeId>>,
@@ -163,7 +166,7 @@ impl Mesh {
         let failed = |why: String| ClusterError::Mesh(format!("cannot listen on {}: {why}", options.listen));
         let builder = Endpoint::builder(presets::Minimal)
             .secret_key(secret)
-            .alpns(vec![ALPN.to_vec()])
+            .alpns(vec![ALPN.to_vec(), guest::ALPN.to_vec()])
             .clear_ip_transports()
             .clear_relay_transports()
             .clear_address_lookup()
@@ -196,6 +199,7 @@ impl Mesh {
             refusers: Mutex::default(),
             drill: drill::CutOff::default(),
             service: OnceLock::new(),
+            guests: OnceLock::new(),
         }))
     }
 

@@ -68,6 +68,10 @@ impl From<Relay> for String {
 }
 
 impl Relay {
+    pub(super) fn address(&self) -> TransportAddr {
+        TransportAddr::Relay(self.0.clone())
+    }
+
     /// An endpoint that is reached through it as well.
     pub(super) fn with(&self, builder: Builder) -> Builder {
         // The library would ask public name servers where the machine's own do not answer.
@@ -90,7 +94,7 @@ impl Mesh {
             None => finding.await?,
             Some(relay) => match tokio::time::timeout(SOON, finding).await {
                 Ok(Ok(found)) => found,
-                Ok(Err(_)) | Err(_) => return Ok(TransportAddr::Relay(relay.0.clone())),
+                Ok(Err(_)) | Err(_) => return Ok(relay.address()),
             },
         };
         self.book.prove(node, found);

@@ -75,6 +75,9 @@ async fn connection(
     let Ok(Ok(connection)) = tokio::time::timeout(REQUEST_TIMEOUT, incoming).await else {
         return;
     };
+    if connection.alpn() == super::guest::ALPN {
+        return mesh.serve_guest(connection).await;
+    }
     let from = NodeId::from_public_key(connection.remote_id().as_bytes());
     let member = service.is_member(&from);
     let stranger = if member {

@@ -175,10 +175,16 @@ pub(crate) enum Request {
     Renew(Renewal),
     /// Lines of a tenant's log after a position.
     Lines(Tenant, Position),
+    /// Gets a page of the views in the snapshot that the receiver is offering.
+    Views(u64),
     /// Lists the blocks that the sender owns, after a cursor.
     List(Option<Cid>),
     /// Like `List`, but the receiver must know this membership entry.
     ListAt(Option<Cid>, (u64, u64)),
+    /// Gets the partition digests of the blocks that the sender owns, unless their root equals this one.
+    Digests(u64, WireId),
+    /// Like `ListAt`, in these partitions only.
+    ListIn(Vec<u16>, Option<Cid>, WireId),
     Get(Vec<Cid>),
     Put(#[serde(with = "whole::blocks")] Vec<(Cid, Bytes)>),
     /// Confirms which blocks the receiver owns and stores.
@@ -251,8 +257,12 @@ pub(crate) enum Reply {
     /// Whether the lock was still held.
     Renewed(bool),
     Lines(Vec<Bytes>),
+    /// Empty after the last page.
+    Views(#[serde(with = "whole")] Bytes),
     /// CIDs and the next cursor.
     List(Vec<Cid>, Option<Cid>),
+    /// One digest for each partition; `None` if the root matched.
+    Digests(Option<Vec<u64>>),
     /// The confirmed blocks.
     Promised(Vec<Cid>),
     /// Ages of the stored blocks, in seconds.

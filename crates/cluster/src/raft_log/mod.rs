@@ -17,6 +17,7 @@ pub use start::start;
 use crate::consensus::Consensus;
 use crate::error::ClusterError;
 use crate::membership::Membership;
+use crate::mesh::{GuestHandler, Relay};
 use crate::replication::Replication;
 use crate::ticket::Ticket;
 use async_trait::async_trait;
@@ -50,6 +51,16 @@ impl RaftLog {
             node: self.consensus.node.clone(),
             addresses: self.consensus.mesh()?.addresses(),
         })
+    }
+
+    /// Opens the mesh if necessary and accepts guests on it. Returns what a guest needs to connect.
+    pub async fn serve_guests(
+        self: &Arc<Self>,
+        handler: GuestHandler,
+    ) -> Result<(Ticket, Option<Relay>), ClusterError> {
+        let (ticket, mesh) = (self.ticket().await?, self.consensus.mesh()?);
+        mesh.serve_guests(handler);
+        Ok((ticket, mesh.relay()))
     }
 
     /// Opens the mesh if necessary, which makes this node discoverable on the local network.

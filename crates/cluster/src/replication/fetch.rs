@@ -1,27 +1,29 @@
 //! Fetches missing replicas from a peer, concurrently and rate-limited.
 
-use super::{REQUEST_TIMEOUT, Replication, store_verified};
-use crate::mesh::{Mesh, Reply, Request};
+use super::{REQUEST_TIMEOUT, Replication, digests, store_verified};
+use crate::mesh::{Mesh, MeshError, Reply, Request};
 use crate::options::RepairOptions;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::BlockStore;
+use stead_block::{BlockStore, PARTITIONS};
 use stead_event::{Cid, NodeId};
 use stead_runtime::{Adjustable, blocking};
 use tokio::time::Instant;
 
 /// Maximum blocks per request.
-const REQUEST_BLOCKS: usize = 64;
+const REQUEST_BLOCKS: usize = 4096;
 /// Target bytes per request. Kept small, because client writes wait for the fsync of each batch.
 const REQUEST_BYTES: u64 = 1024 * 1024;
 /// CIDs per age lookup.
 const NAMES: usize = 4096;
 /// Missing CIDs to collect before fetching.
 const GATHER: usize = 100_000;
+/// Time for a peer to summarize its blocks. Its scan continues after a timeout, and a retry gets the result.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Fetches the missing replicas that `from` stores, and returns their count. If `membership` is given, the peer must
 /// know that entry, or its listing would be incomplete.
@@ -31,9 +33,21 @@ pub(crate) async fn fetch_all(
     from: &NodeId,
     membership: Option<(u64, u64)>,
 ) -> io::Result<u64> {
+    let partitions = match membership {
+        Some(membership) => differing(replication, store, from, membership).await?,
+        None => None,
+    };
+    if partitions.as_ref().is_some_and(Vec::is_empty) {
+        return Ok(0);
+    }
+    let list = |after| match (&partitions, membership) {
+        (Some(partitions), Some(membership)) => Request::ListIn(partitions.clone(), after, membership),
+        (_, Some(membership)) => Request::ListAt(after, membership),
+        (_, None) => Request::List(after),
+    };
     let (mut after, mut fetched) = (None, 0);
     loop {
-        let mut missing = missing(replication, store, (from, membership), &mut after).await?;
+        let mut missing = missing(replication, store, from, list, &mut after).await?;
         let ages = skip_garbage(replication, store, from, &mut missing).await;
         if missing.is_empty() && after.is_none() {
             return Ok(fetched);
@@ -51,21 +65,45 @@ pub(crate) async fn fetch_all(
     }
 }
 
+/// The partitions in which `from` may have blocks that this node lacks; `None` if its release has no digests.
+async fn differing(
+    replication: &Replication,
+    store: &BlockStore,
+    from: &NodeId,
+    membership: (u64, u64),
+) -> io::Result<Option<Vec<u16>>> {
+    let mesh = replication.consensus.mesh().map_err(io::Error::other)?;
+    // An offline peer is retried every few seconds, which must not cost a scan.
+    mesh.reach(from).await.map_err(io::Error::other)?;
+    let expected = replication
+        .summary(store)
+        .await
+        .map_err(io::Error::other)?
+        .expected(from);
+    let request = Request::Digests(digests::root(&expected), membership);
+    match mesh.request(from, &request, SCAN_TIMEOUT).await {
+        Ok(Reply::Digests(None)) => Ok(Some(Vec::new())),
+        Ok(Reply::Digests(Some(offered))) if offered.len() == PARTITIONS => {
+            Ok(Some(digests::select(|index| offered[index] != expected[index])))
+        }
+        Ok(other) => Err(other.unexpected()),
+        Err(MeshError::Refused { .. }) => Ok(None),
+        Err(error) => Err(io::Error::other(error)),
+    }
+}
+
 /// Lists missing replicas that `from` stores, and advances the cursor `after`.
 async fn missing(
     replication: &Replication,
     store: &BlockStore,
-    (from, membership): (&NodeId, Option<(u64, u64)>),
+    from: &NodeId,
+    list: impl Fn(Option<Cid>) -> Request,
     after: &mut Option<Cid>,
 ) -> io::Result<BTreeSet<Cid>> {
     let mesh = replication.consensus.mesh().map_err(io::Error::other)?;
     let mut missing = BTreeSet::new();
     while missing.len() < GATHER {
-        let request = match membership {
-            Some(membership) => Request::ListAt(*after, membership),
-            None => Request::List(*after),
-        };
-        let (names, next) = match mesh.request(from, &request, REQUEST_TIMEOUT).await {
+        let (names, next) = match mesh.request(from, &list(*after), REQUEST_TIMEOUT).await {
             Ok(Reply::List(names, next)) => (names, next),
             Ok(other) => return Err(other.unexpected()),
             Err(error) => return Err(io::Error::other(error)),
@@ -160,8 +198,8 @@ impl Fetching<'_> {
                 Err(error) => return Err(io::Error::other(error)),
             };
             let mut asked = wanted.len();
-            let has_come = |cid: &Cid| blocks.iter().any(|(name, _)| name == cid);
-            let left: Vec<Cid> = wanted.into_iter().filter(|cid| !has_come(cid)).collect();
+            let received: HashSet<&Cid> = blocks.iter().map(|(cid, _)| cid).collect();
+            let left: Vec<Cid> = wanted.into_iter().filter(|cid| !received.contains(cid)).collect();
             // An empty reply means that the peer no longer has them, so do not retry.
             if left.len() < asked {
                 asked -= left.len();
@@ -219,10 +257,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_blocks_are_asked_for_by_the_dozen_and_large_ones_one_by_one() {
+    fn the_request_size_follows_the_block_size() {
         assert_eq!(fitting(0, 0), None);
         assert_eq!(fitting(4 * REQUEST_BYTES, 4), Some(1));
         assert_eq!(fitting(REQUEST_BYTES, 10), Some(10));
-        assert_eq!(fitting(64 * 4096, 64), Some(REQUEST_BLOCKS));
+        assert_eq!(fitting(64 * 100, 64), Some(REQUEST_BLOCKS));
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Reads the membership from [`Consensus`] and never changes it.
 
+mod digests;
 mod epoch;
 mod fetch;
 mod handoff;
@@ -15,6 +16,7 @@ mod transfer;
 mod uploads;
 mod write;
 
+pub(crate) use digests::root;
 pub(crate) use fetch::fetch_all;
 pub(crate) use surplus::promise;
 pub(crate) use transfer::{RPC_THREADS, keep, others, read_some};
@@ -37,6 +39,7 @@ pub(crate) struct Replication {
     queues: write::SendQueues,
     stripes: stripes::StripeIndex,
     epochs: epoch::Epochs,
+    digests: Arc<digests::Digests>,
     pub progress: progress::Progress,
     waker: Hook<WakeHandler>,
 }
@@ -49,6 +52,7 @@ impl Replication {
             queues: Default::default(),
             stripes: Default::default(),
             epochs: Default::default(),
+            digests: Default::default(),
             progress: Default::default(),
             waker: Default::default(),
         })

@@ -37,6 +37,10 @@ struct Repair {
     due: Option<Instant>,
     /// The loaded revision of the replication policy.
     revision: Option<u64>,
+    /// The log position at which it was loaded.
+    position: Option<u64>,
+    /// The epoch and partition versions at which no shard was missing.
+    rebuilt: Option<(u64, Option<Vec<u64>>)>,
     /// Epoch and time of the last eviction pass.
     trimmed: Option<(u64, Instant)>,
 }
@@ -59,6 +63,8 @@ pub(crate) async fn run(
         missed: true,
         due: None,
         revision: None,
+        position: None,
+        rebuilt: None,
         trimmed: None,
     };
     let mut changes = repair.options.changes();
@@ -79,7 +85,8 @@ pub(crate) async fn run(
             continue;
         }
         if replication.progress.take_repair_request() {
-            repair.due = None;
+            replication.forget_summary().await;
+            (repair.due, repair.rebuilt) = (None, None);
         }
         handoff::settle(&replication, &repair.store).await;
         if repair.learn(&replication).await {
@@ -94,14 +101,16 @@ impl Repair {
         let Some(wants) = self.wants.clone() else {
             return true;
         };
-        let revision = wants.revision();
-        if self.revision == Some(revision) && self.due.is_some_and(|due| Instant::now() < due) {
+        let (revision, position) = (wants.revision(), wants.position());
+        let is_current = position.is_some() && position == self.position;
+        if self.revision == Some(revision) && (is_current || self.due.is_some_and(|due| Instant::now() < due))
+        {
             return true;
         }
         match blocking(move || wants.classes()).await {
             Ok(classes) => {
                 replication.set_classes(classes);
-                self.revision = Some(revision);
+                (self.revision, self.position) = (Some(revision), position);
                 true
             }
             Err(why) => {
@@ -147,10 +156,10 @@ impl Repair {
         if in_doubt {
             replication.progress.doubt();
         }
-        if in_doubt || self.due.is_none_or(|due| now >= due) {
+        let is_new_round = in_doubt || self.due.is_none_or(|due| now >= due);
+        if is_new_round {
             self.compared.clear();
             self.under = Some(epoch.clone());
-            self.due = Some(now + self.options.get().every);
         }
         self.compared.retain(|node| others.contains(node));
         let before = self.compared.len();
@@ -188,20 +197,33 @@ impl Repair {
         };
         let level = self.cut_off.is_none()
             && rules::is_level(others.iter().filter(is_there), &self.compared, &out)
-            && self.rebuild(replication).await;
+            && self.rebuild(replication, is_new_round).await;
         replication.progress.ended(level.then_some(epoch.membership));
         if level && with_all && (self.compared.len() > before || self.is_trim_due(epoch.number)) {
             self.trim(replication).await;
         }
+        // The interval starts now, so that long rounds do not run back to back.
+        if is_new_round {
+            self.due = Some(Instant::now() + self.options.get().every);
+        }
     }
 
     /// Rebuilds lost shards. Returns whether all were rebuilt.
-    async fn rebuild(&self, replication: &Replication) -> bool {
+    async fn rebuild(&mut self, replication: &Replication, is_new_round: bool) -> bool {
+        let (epoch, versions) = (replication.epoch().number, self.store.partition_versions());
+        let is_current = |(checked, then): &(u64, Option<Vec<u64>>)| {
+            *checked == epoch && (!is_new_round || versions.is_some() && *then == versions)
+        };
+        if self.rebuilt.as_ref().is_some_and(is_current) {
+            return true;
+        }
+        self.rebuilt = None;
         match stripes::rebuild(replication, &self.store, self.options.get().bytes_per_second).await {
             Ok((made, failed)) => {
                 if made > 0 {
                     tracing::info!(made, "rebuilt lost shards");
                 }
+                self.rebuilt = (failed == 0).then_some((epoch, versions));
                 failed == 0
             }
             Err(error) => {

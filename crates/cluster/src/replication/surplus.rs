@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::{BlockError, BlockStore, Evicted, Store};
+use stead_block::{BlockError, BlockStore, Evicted};
 use stead_event::{Cid, NodeId, cids};
 use stead_placement::rules;
 use stead_runtime::blocking;
@@ -20,15 +20,25 @@ pub(super) async fn evict(
     store: &BlockStore,
     older: Duration,
 ) -> io::Result<u64> {
+    let partitions = replication
+        .summary(store)
+        .await
+        .map_err(io::Error::other)?
+        .surplus();
     let (mut after, mut given) = (None, 0);
-    loop {
-        let names = store.list(after, NAMES).await.map_err(io::Error::other)?;
-        let Some(last) = names.last() else {
-            return Ok(given);
-        };
-        after = Some(*last);
-        given += evict_some(replication, store, older, names).await?;
+    while !partitions.is_empty() {
+        let (reading, partitions) = (store.clone(), partitions.clone());
+        let page = blocking(move || reading.names_in(&partitions, after)).await;
+        let (names, next) = page.map_err(io::Error::other)?;
+        for names in names.chunks(NAMES) {
+            given += evict_some(replication, store, older, names.to_vec()).await?;
+        }
+        after = next;
+        if after.is_none() {
+            break;
+        }
     }
+    Ok(given)
 }
 
 async fn evict_some(

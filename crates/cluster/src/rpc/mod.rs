@@ -111,6 +111,7 @@ impl RpcHandler {
         let snapshot = Content {
             from: Some(from),
             heads: offer.heads,
+            views: Default::default(),
         };
         let snapshot = Snapshot { meta, snapshot };
         let (integrity, dir, last_index) = (
@@ -130,7 +131,7 @@ impl RpcHandler {
 
     async fn lines(&self, membership: &Membership, tenant: Tenant, after: Position) -> io::Result<Reply> {
         let tail = peer_options(membership)?.tail.clone();
-        let lines = blocking(move || tail.read(&tenant, after + 1, LINES)).await;
+        let lines = blocking(move || tail.read_unparsed(&tenant, after + 1, LINES)).await;
         let lines = lines.map_err(io::Error::other)?;
         Ok(Reply::Lines(lines.into_iter().map(|line| line.bytes).collect()))
     }
@@ -142,20 +143,31 @@ impl RpcHandler {
         request: Request,
     ) -> io::Result<Reply> {
         let store = peer_options(membership)?.store.clone();
+        let epoch = membership.replication.epoch();
+        if let Request::ListAt(_, asked) | Request::ListIn(_, _, asked) | Request::Digests(_, asked) = request
+            && !rules::may_list(epoch.membership, asked)
+        {
+            return Err(io::Error::other(
+                "this node has not received the request's membership version yet",
+            ));
+        }
         Ok(match request {
-            request @ (Request::List(after) | Request::ListAt(after, _)) => {
+            Request::List(after) | Request::ListAt(after, _) => {
                 let mut names = store.list(after, NAMES).await.map_err(io::Error::other)?;
                 let next = (names.len() == NAMES).then(|| names.last().copied()).flatten();
-                let epoch = membership.replication.epoch();
-                if let Request::ListAt(_, asked) = request
-                    && !rules::may_list(epoch.membership, asked)
-                {
-                    return Err(io::Error::other(
-                        "this node has not received the request's membership version yet",
-                    ));
-                }
                 names.retain(|cid| epoch.owners(cid).contains(from));
                 Reply::List(names, next)
+            }
+            Request::ListIn(partitions, after, _) => {
+                let page = blocking(move || store.names_in(&partitions, after)).await;
+                let (mut names, next) = page.map_err(io::Error::other)?;
+                names.retain(|cid| epoch.owners(cid).contains(from));
+                Reply::List(names, next)
+            }
+            Request::Digests(root, _) => {
+                let summary = membership.replication.summary(&store).await;
+                let digests = summary.map_err(io::Error::other)?.offered(from);
+                Reply::Digests((crate::replication::root(&digests) != root).then_some(digests))
             }
             Request::Get(cids) => {
                 let (blocks, _) = RPC_THREADS
@@ -359,9 +371,15 @@ impl Service for RpcHandler {
                 .await
                 .map(Reply::Renewed)
                 .map_err(io::Error::other),
+            Request::Views(page) => {
+                let views = membership.consensus.link.offered_views(&from);
+                blocking(move || views.page(page)).await.map(Reply::Views)
+            }
             Request::Lines(tenant, after) => self.lines(&membership, tenant, after).await,
             request @ (Request::List(_)
             | Request::ListAt(..)
+            | Request::ListIn(..)
+            | Request::Digests(..)
             | Request::Get(_)
             | Request::Put(_)
             | Request::Has(_)

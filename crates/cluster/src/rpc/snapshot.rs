@@ -38,6 +38,18 @@ impl LineSource for RpcHandler {
         .await
     }
 
+    async fn views(&self, from: &NodeId, page: u64) -> io::Result<Bytes> {
+        let mesh = self.membership()?.consensus.mesh().map_err(io::Error::other)?;
+        match mesh
+            .request(from, &Request::Views(page), LINES_WAIT)
+            .await
+            .map_err(io::Error::other)?
+        {
+            Reply::Views(page) => Ok(page),
+            other => Err(other.unexpected()),
+        }
+    }
+
     async fn lines(&self, from: &NodeId, tenant: &Tenant, after: Position) -> io::Result<Vec<Bytes>> {
         let came = || self.came();
         retry(came, |tries| async move {

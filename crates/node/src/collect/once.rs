@@ -4,16 +4,55 @@ use crate::due::until;
 use crate::state::NodeState;
 use crate::{module_state, overview, reclaim, root};
 use std::time::Duration;
-use stead_block::{BlockError, CollectOptions};
+use stead_block::{BlockError, CollectOptions, Need};
 use stead_client::wire;
-use stead_event::Timestamp;
+use stead_event::{Cid, Timestamp};
 use stead_module::api::ApiError;
 use stead_objects::WriteContext;
+use stead_objects::stores::{DataPlacement, StoreCollection};
 use stead_runtime::blocking;
 use stead_view::published::Index;
 
-/// Collects on a node that runs.
+/// Collects on a running node, and then in the external stores.
 pub(crate) async fn run(node: &NodeState, options: wire::Collect) -> Result<wire::Collected, ApiError> {
+    let compact_percent = reclaim::compact_percent(&options);
+    let (mut result, since) = on_disks(node, options).await?;
+    if let Some(stores) = node.read.stores() {
+        let report = stores
+            .collect(StoreCollection {
+                since,
+                compact_percent,
+                dry_run: result.dry_run,
+            })
+            .await?;
+        result.deleted += report.deleted;
+        result.deleted_bytes += report.deleted_bytes;
+        result.packs_removed += report.packs_removed;
+        result.freed_bytes += report.freed_bytes;
+        result.unreadable = result.unreadable.max(report.unreadable);
+    }
+    overview::collected(node, &result);
+    Ok(result)
+}
+
+/// Like [`run`], but leaves the external stores to the leader, so that a cluster collects them once.
+pub(crate) async fn run_as_member(
+    node: &NodeState,
+    options: wire::Collect,
+) -> Result<wire::Collected, ApiError> {
+    if node.running()?.write.leads() {
+        return run(node, options).await;
+    }
+    let (result, _) = on_disks(node, options).await?;
+    overview::collected(node, &result);
+    Ok(result)
+}
+
+/// Also returns the time before which history counts as garbage.
+async fn on_disks(
+    node: &NodeState,
+    options: wire::Collect,
+) -> Result<(wire::Collected, Timestamp), ApiError> {
     let running = node.running()?;
     let settings = node.live.now();
     let retention = options
@@ -50,16 +89,28 @@ pub(crate) async fn run(node: &NodeState, options: wire::Collect) -> Result<wire
         dry_run: options.dry_run,
         compact_percent: reclaim::compact_percent(&options),
     };
-    let keep = move || {
-        let jumped = verify_clock().err().map(Err);
-        jumped
-            .into_iter()
-            .chain(old_roots(index, now))
-            .chain(roots(&views, before))
-    };
+    let placement = node
+        .read
+        .stores()
+        .map(|stores| stores.placement())
+        .transpose()?
+        .flatten();
     let report = blocking(move || {
-        let _held = new_writes;
-        store.collect(keep, how)
+        let (_held, placement) = (new_writes, placement.as_deref());
+        let keep = || {
+            let jumped = verify_clock().err().map(Err);
+            let public = old_roots(index, now).map(|root| Ok((root?, Need::AnyCopy)));
+            jumped
+                .into_iter()
+                .chain(public)
+                .chain(roots(&views, before, placement))
+        };
+        let holds = |id, key: &stead_block::backend::Key| {
+            placement.map_or(Ok(false), |placement| {
+                placement.holds(id, key, store.contains(&key.cid()))
+            })
+        };
+        store.collect_with(keep, &holds, how)
     })
     .await
     .map_err(stead_objects::ObjectError::from)?;
@@ -74,8 +125,7 @@ pub(crate) async fn run(node: &NodeState, options: wire::Collect) -> Result<wire
         freed_bytes: report.freed_bytes,
         unreadable: report.unreadable,
     };
-    overview::collected(node, &result);
-    Ok(result)
+    Ok((result, before))
 }
 
 /// Converts a grace period in retention time to cluster time, which block timestamps use. The returned check
@@ -114,22 +164,36 @@ async fn prune(node: &NodeState, write: &WriteContext, before: Timestamp) -> Res
     Ok(true)
 }
 
-/// What must be kept, for the collector.
-fn roots(
+/// The roots to keep, each with what it needs of this node. Nothing is deleted if one cannot be read.
+fn roots<'a>(
     views: &stead_view::Views,
     since: Timestamp,
-) -> Box<dyn Iterator<Item = Result<stead_event::Cid, BlockError>>> {
+    placement: Option<&'a dyn DataPlacement>,
+) -> Box<dyn Iterator<Item = Result<(Cid, Need), BlockError>> + 'a> {
     let unreadable = |error: stead_view::ViewError| {
         BlockError::io(
             "read the GC roots from the views",
             std::io::Error::other(error.to_string()),
         )
     };
-    match views.names().and_then(|names| names.reachable(Some(since))) {
-        Ok(reachable) => Box::new(reachable.map(move |cid| cid.map_err(unreadable))),
-        // The collector deletes nothing where a root cannot be read.
-        Err(error) => Box::new(std::iter::once(Err(unreadable(error)))),
-    }
+    let references = match views
+        .names()
+        .and_then(|names| names.retained_references(Some(since)))
+    {
+        Ok(references) => references,
+        Err(error) => return Box::new(std::iter::once(Err(unreadable(error)))),
+    };
+    Box::new(references.flat_map(move |reference| {
+        let roots = reference.map_err(unreadable).and_then(|reference| {
+            let need = placement.map_or(Ok(Need::Here), |placement| placement.need(&reference))?;
+            Ok(((reference.root, need), reference.stripes))
+        });
+        let stripes = roots
+            .as_ref()
+            .ok()
+            .and_then(|(_, stripes)| Some(Ok(((*stripes)?, Need::Here))));
+        std::iter::once(roots.map(|(root, _)| root)).chain(stripes)
+    }))
 }
 
 /// Public directories that are still answered, though there are newer ones.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_block::{BlockError, BlockStore};
 use stead_client::wire::Availability;
-use stead_cluster::{BlockPlacement, RaftLog, StoppedNode, Wants};
+use stead_cluster::{BlockPlacement, MAX_COPIES, RaftLog, StoppedNode, Wants};
 use stead_event::{Cid, NodeId, cids};
 use stead_objects::ObjectError;
 use stead_runtime::blocking;
@@ -119,10 +119,17 @@ impl Locator {
     /// Counts the nodes that store each block.
     pub async fn count(&mut self, cids: &[Cid]) -> Result<Vec<usize>, BlockError> {
         let (store, batch) = (self.store.clone(), cids.to_vec());
-        let local = blocking(move || store.has_each(&batch)).await?;
-        let local = local.into_iter().zip(cids);
-        let mut counts: Vec<usize> = local
-            .map(|(found, cid)| usize::from(found || self.wal_blocks.contains(cid)))
+        let (local, external) = blocking(move || {
+            let external: Result<Vec<_>, _> = batch.iter().map(|cid| store.external_size(cid)).collect();
+            Ok::<_, BlockError>((store.has_each(&batch)?, external?))
+        })
+        .await?;
+        let mut counts: Vec<usize> = (cids.iter().zip(local).zip(external))
+            .map(|((cid, found), external)| match external {
+                // An external store provides its own redundancy.
+                Some(_) => MAX_COPIES.into(),
+                None => usize::from(found || self.wal_blocks.contains(cid)),
+            })
             .collect();
         let Some(raft) = self.raft.as_ref().filter(|_| !cids.is_empty()) else {
             return Ok(counts);

@@ -1,11 +1,12 @@
 //! From a change to an append and back: drafts, and rejections as errors that people understand.
 
+use super::ingest::Attached;
 use super::{ObjectError, Objects};
 use crate::Fence;
 use bytes::Bytes;
 use stead_auth::Identity;
 use stead_event::{Body, Cid, Tenant, Timestamp};
-use stead_log::{Append, Appended, Draft, Precondition};
+use stead_log::{Append, Appended, Draft, LogError, Precondition, Rejection};
 
 impl Objects {
     pub(super) fn draft(&self, who: &Identity, body: impl Into<Body>) -> Draft {
@@ -32,6 +33,24 @@ impl Objects {
             .await
     }
 
+    /// Appends `draft` as the last event, after what is attached to it.
+    pub(super) async fn append_attached(
+        &self,
+        who: &Identity,
+        require: Vec<Precondition>,
+        draft: Draft,
+        attached: Attached,
+    ) -> Result<Appended, ObjectError> {
+        let Some((record, _upload)) = attached.external else {
+            return self.append(require, vec![draft], attached.blocks).await;
+        };
+        let record = Draft {
+            at: draft.at,
+            ..self.draft(who, record)
+        };
+        self.append(require, vec![record, draft], attached.blocks).await
+    }
+
     /// An append to another tenant's log: the system's, which has the keys.
     pub(super) async fn append_to(
         &self,
@@ -41,6 +60,16 @@ impl Objects {
         blocks: Vec<(Cid, Bytes)>,
     ) -> Result<Appended, ObjectError> {
         let context = self.context();
+        let has_packs = matches!(
+            &events[..],
+            [
+                Draft {
+                    body: Body::Ext(_),
+                    ..
+                },
+                _
+            ]
+        );
         let append = Append {
             node: None,
             tenant,
@@ -48,7 +77,13 @@ impl Objects {
             events,
             blocks,
         };
-        let appended = context.log().append(append).await?;
+        let appended = match context.log().append(append).await {
+            Err(LogError::Rejected(Rejection(Precondition::LogAt(_)))) if has_packs => {
+                let why = "the external store was removed or collected during the upload; try again";
+                return Err(ObjectError::Behind(why.into()));
+            }
+            appended => appended?,
+        };
         context.metrics.appended(appended.last + 1 - appended.first);
         Ok(appended)
     }

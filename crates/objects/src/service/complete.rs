@@ -121,7 +121,8 @@ impl Objects {
             upload: Some(id),
             via,
         };
-        self.append_put(&identity, put, require, expect, Vec::new()).await
+        self.append_put(&identity, put, require, expect, Default::default())
+            .await
     }
 
     fn completed_before(&self, request: &CompleteRequest) -> Option<PutDone> {

@@ -1,6 +1,8 @@
 //! How the blocks of a bucket's objects are kept on several nodes: its configuration documents `copies`, a number of
 //! copies (`3`) or data and parity pieces (`4+2`), and `writes`, when a writer is answered.
 
+use super::cipher::Cipher;
+use super::ingest::Keeping;
 use super::{ObjectError, Objects};
 use stead_auth::Caller;
 use stead_block::{Durability, Keep, Quorum, stripe};
@@ -49,12 +51,26 @@ impl Objects {
         self.configure_bucket(bucket, DOCUMENT, document, caller).await
     }
 
-    /// How a body is kept at once: as is usual where it is small, and travels through the log.
-    pub(super) fn durability_for(
+    /// How a new body of a bucket is stored.
+    pub(super) fn keeping(
         &self,
         bucket: &str,
         length: Option<u64>,
-    ) -> Result<Durability, ObjectError> {
+        cipher: Option<Cipher>,
+    ) -> Result<Keeping, ObjectError> {
+        let stores = self.context().stores();
+        let external = stores.map(|stores| stores.upload(bucket)).transpose()?.flatten();
+        let durability = self.durability_for(bucket, length)?;
+        let keep = durability.keep.filter(|_| external.is_none());
+        Ok(Keeping {
+            cipher,
+            durability: Durability { keep, ..durability },
+            external,
+        })
+    }
+
+    /// How a body is kept at once: as is usual where it is small, and travels through the log.
+    fn durability_for(&self, bucket: &str, length: Option<u64>) -> Result<Durability, ObjectError> {
         if length.is_some_and(|length| length <= INLINE_MAX as u64) {
             return Ok(Durability::default());
         }

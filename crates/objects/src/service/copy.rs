@@ -2,13 +2,13 @@
 
 use super::cipher::{CustomerKey, Runs, Secret};
 use super::digest::{Claims, Digester};
-use super::ingest::{Keeping, ingest};
+use super::ingest::{Attached, Keeping, ingest};
 use super::put::{check_metadata, check_tags};
 use super::{
     Algorithm, BodyError, ChecksumSpec, CopyRequest, GetRequest, ObjectError, Objects, Protect, PutDone,
     Verify, rules,
 };
-use bytes::Bytes;
+
 use futures::StreamExt;
 use std::pin::pin;
 use stead_auth::Caller;
@@ -26,7 +26,7 @@ struct Stored {
     checksum: Option<Checksum>,
     parts: Vec<Part>,
     encryption: Option<Encryption>,
-    inline: Vec<(Cid, Bytes)>,
+    attached: Attached,
     pin: Option<stead_block::Pin>,
 }
 
@@ -134,7 +134,7 @@ impl Objects {
             via,
         };
         let done = self
-            .append_put(&identity, put, Vec::new(), expect, stored.inline)
+            .append_put(&identity, put, Vec::new(), expect, stored.attached)
             .await;
         drop((pin, stored.pin));
         done
@@ -177,7 +177,7 @@ impl Objects {
             checksum,
             parts,
             encryption: record.encryption.clone(),
-            inline: Vec::new(),
+            attached: Attached::default(),
             pin: None,
         })
     }
@@ -205,6 +205,7 @@ impl Objects {
         let keeping = Keeping {
             cipher,
             durability: Durability::default(),
+            external: None,
         };
         let taken = ingest(self.context(), &self.intake, pin!(body), verify, max, keeping).await?;
         Ok(Stored {
@@ -213,7 +214,7 @@ impl Objects {
             checksum: Some(taken.checksum),
             parts: Vec::new(),
             encryption,
-            inline: taken.inline,
+            attached: taken.attached,
             pin: taken.pin,
         })
     }

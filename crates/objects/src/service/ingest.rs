@@ -11,8 +11,10 @@ use super::digest::{Claims, Digester, Digests};
 use super::lanes::Lanes;
 use super::{BodyError, ObjectError, Verify};
 use crate::ReadContext;
+use crate::stores::DataUpload;
 use crate::transfer::{BLOCK_BYTES, Budget, Chunk, Lease};
 use bytes::{Bytes, BytesMut};
+use futures::future::OptionFuture;
 use futures::{Stream, StreamExt};
 use sha2::{Digest, Sha256};
 use std::pin::Pin;
@@ -20,7 +22,7 @@ use std::sync::Arc;
 use stead_block::unixfs::DagBuilder;
 use stead_block::{Block, BlockWriter, Durability};
 use stead_event::body::Checksum;
-use stead_event::{Cid, cids};
+use stead_event::{Body, Cid, cids};
 use stead_log::command::INLINE_MAX;
 use stead_runtime::blocking;
 use tokio::sync::mpsc;
@@ -37,18 +39,27 @@ pub(super) struct Intake {
     lanes: Lanes,
 }
 
-/// A body that is blocks now, all claims about it found true. Its blocks are durable or in `inline`.
+/// A body that is blocks now, all claims about it found true. Its blocks are durable or attached.
 pub(super) struct Ingested {
     pub(super) cid: Cid,
     pub(super) size: u64,
     pub(super) md5: [u8; 16],
     pub(super) checksum: Checksum,
-    /// To be appended beside the event.
-    pub(super) inline: Vec<(Cid, Bytes)>,
+    pub(super) attached: Attached,
     /// The list of its blocks' stripes, where they are in some.
     pub(super) stripes: Option<Cid>,
     /// To be held until the append is answered.
     pub(super) pin: Option<stead_block::Pin>,
+}
+
+/// What must be in the same append as an object's event.
+#[derive(Default)]
+pub(super) struct Attached {
+    /// Small blocks.
+    pub blocks: Vec<(Cid, Bytes)>,
+    /// The record of blocks in an external store, which precedes the object's event, and the upload that keeps GC from
+    /// deleting them.
+    pub external: Option<(Body, Box<dyn DataUpload>)>,
 }
 
 /// How a body is kept.
@@ -57,6 +68,8 @@ pub(super) struct Keeping {
     pub cipher: Option<Cipher>,
     /// How its blocks are kept on several nodes.
     pub durability: Durability,
+    /// Takes the data blocks of a large body, in place of the nodes.
+    pub external: Option<Box<dyn DataUpload>>,
 }
 
 /// Takes a body of at most `max` bytes in.
@@ -83,7 +96,7 @@ pub(super) async fn ingest(
     match start {
         Start::Whole(bytes) => small(bytes, claims, keeping.cipher).await,
         Start::Large(head) => {
-            if !context.store.has_space_for(claims.length.unwrap_or(0)) {
+            if keeping.external.is_none() && !context.store.has_space_for(claims.length.unwrap_or(0)) {
                 return Err(ObjectError::Full);
             }
             large(context, intake, (head, body), claims, limit, keeping).await
@@ -178,7 +191,10 @@ async fn small(bytes: Bytes, claims: Claims, cipher: Option<Cipher>) -> Result<I
         size,
         md5,
         checksum,
-        inline: vec![(cid, bytes)],
+        attached: Attached {
+            blocks: vec![(cid, bytes)],
+            external: None,
+        },
         stripes: None,
         pin: None,
     })
@@ -213,10 +229,16 @@ async fn large(
     let (received, digests, stored) = tokio::join!(
         receiver.run(to_store),
         digest_stage(digester, &intake.lanes, digest_in),
-        store_stage(context, &keeping, store_in, to_digest),
+        store_stage(
+            context,
+            (keeping.cipher.as_ref(), keeping.durability),
+            keeping.external,
+            store_in,
+            to_digest
+        ),
     );
     // Where storing failed, receiving has stopped because of it.
-    let (mut writer, dag) = stored?;
+    let (mut writer, dag, mut external) = stored?;
     received?;
     let checksum = claims.check(&digests)?;
     if writer.stripe_memory() > 0 {
@@ -224,17 +246,25 @@ async fn large(
         writer = blocking(move || writer.end_stripe().map(|()| writer)).await?;
     }
     let finished = dag.finish();
-    for block in finished.blocks {
-        writer.write(block).await?;
-    }
-    let written = writer.finish().await?;
+    let local = async {
+        for block in finished.blocks {
+            writer.write(block).await?;
+        }
+        writer.finish().await
+    };
+    let remote = OptionFuture::from(external.as_mut().map(|upload| upload.finish()));
+    let (written, event) = tokio::join!(local, remote);
+    let (written, event) = (written?, event.transpose()?);
     let Digests { size, md5, .. } = digests;
     Ok(Ingested {
         cid: finished.root,
         size,
         md5,
         checksum,
-        inline: Vec::new(),
+        attached: Attached {
+            blocks: Vec::new(),
+            external: event.zip(external),
+        },
         stripes: written.stripes,
         pin: Some(written.pin),
     })
@@ -323,19 +353,23 @@ async fn digest_stage(
 
 async fn store_stage(
     context: &ReadContext,
-    keeping: &Keeping,
+    (cipher, durability): (Option<&Cipher>, Durability),
+    mut external: Option<Box<dyn DataUpload>>,
     mut chunks: mpsc::Receiver<Chunk>,
     to_digest: mpsc::Sender<Plaintext>,
-) -> Result<(BlockWriter, DagBuilder), ObjectError> {
-    let mut writer = context.store.writer_of(keeping.durability);
+) -> Result<(BlockWriter, DagBuilder, Option<Box<dyn DataUpload>>), ObjectError> {
+    let mut writer = context.store.writer_of(durability);
     let mut dag = DagBuilder::new();
     let mut offset = 0;
     while let (Ok(digest), Some(chunk)) = (to_digest.reserve().await, chunks.recv().await) {
         let (size, spooled) = (chunk.len(), chunk.is_spooled());
-        let extra = writer.next_leaf_memory() + keeping.cipher.as_ref().map_or(0, |_| size);
+        if let Some(upload) = &mut external {
+            upload.ready().await?;
+        }
+        let extra = writer.next_leaf_memory() + cipher.map_or(0, |_| size);
         let (bytes, work) = chunk.load(context.transfers(), extra).await?;
         let input = bytes.clone();
-        let converted = match keeping.cipher.clone() {
+        let converted = match cipher.cloned() {
             Some(cipher) => blocking(move || encrypted(&cipher, offset, &input)).await,
             None => input,
         };
@@ -348,17 +382,20 @@ async fn store_stage(
         let work = Arc::new(work);
         digest.send((plain, work.clone()));
         offset += size as u64;
-        (writer, dag) = blocking(move || {
+        (writer, dag, external) = blocking(move || {
             let _work = work;
             let leaf = Block::raw(stored);
-            writer.write_blocking(&leaf)?;
+            match &mut external {
+                Some(upload) => upload.write(&leaf)?,
+                None => writer.write_blocking(&leaf)?,
+            }
             for node in dag.push(leaf.cid, size as u64) {
                 writer.write_blocking(&node)?;
             }
-            Ok::<_, ObjectError>((writer, dag))
+            Ok::<_, ObjectError>((writer, dag, external))
         })
         .await?;
         writer.keep_pace().await?;
     }
-    Ok((writer, dag))
+    Ok((writer, dag, external))
 }

@@ -2,7 +2,7 @@
 
 use super::checksum::{Algorithm, ChecksumSpec};
 use super::cipher::{self, Cipher};
-use super::ingest::{Incoming, Ingested, Keeping, ingest};
+use super::ingest::{Incoming, Ingested, ingest};
 use super::{
     BodyError, ByteRange, CustomerKey, GetRequest, Lock, ObjectError, Objects, PartCopyRequest, PartDone,
     PartRequest, StartRequest, Verify, copy, put, rules,
@@ -115,15 +115,14 @@ impl Objects {
         } = request;
         let Caller { identity, via } = caller;
         let max = self.context().limits.put_bytes;
-        let durability = self.durability_for(&bucket, verify.content_length)?;
-        let keeping = Keeping { cipher, durability };
+        let keeping = self.keeping(&bucket, verify.content_length, cipher)?;
         let taken = ingest(self.context(), &self.intake, body, verify, max, keeping).await?;
         let Ingested {
             cid,
             size,
             md5,
             checksum,
-            inline,
+            attached,
             stripes,
             pin,
         } = taken;
@@ -148,13 +147,13 @@ impl Objects {
         };
         let draft = self.draft(&identity, part);
         let Draft { at, .. } = draft;
-        let appended = self.append(require, vec![draft], inline).await;
+        let appended = self.append_attached(&identity, require, draft, attached).await;
         drop(pin);
         Ok(PartDone {
             cid,
             etag,
             size,
-            position: appended?.first,
+            position: appended?.last,
             at,
             checksum: Some(checksum),
             encrypted,

@@ -1,7 +1,7 @@
 //! Putting objects, and what every object that is made has in common.
 
 use super::cipher::{Cipher, Protect, Secret};
-use super::ingest::{Incoming, Ingested, Keeping, ingest};
+use super::ingest::{Attached, Incoming, Ingested, ingest};
 use super::{BodyError, Lock, ObjectError, Objects, PutDone, PutRequest, Verify, rules};
 use crate::Limits;
 use bytes::Bytes;
@@ -85,14 +85,14 @@ impl Objects {
             self.require_bucket(&bucket)?;
         }
         let (cipher, encryption) = self.begin(self.secret_for(&bucket, protect)?).unzip();
-        let durability = self.durability_for(&bucket, verify.content_length)?;
+        let keeping = self.keeping(&bucket, verify.content_length, cipher)?;
         let taken = ingest(
             self.context(),
             &self.intake,
             body,
             verify,
             limits.put_bytes,
-            Keeping { cipher, durability },
+            keeping,
         )
         .await?;
         let Ingested {
@@ -100,7 +100,7 @@ impl Objects {
             size,
             md5,
             checksum,
-            inline,
+            attached,
             stripes,
             pin,
         } = taken;
@@ -125,19 +125,21 @@ impl Objects {
             upload: None,
             via,
         };
-        let done = self.append_put(&identity, put, Vec::new(), expect, inline).await;
+        let done = self
+            .append_put(&identity, put, Vec::new(), expect, attached)
+            .await;
         drop(pin);
         done
     }
 
-    /// Appends a put whose blocks are stored, or in `inline`.
+    /// Appends a put whose blocks are stored or attached.
     pub(super) async fn append_put(
         &self,
         who: &stead_auth::Identity,
         mut put: ObjectPut,
         mut require: Vec<Precondition>,
         expect: Option<Expect>,
-        inline: Vec<(stead_event::Cid, Bytes)>,
+        attached: Attached,
     ) -> Result<PutDone, ObjectError> {
         let (bucket, checksum) = (put.bucket.clone(), put.checksum.clone());
         let (cid, etag, size) = (put.cid, put.etag.clone(), put.size);
@@ -167,7 +169,7 @@ impl Objects {
             ..self.draft(who, put)
         };
         let event = draft.id;
-        let appended = match self.append(require, vec![draft], inline).await {
+        let appended = match self.append_attached(who, require, draft, attached).await {
             Err(ObjectError::Precondition(why)) => return Err(self.unmet(&bucket, expected, why)),
             appended => appended?,
         };
@@ -176,7 +178,7 @@ impl Objects {
             cid,
             etag,
             size,
-            position: appended.first,
+            position: appended.last,
             event,
             at,
             version,

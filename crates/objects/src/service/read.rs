@@ -215,9 +215,16 @@ impl Source {
         let memory = leaf.size as usize;
         if block.is_err() {
             drop(work);
-            let _turn = budget.remote(memory).await;
+            // A slow external store must not hold the budget of other reads. It limits its own requests.
+            if let Some(read) = context.store.read_external(&leaf.cid) {
+                block = read.await;
+            }
+            let _turn = match block.is_err() {
+                true => Some(budget.remote(memory).await),
+                false => None,
+            };
             work = budget.work(memory).await;
-            block = context.store.or_elsewhere(&leaf.cid, block).await;
+            block = context.store.or_fetch(&leaf.cid, block).await;
         }
         let pieces = vec![slice(&leaf.cid, block?, leaf.slice)?];
         Ok(Some((Batch { pieces, memory, work }, source)))

@@ -6,6 +6,7 @@
 
 use super::{ObjectError, Objects, keep_wanted};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stead_block::stripe::{self, Scheme};
 use stead_block::unixfs::{LEAF_BYTES, Leaves};
@@ -31,6 +32,8 @@ type Rate = Arc<dyn Fn() -> u64 + Send + Sync>;
 pub struct Restriping {
     objects: Objects,
     bytes_per_second: Rate,
+    /// An object could not be converted.
+    incomplete: AtomicBool,
 }
 
 impl Restriping {
@@ -42,12 +45,15 @@ impl Restriping {
         Self {
             objects: objects.into(),
             bytes_per_second: Arc::new(bytes_per_second),
+            incomplete: AtomicBool::new(false),
         }
     }
 
     /// Whenever a bucket was configured, and now and then; for ever.
     pub async fn run(self) {
         let mut done: Option<(u64, Instant)> = None;
+        // The log position of the last pass, if that left nothing to retry.
+        let mut complete_at = None;
         loop {
             tokio::time::sleep(TICK).await;
             let context = self.objects.context();
@@ -56,10 +62,16 @@ impl Restriping {
                 continue;
             }
             let revision = context.views.configured();
-            if done.is_some_and(|(of, at)| of == revision && at.elapsed() < AGAIN) {
+            let position = context.views.position(&context.tenant);
+            if done.is_some_and(|(of, at)| {
+                of == revision && (at.elapsed() < AGAIN || complete_at == Some(position))
+            }) {
                 continue;
             }
-            match self.pass().await {
+            self.incomplete.store(false, Ordering::Relaxed);
+            let result = self.pass().await;
+            complete_at = (result.is_ok() && !self.incomplete.load(Ordering::Relaxed)).then_some(position);
+            match result {
                 Ok(0) => {}
                 Ok(changed) => tracing::info!(changed, "converted objects to their bucket's redundancy"),
                 Err(error) => {
@@ -103,6 +115,7 @@ impl Restriping {
                     Ok(true) => changed += 1,
                     Ok(false) => {}
                     Err(error) => {
+                        self.incomplete.store(true, Ordering::Relaxed);
                         tracing::warn!(bucket, key, %error, "cannot convert the object; keeping its current redundancy")
                     }
                 }
@@ -126,7 +139,9 @@ impl Restriping {
         let Some(cid) = record.cid else {
             return Ok(false);
         };
-        let wanted = scheme.filter(|_| record.size > LEAF_BYTES as u64);
+        let stores = self.objects.context().stores();
+        let is_external = || stores.is_some_and(|stores| stores.is_external(bucket, record.seq));
+        let wanted = scheme.filter(|_| record.size > LEAF_BYTES as u64 && !is_external());
         if self.listed(record.stripes)? == wanted {
             return Ok(false);
         }

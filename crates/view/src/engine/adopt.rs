@@ -1,4 +1,4 @@
-//! Taking over what another node has applied: its lines, folded here.
+//! Taking over what another node has applied: its lines, folded here unless its views were staged.
 //!
 //! A node that was away longer than the write-ahead log reaches back, or that is new, is brought up to date this
 //! way: the lines are the truth, so nothing else is needed. Nothing of it is durable before all of it is: whoever
@@ -27,8 +27,10 @@ impl Core {
     }
 
     fn take_over(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), ViewError> {
+        let staged = self.staged.take();
         loop {
             match next() {
+                Ok(Some((tenant, lines))) if staged.is_some() => self.store_lines(&tenant, &lines)?,
                 Ok(Some((tenant, lines))) => self.adopt_lines(&tenant, &lines)?,
                 Ok(None) => break,
                 Err(MachineError::Damaged(why)) => return Err(ViewError::Diverged(why)),
@@ -41,6 +43,9 @@ impl Core {
             }
         }
         self.marker = marker;
+        if let Some(database) = staged {
+            return self.install(database);
+        }
         let database = self.shared.database()?;
         let mut transaction = database.begin_write()?;
         transaction.set_durability(Durability::None)?;
@@ -49,6 +54,14 @@ impl Core {
         drop(database);
         self.shared.count_configured();
         self.checkpoint().map(drop)
+    }
+
+    fn store_lines(&mut self, tenant: &Tenant, lines: &[Bytes]) -> Result<(), ViewError> {
+        let writer = self.writer(tenant)?;
+        let pushed = lines.iter().try_for_each(|line| writer.push_unparsed(line));
+        pushed
+            .and_then(|()| writer.flush())
+            .map_err(ViewError::log(tenant))
     }
 
     fn adopt_lines(&mut self, tenant: &Tenant, lines: &[Bytes]) -> Result<(), ViewError> {

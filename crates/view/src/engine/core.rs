@@ -35,6 +35,8 @@ pub(crate) struct Core {
     pub(super) durable: Progress,
     /// Why nothing more may be written: lines of a batch that failed could not be taken back.
     pub(super) broken: Option<String>,
+    /// Another node's views, which the next snapshot installs.
+    pub(super) staged: Option<Arc<redb::Database>>,
 }
 
 /// What a batch left to do once its transaction is committed.

@@ -11,6 +11,7 @@ mod refold;
 mod replay;
 #[cfg(test)]
 mod testing;
+mod transfer;
 
 pub(crate) use self::core::Core;
 pub(crate) use self::open::Paths;
@@ -93,6 +94,14 @@ impl Machine for Engine {
             .into_iter()
             .map(|(tenant, point)| (tenant, point.head.seq))
             .collect()
+    }
+
+    fn export(&self) -> Option<stead_log::StatePages> {
+        self.core.lock().export().ok()
+    }
+
+    fn stage(&mut self, pages: stead_log::StatePages) -> Result<(), MachineError> {
+        Ok(self.core.lock().stage(pages)?)
     }
 
     fn adopt(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), MachineError> {

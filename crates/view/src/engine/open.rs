@@ -122,6 +122,7 @@ fn core(
         marker,
         durable,
         broken: None,
+        staged: None,
     }
 }
 

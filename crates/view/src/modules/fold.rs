@@ -75,6 +75,14 @@ impl Modules {
         self
     }
 
+    pub(crate) fn prepare(&self) -> Result<(), ViewError> {
+        let prepared = self.on_first_event.as_ref().map_or(Ok(()), |prepare| prepare());
+        prepared.map_err(|source| ViewError::Io {
+            what: "prepare for module state".into(),
+            source,
+        })
+    }
+
     /// Sorted by module and tenant, like the rows of every section.
     pub(crate) fn status(&self, read: &impl Read) -> Result<Vec<ModuleStatus>, ViewError> {
         let rows = read.prefixed(AnyTable::Modules, &[Section::Status as u8])?;
@@ -141,9 +149,8 @@ impl Projection for Modules {
         let (scope, schema) = (Scope::new(&ext.owner, tenant), self.schemas.get(&*ext.owner));
         let key = scope.key(Section::Status, &[]);
         let before = tables.value::<StoredStatus>(AnyTable::Modules, &key)?;
-        if let (None, Some(prepare)) = (&before, &self.on_first_event) {
-            let what = "prepare for module state".into();
-            prepare().map_err(|source| ViewError::Io { what, source })?;
+        if before.is_none() {
+            self.prepare()?;
         }
         let mut status = before.clone().unwrap_or_else(|| StoredStatus {
             module: ext.owner.clone(),

@@ -106,6 +106,17 @@ impl Names {
             })
     }
 
+    /// The names of a bucket's configuration documents.
+    pub fn config_names(&self, bucket: &str) -> Result<Vec<String>, ViewError> {
+        let Some(bucket) = self.id(bucket)? else {
+            return Ok(Vec::new());
+        };
+        let prefix = rows::config(bucket, "");
+        let rows = self.snapshot.prefixed(TableId::Configs, &prefix)?;
+        rows.map(|row| Ok(String::from_utf8_lossy(&row?.key()[prefix.len()..]).into_owned()))
+            .collect()
+    }
+
     /// What a bucket holds; zeros where there is no such bucket.
     pub fn counts(&self, bucket: &str) -> Result<Counts, ViewError> {
         let Some(bucket) = self.id(bucket)? else {

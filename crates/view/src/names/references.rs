@@ -88,6 +88,16 @@ pub struct Reference {
 }
 
 impl Reference {
+    /// The id of an object's bucket, which may have been deleted since.
+    pub fn bucket_id(&self) -> Option<u64> {
+        self.bucket_id
+    }
+
+    /// When an object was overwritten or deleted.
+    pub fn superseded(&self) -> Option<Timestamp> {
+        self.superseded
+    }
+
     /// The name in backups and their damage reports.
     pub fn label(&self) -> String {
         match self.kind {
@@ -102,6 +112,22 @@ impl Reference {
 pub struct ReferenceCursor {
     table: usize,
     from: Vec<u8>,
+}
+
+impl ReferenceCursor {
+    /// Encodes the cursor for storage.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        [&[self.table as u8], &self.from[..]].concat()
+    }
+
+    /// The inverse of [`Self::to_bytes`]. No bytes mean the start.
+    pub fn from_bytes(bytes: &[u8]) -> Self {
+        let (table, from) = bytes.split_first().unwrap_or((&0, &[]));
+        Self {
+            table: usize::from(*table),
+            from: from.to_vec(),
+        }
+    }
 }
 
 impl Names {

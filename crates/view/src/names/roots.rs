@@ -2,6 +2,7 @@
 
 use super::{Names, Reference, ReferenceCursor};
 use crate::error::ViewError;
+use crate::tables::{Read, TableId};
 use stead_event::{Cid, Timestamp};
 
 /// References read at a time.
@@ -34,6 +35,36 @@ impl Names {
             .unknown_roots()?
             .map(|reason| Err(ViewError::Diverged(reason)));
         Ok(self.known_roots(since).chain(unknown))
+    }
+
+    /// The references behind [`Self::reachable`], with the same final error.
+    pub fn retained_references(
+        &self,
+        since: Option<Timestamp>,
+    ) -> Result<impl Iterator<Item = Result<Reference, ViewError>> + Send + use<>, ViewError> {
+        let unknown = self
+            .unknown_roots()?
+            .map(|reason| Err(ViewError::Diverged(reason)));
+        let is_expired = move |reference: &Reference| {
+            reference
+                .superseded
+                .zip(since)
+                .is_some_and(|(at, since)| at < since)
+        };
+        Ok(self
+            .all_references()
+            .filter(move |reference| !reference.as_ref().is_ok_and(is_expired))
+            .chain(unknown))
+    }
+
+    /// Whether history that was superseded before `time` is still stored.
+    pub fn has_history_before(&self, time: Timestamp) -> Result<bool, ViewError> {
+        let end = super::rows::superseded_before(time);
+        Ok(self
+            .snapshot
+            .rows(TableId::Superseded, &[], Some(&end))?
+            .next()
+            .is_some())
     }
 
     /// Like [`Self::reachable_by_bucket`], but ignores unknown roots.

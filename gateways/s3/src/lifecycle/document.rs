@@ -3,6 +3,7 @@
 
 use super::due;
 use super::rules::{Due, Expiration, Filter, Form, Noncurrent, Rule, Rules};
+use super::transition::Transition;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use s3s::dto::{
     AbortIncompleteMultipartUpload, BucketLifecycleConfiguration, ExpirationStatus, LifecycleExpiration,
@@ -78,16 +79,6 @@ pub fn read(
 }
 
 fn rule_of(rule: LifecycleRule, new_id: &mut impl FnMut() -> String) -> S3Result<Rule> {
-    let has = |list: bool| {
-        if list {
-            // To take it and never carry it out would be a promise that is not kept.
-            return Err(s3_error!(
-                InvalidStorageClass,
-                "Transitions are not supported: STANDARD is the only storage class."
-            ));
-        }
-        Ok(())
-    };
     let id = match rule.id.filter(|id| !id.is_empty()) {
         Some(id) if id.chars().count() > ID_MAX => {
             return Err(s3_error!(
@@ -104,13 +95,17 @@ fn rule_of(rule: LifecycleRule, new_id: &mut impl FnMut() -> String) -> S3Result
         _ => return Err(s3_error!(MalformedXML)),
     };
     let filter = filter(rule.prefix, rule.filter)?;
-    has(rule.transitions.is_some_and(|list| !list.is_empty()))?;
-    has(rule
+    let transitions = rule.transitions.into_iter().flatten().map(Transition::read);
+    let noncurrent_transitions = rule
         .noncurrent_version_transitions
-        .is_some_and(|list| !list.is_empty()))?;
+        .into_iter()
+        .flatten()
+        .map(Transition::read_noncurrent);
     let rule = Rule {
         id,
         enabled,
+        transitions: transitions.collect::<S3Result<_>>()?,
+        noncurrent_transitions: noncurrent_transitions.collect::<S3Result<_>>()?,
         expiration: rule.expiration.map(expiration).transpose()?,
         noncurrent: rule.noncurrent_version_expiration.map(noncurrent).transpose()?,
         abort_days: rule
@@ -125,7 +120,8 @@ fn rule_of(rule: LifecycleRule, new_id: &mut impl FnMut() -> String) -> S3Result
 
 /// What the parts of a rule rule out of each other.
 fn fits_together(rule: &Rule) -> S3Result<()> {
-    if rule.expiration.is_none() && rule.noncurrent.is_none() && rule.abort_days.is_none() {
+    let moves = !rule.transitions.is_empty() || !rule.noncurrent_transitions.is_empty();
+    if rule.expiration.is_none() && rule.noncurrent.is_none() && rule.abort_days.is_none() && !moves {
         return Err(s3_error!(
             InvalidRequest,
             "At least one action needs to be specified in a rule"
@@ -342,10 +338,16 @@ fn written(rule: Rule) -> LifecycleRule {
             newer_noncurrent_versions: noncurrent.newer.and_then(number),
             noncurrent_days: number(noncurrent.days),
         }),
-        noncurrent_version_transitions: None,
+        noncurrent_version_transitions: (!rule.noncurrent_transitions.is_empty()).then(|| {
+            rule.noncurrent_transitions
+                .into_iter()
+                .map(Transition::write_noncurrent)
+                .collect()
+        }),
         prefix,
         status: ExpirationStatus::from_static(status),
-        transitions: None,
+        transitions: (!rule.transitions.is_empty())
+            .then(|| rule.transitions.into_iter().map(Transition::write).collect()),
     }
 }
 

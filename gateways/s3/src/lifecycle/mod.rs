@@ -12,6 +12,7 @@ pub(crate) mod rules;
 mod run;
 #[cfg(test)]
 mod tests;
+mod transition;
 
 pub use due::Day;
 pub use run::{Lifecycle, Report};

@@ -2,7 +2,8 @@
 
 use super::due::Day;
 use super::rules::Rules;
-use stead_event::{EventId, Timestamp};
+use std::collections::BTreeMap;
+use stead_event::{Cid, EventId, Position, Timestamp};
 use stead_gateway::objects::Expiry;
 use stead_view::{ObjectRecord, VersionEntry};
 
@@ -12,6 +13,8 @@ pub(super) struct Planner<'a> {
     day: Day,
     now: Timestamp,
     key: Option<Key>,
+    /// Versions that are due for a transition, by storage class.
+    pub moves: BTreeMap<&'a str, Vec<(Position, Cid)>>,
 }
 
 /// What is known of the key that is being looked at.
@@ -34,6 +37,7 @@ impl<'a> Planner<'a> {
             day,
             now,
             key: None,
+            moves: BTreeMap::new(),
         }
     }
 
@@ -41,6 +45,18 @@ impl<'a> Planner<'a> {
     pub(super) fn look(&mut self, entry: VersionEntry, out: &mut Vec<Expiry>) {
         let VersionEntry { key, latest, record } = entry;
         let same = self.key.as_ref().is_some_and(|known| known.key == key);
+        let noncurrent = self
+            .key
+            .as_ref()
+            .filter(|_| same && !latest)
+            .map(|known| (known.newer_at, known.noncurrent));
+        if let Some((root, class)) = record.cid.zip(self.rules.class_due(
+            (&key, &record),
+            noncurrent,
+            (self.day, self.now),
+        )) {
+            self.moves.entry(class).or_default().push((record.seq, root));
+        }
         if latest || !same {
             self.end(out);
             self.first(key, latest, record, out);

@@ -4,6 +4,7 @@
 //! what was to be deleted when.
 
 use super::due::Day;
+use super::transition::Transition;
 use serde::{Deserialize, Serialize};
 use stead_event::{TextMap, Timestamp};
 use stead_view::ObjectRecord;
@@ -16,8 +17,7 @@ pub const DOCUMENT: &str = "lifecycle";
 pub struct Rules {
     /// In the order in which they were put.
     pub rules: Vec<Rule>,
-    /// Which small objects would move to other storage classes, in S3's words. None does here; it is answered as it
-    /// was put.
+    /// Which small objects move to other storage classes, in S3's words. Without it, none below 128 KiB does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub smallest_moved: Option<String>,
 }
@@ -40,6 +40,12 @@ pub struct Rule {
     /// Days after which an upload that is still open is given up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub abort_days: Option<u32>,
+    /// When current objects move to other stores.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub transitions: Vec<Transition>,
+    /// The same for noncurrent versions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub noncurrent_transitions: Vec<Transition>,
 }
 
 /// How a filter was written, to answer it in the same form.
@@ -102,7 +108,7 @@ impl Filter {
         self.prefix.as_deref().unwrap_or_default()
     }
 
-    fn covers(&self, key: &str, record: &ObjectRecord) -> bool {
+    pub(super) fn covers(&self, key: &str, record: &ObjectRecord) -> bool {
         key.starts_with(self.prefix())
             && self.larger_than.is_none_or(|size| record.size > size)
             && self.smaller_than.is_none_or(|size| record.size < size)

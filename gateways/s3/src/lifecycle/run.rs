@@ -144,11 +144,26 @@ impl Lifecycle {
                 planner.end(&mut due);
             }
             deleted += self.expire(bucket, due).await?;
+            for (class, objects) in std::mem::take(&mut planner.moves) {
+                self.transition(bucket, class, objects).await;
+            }
             let Some((key, version)) = page.next else {
                 return Ok(deleted);
             };
             (query.key_marker, query.version_marker) = (Some(key), version);
             tokio::task::yield_now().await;
+        }
+    }
+
+    /// A store that is offline must not stop the other rules. The next pass finds the same objects.
+    async fn transition(&self, bucket: &str, class: &str, objects: Vec<(u64, stead_event::Cid)>) {
+        let context = self.objects.context();
+        let Some(stores) = context.stores() else { return };
+        match stores.transition(class, objects).await {
+            Ok(moved) => context.metrics.lifecycle("transition", moved),
+            Err(error) => {
+                tracing::warn!(bucket, class, %error, "cannot apply a lifecycle transition; will retry at midnight")
+            }
         }
     }
 

@@ -29,7 +29,8 @@ impl S3Gateway {
             at: None,
             range: None,
         };
-        let record = self.seen(ask, Action::GetObjectAttributes, &get)?;
+        let mut record = self.seen(ask, Action::GetObjectAttributes, &get)?;
+        self.show_class(&mut record);
         self.seen(ask, Action::GetObject, &get)?;
         let key = sse::of_read(ask.headers)?;
         self.objects

@@ -16,6 +16,17 @@ impl S3Gateway {
         Ok(kept.map(|document| Rules::read(&document)))
     }
 
+    /// Sets the storage class of an object that a lifecycle rule has moved.
+    pub(crate) fn show_class(&self, record: &mut ObjectRecord) {
+        if let Some(class) = self
+            .context()
+            .stores()
+            .and_then(|stores| stores.class_of(record.seq))
+        {
+            record.headers.insert(crate::headers::CLASS.to_owned(), class);
+        }
+    }
+
     /// When an upload that was started then will be given up, and by which rule.
     pub(crate) fn abort_due(
         &self,
@@ -100,6 +111,16 @@ impl S3Gateway {
         let rng = &self.context().rng;
         let mut rules = document::read(configuration, || hex::encode(rng.bytes::<24>()))?;
         rules.smallest_moved = document::smallest_moved(smallest)?;
+        let stores = self.context().stores();
+        if let Some(class) = rules
+            .classes()
+            .find(|class| !stores.is_some_and(|stores| stores.has_class(class)))
+        {
+            return Err(s3_error!(
+                InvalidStorageClass,
+                "No store has the storage class {class:?}; add one with `stead store add --class`."
+            ));
+        }
         self.objects
             .configure_bucket(&bucket, DOCUMENT, Some(rules.write()), caller)
             .await

@@ -63,12 +63,14 @@ fn echoed(prefix: &str, encoding: Encoding) -> String {
 
 impl S3Gateway {
     fn objects_of(
+        &self,
         page: Vec<(String, ObjectRecord)>,
         encoding: Encoding,
         owners: Option<&Owners>,
     ) -> ObjectList {
         page.into_iter()
-            .map(|(key, record)| {
+            .map(|(key, mut record)| {
+                self.show_class(&mut record);
                 let (checksum_algorithm, checksum_type) = algorithms(&record);
                 Object {
                     checksum_algorithm,
@@ -112,7 +114,7 @@ impl S3Gateway {
             max_keys: Some(max_keys),
             is_truncated: Some(page.next.is_some()),
             next_marker: next.map(|next| encoding.text(next)),
-            contents: Some(Self::objects_of(page.objects, encoding, Some(&owners))),
+            contents: Some(self.objects_of(page.objects, encoding, Some(&owners))),
             common_prefixes: prefixes(page.prefixes, encoding),
             delimiter: query.delimiter.map(|delimiter| encoding.text(&delimiter)),
             encoding_type: input.encoding_type,
@@ -153,7 +155,7 @@ impl S3Gateway {
             continuation_token: input.continuation_token,
             is_truncated: Some(page.next.is_some()),
             next_continuation_token: page.next.as_deref().map(token::write),
-            contents: Some(Self::objects_of(page.objects, encoding, owners.as_ref())),
+            contents: Some(self.objects_of(page.objects, encoding, owners.as_ref())),
             common_prefixes: prefixes(page.prefixes, encoding),
             delimiter: query.delimiter.map(|delimiter| encoding.text(&delimiter)),
             encoding_type: input.encoding_type,
@@ -204,9 +206,12 @@ impl S3Gateway {
             version_id_marker: Some(input.version_id_marker.unwrap_or_default()),
             ..Default::default()
         };
-        let document = in_order(&output, page.versions, |entry| match entry.record.marker {
+        let document = in_order(&output, page.versions, |mut entry| match entry.record.marker {
             true => Listed::Marker(marker(entry, encoding, &owners)),
-            false => Listed::Version(version(entry, encoding, &owners)),
+            false => {
+                self.show_class(&mut entry.record);
+                Listed::Version(version(entry, encoding, &owners))
+            }
         });
         let mut response = S3Response::new(output);
         response

@@ -19,6 +19,7 @@ use std::num::NonZeroUsize;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use stead_backup::{Repository, Totals, Verification};
+use stead_backups::cli::{self, Source};
 use stead_client::wire;
 use stead_node::backup::{check_separate, require_complete};
 use stead_node::restore;
@@ -26,14 +27,30 @@ use tokio::task::block_in_place;
 
 pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, Failure> {
     match command {
-        BackupCommand::Create { dir } => create(global, &dir).await,
-        BackupCommand::Verify { dir, snapshot } => verify(global, &dir, snapshot),
+        BackupCommand::Create { dir: Some(dir), .. } => create(global, &dir).await,
+        BackupCommand::Create { target, .. } => cli::create(global, &target.unwrap_or_default()).await,
+        BackupCommand::Verify { source, snapshot } => {
+            let repository = source.open(global).await?;
+            block_in_place(|| verify(global, &repository, snapshot))
+        }
         BackupCommand::Restore {
-            dir,
+            source,
+            snapshot,
+            bucket: Some(bucket),
+            into,
+            ..
+        } => source.restore_bucket(global, snapshot, bucket, into).await,
+        BackupCommand::Restore {
+            source,
             snapshot,
             allow_incomplete,
-        } => restore(global, &dir, snapshot, allow_incomplete).await,
-        BackupCommand::List { dir } => list(global, &dir),
+            ..
+        } => restore(global, &source, snapshot, allow_incomplete).await,
+        BackupCommand::List { source } => {
+            let repository = source.open(global).await?;
+            block_in_place(|| list(global, &repository))
+        }
+        BackupCommand::Targets(command) => cli::run(global, command).await,
         BackupCommand::Prune { dir, keep } => prune(global, &dir, keep),
     }
     .map(|()| failure::OK)
@@ -76,14 +93,13 @@ async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
     complete
 }
 
-fn verify(global: &Global, dir: &Path, only: Option<u64>) -> Result<(), Failure> {
-    let repository = Repository::open_read_only(dir)?;
+fn verify(global: &Global, repository: &Repository, only: Option<u64>) -> Result<(), Failure> {
     // A backup without a snapshot must not pass.
     repository.latest()?;
     let numbers = only.map_or_else(|| repository.numbers(), |number| Ok(vec![number]))?;
     let progress = spinner("verifying", global);
-    let mut verification = Verification::new(&repository, &progress);
-    let reports = Report::all(&repository, numbers, |snapshot| verification.check(snapshot))?;
+    let mut verification = Verification::new(repository, &progress);
+    let reports = Report::all(repository, numbers, |snapshot| verification.check(snapshot))?;
     let checked = verification.checked;
     drop(progress);
     let failed = reports.iter().filter(|report| !report.complete).count() as u64;
@@ -102,8 +118,8 @@ fn verify(global: &Global, dir: &Path, only: Option<u64>) -> Result<(), Failure>
     if failed > 0 {
         let message = format!("{} failed verification", count(failed, "snapshot"));
         return Err(Failure::new(codes::BACKUP_DAMAGED, message).next(
-            "check the backup disk, then run `stead backup create` on this directory to copy the damaged \
-             blocks again; `stead backup prune` removes old snapshots that stay damaged",
+            "check the backup disk, then run `stead backup create` to copy the damaged blocks again (for a \
+             target, run `stead backup test` first); pruning removes old snapshots that stay damaged",
         ));
     }
     Ok(())
@@ -111,12 +127,23 @@ fn verify(global: &Global, dir: &Path, only: Option<u64>) -> Result<(), Failure>
 
 async fn restore(
     global: &Global,
-    dir: &Path,
+    source: &Source,
     number: Option<u64>,
     allow_incomplete: bool,
 ) -> Result<(), Failure> {
     let data = local_directory(global)?;
-    let (repository, snapshot) = restore::open(dir, number, &data)?;
+    if source.target.is_some() {
+        let next =
+            "add --bucket NAME; to restore the whole cluster, use --kit FILE and an empty --data directory";
+        return Err(Failure::usage("--target restores single buckets into the running cluster").next(next));
+    }
+    let repository = source.open(global).await?;
+    source.dir.iter().try_for_each(|dir| check_separate(&data, dir))?;
+    let snapshot = block_in_place(|| {
+        repository
+            .snapshot(number.map_or_else(|| repository.latest(), Ok)?)
+            .map_err(Failure::from)
+    })?;
     let progress = spinner("restoring", global);
     let (copied, missing) = restore::run(
         &repository,
@@ -138,9 +165,8 @@ async fn restore(
     Ok(())
 }
 
-fn list(global: &Global, dir: &Path) -> Result<(), Failure> {
-    let repository = Repository::open_read_only(dir)?;
-    let reports = Report::all(&repository, repository.numbers()?, |snapshot| {
+fn list(global: &Global, repository: &Repository) -> Result<(), Failure> {
+    let reports = Report::all(repository, repository.numbers()?, |snapshot| {
         // A later backup may have supplied the blocks that an incomplete snapshot lacked.
         if snapshot.complete {
             Ok(Default::default())

@@ -1,0 +1,24 @@
+//! The declaration of a module that provides external stores.
+
+use std::path::Path;
+use std::sync::Arc;
+use stead_event::Position;
+use stead_objects::ReadContext;
+use stead_objects::stores::Stores;
+
+/// In a restored data directory: the log position of the backup.
+pub const RESTORED_FILE: &str = "restored";
+
+/// Creates the stores of a data directory, also when it is opened offline. Pass it to
+/// [`Manifest::declare`](crate::Manifest::declare). The result must not keep the context.
+pub struct AttachStores(pub fn(&ReadContext, &Path) -> Arc<dyn Stores>);
+
+/// The log position at which this directory was restored from a backup, or 0. External storage that was configured by
+/// then belongs to the original cluster, which may still be running.
+pub fn restored_at(data: &Path) -> Position {
+    let text = std::fs::read_to_string(data.join(RESTORED_FILE)).unwrap_or_default();
+    text.trim().parse().unwrap_or_default()
+}
+
+/// In the data directory of a node that hosts backups: the mesh port that its friends know.
+pub const MESH_PORT_FILE: &str = "mesh-port";

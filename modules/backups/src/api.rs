@@ -1,0 +1,485 @@
+//! API routes. Those that name storage or return secrets are limited to the node's socket.
+
+use crate::bucket::{BucketRestored, Restore};
+use crate::friend::{Invite, Offer};
+use crate::kit::{Destination, Kit};
+use crate::repository::Purpose;
+use crate::service::{Backups, PEER_TIMEOUT, Request, invalid};
+use crate::state::{Job, JobState, KitPrinted, Outcome, Schedule, subject};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use stead_auth::Caller;
+use stead_backup::Repository;
+use stead_location::{Location, require_local};
+use stead_module::api::{
+    Access, ApiError, Endpoint, Json, JsonBody, Path, Query, Response, Service, StatusCode, delete, get,
+    post, put, steps,
+};
+use stead_module::health::Verdict;
+use stead_module::{Failure, codes};
+use stead_runtime::TaskKind;
+
+type Done = Result<StatusCode, ApiError>;
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct BackupTarget {
+    pub name: String,
+    /// The type and address, without credentials.
+    pub location: String,
+    pub schedule: Schedule,
+    /// Whether a job is running.
+    pub running: bool,
+    pub jobs: BTreeMap<Job, JobState>,
+    /// The health warning, with its next step.
+    pub problem: Option<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Friend {
+    pub name: String,
+    /// The member that stores the friend's backups.
+    pub node: String,
+    /// `active`, `invited` or `expired`.
+    pub state: String,
+    pub offer: Offer,
+    /// Null if that member or its disk is offline.
+    pub used_bytes: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TargetOptions {
+    /// Required for a new target.
+    pub location: Option<Location>,
+    /// Replaces only the directory, the URL or a friend's `HOST:PORT`.
+    pub address: Option<String>,
+    /// Ends the pause after a restore.
+    #[serde(default)]
+    pub resume: bool,
+    pub schedule: Schedule,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct KitRequest {
+    /// Whether to record that the kit was printed.
+    pub print: bool,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct RecoveryKit {
+    pub kit: String,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum BackupSource {
+    Directory(PathBuf),
+    Target(String),
+    /// The text of a recovery kit.
+    Kit(String),
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreBucket {
+    pub source: BackupSource,
+    /// Defaults to the newest.
+    pub snapshot: Option<u64>,
+    pub bucket: String,
+    /// Defaults to the same name.
+    pub into: Option<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Invited {
+    pub invitation: String,
+    /// Whether only programs on this machine can accept it.
+    pub loopback_only: bool,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AcceptInvitation {
+    pub invitation: String,
+    /// The space to grant in return.
+    pub grant: Option<Invite>,
+    pub schedule: Schedule,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct FriendOptions {
+    pub quota_bytes: Option<u64>,
+    pub retention_secs: Option<u64>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct RemoveFriend {
+    /// Required if the friend has accepted.
+    #[serde(default)]
+    force: bool,
+}
+
+pub fn routes() -> Vec<Endpoint> {
+    let (target, friend, tag) = (
+        "/api/v1/backup/targets/{name}",
+        "/api/v1/friends/{name}",
+        "backup",
+    );
+    let lists = [
+        get("/api/v1/backup/targets", tag, "Lists the backup targets", targets).json::<Vec<BackupTarget>>(),
+        get(
+            "/api/v1/friends",
+            tag,
+            "Lists the friends that this cluster stores backups for",
+            friends,
+        )
+        .json::<Vec<Friend>>(),
+    ];
+    let changes = [
+        post(target, tag, "Adds a target; local socket only", add)
+            .takes::<TargetOptions>()
+            .status(204),
+        put(target, tag, "Changes a target; local socket only", change)
+            .takes::<TargetOptions>()
+            .status(204),
+        delete(
+            target,
+            tag,
+            "Forgets a target, and leaves its backup in place",
+            remove,
+        )
+        .status(204),
+        post(
+            "/api/v1/backup/targets/{name}/kit",
+            tag,
+            "The recovery kit; local socket only",
+            kit,
+        )
+        .takes::<KitRequest>()
+        .json::<RecoveryKit>(),
+        post(
+            "/api/v1/backup/targets/{name}/jobs/{job}",
+            tag,
+            "Runs a backup, check or test; it continues if the client disconnects",
+            run,
+        )
+        .steps::<Outcome>(),
+        post(
+            "/api/v1/backup/restore",
+            tag,
+            "Restores one bucket; local socket only",
+            restore,
+        )
+        .takes::<RestoreBucket>()
+        .steps::<BucketRestored>(),
+        post(
+            "/api/v1/friends/{name}/invite",
+            tag,
+            "Offers space on this node; local socket only",
+            invite,
+        )
+        .takes::<Invite>()
+        .json::<Invited>(),
+        post(
+            "/api/v1/friends/{name}/accept",
+            tag,
+            "Accepts an invitation; local socket only",
+            accept,
+        )
+        .takes::<AcceptInvitation>()
+        .json::<Offer>(),
+        put(
+            friend,
+            tag,
+            "Changes a friend's quota or retention; local socket only",
+            change_friend,
+        )
+        .takes::<FriendOptions>()
+        .status(204),
+        delete(
+            friend,
+            tag,
+            "Removes a friend and deletes its backups; local socket only",
+            remove_friend,
+        )
+        .query::<RemoveFriend>()
+        .status(204),
+    ];
+    lists
+        .into_iter()
+        .map(|route| route.access(Access::Monitor).allow_stale())
+        .chain(changes)
+        .collect()
+}
+
+/// Gives the module's own codes their HTTP status.
+fn error(failure: impl Into<Failure>) -> ApiError {
+    let failure = failure.into();
+    let statuses = [
+        (crate::NOT_FOUND, StatusCode::NOT_FOUND),
+        (crate::BAD_KIT, StatusCode::BAD_REQUEST),
+        (crate::TARGET_FAILED, StatusCode::BAD_GATEWAY),
+    ];
+    match statuses.into_iter().find(|(page, _)| failure.is(page.code)) {
+        Some((page, status)) => ApiError::new(status, page.code, failure.message).next(failure.next),
+        None => failure.into(),
+    }
+}
+
+fn done(result: Result<(), Failure>) -> Done {
+    result.map(|()| StatusCode::NO_CONTENT).map_err(error)
+}
+
+async fn targets(Service(backups): Service<Backups>) -> Result<Json<Vec<BackupTarget>>, ApiError> {
+    let running = backups.running_jobs().await;
+    let targets = backups
+        .targets()
+        .map_err(error)?
+        .into_iter()
+        .map(|(name, target)| {
+            let check = target.health(&name, backups.host.context().now());
+            BackupTarget {
+                location: backups
+                    .target(&name)
+                    .map_or_else(|failure| failure.message, |(_, kit)| kit.1.to_string()),
+                schedule: target.schedule,
+                running: running.contains(&name),
+                jobs: target.jobs,
+                problem: (check.verdict != Verdict::Ok).then(|| format!("{}; {}", check.message, check.next)),
+                name,
+            }
+        });
+    Ok(Json(targets.collect()))
+}
+
+async fn friends(Service(backups): Service<Backups>) -> Result<Json<Vec<Friend>>, ApiError> {
+    let (host, mut friends) = (&backups.host, Vec::new());
+    for (name, grant) in backups.grants().map_err(error)? {
+        let usage = host
+            .broadcast::<Option<u64>>(&Request::FriendUsage(name.clone()), PEER_TIMEOUT)
+            .await;
+        let state = grant.expires.map_or("active", |expires| {
+            if host.context().now() < expires {
+                "invited"
+            } else {
+                "expired"
+            }
+        });
+        friends.push(Friend {
+            name,
+            node: host.cluster().display_name(&grant.node),
+            state: state.into(),
+            offer: Offer {
+                quota_bytes: grant.quota,
+                retention_secs: grant.retention_secs,
+            },
+            used_bytes: usage.into_iter().find_map(|(_, used)| used.ok()?),
+        });
+    }
+    Ok(Json(friends))
+}
+
+async fn add(
+    Service(backups): Service<Backups>,
+    caller: Caller,
+    Path(name): Path<String>,
+    JsonBody(options): JsonBody<TargetOptions>,
+) -> Done {
+    require_local(&caller)?;
+    let location = options.location.ok_or_else(|| {
+        invalid(
+            "a new target needs a location",
+            "see `stead backup target add --help`",
+        )
+    })?;
+    done(
+        backups
+            .add_target(&caller, &name, Destination::Storage(location), options.schedule)
+            .await,
+    )
+}
+
+async fn change(
+    Service(backups): Service<Backups>,
+    caller: Caller,
+    Path(name): Path<String>,
+    JsonBody(options): JsonBody<TargetOptions>,
+) -> Done {
+    require_local(&caller)?;
+    let (target, old) = backups.target(&name).map_err(error)?;
+    let mut kit = Kit(
+        old.0,
+        options
+            .location
+            .map_or_else(|| old.1.clone(), Destination::Storage),
+    );
+    options
+        .address
+        .iter()
+        .for_each(|address| kit.1.set_address(address));
+    let paused = !options.resume && (target.paused || target.changed.0 <= backups.restored_at);
+    done(
+        backups
+            .save_target(
+                &caller,
+                (&name, target.changed.0),
+                &kit,
+                options.schedule,
+                (kit != old, paused),
+            )
+            .await,
+    )
+}
+
+async fn remove(Service(backups): Service<Backups>, caller: Caller, Path(name): Path<String>) -> Done {
+    done(backups.remove_target(&caller, &name).await)
+}
+
+async fn kit(
+    Service(backups): Service<Backups>,
+    caller: Caller,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<KitRequest>,
+) -> Result<Json<RecoveryKit>, ApiError> {
+    require_local(&caller)?;
+    let (_, kit) = backups.target(&name).map_err(error)?;
+    if request.print {
+        backups
+            .append(&caller, &subject("kit", &name), None, &KitPrinted {})
+            .await?;
+    }
+    Ok(Json(RecoveryKit {
+        kit: kit.print(&name),
+    }))
+}
+
+async fn run(
+    Service(backups): Service<Backups>,
+    Path((name, job)): Path<(String, Job)>,
+) -> Result<Response, ApiError> {
+    let (target, _) = backups.target(&name).map_err(error)?;
+    if job == Job::Backup && (target.paused || target.changed.0 <= backups.restored_at) {
+        let next = format!("if the original cluster is gone, run `stead backup target set {name} --resume`");
+        return Err(invalid(
+            format!("backups to {name} are paused, because this cluster was restored"),
+            &next,
+        )
+        .into());
+    }
+    Ok(steps::respond(|progress| async move {
+        let tasks = backups.host.tasks().clone();
+        let task = tasks.spawn(TaskKind::Background, "backup-job", async move {
+            backups.run(&name, job, progress).await
+        });
+        task.await
+            .map_err(|_| Failure::new(codes::NOT_RUNNING, "the node is stopping"))?
+            .map_err(error)
+    }))
+}
+
+async fn restore(
+    Service(backups): Service<Backups>,
+    caller: Caller,
+    JsonBody(request): JsonBody<RestoreBucket>,
+) -> Result<Response, ApiError> {
+    require_local(&caller)?;
+    Ok(steps::respond(|progress| async move {
+        let (
+            RestoreBucket {
+                source,
+                snapshot,
+                bucket,
+                into,
+            },
+            host,
+        ) = (request, backups.host.clone());
+        let repository = match source {
+            BackupSource::Directory(path) => {
+                stead_runtime::blocking(move || Repository::open_read_only(&path))
+                    .await
+                    .map_err(error)?
+            }
+            BackupSource::Target(name) => backups.target(&name)?.1.read(Purpose::Use, host.tasks()).await?,
+            BackupSource::Kit(text) => Kit::parse(&text)?.read(Purpose::Recover, host.tasks()).await?,
+        };
+        let restore = move || {
+            let (bucket, into) = (bucket.as_str(), into.as_ref().unwrap_or(&bucket));
+            Restore {
+                host: &host,
+                caller: &caller,
+                repository: &repository,
+                bucket,
+                into,
+                progress,
+            }
+            .run(snapshot)
+        };
+        crate::jobs::THREADS.run(restore).await.map_err(error)
+    }))
+}
+
+async fn invite(
+    Service(backups): Service<Backups>,
+    caller: Caller,
+    Path(name): Path<String>,
+    JsonBody(invite): JsonBody<Invite>,
+) -> Result<Json<Invited>, ApiError> {
+    require_local(&caller)?;
+    let (invitation, address) = backups.invite(&caller, &name, invite).await.map_err(error)?;
+    let is_loopback = |host: &String| {
+        host.parse::<std::net::SocketAddr>()
+            .is_ok_and(|host| host.ip().is_loopback())
+    };
+    Ok(Json(Invited {
+        invitation,
+        loopback_only: address.relay.is_none() && address.hosts.iter().all(is_loopback),
+    }))
+}
+
+async fn accept(
+    Service(backups): Service<Backups>,
+    caller: Caller,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<AcceptInvitation>,
+) -> Result<Json<Offer>, ApiError> {
+    require_local(&caller)?;
+    backups
+        .accept(
+            &caller,
+            &name,
+            &request.invitation,
+            request.grant,
+            request.schedule,
+        )
+        .await
+        .map(Json)
+        .map_err(error)
+}
+
+async fn change_friend(
+    Service(backups): Service<Backups>,
+    caller: Caller,
+    Path(name): Path<String>,
+    JsonBody(options): JsonBody<FriendOptions>,
+) -> Done {
+    require_local(&caller)?;
+    done(
+        backups
+            .set_friend(&caller, &name, options.quota_bytes, options.retention_secs)
+            .await,
+    )
+}
+
+async fn remove_friend(
+    Service(backups): Service<Backups>,
+    caller: Caller,
+    Path(name): Path<String>,
+    Query(query): Query<RemoveFriend>,
+) -> Done {
+    require_local(&caller)?;
+    done(backups.remove_friend(&caller, &name, query.force).await)
+}

@@ -1,0 +1,159 @@
+//! Accepts the connections of friends, and authenticates each request.
+
+use super::{Address, MAX_MESSAGE_BYTES, Request, Response, token_hash};
+use crate::kit::Destination;
+use crate::service::{Backups, own_caller};
+use crate::state::{Grant, Schedule, subject};
+use serde_bytes::ByteArray;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_cluster::{GuestHandler, GuestStream, Relay, Ticket};
+use stead_module::stores::MESH_PORT_FILE;
+use stead_module::{Failure, codes};
+use stead_remote::timeout_for;
+use tokio::time::timeout;
+
+/// The limits on a request before its token is checked.
+const HEADER_BYTES: usize = 4096;
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(3600);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Backups {
+    fn own_grants(&self) -> Vec<(String, Grant)> {
+        let mut grants = self.grants().unwrap_or_default();
+        grants.retain(|(_, grant)| grant.node == self.host.context().node);
+        grants
+    }
+
+    pub async fn friend_usage(&self, name: &str) -> Option<u64> {
+        let (_, grant) = self.own_grants().into_iter().find(|(other, _)| other == name)?;
+        self.hosting.maintain(grant, false).await.ok()
+    }
+
+    /// Serves and maintains the grants on this node. Without any, it opens no port.
+    pub async fn host_friends(self: Arc<Self>) {
+        loop {
+            let mut problem = None;
+            for (_, grant) in self.own_grants() {
+                let listening = self.listen().await.map(drop).map_err(|failure| failure.message);
+                let maintained = self
+                    .hosting
+                    .maintain(grant, false)
+                    .await
+                    .map_err(|error| error.to_string());
+                problem = problem.or(listening.and(maintained).err());
+            }
+            let pause = if problem.is_some() {
+                RETRY_INTERVAL
+            } else {
+                MAINTENANCE_INTERVAL
+            };
+            *self.hosting.problem.lock() = problem;
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Opens the mesh to friends, and keeps its port for later starts.
+    pub(super) async fn listen(self: &Arc<Self>) -> Result<(Ticket, Option<Relay>), Failure> {
+        let backups = Arc::downgrade(self);
+        let handler: GuestHandler = Box::new(move |stream| {
+            let backups = backups.upgrade();
+            Box::pin(async move {
+                let Some(backups) = backups else { return false };
+                matches!(
+                    timeout(timeout_for(MAX_MESSAGE_BYTES), backups.serve(stream)).await,
+                    Ok(Ok(true))
+                )
+            })
+        });
+        let cluster = self.host.cluster();
+        let opened = cluster
+            .serve_guests(handler)
+            .await
+            .map_err(|error| Failure::new(codes::CLUSTER, error.to_string()))?;
+        let (path, port) = (
+            self.host.data().join(MESH_PORT_FILE),
+            cluster.mesh_port().unwrap_or(0).to_string(),
+        );
+        if std::fs::read_to_string(&path).ok().as_ref() != Some(&port) {
+            let written = stead_module::files::write_private(&path, port.as_bytes());
+            written.map_err(|error| Failure::io(format_args!("cannot write {}", path.display()), &error))?;
+        }
+        Ok(opened)
+    }
+
+    /// Returns whether the token was valid.
+    async fn serve(&self, mut stream: GuestStream) -> io::Result<bool> {
+        let (token, request): (ByteArray<32>, Request) =
+            timeout(HEADER_TIMEOUT, stream.read(HEADER_BYTES)).await??;
+        let (hash, now) = (token_hash(&token), self.host.context().now());
+        let is_valid =
+            |grant: &Grant| grant.token_hash == hash && grant.expires.is_none_or(|expires| now < expires);
+        let Some((name, grant)) = self.own_grants().into_iter().find(|(_, grant)| is_valid(grant)) else {
+            let why = "the invitation has expired or was used, or the friendship was removed";
+            stream.write(&Response::Refused(why.into())).await?;
+            let _ = timeout(HEADER_TIMEOUT, stream.flush()).await;
+            return Ok(false);
+        };
+        let response = match (request, grant.expires.is_some()) {
+            (Request::Accept { token_hash, offer }, true) => {
+                let accepted = self
+                    .record_acceptance(
+                        &name,
+                        Grant {
+                            token_hash,
+                            expires: None,
+                            ..grant
+                        },
+                        offer,
+                    )
+                    .await;
+                accepted.map_or_else(|failure| Response::Refused(failure.message), |()| Response::Done)
+            }
+            (Request::Hello, _) => Response::Done,
+            (_, true) => Response::Refused("the invitation has not been accepted".into()),
+            (request @ Request::Put { .. }, _) => {
+                self.hosting
+                    .serve(grant, request, stream.read(MAX_MESSAGE_BYTES).await?)
+                    .await
+            }
+            (request, _) => self.hosting.serve(grant, request, Default::default()).await,
+        };
+        stream.write(&response).await.map(|()| true)
+    }
+
+    async fn record_acceptance(
+        &self,
+        name: &str,
+        grant: Grant,
+        offer: Option<Address>,
+    ) -> Result<(), Failure> {
+        let (subject, tables) = (subject("friend", name), self.tables()?);
+        let is_open = tables
+            .get(&crate::state::GRANTS, name)?
+            .is_some_and(|current| current.expires.is_some());
+        if !is_open || grant.token_hash.len() != 64 {
+            return Err(Failure::new(codes::INVALID, "the invitation was used"));
+        }
+        if offer.is_some() {
+            self.check_new_target(name)?;
+        }
+        self.append(&own_caller(), &subject, Some(tables.revision(&subject)?), &grant)
+            .await?;
+        tracing::info!(name, "a friend accepted the invitation");
+        match offer {
+            Some(address) => {
+                self.add_target(
+                    &own_caller(),
+                    name,
+                    Destination::Friend(address),
+                    Schedule::default(),
+                )
+                .await
+            }
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Scheduled, encrypted backups to external storage and to friends.
+//!
+//! A *target* is a place for backups with its schedule. Its *recovery kit* holds the address, the credentials and the
+//! encryption key, which is all that a restore needs. A *friend* is another cluster that this one stores backups for.
+
+// Backup errors carry a CID, which makes them large.
+#![allow(clippy::result_large_err)]
+
+mod api;
+mod bucket;
+pub mod cli;
+mod friend;
+mod jobs;
+mod kit;
+mod repository;
+mod schedule;
+mod service;
+mod state;
+
+pub use kit::fuzz_kit;
+
+use std::path::PathBuf;
+use stead_module::codes::{Code, Page};
+use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
+
+const NAME: &str = "backups";
+
+const TARGET_FAILED: Page = Page {
+    code: Code(610),
+    title: "Backup target failed",
+    meaning: "A target is unreachable, refuses requests, or has lost or damaged data.",
+    next: "run `stead backup target list`, fix the cause, then run `stead backup create --target NAME`",
+};
+const NOT_FOUND: Page = Page {
+    code: Code(611),
+    title: "Backup target or friend not found",
+    meaning: "No target or friend has this name.",
+    next: "run `stead backup target list` or `stead friend list`",
+};
+const BAD_KIT: Page = Page {
+    code: Code(612),
+    title: "Invalid recovery kit or invitation",
+    meaning: "The text is incomplete or mistyped. Every line of a kit has its own checksum.",
+    next: "compare it with the original",
+};
+
+stead_module::settings! {
+    /// Backups that this node stores for friends.
+    struct Settings in "friends" {
+        /// An existing directory for the backups of friends, instead of `friends` in the data directory
+        /// ([storage.md](storage.md#friends)).
+        local directory: Option<PathBuf> = None, format("path");
+    }
+}
+
+/// Backup targets and friends.
+pub struct BackupsModule;
+
+#[async_trait]
+impl Module for BackupsModule {
+    fn manifest(&self) -> Manifest {
+        Manifest::new(NAME, "Encrypted backups to external storage and friends")
+            .always_on()
+            .settings::<Settings>()
+            .state(state::schema())
+            .routes(api::routes())
+            .error_page(TARGET_FAILED)
+            .error_page(NOT_FOUND)
+            .error_page(BAD_KIT)
+            .declare(stead_cli::Commands::new(friend::cli::run).group(stead_cli::Group::Maintenance))
+            .declare(ConsolePage {
+                title: "Backups",
+                icon: "clock",
+                script: include_str!("../console.js"),
+            })
+    }
+
+    async fn start(&self, host: &Host) -> Result<(), Failure> {
+        service::Backups::start(host)
+    }
+}

@@ -1,0 +1,163 @@
+//! Opens the encrypted backup that a kit describes.
+
+use crate::friend::FriendStorage;
+use crate::kit::{Destination, Kit};
+use bytes::Bytes;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use stead_backup::{BackupError, Catalog, Repository};
+use stead_block::{BlockError, BlockStore};
+use stead_module::Failure;
+use stead_remote::{Codec, PackedBackend, Storage, StorageError};
+use stead_runtime::{Clock, Rng, Tasks};
+use tokio::runtime::Handle;
+
+/// The RADOS namespace of backups, which hold all tenants.
+const NAMESPACE: &str = "backups";
+
+pub struct Opened {
+    pub repository: Repository,
+    pub backend: Arc<PackedBackend>,
+    /// Whether the next backup must reread all blocks.
+    pub recheck: Arc<AtomicBool>,
+}
+
+/// What a connection is for.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Purpose {
+    Create,
+    Use,
+    /// A friend also returns the objects that were deleted within its retention period.
+    Recover,
+}
+
+impl Kit {
+    pub fn failure(&self, error: impl std::fmt::Display) -> Failure {
+        let next = "check the storage; if it has moved, give its new address with --at";
+        Failure::new(
+            crate::TARGET_FAILED.code,
+            format!("cannot use {}: {error}", self.1),
+        )
+        .next(next)
+    }
+
+    pub async fn connect(&self, purpose: Purpose, tasks: &Tasks) -> Result<Arc<dyn Storage>, Failure> {
+        let storage = match &self.1 {
+            Destination::Storage(location) => {
+                location
+                    .open(NAMESPACE, &self.prefix(), purpose == Purpose::Create, tasks)
+                    .await
+            }
+            Destination::Friend(address) => Ok(Arc::new(FriendStorage::new(
+                address.clone(),
+                purpose == Purpose::Recover,
+                tasks.clone(),
+            )) as _),
+        };
+        storage.map_err(|error| self.failure(error))
+    }
+
+    /// Loads the backup's index. `last_used` is the highest snapshot number that is known to have existed.
+    pub async fn open(
+        &self,
+        storage: Arc<dyn Storage>,
+        last_used: u64,
+        tasks: &Tasks,
+    ) -> Result<Opened, Failure> {
+        let (codec, recheck) = (Codec::new(Some(&self.0)), Arc::<AtomicBool>::default());
+        let backend = PackedBackend::open(storage.clone(), codec.clone(), tasks.clone()).await;
+        let backend = Arc::new(backend.map_err(|error| self.failure(error))?);
+        let catalog = Manifests {
+            storage,
+            codec,
+            runtime: Handle::current(),
+            last_used,
+            recheck: recheck.clone(),
+        };
+        let store = BlockStore::new(backend.clone(), Clock::system());
+        Ok(Opened {
+            repository: Repository::new(self.1.to_string(), store, Box::new(catalog)),
+            backend,
+            recheck,
+        })
+    }
+
+    /// Opens the backup for reading.
+    pub async fn read(&self, purpose: Purpose, tasks: &Tasks) -> Result<Repository, Failure> {
+        Ok(self
+            .open(self.connect(purpose, tasks).await?, 0, tasks)
+            .await?
+            .repository)
+    }
+}
+
+struct Manifests {
+    storage: Arc<dyn Storage>,
+    codec: Codec,
+    runtime: Handle,
+    last_used: u64,
+    recheck: Arc<AtomicBool>,
+}
+
+fn name(number: u64) -> String {
+    format!("snapshots/{number:08}")
+}
+
+impl Manifests {
+    fn wait<T>(&self, request: impl Future<Output = Result<T, StorageError>>) -> Result<T, BackupError> {
+        let result = self.runtime.block_on(request);
+        result.map_err(|error| BlockError::unavailable("the storage failed", error).into())
+    }
+}
+
+impl Catalog for Manifests {
+    fn numbers(&self) -> Result<Vec<u64>, BackupError> {
+        let names = self.wait(self.storage.list("snapshots"))?;
+        Ok(names
+            .iter()
+            .filter_map(|name| name.parse::<u32>().ok().map(u64::from))
+            .collect())
+    }
+
+    fn last_used(&self) -> u64 {
+        self.last_used
+    }
+
+    /// An object that cannot be decrypted is returned as an empty, and so damaged, manifest.
+    fn read(&self, number: u64) -> Result<Option<Vec<u8>>, BackupError> {
+        let decode = |object: Bytes| {
+            self.codec
+                .unseal(&name(number), object)
+                .unwrap_or_default()
+                .into()
+        };
+        self.wait(async {
+            match self.storage.get(&name(number), None).await {
+                Err(StorageError::NotFound) => Ok(None),
+                result => result.map(decode).map(Some),
+            }
+        })
+    }
+
+    fn write(&self, number: u64, manifest: &[u8]) -> Result<(), BackupError> {
+        let object = self.codec.seal(&name(number), manifest, &Rng::system());
+        if object.len() > stead_remote::MAX_OBJECT_BYTES {
+            return Err(BackupError::Refused(
+                "the snapshot's manifest exceeds the limit of 16 MiB".into(),
+            ));
+        }
+        self.wait(self.storage.put(&name(number), object))
+    }
+
+    fn remove(&self, number: u64) -> Result<(), BackupError> {
+        self.wait(self.storage.delete(&name(number)))
+    }
+
+    fn needs_recheck(&self) -> bool {
+        self.recheck.load(Ordering::Relaxed)
+    }
+
+    fn set_recheck(&self, needed: bool) {
+        self.recheck.store(needed, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,242 @@
+//! The running module, and the management of targets.
+
+use crate::friend::Hosting;
+use crate::kit::{Destination, Kit};
+use crate::repository::Purpose;
+use crate::state::{GRANTS, Grant, Removed, Schedule, TARGETS, Target, TargetSet, subject};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_auth::{Caller, Identity};
+use stead_event::Via;
+use stead_module::state::{EventKind, Position, Reader, StateError, Table};
+use stead_module::{Failure, Host, codes};
+
+/// Targets, and friends.
+pub const MAX_ENTRIES: usize = 32;
+pub const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub struct Backups {
+    pub host: Host,
+    pub hosting: Hosting,
+    /// The targets with a job on this node.
+    pub running: Mutex<BTreeSet<String>>,
+    /// Targets that were last changed by this log position belong to the cluster that this one was restored from.
+    pub restored_at: Position,
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum Request {
+    /// Returns the targets with a job on the receiver.
+    BackupsRunning,
+    /// Returns the bytes that a friend uses, from the member that stores them.
+    FriendUsage(String),
+    /// Deletes the directory of a friend that was removed.
+    FriendPurge(String),
+}
+
+pub fn invalid(message: impl Into<String>, next: &str) -> Failure {
+    Failure::new(codes::INVALID, message).next(next)
+}
+
+pub fn not_found(kind: &str, name: &str) -> Failure {
+    Failure::new(crate::NOT_FOUND.code, format!("there is no {kind} {name:?}")).next(crate::NOT_FOUND.next)
+}
+
+/// The module itself, as the author of its events.
+pub fn own_caller() -> Caller {
+    Caller::new(
+        Identity::local(crate::NAME),
+        Via {
+            protocol: crate::NAME.into(),
+            ..Via::default()
+        },
+    )
+}
+
+impl Backups {
+    pub fn start(host: &Host) -> Result<(), Failure> {
+        let backups = Arc::new(Self {
+            host: host.clone(),
+            hosting: Hosting::new(host, host.settings::<crate::Settings>()?.directory),
+            running: Mutex::default(),
+            restored_at: stead_module::stores::restored_at(host.data()),
+        });
+        // Left by a test or bucket restore that was interrupted.
+        let _ = std::fs::remove_dir_all(host.data().join(crate::bucket::SCRATCH));
+        host.provide(backups.clone());
+        let handler = backups.clone();
+        host.on_rpc(move |request| handler.clone().handle(request));
+        host.spawn("friends", backups.clone().host_friends());
+        crate::schedule::start(&backups);
+        Ok(())
+    }
+
+    async fn handle(self: Arc<Self>, request: Request) -> Result<serde_json::Value, String> {
+        Ok(match request {
+            Request::BackupsRunning => serde_json::json!(*self.running.lock()),
+            Request::FriendUsage(name) => serde_json::json!(self.friend_usage(&name).await),
+            Request::FriendPurge(directory) => serde_json::json!(self.hosting.purge(directory).await?),
+        })
+    }
+
+    /// This node's view, which may lag.
+    pub fn tables(&self) -> Result<Reader, StateError> {
+        self.host.state().read_local(&own_caller())
+    }
+
+    fn rows<V: serde::de::DeserializeOwned>(&self, table: &Table<V>) -> Result<Vec<(String, V)>, StateError> {
+        let rows = self.tables()?.scan(table, b"", None, usize::MAX)?.into_iter();
+        Ok(rows
+            .map(|(name, row)| (String::from_utf8_lossy(&name).into_owned(), row))
+            .collect())
+    }
+
+    pub fn targets(&self) -> Result<Vec<(String, Target)>, StateError> {
+        self.rows(&TARGETS)
+    }
+
+    pub fn grants(&self) -> Result<Vec<(String, Grant)>, StateError> {
+        self.rows(&GRANTS)
+    }
+
+    pub fn target(&self, name: &str) -> Result<(Target, Kit), Failure> {
+        let target = self
+            .tables()?
+            .get(&TARGETS, name)?
+            .ok_or_else(|| not_found("backup target", name))?;
+        let text = self.host.context().secrets.unseal(crate::NAME, &target.sealed);
+        let text = text.map_err(|error| Failure::new(codes::KEY_FILE, error.to_string()))?;
+        let kit = crate::kit::unwrap(&hex::decode(text).unwrap_or_default());
+        Ok((
+            target,
+            kit.map_err(|why| Failure::new(crate::BAD_KIT.code, format!("cannot read the target: {why}")))?,
+        ))
+    }
+
+    /// Appends one event, if its subject has this revision.
+    pub async fn append(
+        &self,
+        caller: &Caller,
+        subject: &str,
+        revision: Option<Position>,
+        event: &impl EventKind,
+    ) -> Result<Position, Failure> {
+        let mut transaction = self.host.state().transaction(caller);
+        revision
+            .into_iter()
+            .for_each(|revision| transaction.expect(subject, revision));
+        transaction.append(subject, event)?;
+        Ok(transaction.commit().await?)
+    }
+
+    pub fn check_new_target(&self, name: &str) -> Result<(), Failure> {
+        stead_location::check_name(name)?;
+        let targets = self.targets()?;
+        if targets.iter().any(|(other, _)| other == name) {
+            return Err(invalid(
+                format!("backup target {name} already exists"),
+                "choose another name, or use `stead backup target set`",
+            ));
+        }
+        match targets.len() < MAX_ENTRIES {
+            true => Ok(()),
+            false => Err(invalid(
+                format!("the limit of {MAX_ENTRIES} targets is reached"),
+                "remove one",
+            )),
+        }
+    }
+
+    /// Adds a target with a new key.
+    pub async fn add_target(
+        &self,
+        caller: &Caller,
+        name: &str,
+        destination: Destination,
+        schedule: Schedule,
+    ) -> Result<(), Failure> {
+        self.check_new_target(name)?;
+        let kit = Kit(self.host.context().rng.bytes().into(), destination);
+        self.save_target(caller, (name, 0), &kit, schedule, (true, false))
+            .await
+    }
+
+    /// Saves a target whose subject has this revision. A `new_kit` is tested first, unless it is a friend's.
+    pub async fn save_target(
+        &self,
+        caller: &Caller,
+        (name, revision): (&str, Position),
+        kit: &Kit,
+        schedule: Schedule,
+        (new_kit, paused): (bool, bool),
+    ) -> Result<(), Failure> {
+        let is_valid =
+            |seconds: Option<u64>| seconds.is_none_or(|seconds| (1..=3650 * 86_400).contains(&seconds));
+        if schedule.keep == 0 || !is_valid(schedule.every_secs) || !is_valid(schedule.test_every_secs) {
+            return Err(invalid(
+                "a target keeps at least one snapshot, and its intervals are from 1 s to 10 years",
+                "see `stead backup target --help`",
+            ));
+        }
+        let (context, bytes) = (self.host.context(), crate::kit::wrap(kit));
+        if bytes.len() > 99 * 15 {
+            return Err(invalid(
+                "the address and credentials are too long for a recovery kit",
+                "use at most 1,400 bytes",
+            ));
+        }
+        if new_kit && let Destination::Storage(location) = &kit.1 {
+            if let stead_location::Location::Dir { path } = location {
+                stead_node::backup::check_separate(path, self.host.data())?;
+            }
+            let tested = async {
+                let storage = kit.connect(Purpose::Create, &context.tasks).await?;
+                stead_remote::probe(&*storage, &context.rng)
+                    .await
+                    .map_err(|error| kit.failure(error))
+            };
+            tested.await.map_err(|failure| {
+                failure.next("correct the options or the storage, and repeat the command")
+            })?;
+        }
+        let sealed = context
+            .secrets
+            .seal(crate::NAME, &hex::encode(bytes), &context.rng);
+        let event = TargetSet {
+            sealed,
+            schedule,
+            paused,
+            new_kit,
+        };
+        self.append(caller, &subject("target", name), Some(revision), &event)
+            .await
+            .map(drop)
+    }
+
+    /// Forgets a target and stops its running job. Its backup stays where it is.
+    pub async fn remove_target(&self, caller: &Caller, name: &str) -> Result<(), Failure> {
+        self.tables()?
+            .get(&TARGETS, name)?
+            .ok_or_else(|| not_found("backup target", name))?;
+        let mut transaction = self.host.state().transaction(caller);
+        for kind in ["target", "job"] {
+            transaction.append(&subject(kind, name), &Removed {})?;
+        }
+        Ok(transaction.commit().await.map(drop)?)
+    }
+
+    /// The targets with a running job, once for each reachable member that has one.
+    pub async fn running_jobs(&self) -> Vec<String> {
+        let responses = self
+            .host
+            .broadcast::<Vec<String>>(&Request::BackupsRunning, PEER_TIMEOUT)
+            .await;
+        responses
+            .into_iter()
+            .flat_map(|(_, names)| names.unwrap_or_default())
+            .collect()
+    }
+}

@@ -1,0 +1,275 @@
+//! The administrator's changes to stores and buckets.
+
+use crate::placement::{MAX_STORES, Placement};
+use crate::state::*;
+use crate::store::{Access, Store};
+use crate::worker::{Request, Worker};
+use crate::{NO_SUCH_STORE, STORE_FAILED, STORE_IN_USE};
+use std::sync::Arc;
+use std::time::Duration;
+use stead_auth::Caller;
+use stead_location::Location;
+use stead_module::Failure;
+use stead_module::api::{ApiError, StatusCode};
+use stead_module::state::{EventKind, Transaction};
+use stead_module::text::size;
+use stead_objects::ObjectError;
+
+/// The name of the members' own disks.
+pub const LOCAL_NAME: &str = "local";
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(45);
+
+fn in_use(message: String, next: impl Into<String>) -> ApiError {
+    ApiError::new(StatusCode::CONFLICT, STORE_IN_USE.code, message).next(next)
+}
+
+fn unusable(message: String) -> ApiError {
+    ApiError::new(StatusCode::BAD_GATEWAY, STORE_FAILED.code, message)
+        .next("correct the options or the storage, and repeat the command")
+}
+
+fn find(placement: &Placement, name: &str) -> Result<Arc<Store>, ApiError> {
+    let missing = || {
+        ApiError::new(
+            StatusCode::NOT_FOUND,
+            NO_SUCH_STORE.code,
+            format!("there is no store {name:?}"),
+        )
+        .next(NO_SUCH_STORE.next)
+    };
+    placement
+        .stores
+        .values()
+        .find(|store| store.row.name == name)
+        .cloned()
+        .ok_or_else(missing)
+}
+
+fn require_no_buckets(placement: &Placement, store: &StoreRow) -> Result<(), ApiError> {
+    match placement.buckets().find(|(_, id)| *id == store.id) {
+        Some((bucket, _)) => Err(in_use(
+            format!("bucket {bucket} is in store {}", store.name),
+            format!("move it with `stead bucket set {bucket} --store {LOCAL_NAME}`"),
+        )),
+        None => Ok(()),
+    }
+}
+
+impl Worker {
+    pub fn placement(&self) -> Result<Placement, Failure> {
+        Ok(self.catalog.refresh()?)
+    }
+
+    /// Commits a change, with a new scan if it affects where data belongs, and tells all members.
+    async fn change(
+        &self,
+        mut transaction: Transaction,
+        subject: &str,
+        event: &impl EventKind,
+        scan: bool,
+    ) -> Result<(), Failure> {
+        transaction.append(subject, event)?;
+        if scan {
+            transaction.append(PLACEMENT, &ScanRequested {})?;
+        }
+        transaction.commit().await?;
+        self.reports(true).await;
+        self.probe_everywhere(false).await;
+        Ok(())
+    }
+
+    /// Checks that every reachable member can open the store, and returns its sealed settings.
+    async fn verify(&self, access: &Access, create: bool) -> Result<String, ApiError> {
+        let context = self.host.context();
+        let opened = access.open(&context.tenant, create, &context.tasks).await;
+        opened.map_err(|error| unusable(format!("cannot use {}: {error}", access.location)))?;
+        let sealed = access.seal(&context.secrets, &context.rng);
+        for (node, response) in self
+            .host
+            .broadcast(&Request::StoreVerify(sealed.clone()), VERIFY_TIMEOUT)
+            .await
+        {
+            if let Ok(Some(error)) | Err(error) = response {
+                let node = self.host.cluster().display_name(&node);
+                return Err(unusable(format!(
+                    "node {node} cannot use {}: {error}",
+                    access.location
+                )));
+            }
+        }
+        Ok(sealed)
+    }
+
+    pub async fn add(
+        &self,
+        caller: &Caller,
+        name: String,
+        new: crate::api::NewStore,
+    ) -> Result<(), ApiError> {
+        stead_location::check_name(&name)?;
+        let class = new.class.as_deref().unwrap_or(&name).to_ascii_uppercase();
+        stead_location::check_name(&class.to_ascii_lowercase())?;
+        if name == LOCAL_NAME || class == "STANDARD" {
+            return Err(
+                ApiError::invalid("`local` and the class STANDARD mean the nodes' own disks")
+                    .next("choose another name"),
+            );
+        }
+        let (placement, rng) = (self.placement()?, &self.host.context().rng);
+        if let Some(other) = placement
+            .stores
+            .values()
+            .find(|store| store.row.name == name || store.row.class == class)
+        {
+            let message = format!(
+                "store {} already exists, with the class {}",
+                other.row.name, other.row.class
+            );
+            return Err(in_use(
+                message,
+                "choose another name and class, or change its address with `stead store set`",
+            ));
+        }
+        if placement.stores.len() >= MAX_STORES {
+            return Err(ApiError::invalid(format!(
+                "the limit of {MAX_STORES} stores is reached"
+            )));
+        }
+        let mut transaction = self.host.state().transaction(caller);
+        transaction.expect(
+            STORES_SUBJECT,
+            placement.tables.revision(STORES_SUBJECT).map_err(Failure::from)?,
+        );
+        let prefix = format!("stead-{}", hex::encode(rng.bytes::<8>()));
+        let access = Access {
+            location: new.location,
+            prefix,
+            key: new.encrypt.then(|| rng.bytes()),
+        };
+        let sealed = self.verify(&access, true).await?;
+        Ok(self
+            .change(
+                transaction,
+                STORES_SUBJECT,
+                &StoreAdded { name, class, sealed },
+                false,
+            )
+            .await?)
+    }
+
+    pub async fn relocate(&self, caller: &Caller, name: &str, location: Location) -> Result<(), ApiError> {
+        let store = find(&self.placement()?, name)?;
+        let access = Access {
+            location,
+            ..store
+                .access
+                .clone()
+                .map_err(|error| unusable(error.to_string()))?
+        };
+        let changed = StoreChanged {
+            store: store.row.id,
+            sealed: self.verify(&access, false).await?,
+            draining: store.row.draining,
+        };
+        Ok(self
+            .change(
+                self.host.state().transaction(caller),
+                STORES_SUBJECT,
+                &changed,
+                true,
+            )
+            .await?)
+    }
+
+    pub async fn drain(&self, caller: &Caller, name: &str, draining: bool) -> Result<(), ApiError> {
+        let placement = self.placement()?;
+        let row = find(&placement, name)?.row.clone();
+        if draining {
+            require_no_buckets(&placement, &row)?;
+        }
+        let changed = StoreChanged {
+            store: row.id,
+            sealed: row.sealed,
+            draining,
+        };
+        Ok(self
+            .change(
+                self.host.state().transaction(caller),
+                STORES_SUBJECT,
+                &changed,
+                true,
+            )
+            .await?)
+    }
+
+    pub async fn remove(&self, caller: &Caller, name: &str, force: bool) -> Result<(), ApiError> {
+        let (placement, mut transaction) = (self.placement()?, self.host.state().transaction(caller));
+        let store = find(&placement, name)?;
+        if !force {
+            require_no_buckets(&placement, &store.row)?;
+            let usage = crate::monitor::usage(&store, &placement.tables);
+            if usage.packs > 0 {
+                let next = format!(
+                    "run `stead store drain {name}`, `stead store wait` and `stead gc`, then remove it"
+                );
+                return Err(in_use(
+                    format!("store {name} still holds {}", size(usage.bytes)),
+                    next,
+                ));
+            }
+            transaction.expect(
+                PACKS_SUBJECT,
+                placement.tables.revision(PACKS_SUBJECT).map_err(Failure::from)?,
+            );
+        }
+        Ok(self
+            .change(
+                transaction,
+                &store_subject(store.row.id),
+                &StoreRemoved { store: store.row.id },
+                true,
+            )
+            .await?)
+    }
+
+    pub async fn claim_by_name(&self, name: &str) -> Result<(), ApiError> {
+        let storage = find(&self.placement()?, name)?
+            .storage()
+            .await
+            .map_err(ObjectError::from)?;
+        self.claim(&*storage)
+            .await
+            .map_err(|error| unusable(error.to_string()))?;
+        self.probe_everywhere(false).await;
+        Ok(())
+    }
+
+    pub async fn assign(&self, caller: &Caller, bucket: String, name: &str) -> Result<(), ApiError> {
+        let record = self.host.context().views.names()?.bucket(&bucket)?;
+        let id = record
+            .ok_or_else(|| ObjectError::NoSuchBucket(bucket.clone()))?
+            .id;
+        let store = (name != LOCAL_NAME)
+            .then(|| find(&self.placement()?, name))
+            .transpose()?;
+        if let Some(store) = &store {
+            store
+                .check_writable()
+                .map_err(|error| unusable(error.to_string()))?;
+            if store.row.draining {
+                return Err(in_use(
+                    format!("store {name} is being drained"),
+                    format!("run `stead store drain {name} --cancel`"),
+                ));
+            }
+        }
+        let assigned = BucketAssigned {
+            bucket,
+            id,
+            store: store.map_or(LOCAL, |store| store.row.id),
+        };
+        Ok(self
+            .change(self.host.state().transaction(caller), PLACEMENT, &assigned, true)
+            .await?)
+    }
+}

@@ -1,0 +1,173 @@
+//! The running module: its tasks, its requests between members, and its transactions.
+
+use crate::catalog::Catalog;
+use crate::collect::Collected;
+use crate::mover::Cursor;
+use crate::state::PLACEMENT;
+use crate::store::Access;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_auth::{Caller, Identity};
+use stead_event::{NodeId, Position, Via};
+use stead_module::state::Transaction;
+use stead_module::{Failure, Host, codes};
+use stead_objects::stores::StoreCollection;
+use tokio::sync::Notify;
+
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub struct Worker {
+    pub host: Host,
+    pub catalog: Arc<Catalog>,
+    /// Held while the leader moves or collects data.
+    pub cursor: tokio::sync::Mutex<Cursor>,
+    pub mover: Mutex<MoverStatus>,
+    pub wake_mover: Notify,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct MoverStatus {
+    /// The log position up to which new objects were handled.
+    pub followed: Position,
+    pub error: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[expect(clippy::enum_variant_names, reason = "RPC names are unique across modules")]
+pub enum Request {
+    /// Reloads the stores and returns a [`Report`]. The flag also wakes the mover.
+    StoreReport(bool),
+    /// Returns the CIDs that running requests have pinned.
+    StorePins,
+    /// Opens a sealed [`Access`].
+    StoreVerify(String),
+    /// Returns [`Collected`] on the leader.
+    StoreCollect(StoreCollection),
+    /// Probes all stores now. The flag first forgets reads with wrong bytes.
+    StoreProbe(bool),
+}
+
+/// One member's view of the stores.
+#[derive(Serialize, Deserialize)]
+pub struct Report {
+    /// By store id.
+    pub problems: BTreeMap<u64, String>,
+    pub oldest_epoch: u32,
+    /// Only from the leader.
+    pub mover: Option<MoverStatus>,
+}
+
+impl Worker {
+    pub fn start(host: &Host) -> Result<(), Failure> {
+        let stores = host
+            .context()
+            .stores()
+            .cloned()
+            .map(|stores| stores as Arc<dyn Any + Send + Sync>);
+        let catalog = stores.and_then(|stores| stores.downcast::<Catalog>().ok());
+        let worker = Arc::new(Self {
+            host: host.clone(),
+            catalog: catalog
+                .ok_or_else(|| Failure::new(codes::START, "another module provides the stores"))?,
+            cursor: Default::default(),
+            mover: Default::default(),
+            wake_mover: Notify::new(),
+        });
+        *worker.catalog.worker.write() = Arc::downgrade(&worker);
+        host.provide(worker.clone());
+        let handler = worker.clone();
+        host.on_rpc(move |request| handler.clone().handle(request));
+        crate::monitor::start(&worker);
+        host.spawn_on_leader("store-mover", move || worker.clone().move_data());
+        Ok(())
+    }
+
+    async fn handle(self: Arc<Self>, request: Request) -> Result<serde_json::Value, String> {
+        let context = self.host.context();
+        let response = match request {
+            Request::StoreReport(wake) => {
+                // Without a quorum, the local view is the best there is.
+                let _ = tokio::time::timeout(PEER_TIMEOUT / 2, context.caught_up()).await;
+                let placement = self.catalog.refresh().map_err(|error| error.to_string())?;
+                if wake {
+                    self.wake_mover.notify_one();
+                }
+                let problem = |store| Some(crate::monitor::problem(store, &placement.tables)?.message);
+                serde_json::to_value(Report {
+                    problems: placement
+                        .stores
+                        .iter()
+                        .filter_map(|(id, store)| Some((*id, problem(store)?)))
+                        .collect(),
+                    oldest_epoch: self.catalog.oldest_epoch(),
+                    mover: context.leads().then(|| self.mover.lock().clone()),
+                })
+            }
+            Request::StorePins => serde_json::to_value(Vec::from_iter(
+                context.store.pinned().iter().map(ToString::to_string),
+            )),
+            Request::StoreVerify(sealed) => {
+                let open = async {
+                    Access::unseal(&sealed, &context.secrets)?
+                        .open(&context.tenant, false, &context.tasks)
+                        .await
+                };
+                serde_json::to_value(open.await.map(drop).map_err(|error| error.to_string()).err())
+            }
+            Request::StoreCollect(options) if context.leads() => {
+                serde_json::to_value(self.collect(options).await.map_err(|error| error.to_string())?)
+            }
+            Request::StoreCollect(_) => serde_json::to_value(None::<Collected>),
+            Request::StoreProbe(forget) => {
+                let stores = self.catalog.stores();
+                stores
+                    .iter()
+                    .for_each(|store| store.condition.lock().wrong_bytes &= !forget);
+                futures::future::join_all(stores.iter().map(|store| self.probe(store))).await;
+                Ok(serde_json::Value::Null)
+            }
+        };
+        response.map_err(|error| error.to_string())
+    }
+
+    /// Makes every reachable member reload the stores, and returns their reports.
+    pub async fn reports(&self, wake_mover: bool) -> Vec<(NodeId, Report)> {
+        let responses = self
+            .host
+            .broadcast(&Request::StoreReport(wake_mover), PEER_TIMEOUT)
+            .await;
+        responses
+            .into_iter()
+            .filter_map(|(node, report)| Some((node, report.ok()?)))
+            .collect()
+    }
+
+    /// Updates the condition of the stores on every reachable member.
+    pub async fn probe_everywhere(&self, forget_wrong_bytes: bool) {
+        self.host
+            .broadcast::<()>(&Request::StoreProbe(forget_wrong_bytes), PEER_TIMEOUT)
+            .await;
+    }
+
+    /// A transaction of the module itself.
+    pub fn transaction(&self) -> Transaction {
+        let via = Via {
+            protocol: crate::NAME.into(),
+            ..Via::default()
+        };
+        self.host
+            .state()
+            .transaction(&Caller::new(Identity::local(crate::NAME), via))
+    }
+
+    /// A transaction that fails if the placement has changed since `revision`.
+    pub fn fenced(&self, revision: Position) -> Transaction {
+        let mut transaction = self.transaction();
+        transaction.expect(PLACEMENT, revision);
+        transaction
+    }
+}
