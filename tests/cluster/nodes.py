@@ -113,6 +113,10 @@ class Node:
             assert done.returncode == 0, (command, done.stdout, done.stderr)
         return done
 
+    def output(self, *command):
+        """The bytes that a command prints."""
+        return subprocess.check_output([BINARY, "--data", self.data, *command], timeout=PATIENCE)
+
     def json(self, *command):
         return json.loads(self.run(*command, "--json").stdout)
 

@@ -14,13 +14,13 @@ def free_port():
 
 
 @contextlib.contextmanager
-def running(command, port, **env):
+def running(command, port, host="127.0.0.1", **env):
     """Starts a server, waits for its port, and kills it afterwards."""
 
     def is_listening():
         assert process.poll() is None, f"{command[0]} exited"
         with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", port)) == 0
+            return probe.connect_ex((host, port)) == 0
 
     with subprocess.Popen(command, env={**os.environ, **env}) as process:
         try:

@@ -9,9 +9,12 @@ use crate::{Outcome, paths};
 /// Additional programs that single test files need, by subject.
 const PROGRAMS: &[(&str, &[&str])] = &[
     ("alerts", &["ntfy", "promtool"]),
+    ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
     ("deploy", &["minio", "runc", "systemd-analyze"]),
     ("import", &["minio"]),
     ("mirror_edge", &["curl", "pebble"]),
+    ("offsite", &["minio"]),
+    ("stores", &["minio"]),
     ("tls", &["curl", "pebble"]),
     ("packages", &["runc", "skopeo", "systemd-analyze", "umoci"]),
 ];
@@ -53,6 +56,9 @@ fn run(session: &Session) -> Outcome {
     }
     if subject.starts_with("mirror") {
         need(&["aria2c", "gpg", "gpg-agent", "gpgv", "pgrep", "rsync"])?;
+    }
+    if subject == "offsite" && session.full {
+        super::tools::relay()?;
     }
     if subject == "mirror_appliance" && session.full {
         need(&super::tools::APPLIANCE.map(|(program, _)| program))?;

@@ -32,6 +32,10 @@ const PACKAGES: &[(&str, &str)] = &[
     ("openssl", "openssl"),
     ("pebble", "pebble"),
     ("curl", "curl"),
+    ("ceph", "ceph-common"),
+    ("ceph-mgr", "ceph-mgr"),
+    ("ceph-mon", "ceph-mon"),
+    ("ceph-osd", "ceph-osd"),
     ("unzip", "unzip"),
     ("wrk", "wrk"),
     ("rsync", "rsync"),
@@ -76,6 +80,7 @@ pub const APPLIANCE: [(&str, &str); 8] = [
 const CONDA: &[(&str, &str)] = &[
     ("minio", "minio-server=2025.01.20.14.49.07"),
     ("ntfy", "ntfy=2.21.0"),
+    ("ipfs", "kubo=0.40"),
 ];
 
 fn conda_prefix(package: &str) -> PathBuf {
@@ -100,12 +105,20 @@ pub fn conda(program: &str, package: &str) -> Outcome<PathBuf> {
     Ok(path)
 }
 
-/// `PATH`, followed by the directories of the programs from conda-forge.
+/// Builds the relay server, which no distribution packages.
+pub fn relay() -> Outcome {
+    let mut command = process::cargo();
+    command.args("install --locked --debug --features server iroh-relay@1.4.1 --root".split(' '));
+    process::output(command.arg(paths::target().join("relay"))).map(drop)
+}
+
+/// `PATH`, followed by the directories of the programs that were installed here.
 pub fn search_path() -> OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_default();
-    for (_, package) in CONDA {
+    let prefixes = CONDA.iter().map(|(_, package)| conda_prefix(package));
+    for prefix in prefixes.chain([paths::target().join("relay")]) {
         path.push(":");
-        path.push(conda_prefix(package).join("bin"));
+        path.push(prefix.join("bin"));
     }
     path
 }
