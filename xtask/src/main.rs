@@ -66,8 +66,14 @@ Packaging:
       Build a tarball, a Debian package and an OCI image in target/packages
 
 Benchmarks (complete runs update docs/benchmarks.md):
-  bench s3 [--quick] [--only PEER]... [--part small|large|full]...
-      S3 against Garage, s3s-fs and nginx
+  bench s3 [--quick] [--only PEER]... [--part small|large|full|uploads]...
+      S3 against Garage, s3s-fs and nginx; large uploads against MinIO and SeaweedFS
+  bench ceph [--rounds N]
+      S3 on a Ceph store against RGW on the same Ceph
+  bench backup [--rounds N] [--gib N]
+      Encrypted backup and restore against restic
+  bench scale [--objects N] [--only join|gc]
+      Joining, idle repair and GC memory with a million objects
   bench https [--rounds N] [--smoke]
       S3 over TLS against MinIO
   bench release [--from REV] [--rounds N]

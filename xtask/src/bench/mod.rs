@@ -15,9 +15,11 @@ mod page;
 mod peers;
 mod release;
 mod report;
+mod scale;
 mod scenarios;
 mod socket;
 mod sse;
+mod storage;
 mod table;
 mod transport;
 mod versus;
@@ -41,10 +43,13 @@ pub struct Notes {
     nginx: String,
 }
 
-/// `cargo xtask bench s3 [--quick] [--only PEER]... [--part small|large|full]... [--rounds N] [--objects N]`
+/// `cargo xtask bench s3 [--quick] [--only PEER]... [--part small|large|full|uploads]... [--rounds N] [--objects N]`
 pub fn run(mut args: Args) -> Outcome {
     match args.positional().as_deref() {
         Some("s3") => {}
+        Some("backup") => return storage::backup(args),
+        Some("ceph") => return storage::ceph(args),
+        Some("scale") => return scale::run(args),
         Some("sse") => return sse::run(args),
         Some("console") => return console::run(args),
         Some("cluster") => return cluster::run(args),
@@ -80,6 +85,13 @@ pub fn run(mut args: Args) -> Outcome {
         None
     };
     let dir = paths::scratch("bench")?;
+    let uploads = match &stead {
+        Some(binary) if part("uploads") => storage::uploads(binary, &made(&dir, "uploads")?, rounds + 4),
+        _ => Ok(()),
+    };
+    if parts == ["uploads"] {
+        return uploads;
+    }
     let notes = Notes {
         quick,
         rounds,
@@ -129,9 +141,9 @@ pub fn run(mut args: Args) -> Outcome {
             );
         }
         println!("not everything was measured, so docs/benchmarks.md stays as it is");
-        return Ok(());
+        return uploads;
     }
-    report::write(&results, &full, first, &notes)
+    report::write(&results, &full, first, &notes).and(uploads)
 }
 
 /// The load tool has to be fast: the same command again, compiled with optimisation.

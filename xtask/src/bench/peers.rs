@@ -31,6 +31,8 @@ pub struct Peer {
 enum Process {
     Stead(Box<Server>),
     Other(Child),
+    /// Started and stopped elsewhere.
+    External,
 }
 
 impl Peer {
@@ -47,11 +49,23 @@ impl Peer {
 }
 
 impl Peer {
+    /// A server that another program runs. Its CPU time is not measured.
+    pub fn external(name: &'static str, address: SocketAddr, key: Key) -> Self {
+        Self {
+            name,
+            address,
+            key,
+            quick_ack: true,
+            process: Process::External,
+        }
+    }
+
     /// The process.
     pub fn pid(&self) -> u32 {
         match &self.process {
             Process::Stead(server) => server.pid(),
             Process::Other(child) => child.id(),
+            Process::External => std::process::id(),
         }
     }
 
@@ -66,6 +80,7 @@ impl Peer {
         match &mut self.process {
             // Dropping the box below is then only the second half: the process is gone.
             Process::Stead(server) => server.terminate(Duration::from_secs(60))?,
+            Process::External => {}
             Process::Other(child) => {
                 process::terminate(child);
                 process::wait(child, Duration::from_secs(30))?;
@@ -320,7 +335,7 @@ pub fn nginx(dir: &Path) -> Outcome<Peer> {
     Ok(peer)
 }
 
-/// Single-drive MinIO in `dir/minio`, over TLS with `public.crt` and `private.key` from `dir`.
+/// Single-drive MinIO in `dir/minio`, over TLS if `dir` has `public.crt` and `private.key`.
 pub fn minio(dir: &Path) -> Outcome<Peer> {
     tools::programs(&["minio"])?;
     let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
@@ -343,6 +358,57 @@ pub fn minio(dir: &Path) -> Outcome<Peer> {
     let process = Process::Other(spawn(&mut command, &log)?);
     let peer = Peer {
         name: "MinIO",
+        address,
+        key,
+        quick_ack: false,
+        process,
+    };
+    listening(address, &log)?;
+    Ok(peer)
+}
+
+/// SeaweedFS in `dir/seaweedfs`: master, volume server, filer and S3 gateway in one process.
+pub fn seaweedfs(dir: &Path) -> Outcome<Peer> {
+    let data = super::made(dir, "seaweedfs")?;
+    let key = Key {
+        access: "bench".into(),
+        secret: "bench-secret".into(),
+        region: "us-east-1".into(),
+    };
+    let mut command = Command::new(tools::conda("weed", "seaweedfs=4.18")?);
+    command.args([
+        "server",
+        "-ip=127.0.0.1",
+        "-ip.bind=127.0.0.1",
+        "-dir=.",
+        "-s3",
+        "-s3.port.iceberg=0",
+    ]);
+    command.args([
+        "-master.telemetry=false",
+        "-master.volumeSizeLimitMB=2048",
+        "-volume.max=64",
+    ]);
+    let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+    for service in ["master", "volume", "filer", "s3"] {
+        let port = if service == "s3" {
+            address.port()
+        } else {
+            free_port()?
+        };
+        command.args([
+            format!("-{service}.port={port}"),
+            format!("-{service}.port.grpc={}", free_port()?),
+        ]);
+    }
+    command.envs([
+        ("AWS_ACCESS_KEY_ID", &key.access),
+        ("AWS_SECRET_ACCESS_KEY", &key.secret),
+    ]);
+    let log = dir.join("seaweedfs.log");
+    let process = Process::Other(spawn(command.current_dir(data), &log)?);
+    let peer = Peer {
+        name: "SeaweedFS",
         address,
         key,
         quick_ack: false,

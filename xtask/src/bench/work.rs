@@ -127,6 +127,17 @@ pub fn make_bucket(peer: &Peer) -> Outcome {
     client.create_bucket(BUCKET).map_err(Into::into)
 }
 
+/// Like [`make_bucket`], for servers that listen before they are ready.
+pub fn make_bucket_when_ready(peer: &Peer) -> Outcome {
+    for _ in 0..60 {
+        if make_bucket(peer).is_ok() {
+            return Ok(());
+        }
+        std::thread::sleep(Duration::from_millis(500));
+    }
+    make_bucket(peer)
+}
+
 /// Runs the requests with so many clients, for at most `window`.
 pub fn measure(
     peer: &Peer,
