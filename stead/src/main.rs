@@ -12,6 +12,7 @@ mod commands;
 mod help;
 mod logging;
 mod modules;
+mod names;
 mod process;
 mod service;
 mod when;
@@ -29,7 +30,7 @@ fn main() -> ExitCode {
     let modules = modules::registry().expect("the built-in modules have valid manifests");
     // A usage error ends here, with exit code 2.
     let matches = args::parser(&modules)
-        .try_get_matches()
+        .try_get_matches_from(names::escape(std::env::args_os().collect()))
         .unwrap_or_else(|error| exit_with(&error));
     let mut global = Global::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
     global.connect_local = Some(client::connect_local);

@@ -47,6 +47,23 @@ def test_an_idle_cluster_lists_no_blocks_and_leaves_its_disks_alone(cluster, tmp
     verify(second, {key: objects[key] for key in ["o0", "large"]})
 
 
+def test_a_member_that_needs_many_blocks_serves_before_it_has_them(cluster, tmp_path):
+    first = cluster.found()
+    first.s3().create_bucket(Bucket="box")
+    objects = put(first, mixed()) | {f"small/{number}": str(number).encode() * 40 for number in range(10_100)}
+    (tmp_path / "small").mkdir()
+    for key in filter(lambda key: "/" in key, objects):
+        (tmp_path / key).write_bytes(objects[key])
+    first.run("cp", "-r", tmp_path / "small", "box/small/", limit=300)
+    first.run("config", "set", "copies.mib_per_second", "1")
+    second = cluster.add()
+    assert second.blocks() < first.blocks() and second.status()["health"] != "healthy"
+    verify(second, {key: objects[key] for key in ["o2", "o5", "small/7"]})
+    first.run("config", "set", "copies.mib_per_second", "200")
+    wait_for(lambda: second.blocks() >= first.blocks())
+    second.run("scrub")
+
+
 def test_a_new_member_copies_the_views_and_can_rebuild_them(cluster, tmp_path):
     cluster.settings = QUICK
     first = cluster.found()

@@ -92,7 +92,10 @@ def test_a_backup_on_each_backend_restores_with_the_kit_alone(cluster, node, loc
     assert not any(b"secret" in path.read_bytes() for path in files(tmp_path / "storage/files", "[!.]*/**/*"))
     destroy(cluster)
     for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "STEAD_WEBDAV_PASSWORD"]:
-        monkeypatch.delenv(name, raising=False)
+        monkeypatch.setenv(name, "unrelated")
+    if location[0] != "dir":
+        wrong = ["--at", location[2] + "typo"]
+        assert "no snapshot" in refused(empty_node(cluster), "backup", "list", "--kit", kit, *wrong)
     copy = restored(cluster, kit)
     verify(copy, objects)
 
@@ -101,6 +104,21 @@ def test_a_backup_on_each_backend_restores_with_the_kit_alone(cluster, node, loc
     wait_check(copy, "backup-away", "paused")
     copy.run("backup", "target", "set", "away", "--resume")
     assert copy.json("backup", "create", "--target", "away")["snapshot"] == 3
+
+
+def test_only_one_copy_of_a_cluster_writes_to_a_target(cluster, node, nas, tmp_path):
+    objects, kit = put(node, mixed(large=0)), print_kit(node, "nas", tmp_path)
+    node.run("backup", "create", "--target", "nas")
+    later = put(node, {"original": b"later"})
+    node.run("backup", "create", "--target", "nas")
+    copy = restored(cluster, kit, "--snapshot", "1")
+    for owner, other, added in [(copy, node, put(copy, {"copy": b"other"})), (node, copy, later)]:
+        owner.run("backup", "target", "set", "nas", "--resume")
+        assert "taken the backup over" in refused(other, "backup", "create", "--target", "nas")
+        owner.run("backup", "create", "--target", "nas")
+        assert "taken the backup over" in refused(other, "backup", "test", "nas")
+        verify(restored(cluster, kit), objects | added)
+    node.run("backup", "verify", "--kit", kit)
 
 
 def test_the_schedule_backs_up_prunes_and_tests_after_a_failover(three, tmp_path):
@@ -141,6 +159,9 @@ def test_one_bucket_is_restored_without_changing_existing_keys(node, nas):
     verify(node, objects | newer | {"sse": b"sse"})
     assert s3.head_object(Bucket="box", Key="sse")["Metadata"] == {"a": "b"}
     assert len(s3.list_object_versions(Bucket="box", Prefix="o1")["Versions"]) == 2
+    s3.delete_object(Bucket="box", Key="o1")
+    assert node.json("backup", "restore", "--target", "nas", "--bucket", "box")["restored"] == 1
+    verify(node, objects | newer)
     node.run("backup", "restore", "--target", "nas", "--bucket", "box", "--into", "copy")
     verify(node, objects, "copy")
     assert "no bucket" in refused(node, "backup", "restore", "--target", "nas", "--bucket", "absent")
@@ -152,6 +173,8 @@ def test_an_unmounted_target_fails_and_is_not_recreated(node, nas):
     nas.mkdir()
     refused(node, "backup", "create", "--target", "nas")
     assert "failed" in check(node, "backup-nas") and not list(nas.iterdir())
+    (nas.parent / "empty").mkdir()
+    assert "copy the backup there" in refused(node, "backup", "target", "set", "nas", "--at", nas.parent / "empty")
     node.run("backup", "target", "set", "nas", "--at", nas.with_name("away"))
     assert node.json("backup", "create", "--target", "nas")["snapshot"] == 2
     assert "kit" in check(node, "backup-nas")
@@ -253,6 +276,28 @@ def test_invitations_quotas_and_removal(cluster, node, friend):
     friend.run("friend", "remove", "ben", "--force")
     assert not hosted(friend)
     assert "removed" in refused(node, "backup", "test", "anna", "--quick")
+
+
+def test_a_friend_moves_to_another_node_with_a_renewed_invitation(cluster, friend, tmp_path):
+    first, second, third = cluster.of(3).nodes
+    friend.s3().create_bucket(Bucket="box")
+    objects = put(friend, mixed())
+    befriend(friend, third)
+    friend.run("backup", "create", "--target", "anna")
+    name = third.status()["node"]
+    first.run("node", "drain", name)
+    first.run("node", "remove", name)
+    wait_check(first, "friends", "no longer a member")
+    wait_for(lambda: friend.run("backup", "create", "--target", "anna", check=False).returncode == 1)
+
+    shutil.copytree(Path(third.data, "friends"), Path(second.data, "friends"))
+    assert "--renew" in refused(second, "friend", "invite", "ben", "--quota", "1GB")
+    invitation = second.run("friend", "invite", "ben", "--quota", "1GB", "--renew").stdout.strip()
+    assert "--force" in refused(second, "friend", "remove", "ben")
+    friend.run("friend", "accept", invitation, "--name", "anna", "--renew")
+    assert friend.json("backup", "create", "--target", "anna")["bytes"] < MIB
+    wait_for(lambda: not check(first, "friends"))
+    verify(restored(cluster, print_kit(friend, "anna", tmp_path)), objects)
 
 
 @pytest.mark.full

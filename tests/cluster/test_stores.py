@@ -2,6 +2,8 @@
 
 import os
 import shutil
+import subprocess
+
 from pathlib import Path
 
 import pytest
@@ -186,11 +188,13 @@ def test_wrong_bytes_are_never_served_and_an_upload_replaces_them(node, nas):
     assert check(node, "store-nas").startswith("ok")
 
 
-def test_gc_keeps_the_local_copy_of_a_lost_pack_and_scrub_repairs_it(node, nas):
+@pytest.mark.parametrize("damage", [Path.unlink, lambda path: os.truncate(path, path.stat().st_size - 1)])
+def test_gc_keeps_the_local_copy_of_a_lost_pack_and_scrub_repairs_it(node, nas, damage):
     objects = put(node, mixed())
     node.run("bucket", "set", "box", "--store", "nas")
     node.run("store", "wait")
-    packs(nas)[0].unlink()
+    for path in packs(nas):
+        damage(path)
     node.run("gc", "--grace", "0s")
     verify(node, objects)
     node.run("scrub", check=False)
@@ -198,6 +202,38 @@ def test_gc_keeps_the_local_copy_of_a_lost_pack_and_scrub_repairs_it(node, nas):
     node.run("scrub")
     assert local_bytes(node) < 4000
     verify(node, objects)
+
+
+def test_a_full_store_does_not_hold_up_another_and_its_move_resumes(node, tmp_path):
+    small = tmp_path / "small"
+    small.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=7m", "tmpfs", small], check=True)
+    try:
+        node.s3().create_bucket(Bucket="aaa")
+        stuck, objects = put(node, mixed(), "aaa"), put(node, mixed())
+        node.run("store", "add", "small", "dir", "--path", small)
+        node.run("bucket", "set", "aaa", "--store", "small")
+        node.run("bucket", "set", "box", "--store", "nas")
+        wait_for(lambda: store_info(node, "nas")["bytes"] > 11 * MIB)
+        wait_check(node, "migration", "store small")
+        node.run("gc", "--grace", "0s")
+        verify(node, stuck, "aaa")
+        subprocess.run(["mount", "-o", "remount,size=100m", small], check=True)
+        settle(node)
+        assert local_bytes(node) < 4000
+        verify(node, stuck, "aaa")
+        verify(node, objects)
+    finally:
+        subprocess.run(["umount", "--lazy", small], check=True)
+
+
+def test_gc_notices_lost_packs_and_keeps_recent_unknown_ones(node, nas):
+    moved(node)
+    known = packs(nas)[0]
+    unknown = known.rename(known.with_name(known.name[:16] + "0" * 16))
+    node.run("gc")
+    assert unknown.exists() and "lost a block" in check(node, "store-nas")
+    assert "lacks 1 pack" in refused(node, "store", "set", "nas", "dir", "--path", nas)
 
 
 def test_an_unmounted_directory_is_an_outage_and_can_move(node, nas, tmp_path):
@@ -277,6 +313,13 @@ def test_an_old_copy_of_the_data_directory_does_not_collect_the_store(cluster, n
     node.run("scrub")
 
 
+def test_a_store_or_target_can_be_named_after_its_type(node, nas):
+    for noun in [["store"], ["backup", "target"]]:
+        for verb in ["add", "set"]:
+            node.run(*noun, verb, "dir", "dir", "--path", nas)
+        node.run(*noun, "remove", "dir")
+
+
 def test_bad_commands_change_nothing(node, nas, tmp_path, monkeypatch):
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "id")
     monkeypatch.delenv("AWS_SECRET_ACCESS_KEY", raising=False)
@@ -287,6 +330,7 @@ def test_bad_commands_change_nothing(node, nas, tmp_path, monkeypatch):
         (["store", "add", "local", "dir", "--path", nas], "own disks"),
         (["store", "add", "../x", "dir", "--path", nas], "invalid name"),
         (["store", "add", "new", "dir", "--path", tmp_path / "absent"], "absent"),
+        (["store", "add", "new", "dir", "--path", f"{node.data}/state"], "inside the data directory"),
         (["store", "add", "new", "s3", "--url", "http://127.0.0.1:1/b"], "AWS_SECRET_ACCESS_KEY"),
         (["store", "add", "new", "webdav", "--url", "http://me:hidden@127.0.0.1:1/"], "without credentials"),
         (["store", "remove", "nas"], "bucket box"),

@@ -12,6 +12,11 @@ pub trait Catalog: Send + Sync {
         0
     }
 
+    /// Whether the next snapshot may have a log that does not continue that of the last one.
+    fn accepts_other_log(&self) -> bool {
+        false
+    }
+
     /// Reads a manifest. `None` if it does not exist.
     fn read(&self, number: u64) -> Result<Option<Vec<u8>>>;
 

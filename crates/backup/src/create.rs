@@ -66,12 +66,16 @@ impl Repository {
                 + 1,
             ..previous.unwrap_or_default()
         };
+        if self.catalog.accepts_other_log() {
+            snapshot.logs.clear();
+        }
         let recheck = self.catalog.needs_recheck();
         let mut copier = Copier {
             target: &self.store,
             lookup: if recheck { read } else { probe },
             copied: Totals::default(),
             progress,
+            pending: Vec::new(),
         };
         let mut missing = Missing::default();
         for _ in 0..MAX_PASSES {
@@ -153,6 +157,7 @@ impl Repository {
             snapshot.absent.extend(expected.map(|(_, cid)| *cid));
             missing.add(gaps, &snapshot.absent);
         }
+        copier.flush()?;
         Ok(missing)
     }
 }

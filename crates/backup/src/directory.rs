@@ -79,7 +79,7 @@ impl Repository {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(refused(
                     path,
-                    "is not a Stead backup: it has no `stead-backup` file",
+                    "is not a Stead backup: it has no `stead-backup` file. An encrypted backup needs --kit",
                 ));
             }
             Err(error) => return Err(io(error)),

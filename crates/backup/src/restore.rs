@@ -35,6 +35,7 @@ impl Repository {
             lookup: probe,
             copied: Totals::default(),
             progress,
+            pending: Vec::new(),
         };
         // Finishing this writer fails if one of the target's disks failed in the meantime.
         let durable = target.writer_here();
@@ -46,6 +47,7 @@ impl Repository {
                 &snapshot.absent,
             );
         }
+        copier.flush()?;
         target.close()?;
         drop(durable.finish_blocking()?);
         Ok((copier.copied, missing))

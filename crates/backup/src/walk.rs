@@ -9,6 +9,8 @@ use stead_event::{Cid, cids};
 
 /// Blocks requested at a time, which bounds memory.
 const BATCH: usize = 16;
+/// A smaller batch is not worth a thread.
+const OVERLAP_BYTES: usize = 1 << 20;
 
 /// An amount of data.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
@@ -106,13 +108,15 @@ pub(crate) fn probe(store: &BlockStore, cid: &Cid) -> Result<Option<Bytes>> {
     read(store, cid)
 }
 
-/// Copies blocks into a store that lacks them. The caller syncs the store.
+/// Copies blocks into a store that lacks them. The caller calls [`Self::flush`], and syncs the store.
 pub(crate) struct Copier<'a> {
     pub target: &'a BlockStore,
     /// [`read`] or [`probe`].
     pub lookup: fn(&BlockStore, &Cid) -> Result<Option<Bytes>>,
     pub copied: Totals,
     pub progress: crate::Progress<'a>,
+    /// Blocks that are written while the next batch is fetched.
+    pub pending: Vec<Block>,
 }
 
 impl Copier<'_> {
@@ -130,15 +134,39 @@ impl Copier<'_> {
             .zip(&mut found)
             .filter(|(_, slot)| slot.is_none())
             .unzip();
-        let mut writer = self.target.writer_here();
-        for ((bytes, cid), slot) in fetch(&wanted)?.into_iter().zip(wanted).zip(slots) {
+        let fetched = match self.pending.is_empty() {
+            true => fetch(&wanted),
+            false => std::thread::scope(|scope| {
+                let writing = scope.spawn(|| write(self.target, &mut self.pending, &mut self.copied));
+                let fetched = fetch(&wanted);
+                writing
+                    .join()
+                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+                    .and(fetched)
+            }),
+        };
+        for ((bytes, cid), slot) in fetched?.into_iter().zip(wanted).zip(slots) {
             slot.clone_from(&bytes);
-            if let Some(bytes) = bytes.filter(|_| !self.target.contains(&cid)) {
-                self.copied.add(&bytes);
-                writer.write_blocking(&Block { cid, bytes })?;
-            }
+            self.pending.extend(bytes.map(|bytes| Block { cid, bytes }));
+        }
+        if self.pending.iter().map(|block| block.bytes.len()).sum::<usize>() < OVERLAP_BYTES {
+            self.flush()?;
         }
         (self.progress)(self.copied);
         Ok(found)
     }
+
+    /// Writes the pending blocks.
+    pub fn flush(&mut self) -> Result<()> {
+        write(self.target, &mut self.pending, &mut self.copied)
+    }
+}
+
+fn write(target: &BlockStore, blocks: &mut Vec<Block>, copied: &mut Totals) -> Result<()> {
+    let mut writer = target.writer_here();
+    for block in blocks.drain(..).filter(|block| !target.contains(&block.cid)) {
+        copied.add(&block.bytes);
+        writer.write_blocking(&block)?;
+    }
+    Ok(())
 }

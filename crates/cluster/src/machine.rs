@@ -68,8 +68,8 @@ pub(crate) struct Content {
 /// Brings lines from other nodes: those of a tenant after a position.
 #[async_trait]
 pub(crate) trait LineSource: Send + Sync + 'static {
-    /// What has to be here before lines that name it: blocks.
-    async fn prepare(&self, from: &NodeId) -> io::Result<()>;
+    /// Fetches blocks before the lines that refer to them. With `has_views`, repair may be left to fetch the data blocks.
+    async fn prepare(&self, from: &NodeId, has_views: bool) -> io::Result<()>;
 
     /// A page of the views in the snapshot that `from` is offering.
     async fn views(&self, _from: &NodeId, _page: u64) -> io::Result<Bytes> {
@@ -223,13 +223,18 @@ impl MachineThread {
             self.jobs.send(Job::Heads(send)).map_err(|_| gone())?;
             heads.await.map_err(|_| gone())?.into_iter().collect()
         };
+        let mut has_views = false;
         if own.values().all(|position| *position == 0) {
-            match self.stage_views(&*source, &from).await {
+            match self
+                .stage_views(&*source, &from)
+                .await
+                .inspect(|()| has_views = true)
+            {
                 Ok(()) => tracing::info!("received a snapshot of the views"),
                 Err(error) => tracing::info!(%error, "no view snapshot is available; folding the log"),
             }
         }
-        source.prepare(&from).await?;
+        source.prepare(&from, has_views).await?;
         let (feed, lines) = sync_channel(2);
         let (done, taken) = oneshot::channel();
         let takeover = Takeover {

@@ -125,10 +125,11 @@ pages! {
     BUSY = 51: "Too many pending writes",
         "The write queue is full. Nothing was stored.",
         "Retry later with fewer concurrent requests.";
-    UNAVAILABLE = 52: "The log is unavailable",
-        "The cluster has no quorum, or the log is stopping or has failed. Writes fail, and so do reads, \
+    UNAVAILABLE = 52: "The log or a store is unavailable",
+        "The cluster has no quorum, the log is stopping or has failed, or an external store is unavailable. \
+         Writes fail, and so do reads, \
          because they could be stale. The message states whether a write may have been committed.",
-        "Run `stead node list` to find offline nodes, and check the node's log. Before you retry a write, \
+        "Run `stead doctor` to find offline nodes or stores, and check the node's log. Before you retry a write, \
          check whether it was stored.";
     FILE = 53: "A file cannot be read or written",
         "A file operation failed. The message gives the file and the cause.",

@@ -247,6 +247,11 @@ pub fn require_local(caller: &Caller) -> Result<(), ApiError> {
     )
 }
 
+/// Parses a name on the command line, where one that equals a type arrives with a trailing space.
+pub fn parse_name(text: &str) -> Result<String, std::convert::Infallible> {
+    Ok(text.trim_end().to_owned())
+}
+
 /// Checks the name of a store, backup target or friend.
 pub fn check_name(name: &str) -> Result<(), Failure> {
     let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_');

@@ -43,6 +43,8 @@ pub trait Stores: External + std::any::Any {
 pub struct StoreCollection {
     /// History that was superseded earlier is garbage.
     pub since: Timestamp,
+    /// Packs that the log does not know are kept this long. They may belong to a newer copy of the cluster.
+    pub grace_secs: u64,
     /// Packs with a larger share of garbage are rewritten.
     pub compact_percent: u8,
     /// Only count.

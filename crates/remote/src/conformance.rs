@@ -44,7 +44,7 @@ impl Storage for MemoryStorage {
 /// Panics if `storage` violates the contract of [`Storage`], or that of a block backend when it holds packs. It must be
 /// empty. Requires a multi-threaded runtime.
 pub async fn storage_conformance(storage: Arc<dyn Storage>) {
-    probe(&*storage, &Rng::system()).await.expect("probe");
+    probe(&*storage, 0, &Rng::system()).await.expect("probe");
     assert_eq!(storage.list("test").await.expect("list nothing"), [""; 0]);
     for range in [None, Some(0..10)] {
         assert!(matches!(
@@ -63,6 +63,16 @@ pub async fn storage_conformance(storage: Arc<dyn Storage>) {
     }
     let end = storage.get("test/a", Some(8_999_000..9_000_000)).await;
     assert_eq!(end.expect("get a range"), large[8_999_000..]);
+    for range in [0..10, 5..10] {
+        assert!(
+            storage
+                .get("test/b", Some(range))
+                .await
+                .expect("get past the end")
+                .len()
+                <= 1
+        );
+    }
     let mut names = storage.list("test").await.expect("list");
     names.sort();
     assert_eq!(names, ["a", "b"]);

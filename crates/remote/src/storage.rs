@@ -64,9 +64,12 @@ pub fn timeout_for(bytes: usize) -> Duration {
     Duration::from_secs(30 + bytes as u64 / (32 << 10))
 }
 
-/// Checks that the storage accepts a write and returns the same bytes.
-pub async fn probe(storage: &dyn Storage, rng: &Rng) -> Result<(), StorageError> {
-    let bytes = Bytes::copy_from_slice(&rng.bytes::<4096>());
+/// A probe of this size finds proxies that refuse packs.
+pub const PROBE_PACK_BYTES: usize = 10 << 20;
+
+/// Checks that the storage accepts a write of about this size, and returns the same bytes.
+pub async fn probe(storage: &dyn Storage, size: usize, rng: &Rng) -> Result<(), StorageError> {
+    let bytes = Bytes::from(rng.bytes::<4096>().repeat(1 + size / 4096));
     let name = format!("probes/{}", hex::encode(&bytes[..16]));
     storage.put(&name, bytes.clone()).await?;
     let read = storage.get(&name, Some(100..4000)).await;

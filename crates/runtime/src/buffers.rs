@@ -41,6 +41,17 @@ impl Buffers {
     }
 }
 
+/// Makes the allocator reuse buffers of up to 16 MiB instead of mapping fresh pages, at the cost of idle memory.
+#[allow(unsafe_code)]
+pub fn keep_large_buffers() {
+    // SAFETY: `mallopt` takes two integers and locks the allocator.
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    unsafe {
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 16 << 20);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 64 << 20);
+    }
+}
+
 impl Buffer {
     /// Its bytes, to be shared.
     pub fn share(self) -> Bytes {

@@ -15,7 +15,7 @@ mod tasks;
 mod timers;
 
 pub use adjustable::{Adjustable, Changes};
-pub use buffers::{Buffer, Buffers};
+pub use buffers::{Buffer, Buffers, keep_large_buffers};
 pub use clock::{Clock, ManualTime, TimeSource};
 pub use rng::Rng;
 pub use space::{Space, free_bytes, total_bytes};

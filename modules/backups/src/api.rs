@@ -55,7 +55,7 @@ pub struct TargetOptions {
     pub location: Option<Location>,
     /// Replaces only the directory, the URL or a friend's `HOST:PORT`.
     pub address: Option<String>,
-    /// Ends the pause after a restore.
+    /// Takes the backup over from another copy of this cluster, and ends the pause after a restore.
     #[serde(default)]
     pub resume: bool,
     pub schedule: Schedule,
@@ -106,6 +106,9 @@ pub struct AcceptInvitation {
     pub invitation: String,
     /// The space to grant in return.
     pub grant: Option<Invite>,
+    /// Replaces the address and token of an existing target.
+    #[serde(default)]
+    pub renew: bool,
     pub schedule: Schedule,
 }
 
@@ -310,7 +313,7 @@ async fn change(
     JsonBody(options): JsonBody<TargetOptions>,
 ) -> Done {
     require_local(&caller)?;
-    let (target, old) = backups.target(&name).map_err(error)?;
+    let (_, old) = backups.target(&name).map_err(error)?;
     let mut kit = Kit(
         old.0,
         options
@@ -321,16 +324,10 @@ async fn change(
         .address
         .iter()
         .for_each(|address| kit.1.set_address(address));
-    let paused = !options.resume && (target.paused || target.changed.0 <= backups.restored_at);
+
     done(
         backups
-            .save_target(
-                &caller,
-                (&name, target.changed.0),
-                &kit,
-                options.schedule,
-                (kit != old, paused),
-            )
+            .save_target(&caller, &name, &kit, options.schedule, options.resume)
             .await,
     )
 }
@@ -362,7 +359,7 @@ async fn run(
     Path((name, job)): Path<(String, Job)>,
 ) -> Result<Response, ApiError> {
     let (target, _) = backups.target(&name).map_err(error)?;
-    if job == Job::Backup && (target.paused || target.changed.0 <= backups.restored_at) {
+    if job == Job::Backup && backups.is_paused(&target) {
         let next = format!("if the original cluster is gone, run `stead backup target set {name} --resume`");
         return Err(invalid(
             format!("backups to {name} are paused, because this cluster was restored"),
@@ -448,13 +445,7 @@ async fn accept(
 ) -> Result<Json<Offer>, ApiError> {
     require_local(&caller)?;
     backups
-        .accept(
-            &caller,
-            &name,
-            &request.invitation,
-            request.grant,
-            request.schedule,
-        )
+        .accept(&caller, &name, request)
         .await
         .map(Json)
         .map_err(error)

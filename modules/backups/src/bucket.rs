@@ -89,7 +89,7 @@ impl Replayed {
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 pub struct BucketRestored {
     pub snapshot: u64,
-    /// Keys that were restored, with all their versions.
+    /// Keys that were restored.
     pub restored: u64,
     pub bytes: u64,
     /// Keys that exist in the destination, and were left as they are.
@@ -231,15 +231,24 @@ impl Restore<'_> {
     fn add_key(
         &self,
         key: &str,
-        versions: Vec<ObjectRecord>,
+        mut versions: Vec<ObjectRecord>,
         replayed: &Replayed,
         batch: &mut Batch,
         report: &mut BucketRestored,
     ) -> Result<(), Failure> {
         let current = self.current()?;
         let is_locking = current.config(self.into, OBJECT_LOCK).map_err(view)?.is_some();
-        if versions.is_empty() || current.object(self.into, key).map_err(view)?.is_some() {
+        let existing = current.object(self.into, key).map_err(view)?;
+        let bucket = current.bucket(self.into).map_err(view)?;
+        if existing.as_ref().is_some_and(|record| !record.marker) {
             report.skipped += u64::from(!versions.is_empty());
+            return Ok(());
+        }
+        // A deleted key still has its history, and an unversioned bucket keeps none.
+        if existing.is_some() || bucket.is_none_or(|bucket| bucket.versioning != Versioning::Enabled) {
+            versions.truncate(usize::from(versions.first().is_some_and(|newest| !newest.marker)));
+        }
+        if versions.is_empty() {
             return Ok(());
         }
         drop(current);

@@ -3,7 +3,7 @@
 use crate::TARGET_FAILED;
 use crate::api::{BackupSource, BackupTarget, KitRequest, RecoveryKit, RestoreBucket, TargetOptions};
 use crate::bucket::BucketRestored;
-use crate::kit::{Kit, MAX_TEXT_BYTES};
+use crate::kit::{Destination, Kit, MAX_TEXT_BYTES};
 use crate::repository::Purpose;
 use crate::state::{Job, Outcome, Schedule};
 use clap::{Args, Subcommand};
@@ -62,6 +62,7 @@ pub enum TargetCommand {
     )]
     Add {
         /// A name for the target
+        #[arg(value_parser = stead_location::parse_name)]
         name: String,
         /// When to back up.
         #[command(flatten)]
@@ -77,6 +78,7 @@ pub enum TargetCommand {
   stead backup target set cloud s3 --url https://s3.example.org/backups")]
     Set {
         /// The target
+        #[arg(value_parser = stead_location::parse_name)]
         name: String,
         /// When to back up.
         #[command(flatten)]
@@ -84,7 +86,7 @@ pub enum TargetCommand {
         /// A new directory or URL, or a friend's new HOST:PORT
         #[arg(long, value_name = "ADDRESS")]
         at: Option<String>,
-        /// Take the target over after a restore
+        /// Take the backup over from the original cluster, or from a restored copy
         #[arg(long)]
         resume: bool,
         /// A new location.
@@ -170,6 +172,7 @@ impl Source {
     /// Opens the backup for reading. Use the result only in blocking code.
     pub async fn open(&self, global: &Global) -> Result<Repository, Failure> {
         let tasks = Tasks::new();
+        stead_runtime::keep_large_buffers();
         match (&self.dir, &self.target) {
             (Some(dir), _) => Ok(Repository::open_read_only(dir)?),
             (_, Some(name)) => {
@@ -177,8 +180,27 @@ impl Source {
                     .read(Purpose::Use, &tasks)
                     .await
             }
-            _ => self.read_kit()?.read(Purpose::Recover, &tasks).await,
+            _ => self.find_kit().await?.read(Purpose::Recover, &tasks).await,
         }
+    }
+
+    /// Reads the kit and checks that it leads to a backup.
+    async fn find_kit(&self) -> Result<Kit, Failure> {
+        let (kit, tasks) = (self.read_kit()?, Tasks::new());
+        let Err(failure) = kit.find(Purpose::Recover, &tasks).await else {
+            return Ok(kit);
+        };
+        // The credentials may have been rotated since the kit was printed.
+        if let Destination::Storage(location) = &kit.1
+            && let Ok(current) = location.clone().complete()
+            && current != *location
+        {
+            let kit = Kit(kit.0, Destination::Storage(current));
+            if kit.find(Purpose::Recover, &tasks).await.is_ok() {
+                return Ok(kit);
+            }
+        }
+        Err(failure)
     }
 
     fn read_kit(&self) -> Result<Kit, Failure> {
@@ -195,10 +217,6 @@ impl Source {
         let mut kit = Kit::parse(&json.unwrap_or(text))?;
         if let Some(address) = &self.at {
             kit.1.set_address(&absolute_if_path(address));
-            // Credentials may have been rotated since the kit was printed.
-            if let crate::kit::Destination::Storage(location) = &mut kit.1 {
-                *location = location.clone().complete().unwrap_or_else(|_| location.clone());
-            }
         }
         Ok(kit)
     }
@@ -214,7 +232,7 @@ impl Source {
         let source = match (&self.dir, &self.target) {
             (Some(dir), _) => BackupSource::Directory(std::path::absolute(dir).unwrap_or_default()),
             (_, Some(name)) => BackupSource::Target(name.clone()),
-            _ => BackupSource::Kit(self.read_kit()?.print("")),
+            _ => BackupSource::Kit(self.find_kit().await?.print("")),
         };
         let request = RestoreBucket {
             source,
@@ -240,11 +258,11 @@ impl Source {
             return Ok(());
         };
         let message = format!(
-            "{} could not be restored, including {first:?}: the data is damaged, or encrypted with the key of another cluster",
+            "{} could not be restored, including {first:?}: it is encrypted with the key of another cluster (SSE-S3), or damaged",
             count(report.failed, "key")
         );
         Err(Failure::new(codes::BACKUP_DAMAGED, message)
-            .next("try another --snapshot, or restore the whole cluster"))
+            .next("restore the whole cluster, which includes its key, or try another --snapshot"))
     }
 }
 
@@ -315,9 +333,8 @@ async fn run_job(global: &Global, name: &str, job: Job) -> Result<(), Failure> {
         .warning
         .iter()
         .for_each(|warning| output::aside(format_args!("warning: {warning}")));
-    let next = format!(
-        "check the storage, then run `stead backup create --target {name}`, which resumes and repairs"
-    );
+    let next =
+        format!("fix the cause, then run `stead backup create --target {name}`, which resumes and repairs");
     outcome.error.map_or(Ok(()), |error| {
         Err(Failure::new(TARGET_FAILED.code, error).next(next))
     })

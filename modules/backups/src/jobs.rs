@@ -105,15 +105,16 @@ impl Backups {
     ) -> Result<Outcome, Failure> {
         let ((target, kit), host) = (self.target(name)?, self.host.clone());
         let storage = kit.connect(Purpose::Use, host.tasks()).await?;
+        let owned = crate::owner::check(&*storage, &target.owner).await;
+        owned.map_err(|error| kit.failure(error))?;
         let fenced = Fenced {
             storage,
+            owner: target.owner.clone(),
             host: host.clone(),
             subject: subject("job", name),
             started,
         };
-        let opened = kit
-            .open(Arc::new(fenced), target.last_snapshot, host.tasks())
-            .await?;
+        let opened = kit.open(Arc::new(fenced), Some(&target), host.tasks()).await?;
         let work = move || {
             let progress = |totals: Totals| {
                 progress(wire::Progress {
@@ -155,13 +156,18 @@ fn backup(
 ) -> Result<Outcome, Failure> {
     opened.recheck.store(target.damaged, Ordering::Relaxed);
     let finding = spot_check(target, opened)?;
+    let keep = NonZeroUsize::new(target.schedule.keep as usize).unwrap_or(NonZeroUsize::MIN);
+    // Lowering `keep` must free a full target. The second attempt reports errors.
+    if opened.repository.numbers()?.len() > keep.get() && finding.is_none() {
+        let _ = opened.repository.prune_with(keep, COMPACT_PERCENT);
+    }
     let created = host
         .require::<stead_node::backup::Backups>()?
         .create(&opened.repository, progress)?;
     let error = stead_node::backup::require_complete(&created)
         .err()
         .map(|failure| failure.message);
-    let keep = NonZeroUsize::new(target.schedule.keep as usize).unwrap_or(NonZeroUsize::MIN);
+
     let pruned = opened.repository.prune_with(keep, COMPACT_PERCENT).err();
     let warning = finding
         .map(|finding| format!("{finding}; the new snapshot replaces it, but older ones may be incomplete"));
@@ -234,9 +240,10 @@ fn test(
     })
 }
 
-/// Storage that stops working when the node stops, or when a newer job has started.
+/// Storage that stops working when the node stops, or when a newer job or another cluster has taken over.
 struct Fenced {
     storage: Arc<dyn Storage>,
+    owner: String,
     host: Host,
     subject: String,
     started: Position,
@@ -268,6 +275,9 @@ impl Fenced {
                 return Err(StorageError::failed(
                     "the target was removed, or a newer job has started",
                 ));
+            }
+            if decisive {
+                crate::owner::check(&*self.storage, &self.owner).await?;
             }
             request.await
         };

@@ -93,6 +93,26 @@ fn encode_line(number: usize, total: usize, bytes: &[u8]) -> String {
     BASE32.encode(bytes) + &BASE32.encode(&digest)[..CHECK_DIGITS]
 }
 
+/// Splits a numbered line into its number, the total and its digits.
+fn split_line(line: &str) -> Option<(usize, usize, String)> {
+    let characters = line.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '/');
+    let line = String::from_iter(characters)
+        .to_ascii_uppercase()
+        .replace('O', "0")
+        .replace(['I', 'L'], "1");
+    let (number, rest) = line.split_once('/').filter(|(_, rest)| !rest.contains('/'))?;
+    // The total may lack its leading zero.
+    let (total, digits) = rest.split_at_checked(
+        if number.len() == 1 && !rest.starts_with('0') && rest.len() < LINE_DIGITS + CHECK_DIGITS + 2 {
+            1
+        } else {
+            2
+        },
+    )?;
+    Some((number.parse().ok()?, total.parse().ok()?, digits.to_owned()))
+        .filter(|_| digits.len() > CHECK_DIGITS)
+}
+
 fn decode_line(number: usize, total: usize, text: &str) -> Option<Vec<u8>> {
     let digits: Vec<u8> = text
         .bytes()
@@ -153,16 +173,17 @@ impl Kit {
             |why: &str| Failure::new(BAD_KIT.code, format!("invalid recovery kit: {why}")).next(BAD_KIT.next);
         let (mut lines, mut count) = (BTreeMap::new(), 0);
         for line in text.trim_start_matches('\u{feff}').split(['\r', '\n']) {
-            let Some((label, digits)) = line.trim().split_once(char::is_whitespace) else {
+            let Some((number, total, digits)) = split_line(line) else {
                 continue;
             };
-            let label = label
-                .split_once('/')
-                .and_then(|(number, total)| number.parse().ok().zip(total.parse().ok()));
-            let Some((number, total)) = label else { continue };
-            let bytes = decode_line(number, total, digits)
+            let bytes = decode_line(number, total, &digits)
                 .ok_or_else(|| invalid(&format!("line {number:02} has a typing error")))?;
-            lines.insert(number, bytes);
+            if lines
+                .insert(number, bytes.clone())
+                .is_some_and(|other| other != bytes)
+            {
+                return Err(invalid("the file holds more than one kit; keep one"));
+            }
             count = total;
         }
         if lines.is_empty() {
@@ -216,10 +237,20 @@ mod tests {
             for text in [
                 text.clone(),
                 text.replace('\n', "\r"),
+                text.replace(' ', "").replace('\n', "\n> "),
+                text.replace('/', " / ").replace('0', "O"),
                 format!("\u{feff}{}", String::from_iter(retyped)),
             ] {
                 assert!(Kit::parse(&text).unwrap() == kit);
             }
+            let two = text + &self::kit(&rng).print("other");
+            assert!(
+                Kit::parse(&two)
+                    .err()
+                    .unwrap()
+                    .message
+                    .contains("more than one kit")
+            );
         }
     }
 

@@ -12,6 +12,7 @@ pub mod cli;
 mod friend;
 mod jobs;
 mod kit;
+mod owner;
 mod repository;
 mod schedule;
 mod service;

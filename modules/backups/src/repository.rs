@@ -2,6 +2,7 @@
 
 use crate::friend::FriendStorage;
 use crate::kit::{Destination, Kit};
+use crate::state::Target;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,7 +34,7 @@ pub enum Purpose {
 
 impl Kit {
     pub fn failure(&self, error: impl std::fmt::Display) -> Failure {
-        let next = "check the storage; if it has moved, give its new address with --at";
+        let next = "check the storage; pass a new address with --at, and new credentials in the environment";
         Failure::new(
             crate::TARGET_FAILED.code,
             format!("cannot use {}: {error}", self.1),
@@ -57,11 +58,24 @@ impl Kit {
         storage.map_err(|error| self.failure(error))
     }
 
-    /// Loads the backup's index. `last_used` is the highest snapshot number that is known to have existed.
+    /// Like [`Self::connect`], but fails unless the storage has a snapshot.
+    pub async fn find(&self, purpose: Purpose, tasks: &Tasks) -> Result<Arc<dyn Storage>, Failure> {
+        let storage = self.connect(purpose, tasks).await?;
+        let snapshots = storage
+            .list("snapshots")
+            .await
+            .map_err(|error| self.failure(error))?;
+        match snapshots.is_empty() {
+            true => Err(self.failure(format_args!("it has no snapshot in {}", self.prefix()))),
+            false => Ok(storage),
+        }
+    }
+
+    /// Loads the backup's index. Writing requires the `target`.
     pub async fn open(
         &self,
         storage: Arc<dyn Storage>,
-        last_used: u64,
+        target: Option<&Target>,
         tasks: &Tasks,
     ) -> Result<Opened, Failure> {
         let (codec, recheck) = (Codec::new(Some(&self.0)), Arc::<AtomicBool>::default());
@@ -71,7 +85,8 @@ impl Kit {
             storage,
             codec,
             runtime: Handle::current(),
-            last_used,
+            last_used: target.map_or(0, |target| target.last_snapshot),
+            taken_over: target.is_some_and(|target| target.taken_over),
             recheck: recheck.clone(),
         };
         let store = BlockStore::new(backend.clone(), Clock::system());
@@ -85,7 +100,7 @@ impl Kit {
     /// Opens the backup for reading.
     pub async fn read(&self, purpose: Purpose, tasks: &Tasks) -> Result<Repository, Failure> {
         Ok(self
-            .open(self.connect(purpose, tasks).await?, 0, tasks)
+            .open(self.connect(purpose, tasks).await?, None, tasks)
             .await?
             .repository)
     }
@@ -96,6 +111,7 @@ struct Manifests {
     codec: Codec,
     runtime: Handle,
     last_used: u64,
+    taken_over: bool,
     recheck: Arc<AtomicBool>,
 }
 
@@ -123,6 +139,10 @@ impl Catalog for Manifests {
         self.last_used
     }
 
+    fn accepts_other_log(&self) -> bool {
+        self.taken_over
+    }
+
     /// An object that cannot be decrypted is returned as an empty, and so damaged, manifest.
     fn read(&self, number: u64) -> Result<Option<Vec<u8>>, BackupError> {
         let decode = |object: Bytes| {
@@ -145,6 +165,10 @@ impl Catalog for Manifests {
             return Err(BackupError::Refused(
                 "the snapshot's manifest exceeds the limit of 16 MiB".into(),
             ));
+        }
+        if self.read(number)?.is_some() {
+            let message = format!("another copy of this cluster has just written snapshot {number}");
+            return Err(BackupError::Refused(message));
         }
         self.wait(self.storage.put(&name(number), object))
     }

@@ -178,6 +178,7 @@ impl Backups {
                     schedule: target.schedule,
                     paused: true,
                     new_kit: false,
+                    owner: None,
                 };
                 self.append(
                     &own_caller(),
@@ -221,6 +222,8 @@ mod tests {
             paused: false,
             kit_printed: true,
             jobs: Default::default(),
+            owner: String::new(),
+            taken_over: false,
             last_snapshot: 0,
             damaged: false,
         };

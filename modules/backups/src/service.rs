@@ -132,13 +132,17 @@ impl Backups {
         Ok(transaction.commit().await?)
     }
 
+    pub fn is_paused(&self, target: &Target) -> bool {
+        target.paused || target.changed.0 <= self.restored_at
+    }
+
     pub fn check_new_target(&self, name: &str) -> Result<(), Failure> {
         stead_location::check_name(name)?;
         let targets = self.targets()?;
         if targets.iter().any(|(other, _)| other == name) {
             return Err(invalid(
                 format!("backup target {name} already exists"),
-                "choose another name, or use `stead backup target set`",
+                "choose another name, or use `stead backup target set` or `stead friend accept --renew`",
             ));
         }
         match targets.len() < MAX_ENTRIES {
@@ -160,18 +164,17 @@ impl Backups {
     ) -> Result<(), Failure> {
         self.check_new_target(name)?;
         let kit = Kit(self.host.context().rng.bytes().into(), destination);
-        self.save_target(caller, (name, 0), &kit, schedule, (true, false))
-            .await
+        self.save_target(caller, name, &kit, schedule, false).await
     }
 
-    /// Saves a target whose subject has this revision. A `new_kit` is tested first, unless it is a friend's.
+    /// Adds or changes a target. A new kit is tested first. `resume` takes the backup over.
     pub async fn save_target(
         &self,
         caller: &Caller,
-        (name, revision): (&str, Position),
+        name: &str,
         kit: &Kit,
         schedule: Schedule,
-        (new_kit, paused): (bool, bool),
+        resume: bool,
     ) -> Result<(), Failure> {
         let is_valid =
             |seconds: Option<u64>| seconds.is_none_or(|seconds| (1..=3650 * 86_400).contains(&seconds));
@@ -188,13 +191,33 @@ impl Backups {
                 "use at most 1,400 bytes",
             ));
         }
+        let old = self
+            .tables()?
+            .get(&TARGETS, name)?
+            .map(|_| self.target(name))
+            .transpose()?;
+        if old.as_ref().is_some_and(|(_, old)| old.0 != kit.0) {
+            return Err(StateError::Conflict.into());
+        }
+        let new_kit = old.as_ref().is_none_or(|(_, old)| old != kit);
+        // A friend's new token may lead to a new disk.
+        let has_moved = |(target, old): &(Target, Kit)| {
+            let is_renewed = matches!((&old.1, &kit.1), (Destination::Friend(old), Destination::Friend(new)) if old.token != new.token);
+            target.last_snapshot > 0 && old.1.to_string() != kit.1.to_string() && !is_renewed
+        };
+        if old.as_ref().is_some_and(has_moved) {
+            let next = "correct the address or copy the backup there; to start over, add a new target";
+            kit.find(Purpose::Use, &context.tasks)
+                .await
+                .map_err(|failure| failure.next(next))?;
+        }
         if new_kit && let Destination::Storage(location) = &kit.1 {
             if let stead_location::Location::Dir { path } = location {
                 stead_node::backup::check_separate(path, self.host.data())?;
             }
             let tested = async {
                 let storage = kit.connect(Purpose::Create, &context.tasks).await?;
-                stead_remote::probe(&*storage, &context.rng)
+                stead_remote::probe(&*storage, stead_remote::PROBE_PACK_BYTES, &context.rng)
                     .await
                     .map_err(|error| kit.failure(error))
             };
@@ -205,11 +228,23 @@ impl Backups {
         let sealed = context
             .secrets
             .seal(crate::NAME, &hex::encode(bytes), &context.rng);
+        let mut owner = None;
+        if resume {
+            let claimed =
+                crate::owner::claim(&*kit.connect(Purpose::Use, &context.tasks).await?, &context.rng).await;
+            let next = format!(
+                "if the address or the credentials have changed, see `stead backup target set {name} --help`"
+            );
+            owner = Some(claimed.map_err(|error| kit.failure(error).next(next))?);
+        }
+        let paused = !resume && old.as_ref().is_some_and(|(target, _)| self.is_paused(target));
+        let revision = old.map_or(0, |(target, _)| target.changed.0);
         let event = TargetSet {
             sealed,
             schedule,
             paused,
             new_kit,
+            owner,
         };
         self.append(caller, &subject("target", name), Some(revision), &event)
             .await

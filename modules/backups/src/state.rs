@@ -85,6 +85,10 @@ pub struct Target {
     pub paused: bool,
     pub kit_printed: bool,
     pub jobs: BTreeMap<Job, JobState>,
+    /// This cluster's name in [`crate::owner`]; empty if it has never taken the backup over.
+    pub owner: String,
+    /// The next snapshot need not continue the log of the last one.
+    pub taken_over: bool,
     pub last_snapshot: u64,
     pub damaged: bool,
 }
@@ -102,6 +106,8 @@ pub struct Grant {
     pub retention_secs: u64,
     /// Until the invitation is accepted: when it expires.
     pub expires: Option<Timestamp>,
+    /// The invitation continues an earlier one, so there may be files.
+    pub renewed: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -111,6 +117,8 @@ pub struct TargetSet {
     pub paused: bool,
     /// Whether a kit that was printed earlier is outdated.
     pub new_kit: bool,
+    /// Set when the backup is taken over.
+    pub owner: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -169,10 +177,15 @@ pub fn schema() -> Schema {
                     schedule,
                     paused,
                     new_kit,
+                    owner,
                 },
             ) = (name_of(&event.subject), event.data);
             let old = tables.get(&TARGETS, name)?;
             let kit_printed = !new_kit && old.as_ref().is_some_and(|old| old.kit_printed);
+            let taken_over = owner.is_some() || old.as_ref().is_some_and(|old| old.taken_over);
+            let owner = owner
+                .or_else(|| Some(old.as_ref()?.owner.clone()))
+                .unwrap_or_default();
             let (jobs, last_snapshot, damaged) = old
                 .map(|old| (old.jobs, old.last_snapshot, old.damaged))
                 .unwrap_or_default();
@@ -187,6 +200,8 @@ pub fn schema() -> Schema {
                     paused,
                     kit_printed,
                     jobs,
+                    owner,
+                    taken_over,
                     last_snapshot,
                     damaged,
                 },
@@ -218,6 +233,7 @@ impl Target {
         state.outcome = Some(outcome.clone());
         self.damaged |= outcome.damaged;
         if job == Job::Backup {
+            self.taken_over &= outcome.snapshot.is_none();
             self.last_snapshot = self.last_snapshot.max(outcome.snapshot.unwrap_or(0));
         }
         // The backup has replaced what was damaged. Forgetting the failed jobs makes them due again.

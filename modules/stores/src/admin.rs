@@ -12,8 +12,9 @@ use stead_location::Location;
 use stead_module::Failure;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::state::{EventKind, Transaction};
-use stead_module::text::size;
+use stead_module::text::{count, size};
 use stead_objects::ObjectError;
+use stead_remote::{Storage, StorageError};
 
 /// The name of the members' own disks.
 pub const LOCAL_NAME: &str = "local";
@@ -78,17 +79,38 @@ impl Worker {
         Ok(())
     }
 
-    /// Checks that every reachable member can open the store, and returns its sealed settings.
-    async fn verify(&self, access: &Access, create: bool) -> Result<String, ApiError> {
-        let context = self.host.context();
-        let opened = access.open(&context.tenant, create, &context.tasks).await;
-        opened.map_err(|error| unusable(format!("cannot use {}: {error}", access.location)))?;
-        let sealed = access.seal(&context.secrets, &context.rng);
-        for (node, response) in self
-            .host
-            .broadcast(&Request::StoreVerify(sealed.clone()), VERIFY_TIMEOUT)
+    /// Checks that every reachable member sees the same storage, and returns its sealed settings.
+    async fn verify(&self, access: &Access, create: bool) -> Result<(String, Arc<dyn Storage>), ApiError> {
+        let (context, failed) = (self.host.context(), |error| {
+            unusable(format!("cannot use {}: {error}", access.location))
+        });
+        let mut witness = None;
+        if let Location::Dir { path } = &access.location {
+            let paths = path.canonicalize().ok().zip(self.host.data().canonicalize().ok());
+            if paths.is_some_and(|(path, data)| path.starts_with(data)) {
+                return Err(failed(StorageError::failed("it is inside the data directory")));
+            }
+            witness = Some(format!("probes/{}", hex::encode(context.rng.bytes::<16>())));
+        }
+        let storage = access
+            .open(&context.tenant, create, &context.tasks)
             .await
-        {
+            .map_err(failed)?;
+        if let Some(name) = &witness {
+            storage.put(name, "witness".into()).await.map_err(failed)?;
+        }
+        let sealed = access.seal(&context.secrets, &context.rng);
+        let responses = self
+            .host
+            .broadcast(
+                &Request::StoreVerify(sealed.clone(), witness.clone()),
+                VERIFY_TIMEOUT,
+            )
+            .await;
+        if let Some(name) = &witness {
+            storage.delete(name).await.map_err(failed)?;
+        }
+        for (node, response) in responses {
             if let Ok(Some(error)) | Err(error) = response {
                 let node = self.host.cluster().display_name(&node);
                 return Err(unusable(format!(
@@ -97,7 +119,7 @@ impl Worker {
                 )));
             }
         }
-        Ok(sealed)
+        Ok((sealed, storage))
     }
 
     pub async fn add(
@@ -146,7 +168,7 @@ impl Worker {
             prefix,
             key: new.encrypt.then(|| rng.bytes()),
         };
-        let sealed = self.verify(&access, true).await?;
+        let (sealed, _) = self.verify(&access, true).await?;
         Ok(self
             .change(
                 transaction,
@@ -157,8 +179,15 @@ impl Worker {
             .await?)
     }
 
-    pub async fn relocate(&self, caller: &Caller, name: &str, location: Location) -> Result<(), ApiError> {
-        let store = find(&self.placement()?, name)?;
+    pub async fn relocate(
+        &self,
+        caller: &Caller,
+        name: &str,
+        location: Location,
+        force: bool,
+    ) -> Result<(), ApiError> {
+        let placement = self.placement()?;
+        let store = find(&placement, name)?;
         let access = Access {
             location,
             ..store
@@ -166,9 +195,21 @@ impl Worker {
                 .clone()
                 .map_err(|error| unusable(error.to_string()))?
         };
+        let (sealed, storage) = self.verify(&access, false).await?;
+        let names = storage
+            .list("packs")
+            .await
+            .map_err(|error| unusable(error.to_string()))?;
+        let missing = placement
+            .missing_packs(store.row.id, &names)
+            .map_err(Failure::from)?;
+        if missing > 0 && !force {
+            return Err(unusable(format!("{} lacks {}", access.location, count(missing, "pack")))
+.next("copy the rest of the store there; if it is lost, repeat the command with --force and run `stead scrub`"));
+        }
         let changed = StoreChanged {
             store: store.row.id,
-            sealed: self.verify(&access, false).await?,
+            sealed,
             draining: store.row.draining,
         };
         Ok(self

@@ -77,8 +77,8 @@ struct ListStores {
 }
 
 #[derive(Deserialize, JsonSchema)]
-struct RemoveStore {
-    /// Whether to give up the data in the store.
+struct Force {
+    /// Whether to give up data.
     #[serde(default)]
     force: bool,
 }
@@ -93,6 +93,7 @@ pub fn routes() -> Vec<Endpoint> {
             "Changes a store's address or credentials; local socket only",
             relocate,
         )
+        .query::<Force>()
         .takes::<Location>(),
         put(drain, tag, "Moves all data out of a store", start_drain),
         delete(drain, tag, "Cancels a drain", cancel_drain),
@@ -102,7 +103,7 @@ pub fn routes() -> Vec<Endpoint> {
             "Declares this cluster the store's only user",
             claim,
         ),
-        delete(store, tag, "Removes a store", remove).query::<RemoveStore>(),
+        delete(store, tag, "Removes a store", remove).query::<Force>(),
         put(
             "/api/v1/buckets/{bucket}/store",
             tag,
@@ -166,7 +167,8 @@ async fn list(
     });
     let mover = reports.iter().find_map(|(_, report)| report.mover.clone());
     let migration = Migration {
-        running: placement.progress.scan.is_some() && !placement.stores.is_empty(),
+        running: (placement.progress.scan.is_some() || placement.progress.deferred)
+            && !placement.stores.is_empty(),
         checked: placement.progress.checked,
         failed: placement.progress.failed,
         position: context.views.position(&context.tenant),
@@ -199,11 +201,12 @@ async fn relocate(
     Service(worker): Service<Worker>,
     caller: Caller,
     Path(name): Path<String>,
+    Query(query): Query<Force>,
     JsonBody(location): JsonBody<Location>,
 ) -> Done {
     require_local(&caller)?;
     worker
-        .relocate(&caller, &name, location)
+        .relocate(&caller, &name, location, query.force)
         .await
         .and(Ok(StatusCode::NO_CONTENT))
 }
@@ -230,7 +233,7 @@ async fn remove(
     Service(worker): Service<Worker>,
     caller: Caller,
     Path(name): Path<String>,
-    Query(query): Query<RemoveStore>,
+    Query(query): Query<Force>,
 ) -> Done {
     worker
         .remove(&caller, &name, query.force)

@@ -19,7 +19,7 @@ use stead_module::state::{Reader, StateError};
 use stead_objects::stores::{DataPlacement, DataUpload, StoreCollection, Stores};
 use stead_objects::{ObjectError, ReadContext};
 use stead_remote::PackId;
-use stead_runtime::Tasks;
+use stead_runtime::{Clock, Tasks};
 use stead_view::Views;
 use tokio::runtime::Handle;
 
@@ -28,6 +28,7 @@ pub struct Catalog {
     secrets: SecretBox,
     tenant: Tenant,
     tasks: Tasks,
+    clock: Clock,
     runtime: Handle,
     /// Stores up to this log position belong to the cluster that this one was restored from.
     pub restored_at: Position,
@@ -64,6 +65,7 @@ impl Catalog {
             secrets: context.secrets.clone(),
             tenant: context.tenant.clone(),
             tasks: context.tasks.clone(),
+            clock: context.clock.clone(),
             runtime: Handle::current(),
             restored_at: stead_module::stores::restored_at(data),
             cached: RwLock::default(),
@@ -132,6 +134,7 @@ impl Catalog {
         Upload::new(
             store,
             self.cached.read().epochs.last().cloned().unwrap_or_default(),
+            self.clock.clone(),
             is_move,
         )
     }

@@ -32,6 +32,7 @@ pub enum Action {
   stead store add cold s3 --url https://s3.example.org/cold --encrypt")]
     Add {
         /// A name for the store
+        #[arg(value_parser = stead_location::parse_name)]
         name: String,
         /// Encrypt and authenticate the data with a key that stays in the cluster
         #[arg(long, global = true)]
@@ -46,7 +47,11 @@ pub enum Action {
     #[command(after_help = "Example:\n  stead store set nas dir --path /mnt/new-nas")]
     Set {
         /// The store
+        #[arg(value_parser = stead_location::parse_name)]
         name: String,
+        /// Accept a location that lacks some of the data
+        #[arg(long, global = true)]
+        force: bool,
         #[command(subcommand)]
         location: Location,
     },
@@ -109,9 +114,16 @@ pub async fn run(global: &Global, Command::Store(action): Command) -> Result<u8,
                 .await?;
             (name, "added")
         }
-        Action::Set { name, location } => {
+        Action::Set {
+            name,
+            force,
+            location,
+        } => {
             client
-                .put(url(&name).segment("location"), &location.complete()?)
+                .put(
+                    url(&name).segment("location").with("force", &force.to_string()),
+                    &location.complete()?,
+                )
                 .await?;
             (name, "changed")
         }
@@ -185,7 +197,7 @@ async fn list(global: &Global, client: &Client) -> Result<u8, Failure> {
         ));
     }
     if let Some(error) = list.migration.error.filter(|_| !list.stores.is_empty()) {
-        output::line(format_args!("data is not being moved: {error}"));
+        output::line(format_args!("some data is not being moved: {error}"));
     }
     Ok(failure::OK)
 }
@@ -213,7 +225,7 @@ async fn wait(global: &Global, client: &Client) -> Result<u8, Failure> {
                 break Ok(migration);
             }
             Some(error) if failing.is_some_and(|since| since.elapsed() > ERROR_TIMEOUT) => {
-                break Err(format!("data is not being moved: {error}"));
+                break Err(format!("some data is not being moved: {error}"));
             }
             _ => tokio::time::sleep(delay).await,
         }

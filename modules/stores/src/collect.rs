@@ -9,7 +9,7 @@ use crate::state::{
 };
 use crate::store::Store;
 use crate::transfer::Transfer;
-use crate::upload::epoch_of;
+use crate::upload::{epoch_of, time_of};
 use crate::worker::{Request, Worker};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -48,7 +48,7 @@ impl Worker {
             .min_by_key(Result::is_err);
         let failed = |why| {
             ObjectError::Behind(format!(
-                "the disks were collected, but not all external stores: {why}"
+                "the disks were collected, but not an external store: {why}"
             ))
         };
         let done = response
@@ -121,11 +121,7 @@ impl Worker {
             }
             tokio::task::yield_now().await;
         }
-        if options.dry_run {
-            Ok(())
-        } else {
-            self.delete_orphans(store, collected).await
-        }
+        self.delete_orphans(store, options, collected).await
     }
 
     async fn mark(
@@ -232,23 +228,37 @@ impl Worker {
         Ok(())
     }
 
-    /// Deletes what failed uploads and interrupted runs have left.
-    async fn delete_orphans(&self, store: &Store, collected: &mut Collected) -> Result<(), StateError> {
-        let storage = store.storage().await?;
+    /// Deletes what failed uploads and interrupted runs have left, and notices packs that the store has lost.
+    async fn delete_orphans(
+        &self,
+        store: &Store,
+        options: StoreCollection,
+        collected: &mut Collected,
+    ) -> Result<(), StateError> {
+        let (storage, placement) = (store.storage().await?, self.catalog.refresh()?);
         let names = storage.list("packs").await.map_err(|error| store.error(error))?;
+        if placement.missing_packs(store.row.id, &names)? > 0 {
+            store.condition.lock().wrong_bytes = true;
+        }
+        let now = self.host.context().clock.now_micros() as u64 / 1_000_000;
         let orphans = |names: Vec<String>| -> Result<Vec<(String, u32)>, StateError> {
             let (tables, mut orphans) = (self.catalog.tables()?, Vec::new());
             for name in names {
                 let Some(id) = name.get(..32).and_then(PackId::parse) else {
                     continue;
                 };
-                if name.len() > 32 || tables.get(&PACKS, pack_key(store.row.id, &id))?.is_none() {
+                let is_old = u64::from(time_of(&id)).saturating_add(options.grace_secs) <= now;
+                if is_old && (name.len() > 32 || tables.get(&PACKS, pack_key(store.row.id, &id))?.is_none()) {
                     orphans.push((name, epoch_of(&id)));
                 }
             }
             Ok(orphans)
         };
         let candidates = orphans(names)?;
+        if options.dry_run {
+            collected.packs += candidates.len() as u64;
+            return Ok(());
+        }
         let Some(newest) = candidates.iter().map(|(_, epoch)| *epoch).max() else {
             return Ok(());
         };

@@ -2,7 +2,7 @@
 
 use crate::STORE_FAILED;
 use crate::state::{LEADER_SUBJECT, PACKS_SUBJECT, PLACEMENT, PROGRESS, USAGE, Usage};
-use crate::store::Store;
+use crate::store::{PROBE_BYTES, Store};
 use crate::worker::Worker;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -160,7 +160,7 @@ impl Worker {
         {
             checks.push(health::warn(
                 "migration",
-                format!("data is not being moved: {error}"),
+                format!("some data is not being moved: {error}"),
                 "run `stead store list`; the move resumes by itself",
             ));
         } else if failed > 0 {
@@ -182,7 +182,11 @@ impl Worker {
             .access
             .as_ref()
             .is_ok_and(|access| matches!(access.location, Location::Ceph { .. }));
-        let is_urgent = is_ceph || store.check_writable().is_err() || store.condition.lock().status.is_none();
+        let condition = store.condition.lock().clone();
+        let is_head_stale =
+            self.host.context().leads() && self.head().is_ok_and(|head| head != condition.head);
+        let is_failing = condition.read_failed || store.check_writable().is_err();
+        let is_urgent = is_ceph || is_failing || is_head_stale || condition.status.is_none();
         let is_due = |(started, running): &(Instant, Arc<()>)| {
             Arc::strong_count(running) == 1 && (is_urgent || started.elapsed() >= SLOW_INTERVAL)
         };
@@ -206,7 +210,7 @@ impl Worker {
         let mut condition = store.condition.lock();
         let offline = match result {
             Ok(Ok(status)) => {
-                condition.status = Some(status);
+                (condition.status, condition.read_failed) = (Some(status), false);
                 None
             }
             Ok(Err(error)) => Some(error.to_string()),
@@ -235,7 +239,7 @@ impl Worker {
             .check_marker(&*storage)
             .await?;
         if store.condition.lock().write_error.is_some() {
-            let result = stead_remote::probe(&*storage, &self.host.context().rng).await;
+            let result = stead_remote::probe(&*storage, PROBE_BYTES, &self.host.context().rng).await;
             store.condition.lock().write_error = result.err().map(|error| error.to_string());
         }
         self.check_owner(store, &*storage).await?;
@@ -252,6 +256,7 @@ impl Worker {
         let (context, mut conflict) = (self.host.context(), read(CONFLICT).await?.is_some());
         if !conflict && context.leads() {
             let (stored, own) = (read(HEAD).await?.unwrap_or_default(), self.head()?);
+            store.condition.lock().head.clone_from(&own);
             if stored != own && context.caught_up().await.is_ok() {
                 let position = stored
                     .split_once(' ')

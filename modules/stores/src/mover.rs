@@ -8,7 +8,7 @@ use crate::state::{
     LEADER_SUBJECT, LeaderStarted, OBJECTS, ObjectsMoved, PLACEMENT, Progressed, STORES, ScanRequested,
     StoreRemoved, store_subject,
 };
-use crate::transfer::{Target, Transfer};
+use crate::transfer::{Target, Transfer, is_outage};
 use crate::worker::Worker;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +22,8 @@ use tokio::time::Instant;
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Batches grow or shrink to take about this long, which bounds the work that an interruption repeats.
 const BATCH_TIME: Duration = Duration::from_secs(2);
+/// While a store is unavailable.
+const RESCAN_INTERVAL: Duration = Duration::from_secs(600);
 const MAX_BATCH: usize = 4096;
 /// Events without work after which the cursor is recorded anyway.
 const MAX_UNRECORDED: u64 = 100_000;
@@ -34,6 +36,37 @@ pub struct Cursor {
     followed: Position,
     /// The sizes of the next batches of events and of references.
     batches: [usize; 2],
+    /// The last outage for which objects were skipped.
+    outage: Option<Outage>,
+}
+
+struct Outage {
+    error: String,
+    at: Instant,
+    failing_stores: usize,
+}
+
+impl Outage {
+    /// Whether another scan may move the skipped objects.
+    fn is_over(&self, failing_stores: usize) -> bool {
+        let pause = if failing_stores == 0 {
+            2 * INTERVAL
+        } else {
+            RESCAN_INTERVAL
+        };
+        failing_stores < self.failing_stores || self.at.elapsed() > pause
+    }
+}
+
+/// Turns an outage into `skipped`, so that it does not hold up the data of other stores.
+fn defer<T>(result: Result<T, StateError>, skipped: T, outage: &mut Option<String>) -> Result<T, StateError> {
+    match result {
+        Err(error) if is_outage(&error) => {
+            *outage = Some(error.to_string());
+            Ok(skipped)
+        }
+        result => result,
+    }
 }
 
 /// An object or part in the log.
@@ -66,6 +99,13 @@ impl Worker {
                 .err()
                 .filter(|error| !matches!(error, StateError::Conflict))
                 .map(ToString::to_string);
+            let error = error.or(self
+                .cursor
+                .lock()
+                .await
+                .outage
+                .as_ref()
+                .map(|outage| outage.error.clone()));
             if std::mem::replace(&mut self.mover.lock().error, error.clone()) != error
                 && let Some(error) = &error
             {
@@ -110,7 +150,26 @@ impl Worker {
         if cursor.revision != placement.revision || cursor.followed < recorded.followed {
             (cursor.revision, cursor.followed) = (placement.revision, recorded.followed);
         }
-        let mut transfer = Transfer::new(self, &placement);
+        let failing_stores = || {
+            placement
+                .stores
+                .values()
+                .filter(|store| store.check_writable().is_err())
+                .count()
+        };
+        if !recorded.deferred {
+            cursor.outage = None;
+        } else if recorded.scan.is_none()
+            && cursor
+                .outage
+                .as_ref()
+                .is_none_or(|outage| outage.is_over(failing_stores()))
+        {
+            let mut transaction = self.fenced(placement.revision);
+            transaction.append(PLACEMENT, &ScanRequested {})?;
+            return transaction.commit().await.map(|_| true);
+        }
+        let (mut transfer, mut outage) = (Transfer::new(self, &placement), None);
         let started = Instant::now();
         let (objects, followed) = self
             .new_objects(cursor.followed, cursor.batches[0].max(16))
@@ -122,9 +181,8 @@ impl Worker {
             root,
         } in objects
         {
-            complete &= transfer
-                .copy_tree(root, Target::Store(placement.store_of(&bucket, None, position)?))
-                .await?;
+            let target = Target::Store(placement.store_of(&bucket, None, position)?);
+            complete &= defer(transfer.copy_tree(root, target).await, true, &mut outage)?;
         }
         adapt(&mut cursor.batches[0], started);
         let mut progress = Progressed {
@@ -133,6 +191,7 @@ impl Worker {
             checked: 0,
             failed: 0,
             bytes: 0,
+            deferred: false,
         };
         if let Some(from) = &recorded.scan {
             let started = Instant::now();
@@ -141,16 +200,25 @@ impl Worker {
                 &mut transfer,
                 (from, cursor.batches[1]),
                 &mut progress,
+                &mut outage,
             )
             .await?;
             adapt(&mut cursor.batches[1], started);
         }
-        transfer.flush().await?;
-        progress.bytes = transfer.bytes;
+        defer(transfer.flush().await, (), &mut outage)?;
+        (progress.bytes, progress.deferred) = (transfer.bytes, outage.is_some());
+        if let Some(error) = outage {
+            cursor.outage = Some(Outage {
+                error,
+                at: Instant::now(),
+                failing_stores: failing_stores(),
+            });
+        }
         let unrecorded = followed - recorded.followed;
         if transfer.bytes > 0
             || recorded.scan.is_some()
             || !complete
+            || progress.deferred && !recorded.deferred
             || unrecorded > if record { 1 } else { MAX_UNRECORDED }
         {
             let mut transaction = self.fenced(placement.revision);
@@ -201,6 +269,7 @@ impl Worker {
         transfer: &mut Transfer<'_>,
         (from, limit): (&[u8], usize),
         progress: &mut Progressed,
+        outage: &mut Option<String>,
     ) -> Result<(), StateError> {
         let views = &self.host.context().views;
         let (references, next) = views
@@ -216,7 +285,7 @@ impl Worker {
                 None => continue,
             };
             progress.checked += 1;
-            if !transfer.copy_tree(reference.root, target).await?
+            if !defer(transfer.copy_tree(reference.root, target).await, true, outage)?
                 && views.names()?.has_reference(&reference)?
             {
                 tracing::warn!(
@@ -258,6 +327,7 @@ impl Worker {
                         checked: 0,
                         failed: 0,
                         bytes,
+                        deferred: false,
                     },
                 )?;
                 transaction.append(PLACEMENT, &ObjectsMoved { store, objects })?;

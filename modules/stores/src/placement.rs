@@ -9,7 +9,7 @@ use crate::state::{
 };
 use crate::store::Store;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use stead_block::backend::Key;
 use stead_block::{BlockError, Need};
@@ -122,15 +122,34 @@ impl Placement {
         self.tables.get(&BLOCKS, block_key(digest, store))
     }
 
-    /// Asks the store whether it still has a pack. Blocking.
+    /// Asks the store whether it still has a pack, up to its last block in use. Blocking.
     fn has_pack(&self, store: &Store, place: &Place) -> bool {
         let mut confirmed = self.confirmed.lock();
         if confirmed.len() >= MAX_CONFIRMED {
             confirmed.clear();
         }
         *confirmed.entry(*place.pack).or_insert_with(|| {
-            let start = Place { length: 0, ..*place };
-            let read = Handle::current().block_on(store.get(PackId(*place.pack), Some(&start)));
+            let pack = self
+                .tables
+                .get(&PACKS, crate::state::pack_key(store.row.id, &PackId(*place.pack)));
+            let is_used = |(digest, place): &(Digest, Place)| {
+                self.place(store.row.id, digest)
+                    .is_ok_and(|current| current == Some(*place))
+            };
+            let Some((_, last)) = pack
+                .ok()
+                .flatten()
+                .and_then(|pack| pack.blocks().ok()?.into_iter().rfind(is_used))
+            else {
+                return false;
+            };
+            // The checksum or tag at the end of the last record.
+            let end = Place {
+                after: (last.after.0, last.after.1 + last.length),
+                length: 0,
+                ..last
+            };
+            let read = Handle::current().block_on(store.get(PackId(*place.pack), Some(&end)));
             if let Err(error) = &read {
                 store
                     .condition
@@ -138,7 +157,7 @@ impl Placement {
                     .offline
                     .get_or_insert_with(|| error.to_string());
             }
-            read.is_ok_and(|bytes| bytes.is_some_and(|bytes| !bytes.is_empty()))
+            read.is_ok_and(|bytes| bytes.is_some_and(|bytes| bytes.len() == store.codec.overhead() as usize))
         })
     }
 
@@ -151,10 +170,25 @@ impl Placement {
         Ok(rows.into_iter().map(|(_, pack)| pack).collect())
     }
 
+    /// Counts a store's packs that are not among `names`, which must have been listed after this snapshot was taken.
+    pub fn missing_packs(&self, store: u64, names: &[String]) -> Result<u64, StateError> {
+        let present: HashSet<PackId> = names.iter().filter_map(|name| PackId::parse(name)).collect();
+        let (mut missing, mut after) = (0, None);
+        loop {
+            let packs = self.packs(store, after.as_ref())?;
+            missing += packs.iter().filter(|pack| !present.contains(&pack.id())).count() as u64;
+            after = packs.into_iter().next_back();
+            if after.is_none() {
+                return Ok(missing);
+            }
+        }
+    }
+
     /// What a reference requires of the copies in `swept`.
     pub fn need_of(&self, swept: u64, reference: &Reference) -> Result<Need, BlockError> {
         // The index cannot show that a block is on the members; only a complete scan can.
-        let is_recalled = self.progress.scan.is_none() && self.progress.failed == 0;
+        let is_recalled =
+            self.progress.scan.is_none() && self.progress.failed == 0 && !self.progress.deferred;
         let is_handled = match reference.position {
             Some(position) if position > self.progress.followed => {
                 let transitioned = self.tables.get(&OBJECTS, position.to_be_bytes());

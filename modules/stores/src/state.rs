@@ -142,6 +142,8 @@ pub struct Progress {
     /// References that the scan has checked, and those among them that could not be read.
     pub checked: u64,
     pub failed: u64,
+    /// Objects were skipped because a store was unavailable. Another scan will follow.
+    pub deferred: bool,
     /// The scan covers the objects up to this log position. Later ones are found by following the log.
     pub followed: Position,
     pub moved_bytes: u64,
@@ -176,7 +178,7 @@ events! {
     /// Starts a scan over all references.
     ScanRequested = "scan-requested" {}
     /// The counts are increments.
-    Progressed = "progressed" { scan: Option<ByteBuf>, followed: Position, checked: u64, failed: u64, bytes: u64 }
+    Progressed = "progressed" { scan: Option<ByteBuf>, followed: Position, checked: u64, failed: u64, bytes: u64, deferred: bool }
     EpochOpened = "epoch-opened" {}
     EpochClosed = "epoch-closed" { epoch: u32 }
     /// Makes the log differ from that of any other copy of the cluster.
@@ -258,7 +260,7 @@ pub fn schema() -> Schema {
         .on::<ScanRequested>(|tables, event| {
             progress(tables, |progress| {
                 (progress.scan, progress.followed) = (Some(ByteBuf::new()), event.position);
-                (progress.checked, progress.failed) = (0, 0);
+                (progress.checked, progress.failed, progress.deferred) = (0, 0, false);
             })
         })
         .on::<Progressed>(|tables, event| {
@@ -268,6 +270,7 @@ pub fn schema() -> Schema {
                 progress.checked += event.data.checked;
                 progress.failed += event.data.failed;
                 progress.moved_bytes += event.data.bytes;
+                progress.deferred |= event.data.deferred;
             })
         })
         .on::<EpochOpened>(|tables, _| progress(tables, |progress| progress.epoch += 1))

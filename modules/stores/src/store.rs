@@ -17,6 +17,8 @@ use tokio::sync::Semaphore;
 
 /// Holds the store's prefix. Its absence means that the storage was emptied, replaced or not mounted.
 const MARKER: &str = "meta/store";
+/// The size of the largest pack.
+pub const PROBE_BYTES: usize = 5 << 20;
 const PURPOSE: &str = "stores";
 const CONCURRENT_READS: usize = 64;
 /// Uploads that may fill a whole pack, and further ones that may send a single block.
@@ -53,7 +55,7 @@ impl Access {
             .open(tenant.as_str(), &self.prefix, create, tasks)
             .await?;
         if create {
-            stead_remote::probe(&*storage, &Rng::system()).await?;
+            stead_remote::probe(&*storage, PROBE_BYTES, &Rng::system()).await?;
             storage.put(MARKER, self.prefix.clone().into()).await?;
         }
         self.check_marker(&*storage).await.map(|()| storage)
@@ -81,6 +83,10 @@ pub struct Condition {
     pub offline: Option<String>,
     /// Cleared when a test write succeeds.
     pub write_error: Option<String>,
+    /// The store is probed early after a failed read.
+    pub read_failed: bool,
+    /// The log position that the leader last compared with the store's.
+    pub head: String,
     /// A read failed its check. Cleared by a scrub.
     pub wrong_bytes: bool,
     /// Another copy of this cluster uses the store.
@@ -195,7 +201,9 @@ impl Store {
             (Err(StorageError::NotFound), Ok(access)) => access.check_marker(&*storage).await.map(|()| None),
             (result, _) => result.map(Some),
         };
-        self.condition.lock().responses += u64::from(result.is_ok());
+        let mut condition = self.condition.lock();
+        condition.responses += u64::from(result.is_ok());
+        condition.read_failed |= result.is_err();
         result.map_err(|error| self.error(error))
     }
 

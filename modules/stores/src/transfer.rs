@@ -41,6 +41,11 @@ pub struct Transfer<'a> {
     bytes_per_second: f64,
 }
 
+/// Whether a store failed a request.
+pub fn is_outage(error: &StateError) -> bool {
+    matches!(error, StateError::Block(error) if error.is_unavailable())
+}
+
 impl<'a> Transfer<'a> {
     pub fn new(worker: &'a Worker, placement: &'a Placement) -> Self {
         let settings = worker.host.settings::<crate::Settings>().unwrap_or_default();
@@ -138,6 +143,9 @@ impl<'a> Transfer<'a> {
         if cid == cids::raw(&[]) || self.copied.contains(&(store, digest)) {
             return Ok(());
         }
+        if let Some(target) = self.placement.stores.get(&store) {
+            target.check_writable()?;
+        }
         let block = self.read(cid).await?;
         self.write(store, block).await?;
         self.copied.insert((store, digest));
@@ -173,15 +181,19 @@ impl<'a> Transfer<'a> {
         Ok(())
     }
 
-    /// Makes every copy durable, and records it in the log.
+    /// Makes every copy durable, and records it in the log. If a store fails, the others are still flushed.
     pub async fn flush(&mut self) -> Result<(), StateError> {
+        let mut result = Ok(());
         for mut upload in std::mem::take(&mut self.uploads).into_values() {
-            self.record(&mut upload).await?;
+            match self.record(&mut upload).await {
+                Err(error) if is_outage(&error) => result = Err(error),
+                other => other?,
+            }
         }
         if let Some(writer) = self.local.take() {
             drop(writer.finish().await?);
         }
-        Ok(())
+        result
     }
 
     async fn record(&self, upload: &mut Upload) -> Result<(), StateError> {

@@ -11,7 +11,7 @@ use stead_module::async_trait;
 use stead_module::state::EventKind;
 use stead_objects::stores::DataUpload;
 use stead_remote::{PackBuilder, PackId};
-use stead_runtime::{Rng, TaskKind};
+use stead_runtime::{Clock, Rng, TaskKind};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
 
@@ -25,7 +25,13 @@ pub fn epoch_of(id: &PackId) -> u32 {
     u32::from_be_bytes(id.0.as_chunks().0[0])
 }
 
+/// The Unix time at which a pack was started, which follows the epoch in its id.
+pub fn time_of(id: &PackId) -> u32 {
+    u32::from_be_bytes(id.0.as_chunks().0[1])
+}
+
 pub struct Upload {
+    clock: Clock,
     store: Arc<Store>,
     /// GC leaves the epoch open while this reference exists.
     epoch: Arc<u32>,
@@ -47,8 +53,9 @@ struct OpenPack {
 }
 
 impl Upload {
-    pub fn new(store: Arc<Store>, epoch: Arc<u32>, is_move: bool) -> Self {
+    pub fn new(store: Arc<Store>, epoch: Arc<u32>, clock: Clock, is_move: bool) -> Self {
         Self {
+            clock,
             store,
             epoch,
             is_move,
@@ -125,6 +132,7 @@ impl DataUpload for Upload {
         };
         let mut id = PackId(Rng::system().bytes());
         id.0[..4].copy_from_slice(&self.epoch.to_be_bytes());
+        id.0[4..8].copy_from_slice(&((self.clock.now_micros() / 1_000_000) as u32).to_be_bytes());
         let builder = PackBuilder::new(&self.store.codec, id, self.store.buffers.take());
         self.open = Some(OpenPack {
             builder,

@@ -16,6 +16,7 @@ use stead_event::{NodeId, Position, Via};
 use stead_module::state::Transaction;
 use stead_module::{Failure, Host, codes};
 use stead_objects::stores::StoreCollection;
+use stead_remote::StorageError;
 use tokio::sync::Notify;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,8 +44,8 @@ pub enum Request {
     StoreReport(bool),
     /// Returns the CIDs that running requests have pinned.
     StorePins,
-    /// Opens a sealed [`Access`].
-    StoreVerify(String),
+    /// Opens a sealed [`Access`], and reads an object that the sender has just written.
+    StoreVerify(String, Option<String>),
     /// Returns [`Collected`] on the leader.
     StoreCollect(StoreCollection),
     /// Probes all stores now. The flag first forgets reads with wrong bytes.
@@ -110,13 +111,20 @@ impl Worker {
             Request::StorePins => serde_json::to_value(Vec::from_iter(
                 context.store.pinned().iter().map(ToString::to_string),
             )),
-            Request::StoreVerify(sealed) => {
+            Request::StoreVerify(sealed, witness) => {
                 let open = async {
-                    Access::unseal(&sealed, &context.secrets)?
+                    let storage = Access::unseal(&sealed, &context.secrets)?
                         .open(&context.tenant, false, &context.tasks)
-                        .await
+                        .await?;
+                    let Some(name) = witness else { return Ok(()) };
+                    let separate = |_| {
+                        StorageError::failed(
+                            "its directory is a separate copy; all nodes must mount the same one",
+                        )
+                    };
+                    storage.get(&name, None).await.map(drop).map_err(separate)
                 };
-                serde_json::to_value(open.await.map(drop).map_err(|error| error.to_string()).err())
+                serde_json::to_value(open.await.map_err(|error| error.to_string()).err())
             }
             Request::StoreCollect(options) if context.leads() => {
                 serde_json::to_value(self.collect(options).await.map_err(|error| error.to_string())?)

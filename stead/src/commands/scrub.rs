@@ -59,10 +59,11 @@ fn print_files(report: &Scrubbed) {
     ));
     for damage in &report.damaged {
         let cid = damage.cid.as_deref().unwrap_or("an unknown block");
-        output::line(format_args!(
-            "fail  {cid} in blocks/{:06}.pack at byte {}: {}",
-            damage.pack, damage.offset, damage.why
-        ));
+        let place = match (damage.pack, damage.offset) {
+            (0, 0) => String::new(),
+            (pack, offset) => format!(" in blocks/{pack:06}.pack at byte {offset}"),
+        };
+        output::line(format_args!("fail  {cid}{place}: {}", damage.why));
     }
     for pack in &report.unlinked_packs {
         let outcome = match report.recovered_packs.contains(pack) {

@@ -61,5 +61,7 @@ pub(crate) fn api() -> Result<&'static Api, StorageError> {
     let missing =
         |error| format!("cannot load librados; install the package librados2 on every node ({error})");
     let api = load().map_err(|error| StorageError::Failed(missing(error)))?;
+    // librados allocates a buffer for each message.
+    stead_runtime::keep_large_buffers();
     Ok(API.get_or_init(|| api))
 }

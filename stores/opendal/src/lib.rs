@@ -159,11 +159,13 @@ fn require_directory(path: &Path) -> Result<(), StorageError> {
 /// Omits OpenDAL's context, which holds whole requests and responses.
 fn convert(error: opendal::Error) -> StorageError {
     let source = std::error::Error::source(&error).map(ToString::to_string);
-    let detail: String = source
-        .unwrap_or_else(|| error.message().to_owned())
-        .chars()
-        .take(300)
-        .collect();
+    let text = source.unwrap_or_else(|| error.message().to_owned());
+    // Proxies respond with HTML pages.
+    let title = text
+        .split_once("<title>")
+        .and_then(|(_, rest)| rest.split_once("</title>"));
+    let words = Vec::from_iter(title.map_or(&*text, |(title, _)| title).split_whitespace());
+    let detail: String = words.join(" ").chars().take(300).collect();
     match error.kind() {
         ErrorKind::NotFound => StorageError::NotFound,
         ErrorKind::PermissionDenied => {
@@ -199,7 +201,20 @@ impl Storage for OpendalStorage {
         let read = async {
             let path = self.path(name);
             let result = match range {
-                Some(range) => self.operator.read_with(&path).range(range).await,
+                Some(range) => match self.operator.read_with(&path).range(range.clone()).await {
+                    // A truncated object is damage, not an outage.
+                    Err(error)
+                        if error.kind() != ErrorKind::NotFound
+                            && self
+                                .operator
+                                .stat(&path)
+                                .await
+                                .is_ok_and(|object| object.content_length() < range.end) =>
+                    {
+                        Ok(Default::default())
+                    }
+                    result => result,
+                },
                 None => self.operator.read(&path).await,
             };
             match result.map_err(convert) {

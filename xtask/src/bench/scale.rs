@@ -37,8 +37,8 @@ fn joining(dir: &Path, objects: u64) -> Outcome<Section> {
         revision::binary(revision::RELEASE, Build::Release)?,
     );
     let (_, small) = two_nodes(&new, &dir.join("small"), objects / 10)?;
-    let (seconds, large) = two_nodes(&new, &dir.join("new"), objects)?;
-    let (old_seconds, old_large) = two_nodes(&old, &dir.join("old"), objects)?;
+    let ([seconds, copied], large) = two_nodes(&new, &dir.join("new"), objects)?;
+    let ([old_seconds, old_copied], old_large) = two_nodes(&old, &dir.join("old"), objects)?;
     let about = format!(
         "`cargo xtask bench scale`: a second node joins one with {objects} objects of 100 bytes. A round is all mesh \
          traffic, including heartbeats, in one repair interval of {REPAIR_SECONDS} s."
@@ -46,10 +46,19 @@ fn joining(dir: &Path, objects: u64) -> Outcome<Section> {
     let mut section = Section::new("Joining and idle repair", &about);
     let ratio = old_seconds / seconds;
     section.row(&Row {
-        what: "Join, seconds".into(),
+        what: "Join until the node serves, seconds".into(),
         bar: format!("≥ 3× {}", revision::RELEASE),
         figure: format!("**{ratio:.1}×**: {seconds:.1} against {old_seconds:.1}"),
         met: Some(ratio >= 3.0),
+    });
+    section.row(&Row {
+        what: "Join until it has all replicas, seconds".into(),
+        bar: revision::RELEASE.into(),
+        figure: format!(
+            "**{:.1}×**: {copied:.1} against {old_copied:.1}",
+            old_copied / copied
+        ),
+        met: None,
     });
     section.row(&Row {
         what: "Idle repair round, kB".into(),
@@ -63,8 +72,8 @@ fn joining(dir: &Path, objects: u64) -> Outcome<Section> {
     Ok(section)
 }
 
-/// Returns the seconds until the second node is ready, and the kB of an idle round.
-fn two_nodes(binary: &Path, dir: &Path, objects: u64) -> Outcome<(f64, f64)> {
+/// Returns the seconds until the second node is ready and until it has all blocks, and the kB of an idle round.
+fn two_nodes(binary: &Path, dir: &Path, objects: u64) -> Outcome<([f64; 2], f64)> {
     let node = |name: &str| -> Outcome<Settings> {
         let data = super::made(dir, name)?;
         std::fs::write(
@@ -91,14 +100,28 @@ fn two_nodes(binary: &Path, dir: &Path, objects: u64) -> Outcome<(f64, f64)> {
     let started = Instant::now();
     let joined = Server::join(&second, &first)?;
     let seconds = started.elapsed().as_secs_f64();
-    println!("  {objects} objects: joined in {seconds:.1} s");
+    let blocks = || -> Outcome<u64> {
+        let status: serde_json::Value =
+            serde_json::from_str(&process::output(&mut second.stead(&["status", "--json"]))?)?;
+        Ok(status["blocks"]["blocks"]
+            .as_u64()
+            .ok_or("the status has no block count")?)
+    };
+    while blocks()? < objects {
+        if started.elapsed() > Duration::from_secs(1800) {
+            return Err("the new node did not fetch its replicas".into());
+        }
+        std::thread::sleep(Duration::from_millis(500));
+    }
+    let copied = started.elapsed().as_secs_f64();
+    println!("  {objects} objects: ready after {seconds:.1} s, in sync after {copied:.1} s");
     std::thread::sleep(Duration::from_secs(2 * REPAIR_SECONDS + 10));
     let before = mesh_bytes(&metrics)?;
     std::thread::sleep(Duration::from_secs(2 * REPAIR_SECONDS));
     let round = (mesh_bytes(&metrics)? - before) / 2000.0;
     drop((joined, peer));
     std::fs::remove_dir_all(dir)?;
-    Ok((seconds, round))
+    Ok(([seconds, copied], round))
 }
 
 fn mesh_bytes(url: &str) -> Outcome<f64> {

@@ -56,7 +56,8 @@ pub fn uploads(binary: &Path, dir: &Path, rounds: u64) -> Outcome {
     servers.iter().try_for_each(work::make_bucket_when_ready)?;
     // SeaweedFS fails concurrent requests until it has allocated its first volume.
     for server in &servers {
-        upload(server, 1, &objects(1 << 30, 1, 32 * MIB))?;
+        let attempt = || upload(server, 1, &objects(1 << 30, 1, 32 * MIB));
+        attempt().or_else(|_| attempt()).or_else(|_| attempt())?;
     }
     let mut figures = [const { Vec::new() }; 3];
     for round in 0..rounds {
@@ -110,9 +111,9 @@ fn against_rgw(binary: &Path, dir: &Path, rgw: Peer, rounds: u64) -> Outcome<Sec
     servers.iter().try_for_each(work::make_bucket_when_ready)?;
     let settings = Settings::new(binary, &dir.join("stead"), dir);
     let stead = |words: &str| process::output(&mut settings.stead(&Vec::from_iter(words.split(' '))));
-    let mut add = settings.stead(&["store", "add", "ceph", "ceph", "--pool", "stead", "--conf"]);
+    let mut add = settings.stead(&["store", "add", "main", "ceph", "--pool", "stead", "--conf"]);
     process::output(add.arg(dir.join("ceph/ceph.conf")))?;
-    stead(&format!("bucket set {} --store ceph", work::BUCKET))?;
+    stead(&format!("bucket set {} --store main", work::BUCKET))?;
     let about = "`cargo xtask bench ceph`: one node and RGW on the same Ceph (three OSDs, three replicas), all on one \
                  machine, in turns. Stead's PUT time includes moving small objects to Ceph. GC removes the local \
                  copies before the GETs, so every read goes to Ceph.";

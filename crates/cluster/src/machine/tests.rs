@@ -42,7 +42,7 @@ struct Source {
 
 #[async_trait]
 impl LineSource for Source {
-    async fn prepare(&self, _from: &NodeId) -> io::Result<()> {
+    async fn prepare(&self, _from: &NodeId, _has_views: bool) -> io::Result<()> {
         Ok(())
     }
 

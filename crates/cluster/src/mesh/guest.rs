@@ -12,10 +12,12 @@ use iroh::{Endpoint, EndpointAddr, TransportAddr};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;
+use std::mem::ManuallyDrop;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_runtime::{TaskKind, Tasks};
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -92,6 +94,7 @@ impl Mesh {
 
 /// A connection to a node of another cluster, under a new random identity.
 pub struct Guest {
+    runtime: Handle,
     endpoint: Endpoint,
     connection: Connection,
     tasks: Tasks,
@@ -134,6 +137,7 @@ impl Guest {
         let error = match timeout(CONNECT_TIMEOUT, endpoint.connect(address, ALPN)).await {
             Ok(Ok(connection)) => {
                 return Ok(Arc::new(Self {
+                    runtime: Handle::current(),
                     endpoint,
                     connection,
                     tasks,
@@ -160,11 +164,11 @@ impl Guest {
 
 impl Drop for Guest {
     fn drop(&mut self) {
-        if tokio::runtime::Handle::try_current().is_ok() {
-            let endpoint = self.endpoint.clone();
-            self.tasks.spawn(TaskKind::Background, "guest-close", async move {
-                endpoint.close().await
-            });
-        }
+        // iroh logs an error if an open endpoint is dropped, as it would be when a command exits.
+        let (endpoint, _runtime) = (ManuallyDrop::new(self.endpoint.clone()), self.runtime.enter());
+        self.tasks.spawn(TaskKind::Background, "guest-close", async move {
+            endpoint.close().await;
+            drop(ManuallyDrop::into_inner(endpoint));
+        });
     }
 }

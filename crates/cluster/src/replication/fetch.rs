@@ -10,7 +10,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_block::{BlockStore, PARTITIONS};
-use stead_event::{Cid, NodeId};
+use stead_event::{Cid, NodeId, cids};
 use stead_runtime::{Adjustable, blocking};
 use tokio::time::Instant;
 
@@ -22,16 +22,19 @@ const REQUEST_BYTES: u64 = 1024 * 1024;
 const NAMES: usize = 4096;
 /// Missing CIDs to collect before fetching.
 const GATHER: usize = 100_000;
+/// A new member that lacks more blocks starts serving first, and is `syncing` until repair has fetched them.
+const MAX_UNDEFERRED: usize = 10_000;
 /// Time for a peer to summarize its blocks. Its scan continues after a timeout, and a retry gets the result.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Fetches the missing replicas that `from` stores, and returns their count. If `membership` is given, the peer must
-/// know that entry, or its listing would be incomplete.
+/// know that entry, or its listing would be incomplete. With `defer_data`, data blocks are skipped if there are many.
 pub(crate) async fn fetch_all(
     replication: &Replication,
     (store, options): (&BlockStore, &Adjustable<RepairOptions>),
     from: &NodeId,
     membership: Option<(u64, u64)>,
+    defer_data: bool,
 ) -> io::Result<u64> {
     let partitions = match membership {
         Some(membership) => differing(replication, store, from, membership).await?,
@@ -48,6 +51,18 @@ pub(crate) async fn fetch_all(
     let (mut after, mut fetched) = (None, 0);
     loop {
         let mut missing = missing(replication, store, from, list, &mut after).await?;
+        if defer_data && missing.len() > MAX_UNDEFERRED {
+            missing.retain(|cid| cid.codec() != cids::RAW);
+            // Listings are ordered by codec.
+            let last_data = cids::from_digest(cids::RAW, [u8::MAX; 32]);
+            after = after.map(|after| {
+                if after.codec() == cids::RAW {
+                    last_data
+                } else {
+                    after
+                }
+            });
+        }
         let ages = skip_garbage(replication, store, from, &mut missing).await;
         if missing.is_empty() && after.is_none() {
             return Ok(fetched);

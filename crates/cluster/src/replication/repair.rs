@@ -169,6 +169,7 @@ impl Repair {
                 (&self.store, &self.options),
                 node,
                 Some(epoch.membership),
+                false,
             )
             .await
             {

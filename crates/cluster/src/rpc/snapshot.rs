@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 #[async_trait]
 impl LineSource for RpcHandler {
-    async fn prepare(&self, from: &NodeId) -> io::Result<()> {
+    async fn prepare(&self, from: &NodeId, has_views: bool) -> io::Result<()> {
         let came = || self.came();
         retry(came, |tries| async move {
             let membership = self.membership()?;
@@ -31,6 +31,7 @@ impl LineSource for RpcHandler {
                 (&peer_options.store, &peer_options.level),
                 &node,
                 None,
+                has_views,
             )
             .await
             .map(drop)

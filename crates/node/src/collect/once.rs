@@ -16,11 +16,13 @@ use stead_view::published::Index;
 /// Collects on a running node, and then in the external stores.
 pub(crate) async fn run(node: &NodeState, options: wire::Collect) -> Result<wire::Collected, ApiError> {
     let compact_percent = reclaim::compact_percent(&options);
+    let grace_secs = options.grace_secs.unwrap_or(node.live.now().gc.grace().as_secs());
     let (mut result, since) = on_disks(node, options).await?;
     if let Some(stores) = node.read.stores() {
         let report = stores
             .collect(StoreCollection {
                 since,
+                grace_secs,
                 compact_percent,
                 dry_run: result.dry_run,
             })

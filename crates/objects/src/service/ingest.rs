@@ -338,6 +338,7 @@ async fn digest_stage(
     lanes: &Lanes,
     mut chunks: mpsc::Receiver<Plaintext>,
 ) -> Digests {
+    let body = lanes.body();
     while let Some((chunk, _work)) = chunks.recv().await {
         let Digester { md5, mut others } = digester;
         let beside = chunk.clone();
@@ -345,7 +346,7 @@ async fn digest_stage(
             others.update(&beside);
             others
         });
-        let (md5, others) = tokio::join!(lanes.update(md5, chunk), others);
+        let (md5, others) = tokio::join!(lanes.update(body, md5, chunk), others);
         digester = Digester { md5, others };
     }
     digester.finish()

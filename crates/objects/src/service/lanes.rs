@@ -5,13 +5,14 @@
 //! processor a core makes 790 MiB/s for one body, 1,300 for four in lanes of eight, 2,600 for eight.
 //!
 //! One thread does it for all bodies of a writer (one for each four cores on larger machines). Chunks that
-//! arrive join those under way at the next slice; nobody waits for a lane to fill.
+//! arrive join those under way at the next slice. While several bodies are arriving, a chunk waits briefly for theirs.
 
 use bytes::Bytes;
 use md5_many::{Md5Many, Md5State};
-use parking_lot::Mutex;
-use std::collections::VecDeque;
+use parking_lot::{Condvar, Mutex};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 use stead_runtime::blocking_behind;
 use tokio::sync::oneshot;
 
@@ -22,6 +23,10 @@ const LANES_FROM: usize = 3;
 /// Bytes of each body between two looks at who has come and gone: a multiple of MD5's block.
 const SLICE_BYTES: usize = 64 * 1024;
 const BLOCK_BYTES: usize = 64;
+/// The bodies of this many recent chunks count as arriving.
+const RECENT_CHUNKS: usize = 8;
+/// About the time that a busy node takes to store one chunk of each body.
+const GATHER_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// A chunk to be hashed, and what was hashed of its body before.
 struct Job {
@@ -42,12 +47,15 @@ impl Job {
 struct Queue {
     waiting: VecDeque<Job>,
     threads: usize,
+    recent: VecDeque<u64>,
+    bodies: u64,
 }
 
 /// Hashes chunks of many bodies; cheap to clone.
 #[derive(Clone)]
 pub(super) struct Lanes {
     queue: Arc<Mutex<Queue>>,
+    arrived: Arc<Condvar>,
     threads_max: usize,
 }
 
@@ -56,14 +64,22 @@ impl Default for Lanes {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             queue: Arc::default(),
+            arrived: Arc::default(),
             threads_max: cores.div_ceil(4),
         }
     }
 }
 
 impl Lanes {
+    /// An id for a new body.
+    pub(super) fn body(&self) -> u64 {
+        let mut queue = self.queue.lock();
+        queue.bodies += 1;
+        queue.bodies
+    }
+
     /// `state`, and `chunk` behind it.
-    pub(super) async fn update(&self, state: Md5State, chunk: Bytes) -> Md5State {
+    pub(super) async fn update(&self, body: u64, state: Md5State, chunk: Bytes) -> Md5State {
         let (answer, done) = oneshot::channel();
         let job = Job {
             state,
@@ -74,6 +90,9 @@ impl Lanes {
         let begin = {
             let mut queue = self.queue.lock();
             queue.waiting.push_back(job);
+            queue.recent.truncate(RECENT_CHUNKS - 1);
+            queue.recent.push_front(body);
+            self.arrived.notify_all();
             let begin = queue.threads < self.threads_max;
             queue.threads += usize::from(begin);
             begin
@@ -106,6 +125,14 @@ impl Lanes {
     /// Fills `jobs` up from the queue. Answers false, and that this thread has ended, where there are none.
     fn take(&self, jobs: &mut Vec<Job>) -> bool {
         let mut queue = self.queue.lock();
+        if jobs.is_empty() && has_lanes() {
+            // A body with a single chunk has no further ones to wait for.
+            let repeats = |body: &&u64| queue.recent.iter().filter(|other| other == body).count() > 1;
+            let arriving = BTreeSet::from_iter(queue.recent.iter().filter(repeats)).len();
+            let is_incomplete = |queue: &mut Queue| arriving >= LANES_FROM && queue.waiting.len() < arriving;
+            self.arrived
+                .wait_while_for(&mut queue, is_incomplete, GATHER_TIMEOUT);
+        }
         while jobs.len() < LANES {
             let Some(job) = queue.waiting.pop_front() else {
                 break;
@@ -192,8 +219,9 @@ mod tests {
             |seed: usize, length: usize| -> Bytes { (0..length).map(|at| (at * 31 + seed) as u8).collect() };
         let hash = async |seed: usize, length: usize| {
             let (first, second) = (body(seed, 1 << 18), body(seed + 1, length));
-            let state = lanes.update(Md5State::new(), first.clone()).await;
-            let state = lanes.update(state, second.clone()).await;
+            let body = lanes.body();
+            let state = lanes.update(body, Md5State::new(), first.clone()).await;
+            let state = lanes.update(body, state, second.clone()).await;
             let expected = Md5::new().chain_update(&first).chain_update(&second).finalize();
             assert_eq!(hex::encode(state.finalize()), hex::encode(expected), "{length}");
         };

@@ -3,10 +3,12 @@
 use super::cipher::Runs;
 use super::{ByteRange, CustomerKey, GetRequest, ObjectError, Opened, Reader};
 use crate::ReadContext;
+use crate::transfer::Lease;
 use crate::transfer::{BLOCK_BYTES, Batch, Download, FRAME_BYTES};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use http_body::Frame;
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -14,6 +16,7 @@ use stead_block::BlockError;
 use stead_block::unixfs::Leaves;
 use stead_event::{Cid, Position, Timestamp, cids};
 use stead_log::command::INLINE_MAX;
+use stead_runtime::TaskKind;
 use stead_runtime::blocking;
 use stead_view::{Names, ObjectRecord};
 
@@ -158,6 +161,7 @@ impl Reader {
                 Some(range),
             )),
             block_bytes: size.min(BLOCK_BYTES as u64) as usize,
+            ahead: VecDeque::new(),
         };
         let batches = stream::try_unfold(source, Source::next).boxed();
         Download::start(batches, Some(length), context.transfers(), &context.tasks).await
@@ -191,32 +195,66 @@ impl ByteRange {
     }
 }
 
-type LeafIterator = Box<dyn Iterator<Item = Result<stead_block::unixfs::Leaf, BlockError>> + Send>;
+type NextLeaf = Result<stead_block::unixfs::Leaf, BlockError>;
+type LeafIterator = Box<dyn Iterator<Item = NextLeaf> + Send>;
+type Prefetch = tokio::task::JoinHandle<(Result<Bytes, BlockError>, Lease)>;
+
+/// Concurrent reads hide the latency of an external store.
+const PREFETCH_BLOCKS: usize = 3;
 
 /// Reads the leaves of an object, each under a work lease.
 struct Source {
     context: ReadContext,
     leaves: LeafIterator,
     block_bytes: usize,
+    ahead: VecDeque<(NextLeaf, Option<Prefetch>)>,
 }
 
 impl Source {
+    /// Starts reading the next leaves from their external store, while memory is plentiful. Blocking.
+    fn prefetch(&mut self) {
+        let (store, tasks) = (&self.context.store, &self.context.tasks);
+        while self.ahead.len() < PREFETCH_BLOCKS
+            && let Some(lease) = self.context.transfers().try_read_ahead(self.block_bytes)
+            && let Some(leaf) = self.leaves.next()
+        {
+            let missing = leaf.as_ref().ok().filter(|leaf| !store.contains(&leaf.cid));
+            let read = missing.and_then(|leaf| store.read_external(&leaf.cid));
+            let task =
+                read.map(|read| tasks.spawn(TaskKind::Background, "prefetch", async { (read.await, lease) }));
+            self.ahead.push_back((leaf, task));
+        }
+    }
+
     async fn next(mut self) -> Result<Option<(Batch, Self)>, ObjectError> {
         let context = self.context.clone();
         let budget = context.transfers();
         let mut work = budget.work(self.block_bytes).await;
         let next = blocking(move || {
-            let leaf = self.leaves.next()?;
-            Some(leaf.map(|leaf| (self.context.store.read_here(&leaf.cid), leaf, self)))
+            let (leaf, prefetched) = self
+                .ahead
+                .pop_front()
+                .or_else(|| Some((self.leaves.next()?, None)))?;
+            Some(leaf.map(|leaf| {
+                let block = self.context.store.read_here(&leaf.cid);
+                if block.is_err() && self.context.store.stored_size(&leaf.cid).is_some() {
+                    self.prefetch();
+                }
+                (block, leaf, prefetched, self)
+            }))
         });
-        let Some((mut block, leaf, source)) = next.await.transpose()? else {
+        let Some((mut block, leaf, prefetched, source)) = next.await.transpose()? else {
             return Ok(None);
         };
         let memory = leaf.size as usize;
         if block.is_err() {
             drop(work);
             // A slow external store must not hold the budget of other reads. It limits its own requests.
-            if let Some(read) = context.store.read_external(&leaf.cid) {
+            if let Some(task) = prefetched
+                && let Ok((result, _lease)) = task.await
+            {
+                block = result;
+            } else if let Some(read) = context.store.read_external(&leaf.cid) {
                 block = read.await;
             }
             let _turn = match block.is_err() {

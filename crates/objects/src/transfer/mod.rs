@@ -176,6 +176,12 @@ impl Budget {
         lease.await.map_err(|_| ObjectError::Busy)
     }
 
+    /// Leases memory for a block that no client has asked for yet, if there is plenty.
+    pub fn try_read_ahead(&self, bytes: usize) -> Option<Lease> {
+        self.allows_read_ahead()
+            .then(|| self.0.client.try_acquire(bytes))?
+    }
+
     /// Read-ahead may only use the first half of the client pool.
     fn allows_read_ahead(&self) -> bool {
         self.0.client.free.available_permits() > self.0.client.total_kib / 2

@@ -49,17 +49,7 @@ impl Remote {
         let range = range.map(|(offset, length)| {
             u64::from(offset)..u64::from(offset) + u64::from(length).min(MAX_OBJECT_BYTES as u64)
         });
-        let result = match (self.storage.get(name, range.clone()).await, range) {
-            // Some systems report a range past the end of a truncated object as a failure.
-            (Err(StorageError::Failed(_)), Some(range)) => {
-                let whole = self.storage.get(name, None).await;
-                whole.map(|whole| {
-                    read::slice(&whole, range.start as usize, (range.end - range.start) as usize)
-                })
-            }
-            (result, _) => result,
-        };
-        match result {
+        match self.storage.get(name, range).await {
             Err(StorageError::NotFound) => Ok(None),
             result => result.map(Some),
         }
@@ -84,7 +74,7 @@ impl PackedBackend {
             runtime: Handle::current(),
             tasks,
             rng: Rng::system(),
-            buffers: Buffers::new(2),
+            buffers: Buffers::new(4),
             state: Mutex::new(state),
         })
     }

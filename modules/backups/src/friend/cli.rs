@@ -49,6 +49,9 @@ Send the invitation privately. It works once, within seven days.")]
         /// The space that they may use, such as 500GB
         #[arg(long, value_name = "SIZE")]
         quota: Size,
+        /// Replace an existing friend's access, and host them on this node
+        #[arg(long)]
+        renew: bool,
         #[command(flatten)]
         grant: GrantArgs,
     },
@@ -64,6 +67,9 @@ Send the invitation privately. It works once, within seven days.")]
         /// Grant them this much space on this node in return
         #[arg(long, value_name = "SIZE")]
         quota: Option<Size>,
+        /// Continue the existing target of this name with a renewed invitation
+        #[arg(long, conflicts_with = "quota")]
+        renew: bool,
         #[command(flatten)]
         grant: GrantArgs,
         #[command(flatten)]
@@ -100,8 +106,9 @@ Send the invitation privately. It works once, within seven days.")]
 }
 
 impl GrantArgs {
-    fn with(self, quota: Size) -> Invite {
+    fn with(self, quota: Size, renew: bool) -> Invite {
         Invite {
+            renew,
             offer: Offer {
                 quota_bytes: quota.0,
                 retention_secs: self.retention.0,
@@ -115,9 +122,14 @@ pub async fn run(global: &Global, Command::Friend(action): Command) -> Result<u8
     let client = find(global, Needs::Node).await?;
     let url = |name: &str| Url::new("/api/v1/friends").segment(name);
     let (value, text) = match action {
-        Action::Invite { name, quota, grant } => {
+        Action::Invite {
+            name,
+            quota,
+            renew,
+            grant,
+        } => {
             let invited: Invited = client
-                .post(url(&name).segment("invite"), &grant.with(quota))
+                .post(url(&name).segment("invite"), &grant.with(quota, renew))
                 .await?;
             if invited.loopback_only {
                 output::aside(
@@ -130,6 +142,7 @@ pub async fn run(global: &Global, Command::Friend(action): Command) -> Result<u8
             invitation,
             name,
             quota,
+            renew,
             grant,
             schedule,
         } => {
@@ -140,13 +153,14 @@ pub async fn run(global: &Global, Command::Friend(action): Command) -> Result<u8
             };
             let request = AcceptInvitation {
                 invitation: invitation.0,
-                grant: quota.map(|quota| grant.with(quota)),
+                grant: quota.map(|quota| grant.with(quota, false)),
+                renew,
                 schedule: schedule.over(Schedule::default()),
             };
             let offer: Offer = client.post(url(&name).segment("accept"), &request).await?;
             let (quota, retention) = (size(offer.quota_bytes), duration(offer.retention_secs));
             let text = format!(
-                "backup target {name} added, with {quota}; deleted data is kept for {retention}\nnow print its kit with `stead backup kit {name}`"
+                "backup target {name} is ready, with {quota}; deleted data is kept for {retention}\nnow print its kit with `stead backup kit {name}`"
             );
             (json!({ "target": name, "offer": offer }), text)
         }

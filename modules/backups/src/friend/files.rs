@@ -21,7 +21,7 @@ use stead_objects::ReadContext;
 use stead_remote::MAX_OBJECT_BYTES;
 use stead_runtime::Threads;
 
-const DIRECTORIES: [&str; 3] = ["snapshots", "index", "packs"];
+const DIRECTORIES: [&str; 4] = ["snapshots", "index", "packs", "owners"];
 const DELETED: &str = "deleted";
 const INCOMING: &str = "incoming";
 /// A file counts as at least this large, which limits their number.
@@ -41,7 +41,8 @@ pub struct Hosting {
     context: ReadContext,
     /// The usage of each grant's directory, once it is counted. Held while files change.
     usage: Arc<Mutex<HashMap<String, u64>>>,
-    pub problem: Arc<Mutex<Option<String>>>,
+    /// A message and its next step.
+    pub problem: Arc<Mutex<Option<(String, String)>>>,
 }
 
 pub fn is_name(name: &str) -> bool {
@@ -107,15 +108,21 @@ impl Hosting {
     }
 
     pub fn health(&self) -> Option<Check> {
-        let next = "check friends.directory and mesh.listen; if the files are lost for good, create the empty directory";
+        let (problem, next) = self.problem.lock().clone()?;
         Some(health::warn(
             "friends",
-            format!(
-                "cannot serve the backups of friends: {}",
-                self.problem.lock().clone()?
-            ),
+            format!("cannot serve the backups of friends: {problem}"),
             next,
         ))
+    }
+
+    /// Fails unless the largest object fits.
+    pub fn check_space(&self) -> io::Result<()> {
+        let reserve = RESERVE_BYTES.min(stead_runtime::total_bytes(&self.root)? / 5);
+        match stead_runtime::free_bytes(&self.root)? < reserve + MAX_OBJECT_BYTES as u64 {
+            true => Err(refuse("the disk for friends is full")),
+            false => Ok(()),
+        }
     }
 
     fn home(&self, grant: &Grant, create: bool) -> io::Result<PathBuf> {
@@ -260,10 +267,7 @@ impl Hosting {
                 size(grant.quota)
             )));
         }
-        if stead_runtime::free_bytes(home)? < bytes + RESERVE_BYTES.min(stead_runtime::total_bytes(home)? / 5)
-        {
-            return Err(refuse("its disk is full"));
-        }
+        self.check_space()?;
         let mut file = File::create(home.join(INCOMING))?;
         file.write_all(object)?;
         file.sync_all()?;

@@ -1,9 +1,10 @@
 //! Invitations, and the management of friends.
 
 use super::{Address, FriendStorage, Invitation, Request, token_hash};
-use crate::kit::Destination;
+use crate::api::AcceptInvitation;
+use crate::kit::{Destination, Kit};
 use crate::service::{self, Backups, MAX_ENTRIES, invalid, not_found};
-use crate::state::{GRANTS, Grant, Removed, Schedule, subject};
+use crate::state::{GRANTS, Grant, Removed, subject};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -28,6 +29,9 @@ pub struct Invite {
     /// `HOST:PORT` at which the friend reaches this node, instead of the mesh's own addresses.
     #[serde(default)]
     pub addresses: Vec<String>,
+    /// Revokes the token of an existing friend and moves it to this node. Its directory keeps its name.
+    #[serde(default)]
+    pub renew: bool,
 }
 
 impl Offer {
@@ -41,6 +45,12 @@ impl Offer {
                 "see `stead friend invite --help`",
             )),
         }
+    }
+}
+
+impl Grant {
+    fn has_files(&self) -> bool {
+        self.expires.is_none() || self.renewed
     }
 }
 
@@ -72,11 +82,11 @@ impl Backups {
         let old = tables.get(&GRANTS, name)?;
         if old
             .as_ref()
-            .is_some_and(|old| old.expires.is_none() && old.token_hash != token_hash(&token))
+            .is_some_and(|old| old.has_files() && !invite.renew && old.token_hash != token_hash(&token))
         {
             return Err(invalid(
                 format!("friend {name} already exists"),
-                "choose another name, or use `stead friend set`",
+                "choose another name, or replace their access with `stead friend invite --renew`",
             ));
         }
         if old.is_none() && self.grants()?.len() >= MAX_ENTRIES {
@@ -86,6 +96,7 @@ impl Backups {
             ));
         }
         let grant = Grant {
+            renewed: old.as_ref().is_some_and(Grant::has_files),
             node: context.node.clone(),
             directory: old.map_or_else(
                 || format!("{name}-{}", hex::encode(context.rng.bytes::<4>())),
@@ -135,12 +146,26 @@ impl Backups {
         self: &Arc<Self>,
         caller: &Caller,
         name: &str,
-        invitation: &str,
-        back: Option<Invite>,
-        schedule: Schedule,
+        request: AcceptInvitation,
     ) -> Result<Offer, Failure> {
+        let AcceptInvitation {
+            invitation,
+            grant: back,
+            schedule,
+            renew,
+        } = request;
         let (Invitation(invited, offer), context) = (invitation.parse()?, self.host.context());
-        self.check_new_target(name)?;
+        let existing = renew.then(|| self.target(name)).transpose()?;
+        match &existing {
+            None => self.check_new_target(name)?,
+            Some((_, Kit(_, Destination::Friend(_)))) => {}
+            Some(_) => {
+                return Err(invalid(
+                    format!("target {name} is not a friend"),
+                    "run `stead backup target list`",
+                ));
+            }
+        }
         let host = stead_event::NodeId::from_public_key(&invited.node);
         if self
             .host
@@ -201,9 +226,15 @@ impl Backups {
                 .await
                 .map_err(|_| failed(error))?,
         }
-        self.add_target(caller, name, Destination::Friend(lasting), schedule)
-            .await
-            .map(|()| offer)
+        let destination = Destination::Friend(lasting);
+        match existing {
+            Some((target, Kit(key, _))) => {
+                self.save_target(caller, name, &Kit(key, destination), target.schedule, false)
+                    .await?
+            }
+            None => self.add_target(caller, name, destination, schedule).await?,
+        }
+        Ok(offer)
     }
 
     pub async fn set_friend(
@@ -246,7 +277,7 @@ impl Backups {
             .tables()?
             .get(&GRANTS, name)?
             .ok_or_else(|| not_found("friend", name))?;
-        if grant.expires.is_none() && !force {
+        if grant.has_files() && !force {
             return Err(invalid(
                 format!("removing {name} deletes the backups that you keep for them"),
                 "tell them, then repeat the command with --force",

@@ -12,13 +12,13 @@ use stead_cluster::{GuestHandler, GuestStream, Relay, Ticket};
 use stead_module::stores::MESH_PORT_FILE;
 use stead_module::{Failure, codes};
 use stead_remote::timeout_for;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// The limits on a request before its token is checked.
 const HEADER_BYTES: usize = 4096;
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(3600);
-const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Backups {
     fn own_grants(&self) -> Vec<(String, Grant)> {
@@ -34,25 +34,49 @@ impl Backups {
 
     /// Serves and maintains the grants on this node. Without any, it opens no port.
     pub async fn host_friends(self: Arc<Self>) {
+        let (mut maintained, mut local_problem) = (None::<Instant>, None);
         loop {
-            let mut problem = None;
-            for (_, grant) in self.own_grants() {
-                let listening = self.listen().await.map(drop).map_err(|failure| failure.message);
-                let maintained = self
-                    .hosting
-                    .maintain(grant, false)
-                    .await
-                    .map_err(|error| error.to_string());
-                problem = problem.or(listening.and(maintained).err());
+            let is_full = || !self.own_grants().is_empty() && self.hosting.check_space().is_err();
+            if local_problem.is_some()
+                || is_full()
+                || maintained.is_none_or(|at| at.elapsed() > MAINTENANCE_INTERVAL)
+            {
+                (maintained, local_problem) = (Some(Instant::now()), self.maintain_grants().await);
             }
-            let pause = if problem.is_some() {
-                RETRY_INTERVAL
-            } else {
-                MAINTENANCE_INTERVAL
-            };
-            *self.hosting.problem.lock() = problem;
-            tokio::time::sleep(pause).await;
+            *self.hosting.problem.lock() = self.lost_grant().await.or(local_problem.clone());
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
+    }
+
+    async fn maintain_grants(self: &Arc<Self>) -> Option<(String, String)> {
+        let mut problem = None;
+        for (_, grant) in self.own_grants() {
+            let listening = self.listen().await.map(drop).map_err(|failure| failure.message);
+            let maintained = self
+                .hosting
+                .maintain(grant, false)
+                .await
+                .and_then(|_| self.hosting.check_space());
+            problem = problem.or(listening.and(maintained.map_err(|error| error.to_string())).err());
+        }
+        let next = "check friends.directory and mesh.listen; if the files are lost for good, run `stead friend invite --renew`";
+        problem.map(|problem| (problem, next.to_owned()))
+    }
+
+    /// A friend whose node was removed, or belonged to the cluster that this one was restored from.
+    async fn lost_grant(&self) -> Option<(String, String)> {
+        let grants = self.grants().ok().filter(|grants| !grants.is_empty())?;
+        let members = self.host.cluster().nodes().await;
+        let (name, grant) = grants
+            .into_iter()
+            .find(|(_, grant)| members.iter().all(|member| member.node != grant.node))?;
+        Some((
+            format!("the node that hosted {name} is no longer a member"),
+            format!(
+                "copy {} from its friends directory to this node's, if you can, and run `stead friend invite {name} --renew --quota SIZE`",
+                grant.directory
+            ),
+        ))
     }
 
     /// Opens the mesh to friends, and keeps its port for later starts.
@@ -114,6 +138,9 @@ impl Backups {
             }
             (Request::Hello, _) => Response::Done,
             (_, true) => Response::Refused("the invitation has not been accepted".into()),
+            (Request::Put { .. }, _) if self.host.cluster().is_removed() => Response::Refused(
+                "its node was removed from its cluster; ask for a renewed invitation".into(),
+            ),
             (request @ Request::Put { .. }, _) => {
                 self.hosting
                     .serve(grant, request, stream.read(MAX_MESSAGE_BYTES).await?)
