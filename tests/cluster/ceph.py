@@ -108,7 +108,8 @@ class Ceph:
             self.start(f"osd.{osd}")
 
     def run(self, program, *arguments):
-        done = subprocess.run([program, "-c", *map(str, (self.conf, *arguments))], capture_output=True, timeout=120)
+        command = [program, "-c", *map(str, (self.conf, *arguments))]
+        done = subprocess.run(command, check=False, capture_output=True, timeout=120)
         assert done.returncode == 0, (program, arguments, done.stderr)
         return done.stdout
 
