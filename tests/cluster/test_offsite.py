@@ -106,6 +106,11 @@ def test_a_backup_on_each_backend_restores_with_the_kit_alone(cluster, node, loc
     assert copy.json("backup", "create", "--target", "away")["snapshot"] == 3
 
 
+def test_the_first_format_of_encrypted_backups_restores(cluster):
+    fixture = Path(__file__).parent.parent / "compat/offsite-1"
+    assert restored(cluster, fixture / "kit.txt", "--at", fixture).output("cat", "box/note") == b"kept off site\n"
+
+
 def test_only_one_copy_of_a_cluster_writes_to_a_target(cluster, node, nas, tmp_path):
     objects, kit = put(node, mixed(large=0)), print_kit(node, "nas", tmp_path)
     node.run("backup", "create", "--target", "nas")
