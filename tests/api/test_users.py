@@ -125,7 +125,7 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home):
     position = ana.get("/api/v1/log", stream=f"bucket/{home}")["items"][-1]["position"]
     names = {"bucket": home, "key": "k", "*key": "k", "upload": upload, "number": "1", "id": "none",
              "position": str(position), "access_key": KEY[0], "code": "STEAD-0101", "node": "nobody", "revision": "1"}
-    names |= {"name": "none", "project": "none"}
+    names |= {"name": "none", "project": "none", "job": "check"}
     wrong, seen = [], 0
     for method, path in table(nobody):
         if (method, path) in OPEN:

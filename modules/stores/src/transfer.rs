@@ -118,7 +118,8 @@ impl<'a> Transfer<'a> {
     }
 
     async fn copy_block(&mut self, cid: Cid, digest: Digest, target: Target) -> Result<(), StateError> {
-        let copies = locate(&self.placement.tables, &digest)?;
+        // The object may be newer than the placement, whose index would then lack its only copy.
+        let copies = locate(&self.worker.catalog.tables()?, &digest)?;
         let is_in = |wanted: &dyn Fn(u64) -> bool| {
             copies
                 .iter()
