@@ -15,7 +15,7 @@ use stead_runtime::Tasks;
 use stead_store_ceph::{CephStorage, Options};
 use stead_store_opendal::{OpendalStorage, Server};
 
-/// Where objects are stored. Files and directories must have the same path on every node.
+/// A storage location. Files and directories must have the same path on every node.
 #[derive(Clone, PartialEq, Serialize, Deserialize, JsonSchema, Subcommand)]
 #[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
 pub enum Location {

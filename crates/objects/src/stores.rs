@@ -51,9 +51,9 @@ pub struct StoreCollection {
     pub dry_run: bool,
 }
 
-/// Where the data of each reference belongs, and what has arrived there.
+/// The assigned store of each reference, and the blocks that it holds.
 pub trait DataPlacement: Send {
-    /// What the reference requires of the nodes' disks.
+    /// The reference's retention requirement for the nodes' disks.
     fn need(&self, reference: &Reference) -> Result<Need, BlockError>;
 
     /// Whether a store holds the block. Before deleting a copy, `confirm` it with the store, which blocks.

@@ -27,7 +27,7 @@ impl StorageError {
     }
 }
 
-/// What a storage system reports about itself.
+/// The health that a storage system reports.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
     /// Its own health warnings.

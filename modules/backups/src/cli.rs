@@ -67,7 +67,7 @@ pub enum TargetCommand {
         /// When to back up.
         #[command(flatten)]
         schedule: ScheduleArgs,
-        /// Where to.
+        /// The storage location.
         #[command(subcommand)]
         location: Location,
     },

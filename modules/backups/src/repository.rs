@@ -23,7 +23,7 @@ pub struct Opened {
     pub recheck: Arc<AtomicBool>,
 }
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Purpose {
     Create,

@@ -34,7 +34,7 @@ pub struct StoreInfo {
     pub blocks: u64,
     pub packs: u64,
     pub free_bytes: Option<u64>,
-    /// What the members report. Empty if the store is healthy.
+    /// Problems reported by members. Empty if the store is healthy.
     pub problems: Vec<String>,
 }
 
@@ -78,7 +78,7 @@ struct ListStores {
 
 #[derive(Deserialize, JsonSchema)]
 struct Force {
-    /// Whether to give up data.
+    /// Whether to accept data loss.
     #[serde(default)]
     force: bool,
 }

@@ -38,7 +38,7 @@ pub struct Catalog {
     pub worker: RwLock<Weak<Worker>>,
 }
 
-/// What every upload needs. It may lag behind the log: the leader moves data that went to the wrong place.
+/// Cached placement for uploads. It may lag behind the log: the leader moves data that went to the wrong place.
 #[derive(Default)]
 struct Cached {
     stores: BTreeMap<u64, Arc<Store>>,

@@ -84,7 +84,7 @@ GC then deletes everything in the store that only the other copy refers to.")]
     Remove {
         /// The store
         name: String,
-        /// Give up the objects in it, if the storage is lost for good
+        /// Discard its objects, if the storage is permanently lost
         #[arg(long)]
         force: bool,
     },

@@ -113,7 +113,7 @@ pub fn problem(store: &Store, tables: &Reader) -> Option<Check> {
         _ if condition.conflict => health::warn(
             &check,
             format!("another copy of this cluster has used store {name}, so GC leaves it alone"),
-            format!("stop the other copy for good, then run `stead store claim {name}` and `stead scrub`"),
+            format!("stop the other copy permanently, then run `stead store claim {name}` and `stead scrub`"),
         ),
         _ if status.warnings.is_empty() => return None,
         _ => {

@@ -184,7 +184,7 @@ impl Placement {
         }
     }
 
-    /// What a reference requires of the copies in `swept`.
+    /// A reference's retention requirement for the copies in `swept`.
     pub fn need_of(&self, swept: u64, reference: &Reference) -> Result<Need, BlockError> {
         // The index cannot show that a block is on the members; only a complete scan can.
         let is_recalled =

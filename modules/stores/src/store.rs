@@ -75,7 +75,7 @@ impl Access {
     }
 }
 
-/// What this node knows of a store's health.
+/// A store's health, as seen by this node.
 #[derive(Clone, Default)]
 pub struct Condition {
     /// The result of the last probe; `None` before the first.

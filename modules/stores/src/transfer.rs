@@ -16,7 +16,7 @@ use tokio::time::Instant;
 /// Larger blocks are read and encoded off the async threads.
 const SMALL_BYTES: u64 = 64 << 10;
 
-/// Where a tree's data is needed.
+/// The destination of a tree's data.
 #[derive(Clone, Copy)]
 pub enum Target {
     Store(u64),

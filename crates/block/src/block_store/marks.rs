@@ -18,7 +18,7 @@ const MEMORY_PAGES: usize = 2048;
 const RESERVE_BYTES: u64 = 256 << 20;
 const MARK_BITS: u64 = 0b11;
 
-/// What one reference requires of the copy that GC is sweeping. If references disagree, the first variant wins.
+/// One reference's requirement for the copy that GC is sweeping. If references disagree, the first variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
     /// It needs this copy.

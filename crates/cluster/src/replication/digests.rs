@@ -55,7 +55,7 @@ impl Summary {
         self.sums(peer, |sums| sums.offered)
     }
 
-    /// What `peer` offers if it has nothing that this node lacks, and no surplus.
+    /// The digests that `peer` offers if it has nothing that this node lacks, and no surplus.
     pub fn expected(&self, peer: &NodeId) -> Vec<u64> {
         self.sums(peer, |sums| sums.shared)
     }

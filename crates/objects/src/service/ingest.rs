@@ -52,7 +52,7 @@ pub(super) struct Ingested {
     pub(super) pin: Option<stead_block::Pin>,
 }
 
-/// What must be in the same append as an object's event.
+/// Data that must be in the same append as an object's event.
 #[derive(Default)]
 pub(super) struct Attached {
     /// Small blocks.

@@ -59,7 +59,7 @@ impl Backups {
                 .and_then(|_| self.hosting.check_space());
             problem = problem.or(listening.and(maintained.map_err(|error| error.to_string())).err());
         }
-        let next = "check friends.directory and mesh.listen; if the files are lost for good, run `stead friend invite --renew`";
+        let next = "check friends.directory and mesh.listen; if the files are permanently lost, run `stead friend invite --renew`";
         problem.map(|problem| (problem, next.to_owned()))
     }
 
