@@ -213,7 +213,9 @@ def test_a_destroyed_cluster_is_restored_from_a_friend_with_the_kit_alone(three,
     kit = print_kit(first, "anna", tmp_path)
     second.run("backup", "create", "--target", "anna")
     friend.run("backup", "create", "--target", "ben")
-    assert not any(word in path.read_bytes() for path in hosted(friend) for word in [b"secret", b'"box"', b"bafk"])
+        # Each word is long enough not to occur in ciphertext by chance.
+    plaintext = [b"a-secret-name", b"secret content", b'"bucket"', b"object.put", b"bafkrei"]
+    assert not [(path, word) for path in hosted(friend) for word in plaintext if word in path.read_bytes()]
     assert friend.json("friend", "list")["friends"][0]["used_bytes"] > 10 * MIB
     destroy(three)
     # The friend is found at the same address after a restart.
