@@ -15,12 +15,11 @@ mod modules;
 mod names;
 mod process;
 mod service;
-mod when;
 
 use clap::{ArgMatches, FromArgMatches};
 use failure::Failure;
 use std::process::ExitCode;
-use stead_cli::{Global, output};
+use stead_cli::{Global, output, when};
 use stead_module::{Registry, codes, encoding, failure};
 use stead_node::{directory, inventory, machine};
 

@@ -1,9 +1,11 @@
 """External stores in a directory, MinIO and WebDAV: conformance, migration, transitions, GC and faults."""
 
+import http.client
 import os
 import shutil
 import subprocess
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 from nodes import start_all, wait_for
@@ -104,6 +106,26 @@ def test_a_bucket_moves_there_and_back_under_load_and_constant_gc(three, nas):
     survivor = three.running()[0]
     wait_for(lambda: survivor.run("store", "wait", check=False).returncode == 0)
     verify(survivor, objects | put(survivor, mixed("later")))
+
+
+def test_an_upload_that_outlasts_a_move_back_is_recalled(node, nas):
+    objects = moved(node) | {"late": os.urandom(12 * MIB)}
+    url = urlsplit(node.s3().generate_presigned_url("put_object", {"Bucket": "box", "Key": "late"}))
+
+    def body():
+        before = len(packs(nas))
+        yield objects["late"][:-1]
+        wait_for(lambda: len(packs(nas)) > before)
+        node.run("bucket", "set", "box", "--store", "local")
+        node.run("store", "wait")
+        yield objects["late"][-1:]
+
+    connection = http.client.HTTPConnection(url.netloc)
+    connection.request("PUT", f"{url.path}?{url.query}", body(), {"Content-Length": 12 * MIB})
+    assert connection.getresponse().status == 200
+    settle(node)
+    shutil.rmtree(nas)
+    verify(node, objects)
 
 
 def test_a_migration_resumes_after_all_nodes_are_killed(three, nas):

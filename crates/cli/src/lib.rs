@@ -10,6 +10,7 @@ pub mod output;
 pub mod path;
 pub mod progress;
 mod secret;
+pub mod when;
 
 pub use commands::{Commands, Group};
 pub use global::{Global, Secret};

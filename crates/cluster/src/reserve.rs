@@ -10,6 +10,8 @@ const PRUNE_BYTES: u64 = 9 << 20;
 const DELETE_BYTES: u64 = 12 << 20;
 /// Owner of the extension event that prunes history.
 const PRUNE_OWNER: &str = "names";
+/// Prefix of the bucket documents that are snapshots.
+const SNAPSHOT_DOCUMENT: &str = "stead-snapshot/";
 
 /// Whether the append only releases data or access, and enough of the reserve is left to apply it.
 pub(crate) fn admits(append: &Append, space: &Space) -> bool {
@@ -23,6 +25,11 @@ pub(crate) fn admits(append: &Append, space: &Space) -> bool {
             | Body::UploadAborted(_)
             | Body::IpfsUnpinned(_)
             | Body::IpfsUnpublished(_) => Some(DELETE_BYTES),
+            Body::BucketConfigured(configured)
+                if configured.document.is_none() && configured.name.starts_with(SNAPSHOT_DOCUMENT) =>
+            {
+                Some(DELETE_BYTES)
+            }
             Body::Ext(ext) if ext.owner == PRUNE_OWNER => Some(bytes.max(PRUNE_BYTES)),
             Body::Ext(ext) if ext.envelope().is_some_and(|envelope| envelope.deletes) => Some(DELETE_BYTES),
             _ => None,

@@ -10,6 +10,8 @@ pub struct Port {
     pub scheme: &'static str,
     /// The default port, on loopback.
     pub number: u16,
+    /// Whether the listener uses the node's TLS settings.
+    pub tls: bool,
 }
 
 /// Everything that the node must know about a module before it starts.
@@ -56,6 +58,18 @@ impl Manifest {
         self.port = Some(Port {
             scheme,
             number: default_port,
+            tls: true,
+        });
+        self
+    }
+
+    /// Like [`Self::listen`], for a protocol whose clients cannot use TLS.
+    #[must_use]
+    pub fn listen_without_tls(mut self, scheme: &'static str, default_port: u16) -> Self {
+        self.port = Some(Port {
+            scheme,
+            number: default_port,
+            tls: false,
         });
         self
     }

@@ -133,7 +133,10 @@ impl Supervisor {
             Some(listener) => Some(listener),
             None => self.addresses.bind(manifest, &self.live).await?,
         };
-        let tls = core.registry.service::<ServerTls>();
+        let tls = core
+            .registry
+            .service::<ServerTls>()
+            .filter(|_| manifest.port.is_none_or(|port| port.tls));
         let listener = match tls.as_deref() {
             Some(tls) => listener.map(|listener| listener.with_tls(tls.clone())),
             None => listener,

@@ -11,6 +11,7 @@ use http::{HeaderMap, Method, Response, StatusCode};
 use s3s::{Body, S3Error, S3ErrorCode, s3_error};
 use stead_gateway::ObjectError;
 use stead_gateway::objects::BodyError;
+use stead_objects::Quota;
 
 /// The stable code of the error, beside S3's own.
 pub const X_STEAD_CODE: HeaderName = HeaderName::from_static("x-stead-code");
@@ -71,7 +72,8 @@ pub fn from_object(error: ObjectError) -> S3Error {
 fn plain(error: ObjectError, text: String) -> S3Error {
     use S3ErrorCode as C;
     match error {
-        ObjectError::NoSuchBucket(_) => s3(C::NoSuchBucket),
+ _ if Quota::caused(&error) => custom("QuotaExceeded", StatusCode::FORBIDDEN, text),
+ ObjectError::NoSuchBucket(_) => s3(C::NoSuchBucket),
         ObjectError::NoSuchKey { .. } => s3(C::NoSuchKey),
         ObjectError::NoSuchVersion { .. } => s3(C::NoSuchVersion),
         ObjectError::Forgotten { .. } => said(C::NoSuchKey, text),
@@ -89,6 +91,7 @@ fn plain(error: ObjectError, text: String) -> S3Error {
         ),
         ObjectError::Policy(text) => said(C::MalformedPolicy, text),
         ObjectError::BucketNotEmpty(_) => s3(C::BucketNotEmpty),
+ObjectError::BucketState(why) if why.contains("has snapshots") => said(C::BucketNotEmpty, text),
         ObjectError::BucketName { .. } => said(C::InvalidBucketName, text),
         ObjectError::KeyTooLong { .. } => s3(C::KeyTooLongError),
         ObjectError::KeyName { .. } => said(C::InvalidURI, text),

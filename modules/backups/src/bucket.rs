@@ -201,7 +201,9 @@ impl Restore<'_> {
             );
         }
         for name in names.config_names(self.bucket).map_err(view)? {
-            if name == stead_objects::ENCRYPTION || is_same && !name.starts_with("notification") {
+            let is_portable =
+                !name.starts_with("notification") && !name.starts_with(stead_view::names::SNAPSHOT_DOCUMENT);
+            if name == stead_objects::ENCRYPTION || is_same && is_portable {
                 let document = names.config(self.bucket, &name).map_err(view)?;
                 events.push(
                     BucketConfigured {

@@ -6,6 +6,7 @@ mod cluster;
 mod console;
 mod content;
 mod copies;
+mod files;
 mod https;
 mod ipfs;
 mod load;
@@ -59,6 +60,7 @@ pub fn run(mut args: Args) -> Outcome {
         Some("mirror") => return mirror::run(args),
         Some("notifications") => return notifications::run(args),
         Some("release") => return release::run(args),
+        Some("files") => return files::run(args),
         _ => return Err("unknown benchmark; `cargo xtask help` lists them".into()),
     }
     if cfg!(debug_assertions) {

@@ -119,7 +119,7 @@ fn script(session: &Session, name: &str) -> Outcome {
     against(session, Path::new("bash"), &[&file.to_string_lossy()])
 }
 
-pub(super) fn python() -> Outcome<PathBuf> {
+pub fn python() -> Outcome<PathBuf> {
     tools::python(&paths::root().join("tests/s3/requirements.txt"))
 }
 

@@ -11,11 +11,14 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("alerts", &["ntfy", "promtool"]),
     ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
     ("deploy", &["minio", "runc", "systemd-analyze"]),
+    ("fuse", &["flock", "git"]),
     ("import", &["minio"]),
     ("mirror_edge", &["curl", "pebble"]),
+    ("nfs", &["nfs-cp"]),
     ("offsite", &["minio"]),
     ("stores", &["minio"]),
     ("tls", &["curl", "pebble"]),
+    ("webdav", &["litmus"]),
     ("packages", &["runc", "skopeo", "systemd-analyze", "umoci"]),
 ];
 
@@ -58,7 +61,12 @@ fn run(session: &Session) -> Outcome {
         need(&["aria2c", "gpg", "gpg-agent", "gpgv", "pgrep", "rsync"])?;
     }
     if subject == "offsite" && session.full {
-        super::tools::relay()?;
+        super::tools::cargo_install("--features server iroh-relay@1.4.1")?;
+    }
+    if subject == "posix" && session.full {
+        need(&super::tools::GUEST.map(|(program, _)| program))?;
+        super::tools::cargo_install("pjdfstest@0.2.2")?;
+        super::tools::cargo_install("fsx@0.3.2")?;
     }
     if subject == "mirror_appliance" && session.full {
         need(&super::tools::APPLIANCE.map(|(program, _)| program))?;

@@ -44,6 +44,10 @@ const PACKAGES: &[(&str, &str)] = &[
     ("gpgv", "gpgv"),
     ("aria2c", "aria2"),
     ("pgrep", "procps"),
+    ("flock", "util-linux"),
+    ("git", "git"),
+    ("litmus", "litmus"),
+    ("nfs-cp", "libnfs-utils"),
     ("rclone", "rclone"),
     ("restic", "restic"),
     ("s3cmd", "s3cmd"),
@@ -76,6 +80,25 @@ pub const APPLIANCE: [(&str, &str); 8] = [
     ("/usr/share/ovmf/OVMF.fd", "ovmf"),
 ];
 
+/// The peer of the NFS benchmark.
+pub const GANESHA: [(&str, &str); 3] = [
+    ("ganesha.nfsd", "nfs-ganesha"),
+    ("/usr/share/doc/nfs-ganesha-vfs/copyright", "nfs-ganesha-vfs"),
+    ("rpcbind", "rpcbind"),
+];
+
+/// Runs a Linux guest for the kernel's clients. Installed only for `--full`.
+pub const GUEST: [(&str, &str); 5] = [
+    ("qemu-system-x86_64", "qemu-system-x86"),
+    (
+        "/usr/share/doc/linux-image-cloud-amd64/copyright",
+        "linux-image-cloud-amd64",
+    ),
+    ("/usr/share/doc/busybox-static/copyright", "busybox-static"),
+    ("cpio", "cpio"),
+    ("modprobe", "kmod"),
+];
+
 /// Programs that Debian lacks, and their conda-forge packages.
 const CONDA: &[(&str, &str)] = &[
     ("minio", "minio-server=2025.01.20.14.49.07"),
@@ -105,18 +128,20 @@ pub fn conda(program: &str, package: &str) -> Outcome<PathBuf> {
     Ok(path)
 }
 
-/// Builds the relay server, which no distribution packages.
-pub fn relay() -> Outcome {
+/// Builds a program that no distribution packages. `arguments` end with `NAME@VERSION`.
+pub fn cargo_install(arguments: &str) -> Outcome {
     let mut command = process::cargo();
-    command.args("install --locked --debug --features server iroh-relay@1.4.1 --root".split(' '));
-    process::output(command.arg(paths::target().join("relay"))).map(drop)
+    command
+        .args(["install", "--locked", "--debug"])
+        .args(arguments.split(' '));
+    process::output(command.arg("--root").arg(paths::target().join("programs"))).map(drop)
 }
 
 /// `PATH`, followed by the directories of the programs that were installed here.
 pub fn search_path() -> OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_default();
     let prefixes = CONDA.iter().map(|(_, package)| conda_prefix(package));
-    for prefix in prefixes.chain([paths::target().join("relay")]) {
+    for prefix in prefixes.chain([paths::target().join("programs")]) {
         path.push(":");
         path.push(prefix.join("bin"));
     }
@@ -127,6 +152,8 @@ fn package(program: &str) -> &str {
     PACKAGES
         .iter()
         .chain(&APPLIANCE)
+        .chain(&GANESHA)
+        .chain(&GUEST)
         .find(|(own, _)| *own == program)
         .map_or(program, |(_, package)| package)
 }

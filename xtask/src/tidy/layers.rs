@@ -75,7 +75,12 @@ const FENCES: &[(&str, &[&str])] = &[
         &["crates/metrics", "crates/net", "crates/objects"],
     ),
     ("chacha20poly1305", &["crates/auth"]),
-    ("mime_guess", &["gateways/ipfs", "crates/mirror-serve"]),
+    (
+        "mime_guess",
+        &["gateways/ipfs", "crates/mirror-serve", "modules/files"],
+    ),
+    ("dav-server", &["gateways/webdav"]),
+    ("fuser", &["gateways/fuse"]),
 ];
 
 /// A package of the workspace.

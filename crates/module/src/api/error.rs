@@ -158,6 +158,7 @@ impl From<ObjectError> for ApiError {
             }
             E::LockTaken { .. } | E::LockLost { .. } | E::ConfigChanged(_) => StatusCode::CONFLICT,
             E::TooManyLocks(_) => StatusCode::TOO_MANY_REQUESTS,
+            _ if stead_objects::Quota::caused(&error) => StatusCode::INSUFFICIENT_STORAGE,
             E::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             E::Range { .. } => StatusCode::RANGE_NOT_SATISFIABLE,
             E::Precondition(_) => StatusCode::PRECONDITION_FAILED,

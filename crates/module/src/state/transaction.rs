@@ -123,6 +123,17 @@ impl Transaction {
         Ok(appended.last)
     }
 
+    /// Returns the events for another append, such as a batch of objects. Their expected revisions apply to all of it.
+    pub async fn into_events(mut self) -> Result<Vec<Draft>, StateError> {
+        if !self.blocks.inline.is_empty() || self.blocks.writer.is_some() || !self.require.is_empty() {
+            return Err(StateError::invalid(
+                "a transaction with blocks or core preconditions must commit by itself",
+            ));
+        }
+        wait_for_support(&self.state, self.required_features()?).await?;
+        Ok(self.take_append()?.events)
+    }
+
     /// Kinds that the log already contains need no new report, so a member that drops a module does not block writes.
     fn required_features(&self) -> Result<BTreeSet<String>, StateError> {
         let tables = self.state.read_local(&self.caller)?;

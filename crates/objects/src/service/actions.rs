@@ -106,7 +106,14 @@ impl Objects {
             "website" => Action::PutBucketWebsite,
             "notification" => Action::PutBucketNotification,
             cursor if cursor.starts_with("notification-cursor/") => Action::PutBucketNotification,
-            copies::DOCUMENT | copies::WRITES => return self.context.authorize_administrator(who),
+            copies::DOCUMENT | copies::WRITES | super::quota::DOCUMENT => {
+                return self.context.authorize_administrator(who);
+            }
+            snapshot if snapshot.starts_with(stead_view::names::SNAPSHOT_DOCUMENT) => {
+                return Err(ObjectError::Invalid(
+                    "snapshots cannot be changed as documents".into(),
+                ));
+            }
             _ => {
                 self.context.check_caller(who)?;
                 who.check_write(bucket)?;

@@ -91,6 +91,11 @@ impl Objects {
         let Caller { identity, via } = caller;
         self.context
             .authorize_bucket(&identity, Action::DeleteBucket, bucket)?;
+        if !self.context().views.names()?.snapshots(bucket)?.is_empty() {
+            return Err(ObjectError::BucketState(format!(
+                "bucket {bucket} has snapshots; delete them first with `stead snapshot delete`"
+            )));
+        }
         let bucket = bucket.to_owned();
         let require = vec![
             Precondition::BucketExists(bucket.clone()),

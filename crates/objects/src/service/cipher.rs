@@ -84,7 +84,7 @@ impl Secret {
         (self.cipher(&salt), hex::encode(salt))
     }
 
-    fn cipher(&self, salt: &[u8]) -> Cipher {
+    pub(super) fn cipher(&self, salt: &[u8]) -> Cipher {
         Cipher(Arc::new(self.derive(salt, BYTES_INFO)))
     }
 

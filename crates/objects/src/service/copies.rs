@@ -70,7 +70,11 @@ impl Objects {
     }
 
     /// How a body is kept at once: as is usual where it is small, and travels through the log.
-    fn durability_for(&self, bucket: &str, length: Option<u64>) -> Result<Durability, ObjectError> {
+    pub(super) fn durability_for(
+        &self,
+        bucket: &str,
+        length: Option<u64>,
+    ) -> Result<Durability, ObjectError> {
         if length.is_some_and(|length| length <= INLINE_MAX as u64) {
             return Ok(Durability::default());
         }

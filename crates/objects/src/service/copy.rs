@@ -101,10 +101,13 @@ impl Objects {
                 .authorize_action(&ask.version(source_version.as_deref()))?;
         }
         check_source_etag(source_etag.as_deref(), &record.etag)?;
+        if let Some((_, metadata)) = &metadata {
+            check_metadata(&self.context().limits, metadata)?;
+        }
         let (headers, metadata) =
             metadata.unwrap_or_else(|| (record.headers.clone(), record.metadata.clone()));
         let tags = tags.unwrap_or_else(|| record.tags.clone());
-        check_metadata(&self.context().limits, &metadata)?;
+
         check_tags(&self.context().limits, &tags)?;
         let secret = self.secret_for(&bucket, protect)?;
         let stored = self

@@ -3,7 +3,8 @@
 //! Permission to list does not include an object's content, metadata or tags. Use [`Reader::head`] for those.
 
 use super::multipart::no_upload;
-use super::{ObjectError, Reader, check_kept};
+use super::read::check_bucket_kept;
+use super::{ObjectError, Reader};
 use stead_auth::Identity;
 use stead_auth::access::policy::{Key, Values};
 use stead_auth::access::{Action, Ask};
@@ -92,7 +93,7 @@ impl Reader {
         self.context
             .authorize_position(&listing.ask(Action::ListBucketVersions, bucket), at)?;
         let names = self.context.views.names()?;
-        check_kept(&names, at, &format!("the listing of {bucket}"))?;
+        check_bucket_kept(&names, bucket, at, &format!("the listing of {bucket}"))?;
         if names.bucket_at(bucket, at)?.is_none() {
             return Err(ObjectError::NoSuchBucket(bucket.to_owned()));
         }

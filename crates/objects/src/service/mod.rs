@@ -8,6 +8,7 @@
 
 mod actions;
 mod append;
+mod batch;
 mod buckets;
 pub mod checksum;
 mod cipher;
@@ -17,6 +18,7 @@ mod copies;
 mod copy;
 mod delete;
 mod digest;
+mod editor;
 mod expire;
 mod grant;
 mod head;
@@ -27,17 +29,21 @@ mod list;
 mod lock;
 mod multipart;
 mod put;
+mod quota;
 mod read;
 mod request;
 mod restripe;
 pub mod rules;
 
+pub use batch::{Batch, Content, Version};
 pub use checksum::{Algorithm, ChecksumSpec, TrailerValue, Verify};
 pub use cipher::{CustomerKey, Protect};
 pub use copies::{keep_wanted, quorum_wanted};
+pub use editor::Editor;
 pub use head::Snapshot;
 pub use lock::{DefaultRetention, LockConfig, Period};
 pub use put::ENCRYPTION;
+pub use quota::Quota;
 pub use read::{ObjectBody, check_kept};
 pub use request::*;
 pub use restripe::Restriping;

@@ -115,6 +115,7 @@ impl Objects {
         } = request;
         let Caller { identity, via } = caller;
         let max = self.context().limits.put_bytes;
+        self.check_quota(&bucket, [(&*key, verify.content_length)])?;
         let keeping = self.keeping(&bucket, verify.content_length, cipher)?;
         let taken = ingest(self.context(), &self.intake, body, verify, max, keeping).await?;
         let Ingested {

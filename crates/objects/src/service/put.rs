@@ -83,6 +83,7 @@ impl Objects {
         {
             // The append checks this for all; here it spares a client from sending gigabytes in vain.
             self.require_bucket(&bucket)?;
+            self.check_quota(&bucket, [(&*key, verify.content_length)])?;
         }
         let (cipher, encryption) = self.begin(self.secret_for(&bucket, protect)?).unzip();
         let keeping = self.keeping(&bucket, verify.content_length, cipher)?;
@@ -162,6 +163,7 @@ impl Objects {
         };
         let at = self.context().now();
         put.retention = self.lock_of_put(&bucket, asked, at)?.retention;
+        self.check_quota(&bucket, [(&*put.key, Some(size))])?;
         // An upload can outlast its access key.
         self.context().check_not_revoked(who)?;
         let draft = Draft {

@@ -41,6 +41,23 @@ pub fn check_kept(names: &Names, at: Position, what: &str) -> Result<(), ObjectE
     Err(ObjectError::Forgotten { what, at, before })
 }
 
+/// [`check_kept`] for one bucket, whose snapshots are always complete.
+pub(super) fn check_bucket_kept(
+    names: &Names,
+    bucket: &str,
+    at: Position,
+    what: &str,
+) -> Result<(), ObjectError> {
+    match names
+        .snapshots(bucket)?
+        .iter()
+        .any(|snapshot| snapshot.position == at)
+    {
+        true => Ok(()),
+        false => check_kept(names, at, what),
+    }
+}
+
 impl Reader {
     /// [`Self::head`] without authorization.
     pub(super) fn lookup(&self, request: &GetRequest<'_>) -> Result<ObjectRecord, ObjectError> {
@@ -76,7 +93,7 @@ impl Reader {
             }),
             (None, None) => {
                 if let Some(at) = at {
-                    check_kept(&names, at, &format!("{bucket}/{key}"))?;
+                    check_bucket_kept(&names, bucket, at, &format!("{bucket}/{key}"))?;
                 }
                 Err(ObjectError::NoSuchKey {
                     bucket: bucket.into(),

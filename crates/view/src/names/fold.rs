@@ -2,7 +2,7 @@
 
 use super::states::to_history;
 use super::stored::{StoredBucket, StoredCounts, StoredObject, StoredPart, StoredUpload};
-use super::{prune_moment, rows};
+use super::{SNAPSHOT_DOCUMENT, prune_moment, rows, snapshots};
 use crate::DATA_TENANT;
 use crate::error::ViewError;
 use crate::projection::Projection;
@@ -51,7 +51,7 @@ impl Projection for NamesFold {
             Body::BucketCreated(created) => self.create_bucket(tables, event, created),
             Body::BucketDeleted(deleted) => self.delete_bucket(tables, event, &deleted.bucket),
             Body::BucketVersioned(versioned) => self.set_versioning(tables, versioned),
-            Body::BucketConfigured(configured) => self.configure(tables, configured),
+            Body::BucketConfigured(configured) => self.configure(tables, event, configured),
             Body::ObjectPut(put) => self.put(tables, event, put),
             Body::ObjectDeleted(deleted) => self.delete(tables, event, deleted),
             Body::ObjectTagged(tagged) => {
@@ -174,12 +174,22 @@ impl NamesFold {
         tables.set(TableId::Buckets, versioned.bucket.as_bytes(), &bucket)
     }
 
-    fn configure(&mut self, tables: &mut Tables<'_>, configured: &BucketConfigured) -> Result<(), ViewError> {
+    fn configure(
+        &mut self,
+        tables: &mut Tables<'_>,
+        event: &Event,
+        configured: &BucketConfigured,
+    ) -> Result<(), ViewError> {
         let Some(bucket) = self.bucket(tables, &configured.bucket)? else {
             return Ok(());
         };
         let row = rows::config(bucket.id, &configured.name);
-        match &configured.document {
+        let mut document = configured.document.clone();
+        if let Some(name) = configured.name.strip_prefix(SNAPSHOT_DOCUMENT) {
+            snapshots::release(tables, bucket.id, Some(name))?;
+            document = document.map(|_| snapshots::document(event));
+        }
+        match document {
             Some(document) => tables.put(TableId::Configs, &row, document.as_bytes()),
             None => tables.remove(TableId::Configs, &row).map(|_| ()),
         }
@@ -218,6 +228,7 @@ impl NamesFold {
                 break;
             }
         }
+        snapshots::release(tables, bucket.id, None)?;
         for row in tables.keys(TableId::Configs, &id, usize::MAX)? {
             tables.remove(TableId::Configs, &row)?;
         }
@@ -286,13 +297,16 @@ pub(super) fn close_upload(
 /// Removes history superseded before a moment, and buckets that were deleted before it.
 fn prune(tables: &mut Tables<'_>, before: Timestamp, now: Timestamp) -> Result<(), ViewError> {
     let end = rows::superseded_before(before);
+    let mut retained = snapshots::Retained::default();
     loop {
         let due = tables.rows(TableId::Superseded, &[], Some(&end))?.take(CHUNK);
         let due: Vec<Vec<u8>> = due
             .map(|row| Ok(row?.key().to_vec()))
             .collect::<Result<_, ViewError>>()?;
         for row in &due {
-            tables.remove(TableId::History, &row[8..])?;
+            if !retained.contains(tables, &row[8..])? {
+                tables.remove(TableId::History, &row[8..])?;
+            }
             tables.remove(TableId::Superseded, row)?;
         }
         if due.len() < CHUNK {

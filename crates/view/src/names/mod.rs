@@ -11,6 +11,7 @@ mod records;
 mod references;
 mod roots;
 mod rows;
+mod snapshots;
 mod states;
 mod stored;
 mod uploads;
@@ -22,6 +23,7 @@ pub(crate) use preconditions::holds;
 pub use read::Names;
 pub use records::*;
 pub use references::{Reference, ReferenceCursor, ReferenceKind};
+pub use snapshots::{SNAPSHOT_DOCUMENT, SnapshotRecord};
 
 use crate::error::ViewError;
 use crate::tables::{Read, TableId};

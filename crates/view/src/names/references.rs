@@ -2,7 +2,7 @@
 //! backups all read it.
 
 use super::stored::{StoredBucket, StoredObject, StoredPart, StoredUpload};
-use super::{Names, rows};
+use super::{Names, rows, snapshots};
 use crate::error::ViewError;
 use crate::segments::StoredSegment;
 use crate::tables::{AnyTable, Read, Row, TableId};
@@ -93,7 +93,7 @@ impl Reference {
         self.bucket_id
     }
 
-    /// When an object was overwritten or deleted.
+    /// When an object was overwritten or deleted, unless a snapshot retains it.
     pub fn superseded(&self) -> Option<Timestamp> {
         self.superseded
     }
@@ -139,6 +139,7 @@ impl Names {
         max: usize,
     ) -> Result<(Vec<Reference>, Option<ReferenceCursor>), ViewError> {
         let buckets = self.bucket_names()?;
+        let mut retained = snapshots::Retained::default();
         let mut page = Vec::new();
         for (index, (table, kind)) in TABLES.into_iter().enumerate().skip(cursor.table) {
             let from: &[u8] = if index == cursor.table { &cursor.from } else { &[] };
@@ -152,6 +153,13 @@ impl Names {
                 let bucket = bucket.map_or("", String::as_str);
                 match kind {
                     ReferenceKind::Upload => page.extend(self.upload_references(bucket, &row)?),
+                    ReferenceKind::History if retained.contains(&*self.snapshot, row.key())? => {
+                        let history = decode((table, kind), bucket, &row)?;
+                        page.extend(history.map(|history| Reference {
+                            superseded: None,
+                            ..history
+                        }));
+                    }
                     _ => page.extend(decode((table, kind), bucket, &row)?),
                 }
             }

@@ -156,3 +156,14 @@ export function waiting(lines = 4) {
 export function card(title, tools, ...body) {
   return h('section', { class: 'card' }, h('header', {}, h('h2', {}, title), h('div', { class: 'row end' }, tools)), body);
 }
+
+/**
+ * A table that scrolls sideways on a narrow screen.
+ * @param {string[]} headings
+ * @param {unknown[][]} rows
+ */
+export function table(headings, rows) {
+  const head = h('tr', {}, headings.map((text) => h('th', { scope: 'col' }, text)));
+  const body = rows.map((cells) => h('tr', {}, cells.map((cell) => h('td', {}, cell))));
+  return h('div', { class: 'scroll' }, h('table', {}, h('thead', {}, head), h('tbody', {}, body)));
+}

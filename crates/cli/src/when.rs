@@ -1,8 +1,8 @@
 //! Moments and durations as people type them.
 
-use crate::failure::Failure;
 use std::time::Duration;
 use stead_event::{Position, Timestamp};
+use stead_module::Failure;
 use stead_runtime::Clock;
 
 /// `--at`, as the API takes it: a position, or a moment in RFC 3339.

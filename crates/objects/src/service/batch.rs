@@ -1,0 +1,205 @@
+//! Atomic changes to several keys of one bucket, from content that is already stored.
+
+use super::{Expect, Lock, ObjectError, Objects, rules};
+use bytes::Bytes;
+use stead_auth::Caller;
+use stead_auth::access::{Action, Wanted};
+use stead_event::body::{Checksum, Encryption, Grant, ObjectDeleted, ObjectPut, Part};
+use stead_event::{Cid, Position, TextMap};
+use stead_log::{Draft, Precondition};
+use stead_view::ObjectRecord;
+
+/// The stored bytes of an object.
+#[derive(Clone, Debug)]
+pub struct Content {
+    /// The ETag, without quotes.
+    pub etag: String,
+    pub(super) cid: Cid,
+    pub(super) size: u64,
+    pub(super) checksum: Option<Checksum>,
+    pub(super) parts: Vec<Part>,
+    pub(super) encryption: Option<Encryption>,
+    pub(super) stripes: Option<Cid>,
+    /// The only block, if it is sent with the event.
+    pub(super) inline: Option<Bytes>,
+}
+
+/// A version to write.
+#[derive(Clone, Debug)]
+pub struct Version {
+    /// The bytes.
+    pub content: Content,
+    /// `content-type` and similar headers.
+    pub headers: TextMap,
+    /// User metadata. The caller limits its size.
+    pub metadata: TextMap,
+    /// The `bucket/key` that it was copied or renamed from.
+    pub source: Option<String>,
+    tags: TextMap,
+    acl: Vec<Grant>,
+}
+
+impl Version {
+    /// A private version without metadata.
+    pub fn new(content: Content) -> Self {
+        Self {
+            content,
+            headers: TextMap::new(),
+            metadata: TextMap::new(),
+            source: None,
+            tags: TextMap::new(),
+            acl: Vec::new(),
+        }
+    }
+
+    /// A copy of an existing version, without its locks.
+    ///
+    /// The caller must be authorized to read it. A precondition must also keep it referenced until the batch commits.
+    pub fn of(record: &ObjectRecord) -> Result<Self, ObjectError> {
+        let content = Content {
+            cid: record
+                .cid
+                .ok_or_else(|| ObjectError::Damaged("an object without a CID".into()))?,
+            size: record.size,
+            etag: record.etag.clone(),
+            checksum: record.checksum.clone(),
+            parts: record.parts.clone(),
+            encryption: record.encryption.clone(),
+            stripes: record.stripes,
+            inline: None,
+        };
+        Ok(Self {
+            headers: record.headers.clone(),
+            metadata: record.metadata.clone(),
+            tags: record.tags.clone(),
+            acl: record.acl.clone(),
+            ..Self::new(content)
+        })
+    }
+}
+
+/// Puts and deletes that commit together or not at all. Each is authorized when it is added.
+#[must_use = "nothing is written until the batch commits"]
+pub struct Batch {
+    objects: Objects,
+    bucket: String,
+    caller: Caller,
+    require: Vec<Precondition>,
+    events: Vec<Draft>,
+    blocks: Vec<(Cid, Bytes)>,
+    sizes: Vec<(String, Option<u64>)>,
+}
+
+impl Objects {
+    /// Starts an atomic change.
+    pub fn batch(&self, bucket: &str, caller: &Caller) -> Batch {
+        Batch {
+            objects: self.clone(),
+            bucket: bucket.to_owned(),
+            caller: caller.clone(),
+            require: vec![Precondition::BucketExists(bucket.to_owned())],
+            events: Vec::new(),
+            blocks: Vec::new(),
+            sizes: Vec::new(),
+        }
+    }
+}
+
+impl Batch {
+    /// Requires the state of a key before the batch.
+    pub fn expect(&mut self, key: &str, expect: Expect) {
+        self.require.push(Precondition::Object {
+            bucket: self.bucket.clone(),
+            key: key.to_owned(),
+            expect,
+        });
+    }
+
+    /// Adds a version, with the bucket's default retention. An ACL that the caller may not set is dropped.
+    pub fn put(&mut self, key: &str, version: Version) -> Result<(), ObjectError> {
+        let (objects, who, bucket) = (&self.objects, &*self.caller.identity, &self.bucket);
+        let Version {
+            content,
+            headers,
+            metadata,
+            source,
+            tags,
+            acl,
+        } = version;
+        rules::key(key)?;
+        let authorize = |acl: &Wanted| {
+            objects.authorize_put(who, bucket, key, &tags, Lock::default(), acl)?;
+            objects.context().access().belongs(who, bucket, acl)
+        };
+        let with_acl = (!acl.is_empty()).then(|| authorize(&Wanted::Grants(acl)).ok());
+        let belongs = with_acl
+            .flatten()
+            .map_or_else(|| authorize(&Wanted::Unsaid), Ok)?;
+        let at = objects.context().now();
+        let put = ObjectPut {
+            acl: belongs.acl,
+            bucket: bucket.clone(),
+            checksum: content.checksum,
+            cid: content.cid,
+            encryption: content.encryption,
+            etag: content.etag,
+            headers,
+            hold: false,
+            key: key.to_owned(),
+            metadata,
+            owner: belongs.owner,
+            parts: content.parts,
+            retention: objects.lock_of_put(bucket, Lock::default(), at)?.retention,
+            size: content.size,
+            stripes: content.stripes,
+            source,
+            tags,
+            upload: None,
+            via: self.caller.via.clone(),
+        };
+        self.events.push(Draft {
+            at,
+            ..objects.draft(who, put)
+        });
+        if self.blocks.last().is_none_or(|(last, _)| *last != content.cid) {
+            self.blocks
+                .extend(content.inline.map(|bytes| (content.cid, bytes)));
+        }
+        self.sizes.push((key.to_owned(), Some(content.size)));
+        Ok(())
+    }
+
+    /// Deletes a key's current version, or adds a delete marker in a versioned bucket.
+    pub fn delete(&mut self, key: &str) -> Result<(), ObjectError> {
+        let who = &self.caller.identity;
+        self.objects
+            .context()
+            .authorize_object(who, Action::DeleteObject, &self.bucket, key, None)?;
+        let deleted = ObjectDeleted {
+            bucket: self.bucket.clone(),
+            bypass: false,
+            key: key.to_owned(),
+            version: None,
+            via: self.caller.via.clone(),
+        };
+        self.events.push(self.objects.draft(who, deleted));
+        self.sizes.push((key.to_owned(), None));
+        Ok(())
+    }
+
+    /// Adds events that the calling service has authorized itself.
+    pub fn attach(&mut self, events: impl IntoIterator<Item = Draft>) {
+        self.events.extend(events);
+    }
+
+    /// Returns the position of the first event once all are durable.
+    pub async fn commit(self) -> Result<Position, ObjectError> {
+        let sizes = self.sizes.iter().map(|(key, size)| (key.as_str(), *size));
+        self.objects.check_quota(&self.bucket, sizes)?;
+        Ok(self
+            .objects
+            .append(self.require, self.events, self.blocks)
+            .await?
+            .first)
+    }
+}

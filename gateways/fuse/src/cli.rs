@@ -1,0 +1,116 @@
+//! The command: mounts, waits for an unmount or a signal, and flushes.
+
+use crate::dispatch::Dispatcher;
+use crate::mount::Mount;
+use clap::Subcommand;
+use fuser::{Config, MountOption, Session, SessionACL};
+use std::path::{Path, PathBuf};
+use stead_cli::client::{Needs, find};
+use stead_cli::{Global, output, when};
+use stead_module::{Failure, codes, failure};
+use stead_runtime::blocking;
+use tokio::signal::unix::{SignalKind, signal};
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Mount a bucket as a directory, until it is unmounted or the command is interrupted
+    #[command(after_help = "Examples:
+  stead mount photos ~/Photos
+  stead mount photos /mnt/yesterday --at 1d
+  stead --context home mount photos ~/Photos")]
+    Mount {
+        /// The bucket
+        bucket: String,
+        /// An existing directory
+        dir: PathBuf,
+        /// Mount a past state, read-only: a UTC time, an age such as 3h, or a log position
+        #[arg(long, value_name = "TIME")]
+        at: Option<String>,
+        /// Refuse all changes
+        #[arg(long)]
+        read_only: bool,
+        /// Let other users of this machine use the mount, within the files' permissions
+        #[arg(long)]
+        allow_other: bool,
+    },
+}
+
+pub async fn run(
+    global: &Global,
+    Command::Mount {
+        bucket,
+        dir,
+        at,
+        read_only,
+        allow_other,
+    }: Command,
+) -> Result<u8, Failure> {
+    let at = when::at(at.as_deref())?;
+    check_directory(&dir)?;
+    let read_only = read_only || at.is_some();
+    let mount = Mount::connect(find(global, Needs::Node).await?, &bucket, at).await?;
+    let mut config = Config::default();
+    config.acl = if allow_other {
+        SessionACL::All
+    } else {
+        SessionACL::Owner
+    };
+    config.mount_options = vec![
+        MountOption::FSName(bucket.clone()),
+        MountOption::Subtype("stead".into()),
+        MountOption::DefaultPermissions,
+        MountOption::NoAtime,
+        if read_only {
+            MountOption::RO
+        } else {
+            MountOption::RW
+        },
+    ];
+    let listen = |kind| signal(kind).map_err(|error| Failure::io("cannot listen for signals", &error));
+    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let mut session = Session::new(Dispatcher(mount.clone()), &dir, &config).map_err(|error| {
+        Failure::io(format_args!("cannot mount {}", dir.display()), &error)
+            .next("install the fuse3 package and check access to /dev/fuse; --allow-other needs user_allow_other in /etc/fuse.conf")
+    })?;
+    let _ = mount.notifier.set(session.notifier());
+    let mut unmounter = session.unmount_callable();
+    mount.runtime.spawn(mount.clone().renew_locks());
+    match global.json {
+        true => output::json(&serde_json::json!({"bucket": bucket, "dir": dir, "read_only": read_only})),
+        false => output::line(format_args!(
+            "Mounted {bucket} at {}. Press Ctrl-C to unmount.",
+            dir.display()
+        )),
+    }
+    let ended = tokio::select! {
+        ended = blocking(move || session.run()) => ended,
+        _ = interrupt.recv() => Ok(()),
+        _ = terminate.recv() => Ok(()),
+    };
+    // A busy mount is detached instead. The error of a mount that is already gone does not matter.
+    if unmounter.unmount().is_err() {
+        let _ = rustix::mount::unmount(&dir, rustix::mount::UnmountFlags::DETACH);
+    }
+    ended.map_err(|error| Failure::io("the FUSE session failed", &error))?;
+    match mount.flush_all().await {
+        true => Ok(failure::OK),
+        false => Err(Failure::new(
+            codes::UNAVAILABLE,
+            "writes to files that were still open could not be saved",
+        )
+        .next("check those files")),
+    }
+}
+
+fn check_directory(dir: &Path) -> Result<(), Failure> {
+    match std::fs::metadata(dir) {
+        Ok(metadata) if metadata.is_dir() => Ok(()),
+        Err(error) if error.raw_os_error() == Some(libc::ENOTCONN) => Err(Failure::io(dir.display(), &error)
+            .next(format!(
+                "remove the earlier mount with `fusermount3 -u {}`",
+                dir.display()
+            ))),
+        _ => Err(Failure::usage(format!("{} is not a directory", dir.display()))
+            .next("create the mount point first")),
+    }
+}

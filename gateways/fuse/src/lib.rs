@@ -1,0 +1,20 @@
+//! `stead mount`: a bucket as a FUSE file system. It is a client of a node's API, so it also runs outside the cluster.
+
+mod cli;
+mod dispatch;
+mod locks;
+mod mount;
+mod open;
+
+use stead_module::{Manifest, Module};
+
+/// Adds the `mount` command. It runs nothing on the node.
+pub struct FuseModule;
+
+impl Module for FuseModule {
+    fn manifest(&self) -> Manifest {
+        Manifest::new("fuse", "The mount command")
+            .always_on()
+            .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
+    }
+}

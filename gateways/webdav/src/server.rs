@@ -1,0 +1,253 @@
+//! Authenticates a request, refuses what `dav-server` would handle unsafely, and passes on the rest.
+
+use crate::NAME;
+use crate::session::{Context, Session, segments};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use dav_server::DavHandler;
+use dav_server::body::Body;
+use dav_server::davpath::DavPath;
+use futures::{StreamExt, TryStreamExt, stream};
+use http::header::{self, HeaderValue};
+use http::request::Parts;
+use http::{Request, Response, StatusCode, Uri};
+use http_body::Frame;
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, Limited, StreamBody};
+use std::io;
+use std::sync::Arc;
+use stead_files::{Files, Kind};
+use stead_metrics::Answered;
+use stead_module::Host;
+use stead_module::auth::{Caller, ObjectError, identity::via};
+use stead_module::net::{Peer, Service, listen};
+
+const METHODS: [&str; 13] = [
+    "GET",
+    "HEAD",
+    "PUT",
+    "PATCH",
+    "DELETE",
+    "OPTIONS",
+    "PROPFIND",
+    "PROPPATCH",
+    "MKCOL",
+    "COPY",
+    "MOVE",
+    "LOCK",
+    "UNLOCK",
+];
+const MAX_XML_BYTES: usize = 64 << 10;
+/// Also limits nesting, on which the XML parser recurses.
+const MAX_XML_TAGS: usize = 400;
+const READ_BYTES: usize = 256 << 10;
+
+type Refusal = (StatusCode, String);
+
+#[derive(Clone)]
+pub struct Server {
+    pub host: Host,
+    pub files: Arc<Files>,
+}
+
+impl Service for Server {
+    type Body = UnsyncBoxBody<Bytes, io::Error>;
+
+    async fn call(&self, peer: Peer, request: Request<listen::Body>) -> Response<Self::Body> {
+        let context = self.host.context();
+        let (started, operation) = (
+            context.clock.instant(),
+            METHODS.into_iter().find(|method| request.method() == *method),
+        );
+        let mut response = self
+            .respond(peer, request)
+            .await
+            .unwrap_or_else(|(status, message)| {
+                let mut response = Response::new(Body::from(message + "\n").boxed_unsync());
+                *response.status_mut() = status;
+                response.headers_mut().insert(
+                    header::CONTENT_TYPE,
+                    HeaderValue::from_static("text/plain; charset=utf-8"),
+                );
+                response
+            });
+        let (status, headers) = (response.status(), response.headers_mut());
+        if status == StatusCode::UNAUTHORIZED {
+            headers.insert(
+                header::WWW_AUTHENTICATE,
+                HeaderValue::from_static("Basic realm=\"Stead\", charset=\"UTF-8\""),
+            );
+        }
+        // A stored page must not run with the credentials of the browser that opens it.
+        headers.insert(
+            header::CONTENT_SECURITY_POLICY,
+            HeaderValue::from_static("sandbox"),
+        );
+        headers.insert(
+            header::X_CONTENT_TYPE_OPTIONS,
+            HeaderValue::from_static("nosniff"),
+        );
+        let took = context.clock.instant() - started;
+        context.metrics.answered(Answered {
+            gateway: NAME,
+            operation: operation.unwrap_or("Other"),
+            status: status.as_u16(),
+            took,
+        });
+        response
+    }
+}
+
+impl Server {
+    async fn respond(
+        &self,
+        peer: Peer,
+        request: Request<listen::Body>,
+    ) -> Result<Response<<Self as Service>::Body>, Refusal> {
+        let (parts, body) = request.into_parts();
+        let caller = self.authenticate(peer, &parts).await?;
+        let principal = caller.identity.access_key.clone();
+        let session = Session(Arc::new(Context::new(self.clone(), caller, &parts)));
+        check_paths(&session, &parts).await?;
+        let config = DavHandler::builder()
+            .principal(principal)
+            .autoindex(true)
+            .read_buf_size(READ_BYTES);
+        let handler = config
+            .filesystem(Box::new(session.clone()))
+            .locksystem(Box::new(session.clone()))
+            .build_handler();
+        let method = parts.method.clone();
+        let response = match method.as_str() {
+            "PUT" | "PATCH" => handler.handle(Request::from_parts(parts, body)).await,
+            _ => {
+                handler
+                    .handle(Request::from_parts(parts, Full::new(read_xml(body).await?)))
+                    .await
+            }
+        };
+        // The library has no status for some errors, and no place for their cause.
+        match session
+            .0
+            .failure
+            .get()
+            .filter(|_| response.status().as_u16() >= 400)
+        {
+            Some(failure) => Err(failure.clone()),
+            None if method == "PROPFIND" => Ok(response.map(|body| {
+                // The library skips what it cannot list, and a sync client would take that for a deletion.
+                let end = stream::once(async move {
+                    session.0.failure.get().map_or(Ok(Bytes::new()), |(_, cause)| {
+                        Err(io::Error::other(cause.clone()))
+                    })
+                });
+                StreamBody::new(body.chain(end).map_ok(Frame::data)).boxed_unsync()
+            })),
+            None => Ok(response.map(BodyExt::boxed_unsync)),
+        }
+    }
+
+    async fn authenticate(&self, peer: Peer, parts: &Parts) -> Result<Caller, Refusal> {
+        let unauthorized = || {
+            (
+                StatusCode::UNAUTHORIZED,
+                "Sign in with an access key as the user name and its secret as the password".into(),
+            )
+        };
+        let credentials = parts.headers.get(header::AUTHORIZATION).and_then(|value| {
+            let (_, encoded) = value
+                .to_str()
+                .ok()?
+                .split_once(' ')
+                .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
+            String::from_utf8(BASE64_STANDARD.decode(encoded.trim()).ok()?).ok()
+        });
+        let (key, secret) = credentials
+            .as_deref()
+            .and_then(|text| text.split_once(':'))
+            .ok_or_else(unauthorized)?;
+        let context = self.host.context();
+        match context
+            .caught_up()
+            .await
+            .and_then(|()| context.authenticate(key, secret, via(NAME, peer)))
+        {
+            Ok(caller) => Ok(caller.with_conditions(stead_module::api::conditions(parts))),
+            Err(ObjectError::Denied { .. }) => Err(unauthorized()),
+            Err(error) => Err((StatusCode::SERVICE_UNAVAILABLE, error.to_string())),
+        }
+    }
+}
+
+async fn read_xml(body: listen::Body) -> Result<Bytes, Refusal> {
+    let too_large = |_| {
+        (
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "The body is incomplete or exceeds 64 KiB".to_owned(),
+        )
+    };
+    let xml = Limited::new(body, MAX_XML_BYTES)
+        .collect()
+        .await
+        .map_err(too_large)?
+        .to_bytes();
+    check_xml(&xml).map(|()| xml)
+}
+
+pub fn check_xml(xml: &[u8]) -> Result<(), Refusal> {
+    // Without its zero bytes, UTF-16 can be searched like UTF-8.
+    let text: Vec<u8> = xml.iter().copied().filter(|byte| *byte != 0).collect();
+    if text.iter().filter(|byte| **byte == b'<').count() > MAX_XML_TAGS {
+        return Err((
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("The body exceeds {MAX_XML_TAGS} tags"),
+        ));
+    }
+    match text.windows(8).any(|window| window == b"<!ENTITY") {
+        true => Err((StatusCode::BAD_REQUEST, "XML entities are not supported".into())),
+        false => Ok(()),
+    }
+}
+
+/// The library deletes a collection's contents, and a destination, before it learns that the rest is impossible.
+async fn check_paths(session: &Session, parts: &Parts) -> Result<(), Refusal> {
+    let method = parts.method.as_str();
+    if !matches!(method, "DELETE" | "COPY" | "MOVE") {
+        return Ok(());
+    }
+    let (invalid, forbidden) = (
+        || (StatusCode::BAD_REQUEST, "Invalid path".to_owned()),
+        |message: &str| Err((StatusCode::FORBIDDEN, message.to_owned())),
+    );
+    let source_path = DavPath::new(parts.uri.path()).map_err(|_| invalid())?;
+    let source = segments(&source_path).map_err(|_| invalid())?;
+    if source.len() < 2 && method != "COPY" {
+        return forbidden("A bucket cannot be deleted or moved over WebDAV");
+    }
+    if method == "DELETE" {
+        return Ok(());
+    }
+    let uri = parts
+        .headers
+        .get("destination")
+        .and_then(|value| Uri::try_from(value.as_bytes()).ok())
+        .ok_or_else(invalid)?;
+    let destination_path = DavPath::new(uri.path()).map_err(|_| invalid())?;
+    let destination = segments(&destination_path).map_err(|_| invalid())?;
+    if destination.len() < 2 || source.starts_with(&destination) || destination.starts_with(&source) {
+        return forbidden(
+            "The destination must be in a bucket, and must neither contain the source nor be inside it",
+        );
+    }
+    match session.stat(&source_path).await.map(|stat| stat.kind) {
+        Ok(Kind::Directory) if method == "MOVE" && source[0] != destination[0] => {
+            return Err((
+                StatusCode::BAD_GATEWAY,
+                "A directory cannot move to another bucket; copy it instead".into(),
+            ));
+        }
+        Ok(Kind::Directory) | Err(_) => {}
+        Ok(_) => _ = session.0.replaced.set(destination.join("/")),
+    }
+    Ok(())
+}

@@ -1,0 +1,409 @@
+//! The file system of one request. Its root lists the buckets.
+
+use crate::file::{Entry, File, Metadata};
+use crate::server::Server;
+use dav_server::davpath::DavPath;
+use dav_server::fs::{
+    DavDirEntry, DavFile, DavFileSystem, DavMetaData, DavProp, FsError, FsFuture, FsStream, OpenOptions,
+    ReadDirMeta,
+};
+use futures::future::{BoxFuture, FutureExt, ready};
+use futures::{StreamExt, TryStreamExt, stream};
+use http::StatusCode;
+use http::request::Parts;
+use std::sync::{Arc, OnceLock};
+use stead_files::{Change, Error, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
+use stead_module::auth::{Caller, ObjectError};
+
+/// Dead properties are extended attributes named `user.dav.{NAMESPACE}NAME`.
+const PROPERTY: &str = "user.dav.{";
+
+pub struct Context {
+    pub server: Server,
+    pub caller: Caller,
+    /// The status and cause of the first error that the library cannot report.
+    pub failure: OnceLock<(StatusCode, String)>,
+    /// The file that a copy or move replaces atomically, so that it must not be deleted first.
+    pub replaced: OnceLock<String>,
+    /// The ETag that the request's conditions were evaluated against.
+    seen: OnceLock<Option<String>>,
+    bucket: String,
+    is_conditional: bool,
+    is_lock: bool,
+    overwrite: bool,
+}
+
+impl Context {
+    pub fn new(server: Server, caller: Caller, parts: &Parts) -> Self {
+        Self {
+            server,
+            caller,
+            failure: OnceLock::new(),
+            replaced: OnceLock::new(),
+            seen: OnceLock::new(),
+            is_conditional: ["if-match", "if-none-match", "if-unmodified-since", "if"]
+                .iter()
+                .any(|name| parts.headers.contains_key(*name)),
+            bucket: parts.uri.path().split('/').nth(1).unwrap_or_default().to_owned(),
+            is_lock: parts.method == "LOCK",
+            overwrite: parts.headers.get("overwrite").is_none_or(|value| value != "F"),
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct Session(pub Arc<Context>);
+
+impl std::fmt::Debug for Session {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Session")
+    }
+}
+
+pub fn segments(path: &DavPath) -> Result<Vec<&str>> {
+    let text = str::from_utf8(path.as_bytes()).map_err(|_| ErrorKind::Invalid.with("paths must be UTF-8"))?;
+    Ok(text.split('/').filter(|name| !name.is_empty()).collect())
+}
+
+impl Session {
+    pub fn error(&self, error: Error) -> FsError {
+        let (status, mapped) = match error.kind {
+            ErrorKind::NotFound | ErrorKind::Stale | ErrorKind::NotDirectory => return FsError::NotFound,
+            ErrorKind::Exists | ErrorKind::NotEmpty => return FsError::Exists,
+            ErrorKind::Denied | ErrorKind::NotPermitted | ErrorKind::ReadOnly | ErrorKind::TooManyLinks => {
+                return FsError::Forbidden;
+            }
+            ErrorKind::IsDirectory => (StatusCode::METHOD_NOT_ALLOWED, FsError::Forbidden),
+            ErrorKind::Invalid => (StatusCode::BAD_REQUEST, FsError::GeneralFailure),
+            ErrorKind::NameTooLong => (StatusCode::URI_TOO_LONG, FsError::PathTooLong),
+            ErrorKind::NoSpace | ErrorKind::Quota => {
+                (StatusCode::INSUFFICIENT_STORAGE, FsError::InsufficientStorage)
+            }
+            ErrorKind::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, FsError::TooLarge),
+            ErrorKind::CrossDevice => (StatusCode::BAD_GATEWAY, FsError::IsRemote),
+            ErrorKind::Conflict => (StatusCode::PRECONDITION_FAILED, FsError::GeneralFailure),
+            ErrorKind::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, FsError::GeneralFailure),
+            ErrorKind::Io => (StatusCode::INTERNAL_SERVER_ERROR, FsError::GeneralFailure),
+        };
+        let _ = self.0.failure.set((status, error.message));
+        mapped
+    }
+
+    /// Like [`Self::error`], where the library would ignore the error.
+    pub fn report(&self, error: Error) -> FsError {
+        if matches!(
+            error.kind,
+            ErrorKind::Denied | ErrorKind::NotPermitted | ErrorKind::Stale
+        ) {
+            let status = if error.kind == ErrorKind::Stale {
+                StatusCode::CONFLICT
+            } else {
+                StatusCode::FORBIDDEN
+            };
+            let _ = self.0.failure.set((status, error.message.clone()));
+        }
+        self.error(error)
+    }
+
+    pub fn run<'a, T: 'a>(&'a self, work: impl Future<Output = Result<T>> + Send + 'a) -> FsFuture<'a, T> {
+        work.map(|result| result.map_err(|error| self.error(error)))
+            .boxed()
+    }
+
+    /// The bucket of a path, and the path within it.
+    fn split<'a>(&self, path: &'a DavPath) -> Result<(Share, Vec<&'a str>)> {
+        let names = segments(path)?;
+        let (bucket, names) = names.split_first().ok_or(ErrorKind::NotPermitted)?;
+        Ok((
+            self.0.server.files.share(bucket, self.0.caller.clone()),
+            names.to_vec(),
+        ))
+    }
+
+    async fn resolve(&self, path: &DavPath) -> Result<(Share, Stat)> {
+        let (share, names) = self.split(path)?;
+        let stat = share.resolve(&names).await?;
+        Ok((share, stat))
+    }
+
+    pub async fn stat(&self, path: &DavPath) -> Result<Stat> {
+        Ok(self.resolve(path).await?.1)
+    }
+
+    /// The directory of a path, and the name in it.
+    async fn parent<'a>(&self, path: &'a DavPath) -> Result<(Share, Node, &'a str)> {
+        let (share, mut names) = self.split(path)?;
+        let name = names.pop().ok_or(ErrorKind::NotPermitted)?;
+        let node = share.resolve(&names).await?.node;
+        Ok((share, node, name))
+    }
+
+    async fn open_for_writing(&self, path: &DavPath, options: OpenOptions) -> Result<File> {
+        let (share, names) = self.split(path)?;
+        let upload = share
+            .upload(&names, !options.truncate, self.0.is_conditional)
+            .await?;
+        if self.0.is_conditional
+            && self.0.seen.get() != Some(&self.stat(path).await.ok().map(|stat| stat.etag))
+        {
+            return Err(ErrorKind::Conflict.with("the file changed during the request"));
+        }
+        if let Some(size) = options.size.filter(|_| options.truncate) {
+            share.check_quota(&names, size)?;
+        }
+        let mut file = File::upload(self.clone(), upload, &options);
+        // Locking an unused path creates an empty file, which the library does not flush.
+        if self.0.is_lock {
+            file.finish().await?;
+        }
+        Ok(file)
+    }
+
+    async fn copy_file(&self, from: &DavPath, to: &DavPath) -> Result<()> {
+        let ((source, stat), (destination, names)) = (self.resolve(from).await?, self.split(to)?);
+        destination
+            .copy(source.download(stat.node).await?, &names, self.0.overwrite)
+            .await
+    }
+
+    async fn remove(&self, path: &DavPath, is_directory: bool) -> Result<()> {
+        if !is_directory && self.0.replaced.get() == Some(&segments(path)?.join("/")) {
+            return Ok(());
+        }
+        let (share, directory, name) = self.parent(path).await?;
+        share.remove(directory, name, is_directory).await
+    }
+
+    async fn properties(&self, path: &DavPath) -> Result<Vec<DavProp>> {
+        let (share, stat) = self.resolve(path).await?;
+        let properties = share
+            .xattrs(stat.node)
+            .await?
+            .into_iter()
+            .filter_map(|(name, xml)| {
+                let (namespace, name) = name.strip_prefix(PROPERTY)?.rsplit_once('}')?;
+                let namespace = Some(namespace.to_owned()).filter(|namespace| !namespace.is_empty());
+                // Other protocols can store any bytes here.
+                crate::server::check_xml(&xml).ok()?;
+                xmltree::Element::parse(&xml[..]).ok()?;
+                Some(DavProp {
+                    name: name.to_owned(),
+                    prefix: None,
+                    namespace,
+                    xml: Some(xml.into()),
+                })
+            });
+        Ok(properties.collect())
+    }
+}
+
+impl DavFileSystem for Session {
+    fn open<'a>(&'a self, path: &'a DavPath, options: OpenOptions) -> FsFuture<'a, Box<dyn DavFile>> {
+        self.run(async move {
+            if options.write {
+                return Ok(Box::new(self.open_for_writing(path, options).await?) as _);
+            }
+            let (share, stat) = self.resolve(path).await?;
+            Ok(Box::new(File::download(self.clone(), share.download(stat.node).await?)) as _)
+        })
+    }
+
+    fn read_dir<'a>(
+        &'a self,
+        path: &'a DavPath,
+        _: ReadDirMeta,
+    ) -> FsFuture<'a, FsStream<Box<dyn DavDirEntry>>> {
+        self.run(async move {
+            if segments(path)?.is_empty() {
+                let buckets = self
+                    .0
+                    .server
+                    .files
+                    .objects()
+                    .list_buckets(&self.0.caller.identity)?
+                    .into_iter();
+                let entries = buckets.map(|(name, bucket)| {
+                    Ok(Box::new(Entry(name, Metadata::directory(bucket.created))) as _)
+                });
+                return Ok(stream::iter(entries).boxed());
+            }
+            let ((share, stat), session) = (self.resolve(path).await?, self.clone());
+            let pages = stream::try_unfold(Some(0), move |cookie| {
+                let share = share.clone();
+                async move {
+                    let Some(cookie) = cookie else { return Ok(None) };
+                    let (entries, is_end) = share.list(stat.node, cookie, 500).await?;
+                    let next = entries.last().map(|entry| entry.cookie).filter(|_| !is_end);
+                    let entries = entries.into_iter().map(|entry| {
+                        Result::Ok(Box::new(Entry(entry.name, entry.stat.into())) as Box<dyn DavDirEntry>)
+                    });
+                    Result::Ok(Some((stream::iter(entries), next)))
+                }
+            });
+            Ok(pages
+                .try_flatten()
+                .map_err(move |error| session.report(error))
+                .boxed())
+        })
+    }
+
+    fn metadata<'a>(&'a self, path: &'a DavPath) -> FsFuture<'a, Box<dyn DavMetaData>> {
+        self.run(async move {
+            if segments(path)?.is_empty() {
+                return Ok(Box::new(Metadata::directory(self.0.server.host.context().now())) as _);
+            }
+            let stat = self.stat(path).await;
+            let _ = self.0.seen.set(stat.as_ref().ok().map(|stat| stat.etag.clone()));
+            Ok(Box::new(Metadata::from(stat?)) as _)
+        })
+    }
+
+    fn create_dir<'a>(&'a self, path: &'a DavPath) -> FsFuture<'a, ()> {
+        self.run(async move {
+            if self.stat(path).await.is_ok() {
+                return Err(ErrorKind::Exists.into());
+            }
+            if let [bucket] = segments(path)?[..] {
+                return match self
+                    .0
+                    .server
+                    .files
+                    .objects()
+                    .create_bucket(bucket, self.0.caller.clone())
+                    .await
+                {
+                    Err(ObjectError::BucketExists(_) | ObjectError::BucketTaken(_)) => {
+                        Err(ErrorKind::Exists.into())
+                    }
+                    Err(error @ ObjectError::BucketName { .. }) => {
+                        Err(ErrorKind::Invalid.with(error.to_string()))
+                    }
+                    created => Ok(created?),
+                };
+            }
+            let (share, directory, name) = self.parent(path).await?;
+            share
+                .create(
+                    directory,
+                    name,
+                    &NewFile {
+                        kind: Kind::Directory,
+                        ..NewFile::default()
+                    },
+                )
+                .await
+                .map(drop)
+        })
+    }
+
+    fn remove_dir<'a>(&'a self, path: &'a DavPath) -> FsFuture<'a, ()> {
+        self.run(self.remove(path, true))
+    }
+
+    fn remove_file<'a>(&'a self, path: &'a DavPath) -> FsFuture<'a, ()> {
+        self.run(self.remove(path, false))
+    }
+
+    fn rename<'a>(&'a self, from: &'a DavPath, to: &'a DavPath) -> FsFuture<'a, ()> {
+        self.run(async move {
+            if segments(from)?.first() != segments(to)?.first() {
+                self.copy_file(from, to).await?;
+                return self.remove(from, false).await;
+            }
+            let ((share, from, from_name), (_, to, to_name)) =
+                (self.parent(from).await?, self.parent(to).await?);
+            share
+                .rename((from, from_name), (to, to_name), self.0.overwrite)
+                .await
+        })
+    }
+
+    fn copy<'a>(&'a self, from: &'a DavPath, to: &'a DavPath) -> FsFuture<'a, ()> {
+        self.run(self.copy_file(from, to))
+    }
+
+    fn have_props<'a>(&'a self, path: &'a DavPath) -> BoxFuture<'a, bool> {
+        ready(path.as_bytes() != b"/").boxed()
+    }
+
+    fn patch_props<'a>(
+        &'a self,
+        path: &'a DavPath,
+        patch: Vec<(bool, DavProp)>,
+    ) -> FsFuture<'a, Vec<(StatusCode, DavProp)>> {
+        self.run(async move {
+            let xattrs = patch.iter().map(|(set, property)| {
+                let name = format!(
+                    "{PROPERTY}{}}}{}",
+                    property.namespace.as_deref().unwrap_or_default(),
+                    property.name
+                );
+                (name, set.then(|| property.xml.clone().unwrap_or_default().into()))
+            });
+            let (change, (share, stat)) = (
+                Change {
+                    xattrs: xattrs.collect(),
+                    ..Change::default()
+                },
+                self.resolve(path).await?,
+            );
+            share.set(stat.node, &change, false).await?;
+            Ok(patch
+                .into_iter()
+                .map(|(_, property)| {
+                    (
+                        StatusCode::OK,
+                        DavProp {
+                            xml: None,
+                            ..property
+                        },
+                    )
+                })
+                .collect())
+        })
+    }
+
+    fn get_props<'a>(&'a self, path: &'a DavPath, with_values: bool) -> FsFuture<'a, Vec<DavProp>> {
+        self.run(async move {
+            let properties = self.properties(path).await?.into_iter();
+            Ok(properties
+                .map(|property| DavProp {
+                    xml: property.xml.filter(|_| with_values),
+                    ..property
+                })
+                .collect())
+        })
+    }
+
+    fn get_prop<'a>(&'a self, path: &'a DavPath, wanted: DavProp) -> FsFuture<'a, Vec<u8>> {
+        self.run(async move {
+            let name = |property: &DavProp| {
+                (
+                    property.namespace.clone().unwrap_or_default(),
+                    property.name.clone(),
+                )
+            };
+            let found = self
+                .properties(path)
+                .await?
+                .into_iter()
+                .find(|property| name(property) == name(&wanted));
+            Ok(found
+                .and_then(|property| property.xml)
+                .ok_or(ErrorKind::NotFound)?)
+        })
+    }
+
+    fn get_quota(&self) -> FsFuture<'_, (u64, Option<u64>)> {
+        self.run(async move {
+            let usage = self
+                .0
+                .server
+                .files
+                .share(&self.0.bucket, self.0.caller.clone())
+                .usage()
+                .await?;
+            Ok((usage.bytes, Some(usage.bytes + usage.free_bytes)))
+        })
+    }
+}

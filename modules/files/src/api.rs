@@ -1,0 +1,138 @@
+//! The API route that serves [`wire`] requests.
+
+use crate::wire::{self, Request, encode};
+use crate::{ErrorKind, Files, Node, Result, Share, Stat};
+use bytes::Bytes;
+use schemars::JsonSchema;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use stead_event::Via;
+use stead_module::api::{Access, ApiError, Body, Endpoint, HeaderMap, Json, Path, Service, body, get, post};
+use stead_module::auth::Caller;
+use stead_runtime::TaskKind;
+
+/// About as many entries as the kernel takes at once.
+const LIST_PAGE: usize = 128;
+
+#[derive(Serialize, JsonSchema)]
+struct FileProtocols {
+    /// The addresses of this node's running `nfs` and `webdav` servers.
+    endpoints: BTreeMap<String, String>,
+}
+
+pub fn routes() -> [Endpoint; 2] {
+    [
+        get(
+            "/api/v1/files",
+            "files",
+            "The addresses of the file protocols",
+            protocols,
+        )
+        .access(Access::Monitor)
+        .json::<FileProtocols>(),
+        post(
+            "/api/v1/files/{bucket}",
+            "files",
+            "Runs one file system operation of `stead mount`",
+            call,
+        )
+        .takes_bytes()
+        .bytes("application/octet-stream")
+        .access(Access::Authenticated)
+        .allow_stale()
+        .label("FileOperation"),
+    ]
+}
+
+async fn protocols(Service(files): Service<Files>) -> Json<FileProtocols> {
+    let mut endpoints = files.host.registry().endpoints();
+    endpoints.retain(|name, _| ["nfs", "webdav"].contains(&name.as_str()));
+    Json(FileProtocols { endpoints })
+}
+
+async fn call(
+    Service(files): Service<Files>,
+    caller: Caller,
+    Path(bucket): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> std::result::Result<Bytes, ApiError> {
+    caller.identity.check_read(&bucket)?;
+    let request = wire::decode(&body::whole(&headers, body).await?)
+        .map_err(|error| ApiError::invalid(error.message))?;
+    let caller = Caller::new(
+        caller.identity,
+        Via {
+            protocol: "fuse".into(),
+            agent: None,
+            request: None,
+            ..caller.via
+        },
+    );
+    let share = Share {
+        any_position: true,
+        ..files.share(&bucket, caller)
+    };
+    // A lost connection must not cancel the operation, which would discard the file's pending writes.
+    let task = files
+        .host
+        .tasks()
+        .spawn(TaskKind::Connection, "file-operation", async move {
+            run(&share, request).await
+        });
+    let response = task
+        .await
+        .map_err(|error| ApiError::internal(error.to_string()))?;
+    response.map_err(|error| ApiError::internal(error.message))
+}
+
+async fn run(share: &Share, request: Request) -> Result<Bytes> {
+    match request {
+        Request::Root(at) => encode(&root(share, at).await),
+        Request::Stat(node) => encode(&share.stat(node).await),
+        Request::Lookup(directory, name) => encode(&share.lookup(directory, &name).await),
+        Request::List(directory, cookie) => encode(&share.list(directory, cookie, LIST_PAGE).await),
+        Request::Read(node, offset, len) => encode(&share.read(node, offset, len as usize).await),
+        Request::Xattrs(node) => encode(&share.xattrs(node).await),
+        Request::Permits(node) => encode(&share.permits(node).await),
+        Request::Usage => encode(&share.usage().await),
+        Request::Write(node, offset, bytes) => encode(&share.write(node, offset, &bytes).await),
+        Request::Sync(node) => encode(&share.sync(node).await),
+        Request::Set(node, change, defer) => encode(&share.set(node, &change, defer).await),
+        Request::Create(directory, name, new) => encode(&share.create(directory, &name, &new).await),
+        Request::Link(node, directory, name) => encode(&share.link(node, directory, &name).await),
+        Request::Remove(directory, name, is_directory) => {
+            encode(&share.remove(directory, &name, is_directory).await)
+        }
+        Request::Rename(from, to, replace) => {
+            encode(&share.rename((from.0, &from.1), (to.0, &to.1), replace).await)
+        }
+        Request::Lock(node, request) => encode(&share.lock(node, request).await),
+    }
+}
+
+async fn root(share: &Share, at: Option<String>) -> Result<Stat> {
+    let Some(at) = at else {
+        return share.stat(Node::ROOT).await;
+    };
+    share.files.host.context().caught_up().await?;
+    let names = share.files.host.context().views.names()?;
+    let position = match (at.parse(), at.parse()) {
+        (Ok(position), _) if position <= names.position()? => position,
+        (_, Ok(time)) => names.position_at(time)?,
+        _ => {
+            return Err(
+                ErrorKind::Invalid.with(format!("{at:?} is neither a time nor a position in the log"))
+            );
+        }
+    };
+    if position == 0 || names.bucket_at(&share.bucket, position)?.is_none() {
+        return Err(ErrorKind::NotFound.with(format!("bucket {} did not exist at {at}", share.bucket)));
+    }
+    share
+        .stat(Node {
+            at: position,
+            ..Node::ROOT
+        })
+        .await
+}

@@ -1,0 +1,94 @@
+//! The times at which directories last changed, derived from the end of the log.
+//!
+//! Clients cache a directory until its ctime changes. Storing that time would double the events, and S3 would not update it.
+
+use crate::attributes::{Posix, nanos};
+use crate::tree::parent;
+use crate::{ErrorKind, Result};
+use std::collections::HashMap;
+use stead_event::{Body, Position};
+use stead_objects::ReadContext;
+
+/// The most events that one call reads, and the most directories that are remembered.
+const WINDOW: u64 = 4096;
+const MAX_DIRECTORIES: usize = 100_000;
+/// These protocols create and remove directories explicitly. Others can do so with any key.
+const FILE_PROTOCOLS: [&str; 3] = ["nfs", "webdav", "fuse"];
+
+#[derive(Clone, Copy, Default)]
+pub struct Times {
+    pub ctime: i64,
+    /// The position and time at which an entry was last added or removed.
+    pub modified: Option<(Position, i64)>,
+}
+
+#[derive(Default)]
+pub struct Changes {
+    position: Position,
+    /// The ctime of directories whose last change is unknown.
+    floor: i64,
+    directories: HashMap<(String, String), Times>,
+}
+
+impl Changes {
+    pub fn get(&mut self, context: &ReadContext, bucket: &str, key: &str) -> Result<Times> {
+        self.follow(context)?;
+        let times = self
+            .directories
+            .get(&(bucket.to_owned(), key.to_owned()))
+            .copied()
+            .unwrap_or_default();
+        Ok(Times {
+            ctime: times.ctime.max(self.floor),
+            ..times
+        })
+    }
+
+    fn follow(&mut self, context: &ReadContext) -> Result<()> {
+        let head = context.views.position(&context.tenant);
+        if self.directories.len() > MAX_DIRECTORIES {
+            self.directories = HashMap::new();
+            self.position = 0;
+        }
+        if head > self.position + WINDOW {
+            self.position = head - WINDOW;
+            self.floor = nanos(context.now()).max(self.floor + 1);
+        }
+        while self.position < head {
+            let lines = context.tail.read(
+                &context.tenant,
+                self.position + 1,
+                (head - self.position) as usize,
+            );
+            let lines = lines.map_err(|error| ErrorKind::Io.with(error.to_string()))?;
+            self.position = lines.last().map_or(head, |line| line.seq);
+            for event in lines.iter().filter_map(|line| line.event().ok()) {
+                let (bucket, key, via) = match &event.body {
+                    Body::ObjectPut(put) => (&put.bucket, &put.key, &put.via),
+                    Body::ObjectDeleted(deleted) => (&deleted.bucket, &deleted.key, &deleted.via),
+                    _ => continue,
+                };
+                let is_explicit = FILE_PROTOCOLS.contains(&via.protocol.as_str());
+                if is_explicit
+                    && matches!(&event.body, Body::ObjectPut(put) if put.source.is_none() && Posix::is_update(&put.metadata))
+                {
+                    continue;
+                }
+                let (mut directory, mut modified) = (parent(key), Some((event.seq, nanos(event.at))));
+                loop {
+                    let times = self
+                        .directories
+                        .entry((bucket.clone(), directory.to_owned()))
+                        .or_default();
+                    times.ctime = nanos(event.at).max(times.ctime.max(self.floor) + 1);
+                    times.modified = modified.take().or(times.modified);
+                    if is_explicit || directory.is_empty() {
+                        break;
+                    }
+                    directory = parent(directory);
+                }
+            }
+        }
+        Ok(())
+    }
+}

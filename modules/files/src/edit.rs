@@ -1,0 +1,265 @@
+//! Builds one atomic change to a tree, and retries it if another writer was first.
+
+use crate::attributes::{self, Posix};
+use crate::state::{Moved, RootChanged};
+use crate::tree::{Entry, IMPLICIT, Tree};
+use crate::{Change, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use stead_event::TextMap;
+use stead_objects::{Batch, Content, Expect, Version};
+
+pub const MAX_ATTEMPTS: u64 = 30;
+/// Keeps an event of moved inodes below the size limit of a transaction.
+const INODES_PER_EVENT: usize = 100;
+
+pub struct Edit<'a> {
+    pub tree: &'a Tree<'a>,
+    batch: Batch,
+    /// The content of directory markers.
+    empty: Content,
+    /// The new keys of inodes.
+    rows: BTreeMap<u64, Vec<String>>,
+    root: Option<TextMap>,
+    is_empty: bool,
+}
+
+/// Fails for snapshots and past states.
+pub fn writable(node: Node) -> Result<()> {
+    match node.at == 0 && node != Node::SNAPSHOTS {
+        true => Ok(()),
+        false => Err(ErrorKind::ReadOnly.into()),
+    }
+}
+
+impl Share {
+    /// Plans a change against the current tree and commits it.
+    pub(crate) async fn edit<T>(&self, plan: impl Fn(&mut Edit<'_>) -> Result<T>) -> Result<T> {
+        for attempt in 1..=MAX_ATTEMPTS {
+            let tree = self.tree(0).await?;
+            let mut edit = Edit::new(&tree).await?;
+            let result = plan(&mut edit)?;
+            match edit.commit().await {
+                Err(error) if error.kind == ErrorKind::Conflict => self.back_off(attempt).await,
+                committed => return committed.map(|()| result),
+            }
+        }
+        Err(ErrorKind::Unavailable.with("too many concurrent changes"))
+    }
+
+    pub(crate) async fn back_off(&self, attempt: u64) {
+        tokio::time::sleep(Duration::from_millis(
+            self.files.host.context().rng.below(attempt * attempt),
+        ))
+        .await;
+    }
+
+    /// Content of at most 64 KiB, which needs no protection from GC.
+    pub(crate) async fn small_content(&self, bytes: &[u8]) -> Result<Content> {
+        let mut editor = self.files.objects.editor(&self.bucket, None).await?;
+        editor.write(0, bytes).await?;
+        Ok(editor.finish().await?)
+    }
+}
+
+impl<'a> Edit<'a> {
+    pub async fn new(tree: &'a Tree<'a>) -> Result<Self> {
+        let share = tree.share;
+        Ok(Self {
+            tree,
+            empty: share.small_content(&[]).await?,
+            batch: share.files.objects.batch(&share.bucket, &share.caller),
+            rows: BTreeMap::new(),
+            root: None,
+            is_empty: true,
+        })
+    }
+
+    /// Requires that an entry is unchanged.
+    pub fn expect(&mut self, entry: &Entry) {
+        let expect = entry
+            .record
+            .as_ref()
+            .map_or(Expect::Absent, |record| Expect::Event(record.event));
+        self.batch.expect(&entry.key, expect);
+    }
+
+    /// Requires that a directory still exists, and has neither a file nor a directory with this name.
+    pub fn expect_free(&mut self, directory: &Entry, name: &str) {
+        if directory.record.is_some() {
+            self.batch.expect(&directory.key, Expect::Present);
+        }
+        for suffix in ["", "/"] {
+            self.batch
+                .expect(&format!("{}{name}{suffix}", directory.key), Expect::Absent);
+        }
+    }
+
+    /// Creates an inode.
+    pub fn create(&mut self, key: &str, new: &NewFile, mut version: Version) -> Result<()> {
+        let now = self.tree.share.files.now();
+        let mut stat = Stat {
+            node: Node::ROOT,
+            kind: new.kind,
+            mode: None,
+            uid: None,
+            gid: None,
+            device: new.device,
+            links: 1,
+            size: 0,
+            atime: now,
+            mtime: now,
+            ctime: now,
+            etag: String::new(),
+            token: None,
+        };
+        new.attributes.apply(&mut stat, now);
+        stat.token = new.token;
+        if new.kind == Kind::File && !version.headers.contains_key("content-type") {
+            version
+                .headers
+                .extend(content_type(key).map(|kind| ("content-type".into(), kind)));
+        }
+        self.encode(key, &stat, None, &mut version.metadata);
+        self.put(key, version)
+    }
+
+    /// Writes a new version under every name of an inode.
+    pub fn update(&mut self, links: &[Entry], change: &Change, content: Option<&Content>) -> Result<()> {
+        let mut stat = self.tree.stat(&links[0])?;
+        change.apply(&mut stat, self.tree.share.files.now());
+        for entry in links {
+            let mut version = self.version(entry, &entry.key, &stat)?;
+            attributes::change_xattrs(&mut version.metadata, &change.xattrs)?;
+            if let Some(content) = content {
+                version.content = content.clone();
+            }
+            if entry.key.is_empty() {
+                self.tree.authorize_write("")?;
+                self.root = Some(version.metadata);
+            } else {
+                self.expect(entry);
+                self.put(&entry.key, version)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives an inode another name.
+    pub fn link(&mut self, entry: &Entry, key: &str) -> Result<()> {
+        if let Some(record) = &entry.record {
+            self.tree.share.authorize_get(0, &entry.key, record)?;
+        }
+        self.row(entry)?.push(key.to_owned());
+        let mut version = self.version(entry, key, &self.tree.stat(entry)?)?;
+        version.source = Some(format!("{}/{}", self.tree.share.bucket, entry.key));
+        // Programs write under a temporary name, whose extension says nothing.
+        if !entry.is_directory() && version.headers.get("content-type") == content_type(&entry.key).as_ref() {
+            version.headers.remove("content-type");
+            version
+                .headers
+                .extend(content_type(key).map(|kind| ("content-type".into(), kind)));
+        }
+        self.put(key, version)
+    }
+
+    /// Removes a name from its inode. Unless another entry replaces it, also [delete](Self::delete) it.
+    pub fn unlink(&mut self, entry: &Entry) -> Result<()> {
+        if entry.keys.is_empty() && !self.rows.contains_key(&entry.inode) {
+            self.expect(entry);
+            return Ok(());
+        }
+        self.row(entry)?.retain(|key| *key != entry.key);
+        Ok(())
+    }
+
+    pub fn delete(&mut self, entry: &Entry) -> Result<()> {
+        if entry.record.is_some() {
+            self.is_empty = false;
+            self.batch.delete(&entry.key)?;
+        }
+        Ok(())
+    }
+
+    /// The keys of an inode, for changing. Every change to them also changes one of its objects, so requiring those to be
+    /// unchanged protects the row.
+    fn row(&mut self, entry: &Entry) -> Result<&mut Vec<String>> {
+        if !self.rows.contains_key(&entry.inode) {
+            let links = if entry.keys.len() > 1 {
+                self.tree.links(entry.inode)?
+            } else {
+                vec![entry.clone()]
+            };
+            links.iter().for_each(|link| self.expect(link));
+            self.rows
+                .insert(entry.inode, links.into_iter().map(|link| link.key).collect());
+        }
+        Ok(self.rows.entry(entry.inode).or_default())
+    }
+
+    fn version(&self, entry: &Entry, key: &str, stat: &Stat) -> Result<Version> {
+        let mut version = entry
+            .record
+            .as_ref()
+            .map_or_else(|| Ok(Version::new(self.empty.clone())), Version::of)?;
+        version.metadata = entry.metadata.clone();
+        let moved = !entry.keys.is_empty() || self.rows.contains_key(&entry.inode);
+        self.encode(key, stat, Some((entry.inode, moved)), &mut version.metadata);
+        Ok(version)
+    }
+
+    fn encode(&self, key: &str, stat: &Stat, inode: Option<(u64, bool)>, metadata: &mut TextMap) {
+        let posix = Posix {
+            kind: stat.kind,
+            mode: stat.mode,
+            uid: stat.uid,
+            gid: stat.gid,
+            device: Some(stat.device).filter(|device| *device != (0, 0)),
+            atime: Some(stat.atime),
+            inode: inode.map(|(inode, _)| inode),
+            moved: inode.is_some_and(|(_, moved)| moved),
+            token: stat.token,
+        };
+        posix.encode(metadata, &self.tree.signer(key));
+        attributes::set_mtime(metadata, stat.mtime);
+    }
+
+    fn put(&mut self, key: &str, version: Version) -> Result<()> {
+        self.is_empty = false;
+        Ok(self.batch.put(key, version)?)
+    }
+
+    pub async fn commit(mut self) -> Result<()> {
+        let (share, bucket) = (self.tree.share, self.tree.bucket.id);
+        let transaction = || share.files.host.state().transaction(&share.caller);
+        if let Some(metadata) = self.root {
+            let mut transaction = transaction();
+            transaction.append(&share.bucket, &RootChanged { bucket, metadata })?;
+            return Ok(transaction.commit().await.map(drop)?);
+        }
+        if self.is_empty {
+            return Ok(());
+        }
+        // Removing the row of an implicit directory would renumber a later one at its original key.
+        let rows = self
+            .rows
+            .into_iter()
+            .filter(|(inode, keys)| inode & IMPLICIT == 0 || !keys.is_empty());
+        for inodes in rows.collect::<Vec<_>>().chunks(INODES_PER_EVENT) {
+            let mut transaction = transaction();
+            transaction.append(
+                &share.bucket,
+                &Moved {
+                    bucket,
+                    inodes: inodes.to_vec(),
+                },
+            )?;
+            self.batch.attach(transaction.into_events().await?);
+        }
+        Ok(self.batch.commit().await.map(drop)?)
+    }
+}
+
+fn content_type(key: &str) -> Option<String> {
+    mime_guess::from_path(key).first_raw().map(str::to_owned)
+}

@@ -1,0 +1,110 @@
+//! The filesystem layer that NFS, WebDAV and FUSE share.
+//!
+//! A file is an object, and a directory is a key prefix. Every change is an ordinary put or delete, so history, policies,
+//! versioning and backups need no knowledge of files. POSIX attributes are object metadata. An inode number is derived
+//! from the log position that created the file; a table records only the inodes that were renamed or linked.
+//!
+//! A [`Share`] authorizes each call under the bucket's policy. POSIX permissions are left to the gateways.
+
+mod api;
+mod attributes;
+mod changes;
+mod edit;
+mod error;
+mod locks;
+mod namespace;
+mod pending;
+mod share;
+mod state;
+mod transfer;
+mod tree;
+pub mod wire;
+
+pub use attributes::{Change, Kind, NewFile, Node, Stat, Time, Xattrs};
+pub use error::{Error, ErrorKind, Result};
+pub use locks::{LOCK_LEASE, LockRange, LockRequest};
+pub use namespace::{MAX_LINKS, MAX_NAME_BYTES};
+pub use share::{DirEntry, MAX_IO_BYTES, Share, Usage};
+pub use transfer::{Download, Upload};
+
+use parking_lot::Mutex;
+use std::sync::Arc;
+use stead_module::auth::Caller;
+use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
+use stead_objects::Objects;
+
+/// The largest file that can be written.
+pub const MAX_FILE_BYTES: u64 = stead_objects::Editor::MAX_BYTES;
+
+/// The filesystem service of a node.
+pub struct Files {
+    host: Host,
+    objects: Objects,
+    keys: tree::KeyCache,
+    changes: Mutex<changes::Changes>,
+    windows: transfer::Windows,
+    writes: Arc<pending::Writes>,
+    locks: Mutex<locks::Table>,
+}
+
+impl Files {
+    /// A bucket as a caller sees it. This checks nothing yet.
+    pub fn share(self: &Arc<Self>, bucket: &str, caller: Caller) -> Share {
+        Share {
+            files: self.clone(),
+            bucket: bucket.to_owned(),
+            caller,
+            any_position: false,
+        }
+    }
+
+    /// The object service.
+    pub fn objects(&self) -> &Objects {
+        &self.objects
+    }
+
+    fn now(&self) -> i64 {
+        attributes::nanos(self.host.context().now())
+    }
+}
+
+/// Provides [`Files`], and the API route of `stead mount`.
+pub struct FilesModule;
+
+#[async_trait]
+impl Module for FilesModule {
+    fn manifest(&self) -> Manifest {
+        Manifest::new("files", "Buckets as file systems")
+            .always_on()
+            .state(state::schema())
+            .routes(api::routes())
+            .declare(ConsolePage {
+                title: "Shares",
+                icon: "share",
+                script: include_str!("../console.js"),
+            })
+    }
+
+    async fn start(&self, host: &Host) -> std::result::Result<(), Failure> {
+        let files = Arc::new(Files {
+            host: host.clone(),
+            objects: Objects::new(host.context().clone()),
+            keys: Default::default(),
+            changes: Default::default(),
+            windows: Default::default(),
+            writes: Arc::new(pending::Writes::new(u64::from_le_bytes(
+                host.context().rng.bytes(),
+            ))),
+            locks: Default::default(),
+        });
+        locks::start(&files);
+        host.provide(files);
+        Ok(())
+    }
+
+    async fn stop(&self, host: &Host) {
+        if let Some(files) = host.registry().service::<Files>() {
+            files.writes.commit_all().await;
+        }
+    }
+}

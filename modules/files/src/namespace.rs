@@ -1,0 +1,239 @@
+//! Creating, removing, linking and renaming. Each operation is atomic, and durable when it returns.
+
+use crate::edit::{Edit, writable};
+use crate::tree::{Entry, Tree};
+use crate::{Change, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
+use stead_objects::Version;
+
+/// The longest name, in bytes of UTF-8.
+pub const MAX_NAME_BYTES: usize = 255;
+/// The most names of one file. Each is an object, and a write updates all of them.
+pub const MAX_LINKS: usize = 127;
+const MAX_TARGET_BYTES: usize = 4095;
+/// A directory is renamed in one Raft entry, which is limited to 16 MiB.
+const MAX_RENAME_ENTRIES: usize = 10_000;
+const MAX_RENAME_BYTES: usize = 14 << 20;
+const SETGID: u32 = 0o2000;
+
+pub(crate) fn check_name(name: &str) -> Result<()> {
+    match name {
+        _ if name.len() > MAX_NAME_BYTES => Err(ErrorKind::NameTooLong.into()),
+        "" | "." | ".." => Err(ErrorKind::Invalid.with("invalid file name")),
+        _ if name.contains(['/', '\0']) => Err(ErrorKind::Invalid.with("invalid file name")),
+        _ => Ok(()),
+    }
+}
+
+impl Share {
+    /// Creates a file of any type. Fails if the name exists.
+    pub async fn create(&self, directory: Node, name: &str, new: &NewFile) -> Result<Stat> {
+        writable(directory)?;
+        if new.target.len() > MAX_TARGET_BYTES {
+            return Err(ErrorKind::NameTooLong.into());
+        }
+        let content = self.small_content(&new.target).await?;
+        let key = self
+            .edit(|edit| {
+                let directory = edit.tree.directory(directory)?;
+                let key = claim(edit, &directory, name, new.kind == Kind::Directory)?;
+                let (parent, mut new) = (edit.tree.stat(&directory)?, new.clone());
+                if parent.mode.is_some_and(|mode| mode & SETGID != 0) {
+                    new.attributes.gid = parent.gid;
+                    if new.kind == Kind::Directory {
+                        new.attributes.mode = new.attributes.mode.map(|mode| mode | SETGID);
+                    }
+                }
+                edit.create(&key, &new, Version::new(content.clone()))?;
+                Ok(key)
+            })
+            .await?;
+        self.committed(&key)
+    }
+
+    /// The attributes of a key that the caller has just written.
+    pub(crate) fn committed(&self, key: &str) -> Result<Stat> {
+        let tree = self.local_tree(0)?;
+        tree.stat(&tree.get(key)?.ok_or(ErrorKind::Stale)?)
+    }
+
+    /// Adds a name to a file.
+    pub async fn link(&self, node: Node, directory: Node, name: &str) -> Result<Stat> {
+        writable(directory)?;
+        writable(node).map_err(|_| ErrorKind::CrossDevice)?;
+        self.edit(|edit| {
+            let (links, directory) = (edit.tree.links(node.inode)?, edit.tree.directory(directory)?);
+            let key = claim(edit, &directory, name, false)?;
+            match &links[0] {
+                entry if entry.is_directory() => return Err(ErrorKind::NotPermitted.into()),
+                _ if links.len() >= MAX_LINKS => return Err(ErrorKind::TooManyLinks.into()),
+                entry => edit.link(entry, &key)?,
+            }
+            edit.update(&links, &Change::default(), None)
+        })
+        .await?;
+        self.stat(node).await
+    }
+
+    /// Removes a file, or with `is_directory` an empty directory.
+    pub async fn remove(&self, directory: Node, name: &str, is_directory: bool) -> Result<()> {
+        writable(directory)?;
+        let remove = |edit: &mut Edit<'_>, only_delete: bool| {
+            let directory = edit.tree.directory(directory)?;
+            let entry = existing(edit.tree, &directory, name)?;
+            check_removable(edit.tree, &entry, is_directory)?;
+            edit.delete(&entry)?;
+            if only_delete {
+                edit.expect(&entry);
+                return Ok(());
+            }
+            release(edit, &entry)?;
+            keep_directory(edit, &directory)
+        };
+        match self.edit(|edit| remove(edit, false)).await {
+            // A full disk or quota accepts only deletions. The rest is bookkeeping that S3 deletes omit too.
+            Err(error) if matches!(error.kind, ErrorKind::NoSpace | ErrorKind::Quota) => {
+                self.edit(|edit| remove(edit, true)).await
+            }
+            result => result,
+        }
+    }
+
+    /// Renames a file, or a directory with everything in it. With `replace`, an existing destination is removed.
+    pub async fn rename(&self, from: (Node, &str), to: (Node, &str), replace: bool) -> Result<()> {
+        writable(from.0).and(writable(to.0))?;
+        self.edit(|edit| {
+            let tree = edit.tree;
+            let (from_directory, to_directory) = (tree.directory(from.0)?, tree.directory(to.0)?);
+            let source = existing(tree, &from_directory, from.1)?;
+            if source.is_directory() && to_directory.key.starts_with(&source.key) {
+                return Err(ErrorKind::Invalid.with("a directory cannot be moved into itself"));
+            }
+            let key = match tree.child(&to_directory, to.1)?.filter(|_| replace) {
+                Some(old) if old.inode == source.inode => return Ok(()),
+                Some(old) => {
+                    check_removable(tree, &old, source.is_directory())?;
+                    release(edit, &old)?;
+                    old.key
+                }
+                None => claim(edit, &to_directory, to.1, source.is_directory())?,
+            };
+            let mut rename = |entries: Vec<Entry>| {
+                entries.iter().try_for_each(|entry| {
+                    edit.link(entry, &format!("{key}{}", &entry.key[source.key.len()..]))?;
+                    edit.unlink(entry)?;
+                    edit.delete(entry)
+                })
+            };
+            match source.is_directory() {
+                true => tokio::task::block_in_place(|| rename(subtree(tree, &source, key.len())?))?,
+                false => rename(vec![source.clone()])?,
+            }
+            match to_directory.key.starts_with(&from_directory.key) {
+                true => Ok(()),
+                false => keep_directory(edit, &from_directory),
+            }
+        })
+        .await
+    }
+}
+
+fn existing(tree: &Tree<'_>, directory: &Entry, name: &str) -> Result<Entry> {
+    match tree.child(directory, name)? {
+        Some(entry) => tree.authorize_stat(&entry).map(|()| entry),
+        None => tree
+            .authorize_list(&directory.key)
+            .and(Err(ErrorKind::NotFound.into())),
+    }
+}
+
+/// Requires a name to be free, and returns its key.
+pub(crate) fn claim(
+    edit: &mut Edit<'_>,
+    directory: &Entry,
+    name: &str,
+    is_directory: bool,
+) -> Result<String> {
+    let key = format!("{}{name}{}", directory.key, if is_directory { "/" } else { "" });
+    if edit.tree.child(directory, name)?.is_some() {
+        return edit.tree.authorize_write(&key).and(Err(ErrorKind::Exists.into()));
+    }
+    edit.expect_free(directory, name);
+    Ok(key)
+}
+
+fn check_removable(tree: &Tree<'_>, entry: &Entry, is_directory: bool) -> Result<()> {
+    match (entry.is_directory(), is_directory) {
+        (true, false) => Err(ErrorKind::IsDirectory.into()),
+        (false, true) => Err(ErrorKind::NotDirectory.into()),
+        (true, true)
+            if !tree
+                .list(&entry.key, Some(entry.key.clone()), false, 1)?
+                .objects
+                .is_empty() =>
+        {
+            Err(ErrorKind::NotEmpty.into())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Takes a name from its inode, and updates the ctime of its other names.
+fn release(edit: &mut Edit<'_>, entry: &Entry) -> Result<()> {
+    edit.unlink(entry)?;
+    if entry.keys.len() > 1 {
+        let mut others = edit.tree.links(entry.inode)?;
+        others.retain(|other| other.key != entry.key);
+        if !others.is_empty() {
+            edit.update(&others, &Change::default(), None)?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives an implicit directory a marker before it loses its last entry, if the caller may write one.
+fn keep_directory(edit: &mut Edit<'_>, directory: &Entry) -> Result<()> {
+    let is_needed = directory.record.is_none()
+        && !directory.key.is_empty()
+        && edit.tree.list(&directory.key, None, true, 1)?.next.is_none();
+    match is_needed && edit.tree.authorize_write(&directory.key).is_ok() {
+        true => edit.update(std::slice::from_ref(directory), &Change::default(), None),
+        false => Ok(()),
+    }
+}
+
+/// A directory and everything below it, including its implicit directories.
+fn subtree(tree: &Tree<'_>, root: &Entry, new_key_bytes: usize) -> Result<Vec<Entry>> {
+    tree.authorize_list(&root.key)?;
+    let too_large = || ErrorKind::CrossDevice.with("the directory is too large for an atomic rename");
+    let page = tree.list(&root.key, None, false, MAX_RENAME_ENTRIES + 1)?;
+    if page.next.is_some() {
+        return Err(too_large());
+    }
+    let (mut entries, mut previous, mut bytes) = (Vec::new(), String::new(), 0);
+    for (key, record) in page.objects {
+        for directory in key.match_indices('/').map(|(slash, _)| &key[..=slash]) {
+            if directory.len() >= root.key.len() && directory != key && !previous.starts_with(directory) {
+                let entry = tree.implicit(directory, (record.seq, record.at))?;
+                entries.extend(check_name(entry.name()).is_ok().then_some(entry));
+            }
+        }
+        let maps = [&record.metadata, &record.headers, &record.tags];
+        bytes += maps
+            .into_iter()
+            .flatten()
+            .map(|(name, value)| name.len() + value.len())
+            .sum::<usize>()
+            + record.parts.len() * 100;
+        previous.clone_from(&key);
+        entries.push(tree.entry(key, record)?);
+    }
+    bytes += entries
+        .iter()
+        .map(|entry| 900 + 5 * entry.key.len() + 2 * new_key_bytes)
+        .sum::<usize>();
+    if bytes > MAX_RENAME_BYTES {
+        Err(too_large())
+    } else {
+        Ok(entries)
+    }
+}

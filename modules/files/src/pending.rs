@@ -1,0 +1,369 @@
+//! Writes that are not committed yet. All clients of this node see them; other nodes and S3 see them after the commit.
+//!
+//! A file's *verifier* changes whenever its uncommitted writes may have been lost. Clients compare the verifiers of their
+//! writes with that of the commit.
+
+use crate::edit::{Edit, MAX_ATTEMPTS, writable};
+use crate::tree::Entry;
+use crate::{Change, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, Node, Result, Share, Stat, Time};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use stead_event::Cid;
+use stead_objects::Editor;
+
+/// A file that is not written for this long is committed.
+const IDLE: Duration = Duration::from_secs(30);
+/// Changed leaves that one file keeps in memory.
+pub const MAX_DIRTY_LEAVES: usize = 8;
+/// Above this total, writers first store their leaves, and then commit every write.
+const SPILL_BYTES: usize = 64 << 20;
+const COMMIT_BYTES: usize = 96 << 20;
+/// The estimated memory of a file, and of each range written in it.
+const FILE_BYTES: usize = 8 << 10;
+const RANGE_BYTES: usize = 48;
+
+pub struct Writes {
+    slots: Mutex<HashMap<(u64, u64), Arc<Slot>>>,
+    memory: AtomicUsize,
+    /// Shared by inodes with the same remainder.
+    verifiers: [AtomicU64; 1021],
+}
+
+/// Outlives its commit by at least [`IDLE`], so a reader that found none has not missed one.
+pub struct Slot {
+    pub pending: tokio::sync::Mutex<Option<Pending>>,
+    used: Mutex<Instant>,
+}
+
+/// An operation takes this out of its slot, so an error or a cancellation drops it and changes the verifier.
+pub struct Pending {
+    pub editor: Editor,
+    /// The last writer, in whose name it is committed.
+    share: Share,
+    inode: u64,
+    /// The content that the editor started from.
+    base: Option<Cid>,
+    /// The written ranges, as start and end, and the least size that was set.
+    written: BTreeMap<u64, u64>,
+    truncated: Option<u64>,
+    change: Change,
+    ctime: i64,
+    memory: usize,
+    committed: bool,
+}
+
+impl Writes {
+    pub fn new(seed: u64) -> Self {
+        Self {
+            slots: Mutex::default(),
+            memory: AtomicUsize::new(0),
+            verifiers: std::array::from_fn(|_| AtomicU64::new(seed)),
+        }
+    }
+
+    fn verifier(&self, inode: u64) -> &AtomicU64 {
+        &self.verifiers[(inode % self.verifiers.len() as u64) as usize]
+    }
+
+    pub async fn commit_all(&self) {
+        let slots = std::mem::take(&mut *self.slots.lock());
+        for slot in slots.values() {
+            if let Err(error) = commit(&mut *slot.pending.lock().await).await {
+                tracing::warn!(%error, "cannot commit a file's writes at shutdown");
+            }
+        }
+    }
+}
+
+impl Share {
+    pub(crate) fn slot(&self, node: Node) -> Result<Option<Arc<Slot>>> {
+        let slots = &self.files.writes.slots;
+        if node.at != 0 || slots.lock().is_empty() {
+            return Ok(None);
+        }
+        let bucket = self.files.host.context().views.names()?.bucket(&self.bucket)?;
+        Ok(bucket.and_then(|bucket| slots.lock().get(&(bucket.id, node.inode)).cloned()))
+    }
+
+    /// The slot of a file that the caller may write.
+    async fn write_slot(&self, node: Node) -> Result<Arc<Slot>> {
+        writable(node)?;
+        let (host, tree) = (
+            &self.files.host,
+            if self.slot(node)?.is_some() {
+                self.local_tree(0)?
+            } else {
+                self.tree(0).await?
+            },
+        );
+        let entry = tree.inode(node.inode)?;
+        tree.authorize_write(&entry.key)?;
+        let (id, now) = ((tree.bucket.id, node.inode), host.context().clock.instant());
+        let mut slots = self.files.writes.slots.lock();
+        let slot = slots.entry(id).or_insert_with(|| {
+            let slot = Arc::new(Slot {
+                pending: Default::default(),
+                used: Mutex::new(now),
+            });
+            host.spawn(
+                "file-writeback",
+                write_back(self.files.writes.clone(), id, slot.clone()),
+            );
+            slot
+        });
+        *slot.used.lock() = now;
+        Ok(slot.clone())
+    }
+
+    /// Checks that the file may grow to `size`, and takes its pending writes.
+    async fn begin(
+        &self,
+        node: Node,
+        slot: &mut Option<Pending>,
+        size: impl Fn(u64) -> u64,
+    ) -> Result<(Pending, Stat)> {
+        let tree = self.local_tree(0)?;
+        let entry = tree.inode(node.inode)?;
+        let (record, stat) = (entry.file()?, tree.stat(&entry)?);
+        let old = slot.as_ref().map_or(record.size, |pending| pending.editor.size());
+        match size(old) {
+            _ if stat.kind != Kind::File => return Err(ErrorKind::Invalid.with("not a regular file")),
+            new if new > MAX_FILE_BYTES => return Err(ErrorKind::TooLarge.into()),
+            new if new > old => self
+                .files
+                .objects
+                .check_quota(&self.bucket, [(&*entry.key, Some(new))])?,
+            _ => {}
+        }
+        let mut pending = match slot.take() {
+            Some(pending) => pending,
+            None => Pending {
+                editor: self.files.objects.editor(&self.bucket, Some(record)).await?,
+                share: self.clone(),
+                inode: node.inode,
+                base: record.cid,
+                written: BTreeMap::new(),
+                truncated: None,
+                change: Change::default(),
+                ctime: 0,
+                memory: 0,
+                committed: false,
+            },
+        };
+        pending.share = self.clone();
+        pending.ctime = self.files.now().max(pending.ctime + 1);
+        pending.change.mtime = Some(Time::At(pending.ctime));
+        Ok((pending, stat))
+    }
+
+    /// Writes bytes, which become durable with [`Self::sync`]. Returns the attributes and the verifier.
+    pub async fn write(&self, node: Node, offset: u64, bytes: &[u8]) -> Result<(Stat, u64)> {
+        if bytes.is_empty() || bytes.len() > MAX_IO_BYTES {
+            return Err(ErrorKind::Invalid.with("a write must have 1 byte to 1 MiB"));
+        }
+        let (slot, end) = (
+            self.write_slot(node).await?,
+            offset.saturating_add(bytes.len() as u64),
+        );
+        let mut slot = slot.pending.lock().await;
+        if !self.files.host.context().store.has_space_for(bytes.len() as u64) {
+            return Err(stead_objects::ObjectError::Full.into());
+        }
+        let (mut pending, mut stat) = self.begin(node, &mut slot, |size| size.max(end)).await?;
+        let verifier = self.files.writes.verifier(node.inode).load(Relaxed);
+        pending.editor.write(offset, bytes).await?;
+        pending.add_range(offset, end);
+        pending.overlay(&mut stat);
+        pending.put_back(&mut slot).await?;
+        Ok((stat, verifier))
+    }
+
+    /// Commits a file's writes as one version. Returns the verifier.
+    pub async fn sync(&self, node: Node) -> Result<u64> {
+        self.local_tree(node.at)?;
+        if let Some(slot) = self.slot(node)? {
+            let mut slot = slot.pending.lock().await;
+            commit(&mut slot).await?;
+        }
+        Ok(self.files.writes.verifier(node.inode).load(Relaxed))
+    }
+
+    /// Changes attributes. With `defer`, the change may wait for [`Self::sync`]; the verifier is returned if it does.
+    pub async fn set(&self, node: Node, change: &Change, defer: bool) -> Result<(Stat, Option<u64>)> {
+        writable(node)?;
+        if !change.xattrs.is_empty() {
+            // Their size limit must not fail the commit of earlier writes.
+            self.sync(node).await?;
+        } else if change.size.is_some() || self.slot(node)?.is_some() {
+            let slot = self.write_slot(node).await?;
+            let mut slot = slot.pending.lock().await;
+            let verifier = self.files.writes.verifier(node.inode).load(Relaxed);
+            if let Some(size) = change.size {
+                let (mut pending, _) = self.begin(node, &mut slot, |_| size).await?;
+                pending.editor.resize(size).await?;
+                pending.truncated = Some(pending.truncated.map_or(size, |least| least.min(size)));
+                *slot = Some(pending);
+            }
+            if let Some(mut pending) = slot.take() {
+                pending.ctime = self.files.now().max(pending.ctime + 1);
+                pending.change.merge(change, pending.ctime);
+                pending.put_back(&mut slot).await?;
+                if !defer {
+                    commit(&mut slot).await?;
+                }
+                drop(slot);
+                return Ok((self.stat(node).await?, defer.then_some(verifier)));
+            }
+        }
+        if *change != Change::default() {
+            self.edit(|edit| edit.update(&edit.tree.links(node.inode)?, change, None))
+                .await?;
+        }
+        Ok((self.stat(node).await?, None))
+    }
+}
+
+impl Pending {
+    pub fn overlay(&self, stat: &mut Stat) {
+        self.change.apply(stat, self.ctime);
+        stat.size = self.editor.size();
+        stat.ctime = stat.ctime.max(self.ctime);
+    }
+
+    fn add_range(&mut self, mut start: u64, mut end: u64) {
+        while let Some((&other, &other_end)) = self
+            .written
+            .range(..=end)
+            .next_back()
+            .filter(|(_, other_end)| **other_end >= start)
+        {
+            self.written.remove(&other);
+            (start, end) = (start.min(other), end.max(other_end));
+        }
+        self.written.insert(start, end);
+    }
+
+    /// Returns to the slot, within the memory budget.
+    async fn put_back(mut self, slot: &mut Option<Self>) -> Result<()> {
+        let writes = self.share.files.writes.clone();
+        let keep = if writes.memory.load(Relaxed) > SPILL_BYTES {
+            0
+        } else {
+            MAX_DIRTY_LEAVES
+        };
+        self.editor.spill(keep).await?;
+        let memory = self.editor.memory() + FILE_BYTES + self.written.len() * RANGE_BYTES;
+        writes.memory.fetch_add(memory, Relaxed);
+        writes
+            .memory
+            .fetch_sub(std::mem::replace(&mut self.memory, memory), Relaxed);
+        *slot = Some(self);
+        match writes.memory.load(Relaxed) > COMMIT_BYTES {
+            true => commit(slot).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Applies the writes to content that another node has committed meanwhile.
+    async fn rebase(&mut self, current: &Entry) -> Result<()> {
+        let record = current.file()?;
+        let mut editor = self
+            .share
+            .files
+            .objects
+            .editor(&self.share.bucket, Some(record))
+            .await?;
+        if let Some(least) = self.truncated {
+            editor.resize(least).await?;
+            editor.resize(self.editor.size()).await?;
+        }
+        for (&start, &end) in &self.written {
+            for offset in (start..end).step_by(MAX_IO_BYTES) {
+                let bytes = self
+                    .editor
+                    .read(offset, MAX_IO_BYTES.min((end - offset) as usize))
+                    .await?;
+                editor.write(offset, &bytes).await?;
+                editor.spill(MAX_DIRTY_LEAVES).await?;
+            }
+        }
+        (self.editor, self.base) = (editor, record.cid);
+        Ok(())
+    }
+}
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        let writes = &self.share.files.writes;
+        writes.memory.fetch_sub(self.memory, Relaxed);
+        if !self.committed {
+            writes.verifier(self.inode).fetch_add(1, Relaxed);
+        }
+    }
+}
+
+/// Commits the slot's writes. They stay in it only if the cluster is unavailable.
+async fn commit(slot: &mut Option<Pending>) -> Result<()> {
+    let Some(share) = slot.as_ref().map(|pending| pending.share.clone()) else {
+        return Ok(());
+    };
+    for attempt in 1..=MAX_ATTEMPTS {
+        let tree = share.tree(0).await;
+        let pending = slot.take_if(|_| {
+            !tree
+                .as_ref()
+                .is_err_and(|error| error.kind == ErrorKind::Unavailable)
+        });
+        let (tree, mut pending) = (tree?, pending.ok_or(ErrorKind::Io)?);
+        let links = tree.links(pending.inode)?;
+        if links[0].file()?.cid != pending.base {
+            pending.rebase(&links[0]).await?;
+        }
+        let (content, mut edit) = (pending.editor.finish().await?, Edit::new(&tree).await?);
+        edit.update(&links, &pending.change, Some(&content))?;
+        let result = edit.commit().await;
+        pending.committed = result.is_ok();
+        match result {
+            Err(error) if matches!(error.kind, ErrorKind::Conflict | ErrorKind::Unavailable) => {
+                *slot = Some(pending);
+                if error.kind == ErrorKind::Unavailable {
+                    return Err(error);
+                }
+                share.back_off(attempt).await;
+            }
+            result => return result,
+        }
+    }
+    Err(ErrorKind::Unavailable.with("too many concurrent changes"))
+}
+
+/// Commits a file once it is idle, and then removes its slot.
+async fn write_back(writes: Arc<Writes>, id: (u64, u64), slot: Arc<Slot>) {
+    let mut was_clean = false;
+    loop {
+        let used = *slot.used.lock();
+        tokio::time::sleep(IDLE).await;
+        let mut pending = slot.pending.lock().await;
+        {
+            let mut slots = writes.slots.lock();
+            if *slot.used.lock() != used {
+                was_clean = false;
+                continue;
+            }
+            // The map and this task hold the only references.
+            if was_clean && pending.is_none() && Arc::strong_count(&slot) <= 2 {
+                slots.remove(&id);
+                return;
+            }
+        }
+        if let Err(error) = commit(&mut pending).await
+            && error.kind != ErrorKind::Stale
+        {
+            tracing::warn!(%error, "cannot commit a file's writes");
+        }
+        was_clean = pending.is_none();
+    }
+}

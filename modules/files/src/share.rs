@@ -1,0 +1,313 @@
+//! A caller's view of a bucket, and the operations that change nothing.
+
+use crate::attributes::{self, nanos};
+use crate::namespace::check_name;
+use crate::tree::{Entry, Tree, parent};
+use crate::{ErrorKind, Files, Kind, Node, Result, Stat, Xattrs};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use stead_module::auth::Caller;
+use stead_objects::Quota;
+
+/// The largest read or write.
+pub const MAX_IO_BYTES: usize = 1 << 20;
+/// Exists in the root directory without being listed.
+const SNAPSHOTS: &str = ".snapshots";
+/// Cookies up to this value are left to gateways, for `.` and `..`.
+const RESERVED_COOKIES: u64 = 2;
+
+/// A bucket as a file system. Cheap to clone.
+#[derive(Clone)]
+pub struct Share {
+    pub(crate) files: Arc<Files>,
+    pub(crate) bucket: String,
+    pub(crate) caller: Caller,
+    /// Whether nodes may name any retained position, rather than only snapshots.
+    pub(crate) any_position: bool,
+}
+
+/// A name in a directory.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DirEntry {
+    /// The name.
+    pub name: String,
+    /// Continues the listing after this entry, on any node and even if the entry is deleted. Always above 2.
+    pub cookie: u64,
+    /// The attributes.
+    pub stat: Stat,
+}
+
+/// The size and remaining capacity of a bucket.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[allow(missing_docs)]
+pub struct Usage {
+    pub bytes: u64,
+    pub free_bytes: u64,
+    pub files: u64,
+    pub free_files: u64,
+}
+
+impl Share {
+    /// The attributes of a node.
+    pub async fn stat(&self, node: Node) -> Result<Stat> {
+        let slot = self.slot(node)?;
+        let pending = match &slot {
+            Some(slot) => Some(slot.pending.lock().await),
+            None => None,
+        };
+        let tree = self.tree(node.at).await?;
+        if node == Node::SNAPSHOTS {
+            return snapshots_directory(&tree);
+        }
+        let entry = tree.inode(node.inode)?;
+        tree.authorize_stat(&entry)?;
+        let mut stat = tree.stat(&entry)?;
+        if let Some(pending) = pending.as_deref().and_then(Option::as_ref) {
+            pending.overlay(&mut stat);
+        }
+        Ok(stat)
+    }
+
+    /// Adds uncommitted changes to attributes that were just read.
+    async fn refresh(&self, stat: Stat) -> Result<Stat> {
+        match self.slot(stat.node)? {
+            Some(_) => self.stat(stat.node).await.or(Ok(stat)),
+            None => Ok(stat),
+        }
+    }
+
+    /// Finds a name in a directory, including `.` and `..`.
+    pub async fn lookup(&self, directory: Node, name: &str) -> Result<Stat> {
+        match (directory, name) {
+            (_, ".") => return self.stat(directory).await,
+            (Node::SNAPSHOTS | Node::ROOT, "..") => return self.stat(Node::ROOT).await,
+            (Node { inode: 1, .. }, "..") => return self.stat(Node::SNAPSHOTS).await,
+            (Node::SNAPSHOTS, _) => {
+                let tree = self.tree(0).await?;
+                snapshots_directory(&tree)?;
+                let snapshot = tree
+                    .names
+                    .snapshots(&self.bucket)?
+                    .into_iter()
+                    .find(|snapshot| snapshot.name == name);
+                return self
+                    .stat(Node {
+                        at: snapshot.ok_or(ErrorKind::NotFound)?.position,
+                        ..Node::ROOT
+                    })
+                    .await;
+            }
+            _ => {}
+        }
+        let tree = self.tree(directory.at).await?;
+        let directory = tree.directory(directory)?;
+        let found = match name {
+            ".." => tree.get(parent(&directory.key))?,
+            name => tree.child(&directory, name)?,
+        };
+        self.found(&tree, &format!("{}{name}", directory.key), found)
+            .await
+    }
+
+    /// Finds a path from the root. It needs no access to the directories on the way.
+    pub async fn resolve(&self, path: &[&str]) -> Result<Stat> {
+        path.iter().try_for_each(|name| check_name(name))?;
+        let (mut tree, mut path) = (self.tree(0).await?, path);
+        if let [SNAPSHOTS, snapshot, rest @ ..] = path
+            && tree.find(SNAPSHOTS)?.is_none()
+        {
+            (tree, path) = (
+                self.local_tree(self.lookup(Node::SNAPSHOTS, snapshot).await?.node.at)?,
+                rest,
+            );
+        }
+        let path = path.join("/");
+        let found = if path.is_empty() {
+            tree.get("")?
+        } else {
+            tree.find(&path)?
+        };
+        self.found(&tree, &path, found).await
+    }
+
+    async fn found(&self, tree: &Tree<'_>, path: &str, entry: Option<Entry>) -> Result<Stat> {
+        match entry {
+            Some(entry) => {
+                tree.authorize_stat(&entry)?;
+                self.refresh(tree.stat(&entry)?).await
+            }
+            None if path == SNAPSHOTS && tree.at == 0 => snapshots_directory(tree),
+            None => tree
+                .authorize_list(parent(path))
+                .and(Err(ErrorKind::NotFound.into())),
+        }
+    }
+
+    /// Lists about `max` entries after a cookie, and says whether they are the last. A cookie up to 2 starts the listing.
+    pub async fn list(&self, directory: Node, cookie: u64, max: usize) -> Result<(Vec<DirEntry>, bool)> {
+        let tree = self.tree(directory.at).await?;
+        let (position, mut entries) = (cookie.saturating_sub(RESERVED_COOKIES), Vec::new());
+        if directory == Node::SNAPSHOTS {
+            snapshots_directory(&tree)?;
+            for snapshot in tree
+                .names
+                .snapshots(&self.bucket)?
+                .into_iter()
+                .filter(|snapshot| snapshot.position > position)
+            {
+                let past = self.local_tree(snapshot.position)?;
+                if past.authorize_list("").is_ok() {
+                    let stat = past.stat(&past.directory(Node::ROOT)?)?;
+                    entries.push(DirEntry {
+                        name: snapshot.name,
+                        cookie: snapshot.position + RESERVED_COOKIES,
+                        stat,
+                    });
+                }
+            }
+            return Ok((entries, true));
+        }
+        let prefix = tree.directory(directory)?.key;
+        tree.authorize_list(&prefix)?;
+        let mut after = match position {
+            0 => None,
+            _ => Some(
+                tree.key_at(position)?
+                    .ok_or_else(|| ErrorKind::Invalid.with("invalid directory cookie"))?,
+            ),
+        };
+        // After a rename of the directory, the cookie still names the old key.
+        if after.as_ref().is_some_and(|key| !key.starts_with(&prefix)) {
+            return Err(ErrorKind::Invalid.with("the directory was renamed during the listing"));
+        }
+        loop {
+            let page = tree.list(&prefix, after, true, max.clamp(1, 1000))?;
+            for entry in visible(&tree, &prefix, page.objects, page.prefixes)? {
+                let stat = self.refresh(tree.stat(&entry)?).await?;
+                entries.push(DirEntry {
+                    name: entry.name().to_owned(),
+                    cookie: entry.event.0 + RESERVED_COOKIES,
+                    stat,
+                });
+            }
+            after = page.next;
+            if after.is_none() || !entries.is_empty() {
+                return Ok((entries, after.is_none()));
+            }
+        }
+    }
+
+    /// Reads up to `len` bytes of a file, or of a symbolic link's target. Also returns the attributes.
+    pub async fn read(&self, node: Node, offset: u64, len: usize) -> Result<(Bytes, Stat)> {
+        let (len, slot) = (len.min(MAX_IO_BYTES), self.slot(node)?);
+        let pending = match &slot {
+            Some(slot) => Some(slot.pending.lock().await).filter(|pending| pending.is_some()),
+            None => None,
+        };
+        let download = self.download(node).await?;
+        let mut stat = download.stat.clone();
+        match pending.as_deref().and_then(Option::as_ref) {
+            Some(pending) => {
+                pending.overlay(&mut stat);
+                Ok((pending.editor.read(offset, len).await?.into(), stat))
+            }
+            None => Ok((download.read(offset, len).await?, stat)),
+        }
+    }
+
+    /// The extended attributes of a node.
+    pub async fn xattrs(&self, node: Node) -> Result<Xattrs> {
+        if node == Node::SNAPSHOTS {
+            return Ok(Xattrs::new());
+        }
+        let tree = self.tree(node.at).await?;
+        let entry = tree.inode(node.inode)?;
+        tree.authorize_read(&entry)?;
+        Ok(attributes::xattrs(&entry.metadata))
+    }
+
+    /// Whether the policy lets the caller read and change a node.
+    pub async fn permits(&self, node: Node) -> Result<(bool, bool)> {
+        if node == Node::SNAPSHOTS {
+            return Ok((true, false));
+        }
+        let tree = self.tree(node.at).await?;
+        let entry = tree.inode(node.inode)?;
+        // A directory's entries are authorized by their own keys.
+        let writable = match entry.is_directory() {
+            true => self.caller.identity.may_write(&self.bucket),
+            false => tree.authorize_write(&entry.key).is_ok(),
+        };
+        Ok((tree.authorize_read(&entry).is_ok(), writable && node.at == 0))
+    }
+
+    /// The bucket's size. The free space is the lesser of the quota's and this node's.
+    pub async fn usage(&self) -> Result<Usage> {
+        let tree = self.tree(0).await?;
+        tree.authorize_list("")?;
+        let (counts, quota) = (
+            tree.names.counts(&self.bucket)?,
+            self.files.objects.quota(&self.bucket)?,
+        );
+        let (bytes, space) = (Quota::used_bytes(&counts), &self.files.host.context().space);
+        let disk = space.free().unwrap_or(0).saturating_sub(space.reserve());
+        Ok(Usage {
+            bytes,
+            free_bytes: quota
+                .bytes
+                .map_or(disk, |quota| quota.saturating_sub(bytes).min(disk)),
+            files: counts.objects,
+            free_files: quota
+                .objects
+                .map_or(u32::MAX.into(), |quota| quota.saturating_sub(counts.objects)),
+        })
+    }
+}
+
+/// The entries of a page in key order, without those that have no valid name or that a directory hides.
+fn visible(
+    tree: &Tree<'_>,
+    prefix: &str,
+    objects: Vec<(String, stead_view::ObjectRecord)>,
+    directories: Vec<String>,
+) -> Result<Vec<Entry>> {
+    let mut entries = Vec::new();
+    for key in directories {
+        entries.extend(tree.get(&key)?);
+    }
+    for (key, record) in objects {
+        if key != prefix && tree.list(&format!("{key}/"), None, false, 1)?.objects.is_empty() {
+            entries.push(tree.entry(key, record)?);
+        }
+    }
+    entries.retain(|entry| check_name(entry.name()).is_ok());
+    entries.sort_by(|a, b| a.key.cmp(&b.key));
+    Ok(entries)
+}
+
+fn snapshots_directory(tree: &Tree<'_>) -> Result<Stat> {
+    tree.authorize_list("")?;
+    let snapshots = tree.names.snapshots(&tree.share.bucket)?;
+    let time = nanos(
+        snapshots
+            .last()
+            .map_or(tree.bucket.created, |snapshot| snapshot.created),
+    );
+    Ok(Stat {
+        node: Node::SNAPSHOTS,
+        kind: Kind::Directory,
+        mode: Some(0o555),
+        uid: None,
+        gid: None,
+        device: (0, 0),
+        links: 1,
+        size: 0,
+        atime: time,
+        mtime: time,
+        // Deleting an older snapshot must invalidate caches too.
+        ctime: time + snapshots.len() as i64,
+        etag: String::new(),
+        token: None,
+    })
+}

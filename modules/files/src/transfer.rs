@@ -1,0 +1,225 @@
+//! Reading one version of a file, and replacing a file as a whole.
+
+use crate::edit::writable;
+use crate::namespace::{check_name, claim};
+use crate::pending::MAX_DIRTY_LEAVES;
+use crate::tree::{Entry, Tree, parent};
+use crate::{Change, ErrorKind, MAX_IO_BYTES, NewFile, Node, Result, Share, Stat, Time};
+use bytes::Bytes;
+use futures::TryStreamExt;
+use md5::{Digest, Md5};
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use stead_event::Position;
+use stead_objects::{ByteRange, Editor, Version};
+use stead_view::ObjectRecord;
+
+const WINDOW: u64 = MAX_IO_BYTES as u64;
+const MAX_WINDOWS: usize = 8;
+
+/// Recently read windows, by version and offset. A block is verified as a whole, however little of it a client reads.
+#[derive(Default)]
+pub struct Windows(Mutex<VecDeque<((Position, u64), Bytes)>>);
+
+/// The committed version of a file.
+pub struct Download {
+    /// Its attributes.
+    pub stat: Stat,
+    share: Share,
+    key: String,
+    record: ObjectRecord,
+}
+
+/// New content for a path. Nothing changes until it [finishes](Self::finish).
+pub struct Upload {
+    share: Share,
+    path: String,
+    editor: Editor,
+    /// The position of the version to replace, if the upload depends on it.
+    expected: Option<Option<Position>>,
+    /// Hashes the content while it arrives in order.
+    md5: Option<Md5>,
+}
+
+impl Share {
+    /// Opens the committed version of a file.
+    pub async fn download(&self, node: Node) -> Result<Download> {
+        if node == Node::SNAPSHOTS {
+            return Err(ErrorKind::IsDirectory.into());
+        }
+        let tree = self.tree(node.at).await?;
+        let entry = tree.inode(node.inode)?;
+        tree.authorize_read(&entry)?;
+        self.files.objects.check_key(entry.file()?, None)?;
+        Ok(Download {
+            stat: tree.stat(&entry)?,
+            share: self.clone(),
+            record: entry.file()?.clone(),
+            key: entry.key,
+        })
+    }
+
+    /// Starts an upload. With `patch` it begins with the current content. With `patch` or `exclusive`, it fails if the
+    /// file changes meanwhile.
+    pub async fn upload(&self, path: &[&str], patch: bool, exclusive: bool) -> Result<Upload> {
+        path.iter().try_for_each(|name| check_name(name))?;
+        if let [".snapshots", ..] = path {
+            writable(self.resolve(&path[..1]).await?.node)?;
+        }
+        let (tree, path) = (self.tree(0).await?, path.join("/"));
+        stead_objects::rules::key(&path)?;
+        tree.authorize_write(&path)?;
+        let (_, current) = destination(&tree, &path)?;
+        let base = current.as_ref().and_then(|entry| entry.record.as_ref());
+        Ok(Upload {
+            share: self.clone(),
+            editor: self
+                .files
+                .objects
+                .editor(&self.bucket, base.filter(|_| patch))
+                .await?,
+            expected: (patch || exclusive).then(|| base.map(|record| record.seq)),
+            md5: (!patch).then(Md5::new),
+            path,
+        })
+    }
+
+    /// Fails if a file of this size would exceed the bucket's quota.
+    pub fn check_quota(&self, path: &[&str], size: u64) -> Result<()> {
+        Ok(self
+            .files
+            .objects
+            .check_quota(&self.bucket, [(&*path.join("/"), Some(size))])?)
+    }
+
+    /// Copies a file, from this bucket or another, by sharing its blocks.
+    pub async fn copy(&self, source: Download, path: &[&str], replace: bool) -> Result<()> {
+        self.upload(path, false, false).await?;
+        let request = stead_objects::CopyRequest {
+            source_bucket: source.share.bucket,
+            source_key: source.key,
+            source_version: None,
+            source_at: Some(source.stat.node.at).filter(|at| *at != 0),
+            source_etag: None,
+            bucket: self.bucket.clone(),
+            key: path.join("/"),
+            metadata: None,
+            tags: None,
+            lock: Default::default(),
+            protect: Default::default(),
+            source_customer_key: None,
+            as_one: false,
+            expect: (!replace).then_some(stead_objects::Expect::Absent),
+            caller: self.caller.clone(),
+        };
+        Ok(self.files.objects.copy(request).await.map(drop)?)
+    }
+}
+
+/// The directory of a path, and the file that is there.
+fn destination(tree: &Tree<'_>, path: &str) -> Result<(Entry, Option<Entry>)> {
+    let directory = tree.get(parent(path))?.ok_or(ErrorKind::NotFound)?;
+    let current = tree.find(path)?;
+    current.as_ref().map(Entry::file).transpose()?;
+    Ok((directory, current))
+}
+
+impl Download {
+    /// Reads up to `len` bytes, if the caller is still authorized.
+    pub async fn read(&self, offset: u64, len: usize) -> Result<Bytes> {
+        self.share
+            .authorize_get(self.stat.node.at, &self.key, &self.record)?;
+        let end = offset.saturating_add(len as u64).min(self.record.size);
+        let mut parts = Vec::new();
+        for start in (offset - offset % WINDOW..end)
+            .step_by(MAX_IO_BYTES)
+            .filter(|_| offset < end)
+        {
+            let range = offset.saturating_sub(start) as usize..(end - start).min(WINDOW) as usize;
+            parts.push(self.window(start, range.len() < MAX_IO_BYTES).await?.slice(range));
+        }
+        Ok(concat(parts))
+    }
+
+    async fn window(&self, start: u64, keep: bool) -> Result<Bytes> {
+        let (files, id) = (&self.share.files, (self.record.seq, start));
+        if let Some((_, bytes)) = files.windows.0.lock().iter().find(|(cached, _)| *cached == id) {
+            return Ok(bytes.clone());
+        }
+        let opened = files
+            .objects
+            .body(
+                &self.record,
+                Some(ByteRange::From(start, Some(start + WINDOW - 1))),
+            )
+            .await?;
+        // Frames hold the transfer budget, so each is copied and released at once.
+        let buffer = Vec::with_capacity((opened.range.end - start) as usize);
+        let append = async |mut buffer: Vec<u8>, frame: Bytes| {
+            buffer.extend_from_slice(&frame);
+            Ok(buffer)
+        };
+        let bytes = Bytes::from(opened.body.try_fold(buffer, append).await?);
+        if keep {
+            let mut windows = files.windows.0.lock();
+            windows.truncate(MAX_WINDOWS - 1);
+            windows.push_front((id, bytes.clone()));
+        }
+        Ok(bytes)
+    }
+}
+
+fn concat(mut parts: Vec<Bytes>) -> Bytes {
+    if parts.len() == 1 {
+        parts.remove(0)
+    } else {
+        parts.concat().into()
+    }
+}
+
+impl Upload {
+    /// The size so far.
+    pub fn size(&self) -> u64 {
+        self.editor.size()
+    }
+
+    /// Writes bytes. After an error, drop the upload.
+    pub async fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<()> {
+        match &mut self.md5 {
+            Some(md5) if offset == self.editor.size() => md5.update(bytes),
+            md5 => *md5 = None,
+        }
+        self.editor.write(offset, bytes).await?;
+        Ok(self
+            .editor
+            .spill(if self.md5.is_some() { 1 } else { MAX_DIRTY_LEAVES })
+            .await?)
+    }
+
+    /// Commits the content. An existing file keeps its inode and attributes.
+    pub async fn finish(mut self) -> Result<Stat> {
+        let mut content = self.editor.finish().await?;
+        if let Some(md5) = self.md5.take() {
+            content.etag = hex::encode(md5.finalize());
+        }
+        let (path, expected) = (&self.path, self.expected);
+        self.share
+            .edit(|edit| {
+                let (directory, current) = destination(edit.tree, path)?;
+                if expected.is_some_and(|expected| expected != current.as_ref().map(|entry| entry.event.0)) {
+                    return Err(ErrorKind::Conflict.with("the file changed during the upload"));
+                }
+                let Some(current) = current else {
+                    let key = claim(edit, &directory, &path[directory.key.len()..], false)?;
+                    return edit.create(&key, &NewFile::default(), Version::new(content.clone()));
+                };
+                let change = Change {
+                    mtime: Some(Time::Now),
+                    ..Change::default()
+                };
+                edit.update(&edit.tree.links(current.inode)?, &change, Some(&content))
+            })
+            .await?;
+        self.share.committed(path)
+    }
+}

@@ -1,0 +1,473 @@
+//! One consistent state of a bucket as a tree of files. Only the `authorize` methods check access.
+
+use crate::attributes::{self, Posix, Signer, nanos};
+use crate::namespace::check_name;
+use crate::state::{MOVED, ROOTS, row};
+use crate::{ErrorKind, Kind, Node, Result, Share, Stat};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use stead_event::{Body, Position, TextMap, Timestamp};
+use stead_module::auth::access::{Action, Ask, Object};
+use stead_module::state::Reader;
+use stead_view::{BucketRecord, ListQuery, Names, ObjectRecord, Page};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// Marks the inode of a directory that has no marker object. The other bits are a hash of its key.
+pub const IMPLICIT: u64 = 1 << 62;
+/// Added to a position-based inode that is in use elsewhere, because a renamed version was undeleted.
+const GENERATION: u64 = 1 << 56;
+/// The inodes of the root and snapshot directories.
+const RESERVED: u64 = Node::SNAPSHOTS.inode;
+const MAX_CACHED_KEYS: usize = 100_000;
+
+/// The key of the directory that contains a key. Directory keys end with a slash, and the root's is empty.
+pub fn parent(key: &str) -> &str {
+    let name = key.strip_suffix('/').unwrap_or(key);
+    &key[..name.rfind('/').map_or(0, |slash| slash + 1)]
+}
+
+/// The last seen keys of inodes, by bucket and inode. Files cannot evict implicit directories, which are costly to find.
+#[derive(Default)]
+pub struct KeyCache {
+    keys: [Mutex<HashMap<(u64, u64), String>>; 2],
+    scan: Mutex<()>,
+}
+
+impl KeyCache {
+    fn of(&self, inode: u64) -> &Mutex<HashMap<(u64, u64), String>> {
+        &self.keys[usize::from(inode & IMPLICIT != 0)]
+    }
+
+    fn insert(&self, bucket: u64, inode: u64, key: &str) {
+        let mut keys = self.of(inode).lock();
+        if keys.get(&(bucket, inode)).is_none_or(|known| known != key) {
+            if keys.len() >= MAX_CACHED_KEYS {
+                keys.clear();
+            }
+            keys.insert((bucket, inode), key.to_owned());
+        }
+    }
+}
+
+/// A name in the tree.
+#[derive(Clone)]
+pub struct Entry {
+    pub key: String,
+    pub inode: u64,
+    /// Absent for the root and for implicit directories.
+    pub record: Option<ObjectRecord>,
+    pub metadata: TextMap,
+    /// An event whose key is this one or lies below it, and its time.
+    pub event: (Position, Timestamp),
+    /// The keys in the inode's row, if it has one.
+    pub keys: Vec<String>,
+    posix: Posix,
+}
+
+impl Entry {
+    pub fn is_directory(&self) -> bool {
+        self.key.is_empty() || self.key.ends_with('/')
+    }
+
+    pub fn name(&self) -> &str {
+        let name = &self.key[parent(&self.key).len()..];
+        name.strip_suffix('/').unwrap_or(name)
+    }
+
+    /// The record of a file that has content.
+    pub fn file(&self) -> Result<&ObjectRecord> {
+        self.record
+            .as_ref()
+            .filter(|_| !self.is_directory())
+            .ok_or_else(|| ErrorKind::IsDirectory.into())
+    }
+}
+
+pub struct Tree<'a> {
+    pub share: &'a Share,
+    pub bucket: BucketRecord,
+    pub at: Position,
+    pub names: Names,
+    state: Reader,
+}
+
+impl Share {
+    /// The tree with every write that any node has acknowledged.
+    pub(crate) async fn tree(&self, at: Position) -> Result<Tree<'_>> {
+        let context = self.files.host.context();
+        context.caught_up().await?;
+        let tree = self.local_tree(at)?;
+        context.views.at(&context.tenant, tree.names.position()?).await;
+        Ok(tree)
+    }
+
+    /// The tree with the writes that this node has applied.
+    pub(crate) fn local_tree(&self, at: Position) -> Result<Tree<'_>> {
+        let context = self.files.host.context();
+        context.check_caller(&self.caller.identity)?;
+        self.caller.identity.check_read(&self.bucket)?;
+        // The names and the module's tables are separate snapshots, which must not straddle a rename.
+        let (names, state) = loop {
+            let (names, state) = (
+                context.views.names()?,
+                self.files.host.state().read_local(&self.caller)?,
+            );
+            if names.position()? == context.views.names()?.position()? {
+                break (names, state);
+            }
+        };
+        let bucket = if at == 0 {
+            names.bucket(&self.bucket)?
+        } else {
+            names.bucket_at(&self.bucket, at)?
+        };
+        let bucket = bucket
+            .ok_or_else(|| ErrorKind::NotFound.with(format!("bucket {} does not exist", self.bucket)))?;
+        if at != 0
+            && !self.any_position
+            && !names
+                .snapshots(&self.bucket)?
+                .iter()
+                .any(|snapshot| snapshot.position == at)
+        {
+            return Err(ErrorKind::Stale.with("the snapshot was deleted"));
+        }
+        Ok(Tree {
+            share: self,
+            bucket,
+            at,
+            names,
+            state,
+        })
+    }
+}
+
+impl Tree<'_> {
+    pub fn signer<'a>(&'a self, key: &'a str) -> Signer<'a> {
+        Signer {
+            secrets: &self.share.files.host.context().secrets,
+            bucket: self.bucket.id,
+            key,
+        }
+    }
+
+    /// Lists the keys below a directory, or with `shallow` only its entries.
+    pub fn list(&self, prefix: &str, after: Option<String>, shallow: bool, max: usize) -> Result<Page> {
+        let query = ListQuery {
+            prefix: prefix.to_owned(),
+            after,
+            delimiter: shallow.then(|| "/".into()),
+            max,
+        };
+        Ok(match self.at {
+            0 => self.names.list(&self.share.bucket, &query)?,
+            at => self.names.list_at(&self.share.bucket, &query, at)?,
+        })
+    }
+
+    /// The directory or file with this key.
+    pub fn get(&self, key: &str) -> Result<Option<Entry>> {
+        if key.is_empty() {
+            return self.root().map(Some);
+        }
+        let record = match (key.ends_with('/'), self.at) {
+            (true, _) => match self.list(key, None, false, 1)?.objects.pop() {
+                Some((first, record)) if first != key => {
+                    return self.implicit(key, (record.seq, record.at)).map(Some);
+                }
+                marker => marker.map(|(_, record)| record),
+            },
+            (false, 0) => self.names.object(&self.share.bucket, key)?,
+            (false, at) => self.names.object_at(&self.share.bucket, key, at)?,
+        };
+        record
+            .filter(|record| !record.marker)
+            .map(|record| self.entry(key.to_owned(), record))
+            .transpose()
+    }
+
+    /// The entry at a path without a trailing slash. A directory hides a file of the same name.
+    pub fn find(&self, path: &str) -> Result<Option<Entry>> {
+        match self.get(&format!("{path}/"))? {
+            None => self.get(path),
+            directory => Ok(directory),
+        }
+    }
+
+    pub fn child(&self, directory: &Entry, name: &str) -> Result<Option<Entry>> {
+        check_name(name)?;
+        self.find(&format!("{}{name}", directory.key))
+    }
+
+    fn root(&self) -> Result<Entry> {
+        let stored = self.state.get(&ROOTS, self.bucket.id.to_be_bytes())?;
+        let (metadata, position, time) =
+            stored.unwrap_or((TextMap::new(), self.bucket.id, self.bucket.created));
+        Ok(Entry {
+            key: String::new(),
+            inode: Node::ROOT.inode,
+            record: None,
+            posix: Posix::decode(&metadata, &self.signer("")),
+            metadata,
+            event: (position, time),
+            keys: Vec::new(),
+        })
+    }
+
+    pub fn implicit(&self, key: &str, event: (Position, Timestamp)) -> Result<Entry> {
+        let (inode, keys) = self.first_free(key, |attempt| {
+            xxh3_64_with_seed(key.as_bytes(), attempt) >> 2 | IMPLICIT
+        })?;
+        Ok(Entry {
+            key: key.to_owned(),
+            inode,
+            record: None,
+            metadata: TextMap::new(),
+            event,
+            keys,
+            posix: Posix::default(),
+        })
+    }
+
+    pub fn entry(&self, key: String, record: ObjectRecord) -> Result<Entry> {
+        let posix = Posix::decode(&record.metadata, &self.signer(&key));
+        let mut stored = None;
+        if let Some(inode) = posix.inode.filter(|_| self.at == 0) {
+            let keys = self.moved(inode)?;
+            // A restored version can name an inode that has since moved or was deleted.
+            stored = (keys.contains(&key) || keys.is_empty() && !posix.moved).then_some((inode, keys));
+        }
+        let own = |attempt| record.seq + RESERVED + attempt * GENERATION;
+        let (inode, keys) = stored.map_or_else(|| self.first_free(&key, own), Ok)?;
+        Ok(Entry {
+            key,
+            inode,
+            metadata: record.metadata.clone(),
+            event: (record.seq, record.at),
+            record: Some(record),
+            keys,
+            posix,
+        })
+    }
+
+    /// The first candidate that has not moved to another key, and the keys in its row.
+    fn first_free(&self, key: &str, candidate: impl Fn(u64) -> u64) -> Result<(u64, Vec<String>)> {
+        let mut attempt = 0;
+        loop {
+            let inode = candidate(attempt);
+            let keys = self.moved(inode)?;
+            if keys.is_empty() || keys.iter().any(|moved| moved == key) {
+                return Ok((inode, keys));
+            }
+            attempt += 1;
+        }
+    }
+
+    fn moved(&self, inode: u64) -> Result<Vec<String>> {
+        match self.at {
+            0 => Ok(self
+                .state
+                .get(&MOVED, row(self.bucket.id, inode))?
+                .unwrap_or_default()),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// All names of an inode; at least one.
+    pub fn links(&self, inode: u64) -> Result<Vec<Entry>> {
+        let mut keys = self.moved(inode)?;
+        if keys.is_empty() {
+            keys.extend(self.original_key(inode)?);
+        }
+        let mut links = Vec::new();
+        for key in keys {
+            links.extend(self.get(&key)?.filter(|entry| entry.inode == inode));
+        }
+        match links.is_empty() {
+            true => Err(ErrorKind::Stale.with("the file was deleted or replaced")),
+            false => Ok(links),
+        }
+    }
+
+    /// One name of an inode.
+    pub fn inode(&self, inode: u64) -> Result<Entry> {
+        Ok(self.links(inode)?.swap_remove(0))
+    }
+
+    pub fn directory(&self, node: Node) -> Result<Entry> {
+        Some(self.inode(node.inode)?)
+            .filter(Entry::is_directory)
+            .ok_or_else(|| ErrorKind::NotDirectory.into())
+    }
+
+    fn original_key(&self, inode: u64) -> Result<Option<String>> {
+        let cache = &self.share.files.keys;
+        let cached = || cache.of(inode).lock().get(&(self.bucket.id, inode)).cloned();
+        let key = match cached() {
+            _ if inode == Node::ROOT.inode => return Ok(Some(String::new())),
+            Some(key) => return Ok(Some(key)),
+            None if inode & IMPLICIT == 0 => self.key_at((inode % GENERATION).saturating_sub(RESERVED))?,
+            None => tokio::task::block_in_place(|| {
+                let _one_scan = cache.scan.lock();
+                cached().map_or_else(|| self.scan(inode), |key| Ok(Some(key)))
+            })?,
+        };
+        Ok(key.inspect(|key| cache.insert(self.bucket.id, inode, key)))
+    }
+
+    /// The key that the event at a position stored in this bucket.
+    pub fn key_at(&self, position: Position) -> Result<Option<String>> {
+        if position <= self.bucket.id || position > self.names.position()? {
+            return Ok(None);
+        }
+        let context = self.share.files.host.context();
+        let lines = context
+            .tail
+            .read(&context.tenant, position, 1)
+            .map_err(|error| ErrorKind::Io.with(error.to_string()))?;
+        Ok(
+            match lines
+                .first()
+                .and_then(|line| line.event().ok())
+                .map(|event| event.body)
+            {
+                Some(Body::ObjectPut(put)) if put.bucket == self.share.bucket => Some(put.key),
+                _ => None,
+            },
+        )
+    }
+
+    /// Searches the bucket for an implicit directory whose handle predates this process, and caches those it passes.
+    fn scan(&self, inode: u64) -> Result<Option<String>> {
+        let (mut after, mut previous) = (None, String::new());
+        loop {
+            let page = self.list("", after, false, 1000)?;
+            for (key, record) in page.objects {
+                let directories = key.match_indices('/').map(|(slash, _)| &key[..=slash]);
+                for directory in directories.filter(|directory| !previous.starts_with(directory)) {
+                    let found = self.implicit(directory, (record.seq, record.at))?.inode;
+                    self.share.files.keys.insert(self.bucket.id, found, directory);
+                    if found == inode {
+                        return Ok(Some(directory.to_owned()));
+                    }
+                }
+                previous = key;
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// The committed attributes of an entry.
+    pub fn stat(&self, entry: &Entry) -> Result<Stat> {
+        let (files, posix) = (&self.share.files, &entry.posix);
+        if entry.keys.is_empty() {
+            files.keys.insert(self.bucket.id, entry.inode, &entry.key);
+        }
+        let mut ctime = nanos(entry.event.1);
+        let mut mtime = attributes::mtime(&entry.metadata).unwrap_or(ctime);
+        let atime = posix.atime.unwrap_or(mtime);
+        if entry.is_directory() && self.at == 0 {
+            let times = files
+                .changes
+                .lock()
+                .get(files.host.context(), &self.share.bucket, &entry.key)?;
+            ctime = ctime.max(times.ctime);
+            mtime = times
+                .modified
+                .filter(|(position, _)| *position > entry.event.0)
+                .map_or(mtime, |(_, time)| time);
+        }
+        let file = entry.file().ok();
+        Ok(Stat {
+            node: Node {
+                at: self.at,
+                inode: entry.inode,
+            },
+            kind: if file.is_some() {
+                posix.kind
+            } else {
+                Kind::Directory
+            },
+            mode: posix.mode,
+            uid: posix.uid,
+            gid: posix.gid,
+            device: posix.device.unwrap_or_default(),
+            links: if entry.keys.len() > 1 {
+                self.links(entry.inode)?.len() as u32
+            } else {
+                1
+            },
+            size: file.map_or(0, |record| record.size),
+            atime,
+            mtime,
+            ctime,
+            etag: file.map(|record| record.etag.clone()).unwrap_or_default(),
+            token: posix.token,
+        })
+    }
+
+    pub fn authorize_list(&self, directory: &str) -> Result<()> {
+        let Share {
+            files,
+            bucket,
+            caller,
+            ..
+        } = self.share;
+        let query = ListQuery {
+            prefix: directory.to_owned(),
+            delimiter: Some("/".into()),
+            ..ListQuery::default()
+        };
+        match self.at {
+            0 => drop(files.objects.list(&caller.identity, bucket, &query)?),
+            at => drop(files.objects.list_at(&caller.identity, bucket, &query, at)?),
+        }
+        Ok(())
+    }
+
+    /// Authorizes reading a file's content, or a directory's entries.
+    pub fn authorize_read(&self, entry: &Entry) -> Result<()> {
+        match entry.file() {
+            Ok(record) => self.share.authorize_get(self.at, &entry.key, record),
+            Err(_) => self.authorize_list(&entry.key),
+        }
+    }
+
+    /// Attributes are visible to a caller who may read the entry or list its directory.
+    pub fn authorize_stat(&self, entry: &Entry) -> Result<()> {
+        self.authorize_read(entry)
+            .or_else(|_| self.authorize_list(parent(&entry.key)))
+    }
+
+    pub fn authorize_write(&self, key: &str) -> Result<()> {
+        let Share {
+            files,
+            bucket,
+            caller,
+            ..
+        } = self.share;
+        Ok(files
+            .host
+            .context()
+            .authorize_object(&caller.identity, Action::PutObject, bucket, key, None)?)
+    }
+}
+
+impl Share {
+    pub(crate) fn authorize_get(&self, at: Position, key: &str, record: &ObjectRecord) -> Result<()> {
+        let (context, ask) = (
+            self.files.host.context(),
+            Ask::object(&self.caller.identity, Action::GetObject, &self.bucket, key),
+        );
+        Ok(match at {
+            0 => context.authorize_action(&Ask {
+                object: Object::There(record),
+                ..ask
+            }),
+            _ => context.authorize_past_state(&ask, record),
+        }?)
+    }
+}

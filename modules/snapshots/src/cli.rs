@@ -1,0 +1,305 @@
+//! `stead snapshot`.
+
+use crate::api::{BucketSnapshot, BucketSnapshots, NewBucketSnapshot, SnapshotRestore};
+use crate::compare::{Kind, SnapshotDiff};
+use crate::schedule::SnapshotSchedule;
+use clap::Subcommand;
+use http::Method;
+use serde_json::json;
+use stead_cli::client::{Client, Needs, Url, find};
+use stead_cli::output::{self, Align, Table};
+use stead_cli::{Global, progress, when};
+use stead_module::{Failure, failure};
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Keep, compare and restore states of a bucket
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  stead snapshot create photos before-import
+  stead snapshot diff photos before-import
+  stead snapshot restore photos before-import
+
+For volumes, use `stead volume snapshot`."
+    )]
+    Snapshot(Action),
+}
+
+#[derive(Subcommand)]
+pub enum Action {
+    /// Keep the current state of a bucket until the snapshot is deleted
+    #[command(after_help = "Example:\n  stead snapshot create photos before-import")]
+    Create {
+        /// The bucket
+        bucket: String,
+        /// The snapshot's name [default: the current time]
+        name: Option<String>,
+    },
+    /// List snapshots and schedules
+    #[command(visible_alias = "ls", after_help = "Example:\n  stead snapshot list photos")]
+    List {
+        /// The bucket [default: all]
+        bucket: Option<String>,
+    },
+    /// Delete a snapshot; GC then frees the data that only it kept
+    #[command(
+        visible_alias = "rm",
+        after_help = "Example:\n  stead snapshot delete photos before-import"
+    )]
+    Delete {
+        #[command(flatten)]
+        snapshot: Name,
+    },
+    /// List the keys that were added (+), modified (M) or deleted (-) since a snapshot
+    #[command(after_help = "Example:\n  stead snapshot diff photos monday tuesday")]
+    Diff {
+        #[command(flatten)]
+        snapshot: Name,
+        /// A later snapshot [default: the present]
+        to: Option<String>,
+    },
+    /// Make a bucket equal to a snapshot, after taking a snapshot of its current state
+    #[command(after_help = "Example:\n  stead snapshot restore photos before-import")]
+    Restore {
+        #[command(flatten)]
+        snapshot: Name,
+        /// Replace the contents of this bucket instead
+        #[arg(long, value_name = "BUCKET")]
+        into: Option<String>,
+    },
+    /// Create a bucket from a snapshot, sharing its data
+    #[command(after_help = "Example:\n  stead snapshot clone photos before-import photos-test")]
+    Clone {
+        #[command(flatten)]
+        snapshot: Name,
+        /// The new bucket
+        new_bucket: String,
+    },
+    /// Take snapshots at an interval, and delete the oldest of them
+    #[command(
+        after_help = "Examples:\n  stead snapshot schedule photos --every 1h --keep 48\n  stead snapshot schedule photos --every off"
+    )]
+    Schedule {
+        /// The bucket
+        bucket: String,
+        /// An interval such as 15m, 1h or 1d, or `off`
+        #[arg(long, value_name = "INTERVAL")]
+        every: String,
+        /// The number of scheduled snapshots to keep [default: the current number, or 30]
+        #[arg(long, value_name = "COUNT")]
+        keep: Option<usize>,
+    },
+}
+
+#[derive(clap::Args)]
+pub struct Name {
+    /// The bucket
+    bucket: String,
+    /// The snapshot
+    name: String,
+}
+
+impl Name {
+    fn url(&self) -> Url {
+        Url::new(SNAPSHOTS).segment(&self.bucket).segment(&self.name)
+    }
+}
+
+const SNAPSHOTS: &str = "/api/v1/snapshots";
+
+pub async fn run(global: &Global, Command::Snapshot(action): Command) -> Result<u8, Failure> {
+    let client = find(global, Needs::Node).await?;
+    let (value, text) = match action {
+        Action::Create { bucket, name } => {
+            let snapshot = create(&client, &bucket, name).await?;
+            (
+                json!(snapshot),
+                format!("Created snapshot {} of {bucket}", snapshot.name),
+            )
+        }
+        Action::List { bucket } => {
+            return list(
+                global,
+                client
+                    .get(Url::new(SNAPSHOTS).maybe("bucket", bucket.as_deref()))
+                    .await?,
+            );
+        }
+        Action::Delete { snapshot } => {
+            client.call(Method::DELETE, snapshot.url()).await?;
+            (
+                json!({"deleted": snapshot.name}),
+                format!("Deleted snapshot {} of {}", snapshot.name, snapshot.bucket),
+            )
+        }
+        Action::Diff { snapshot, to } => {
+            return diff(
+                global,
+                &client,
+                snapshot.url().segment("diff").maybe("to", to.as_deref()),
+            )
+            .await;
+        }
+        Action::Restore { snapshot, into } => {
+            client.call(Method::GET, snapshot.url().segment("diff")).await?;
+            let target = into.unwrap_or_else(|| snapshot.bucket.clone());
+            let previous = create(&client, &target, None).await?.name;
+            let changed = restore(global, &client, &snapshot, &target, false).await?;
+            let text = format!(
+                "Restored {} in {target}. Snapshot {previous} has the previous state.",
+                output::count(changed, "key")
+            );
+            (
+                json!({"bucket": target, "changed": changed, "previous": previous}),
+                text,
+            )
+        }
+        Action::Clone { snapshot, new_bucket } => {
+            let changed = restore(global, &client, &snapshot, &new_bucket, true).await?;
+            (
+                json!({"bucket": new_bucket, "changed": changed}),
+                format!(
+                    "Created bucket {new_bucket} with {}",
+                    output::count(changed, "object")
+                ),
+            )
+        }
+        Action::Schedule { bucket, every, keep } => {
+            let url = Url::new("/api/v1/snapshot-schedules").segment(&bucket);
+            if every == "off" {
+                client.call(Method::DELETE, url).await?;
+                (
+                    json!({"bucket": bucket, "schedule": null}),
+                    format!("Ended the schedule of {bucket}. Its snapshots remain."),
+                )
+            } else {
+                let current: BucketSnapshots =
+                    client.get(Url::new(SNAPSHOTS).with("bucket", &bucket)).await?;
+                let keep = keep
+                    .or(current.schedules.get(&bucket).map(|schedule| schedule.keep))
+                    .unwrap_or(30);
+                let schedule = SnapshotSchedule {
+                    every_secs: when::duration(&every)?.as_secs(),
+                    keep,
+                };
+                client.put(url, &schedule).await?;
+                (
+                    json!({"bucket": bucket, "schedule": schedule}),
+                    describe(&bucket, schedule),
+                )
+            }
+        }
+    };
+    if global.json {
+        output::json(&value)
+    } else {
+        output::line(text)
+    }
+    Ok(failure::OK)
+}
+
+fn describe(bucket: &str, schedule: SnapshotSchedule) -> String {
+    format!(
+        "{bucket}: a snapshot every {}, keeping {}",
+        output::duration(schedule.every_secs),
+        schedule.keep
+    )
+}
+
+async fn create(client: &Client, bucket: &str, name: Option<String>) -> Result<BucketSnapshot, Failure> {
+    client
+        .post(Url::new(SNAPSHOTS).segment(bucket), &NewBucketSnapshot { name })
+        .await
+}
+
+fn list(global: &Global, list: BucketSnapshots) -> Result<u8, Failure> {
+    if global.json {
+        output::json(&list);
+        return Ok(failure::OK);
+    }
+    let columns = [
+        ("Bucket", Align::Left),
+        ("Name", Align::Left),
+        ("Created (UTC)", Align::Left),
+        ("Position", Align::Right),
+    ];
+    let mut table = Table::new(&columns).or("No snapshots. Create one with `stead snapshot create`.");
+    for snapshot in list.snapshots {
+        table.row([
+            snapshot.bucket,
+            snapshot.name,
+            snapshot.created.parse().map_or(snapshot.created, output::moment),
+            snapshot.position.to_string(),
+        ]);
+    }
+    table.print();
+    list.schedules
+        .into_iter()
+        .for_each(|(bucket, schedule)| output::line(describe(&bucket, schedule)));
+    Ok(failure::OK)
+}
+
+async fn diff(global: &Global, client: &Client, url: Url) -> Result<u8, Failure> {
+    let mut all = SnapshotDiff::default();
+    loop {
+        let page: SnapshotDiff = client
+            .get(url.clone().maybe("after", all.next.as_deref()))
+            .await?;
+        for change in page.changes {
+            let sign = match change.change {
+                Kind::Added => '+',
+                Kind::Modified => 'M',
+                Kind::Deleted => '-',
+            };
+            if global.json {
+                all.changes.push(change)
+            } else {
+                output::line(format_args!("{sign} {}", output::escape_line(&change.key)))
+            }
+        }
+        all.next = page.next;
+        if all.next.is_none() {
+            break;
+        }
+    }
+    if global.json {
+        output::json(&all);
+    }
+    Ok(failure::OK)
+}
+
+/// Returns the number of changed keys.
+async fn restore(
+    global: &Global,
+    client: &Client,
+    snapshot: &Name,
+    target: &str,
+    create: bool,
+) -> Result<u64, Failure> {
+    let (bar, mut changed) = (progress::spinner("Restoring", global.json), 0);
+    let mut request = SnapshotRestore {
+        into: Some(target.to_owned()),
+        create,
+        after: None,
+    };
+    loop {
+        let page: SnapshotDiff = client
+            .post(snapshot.url().segment("restore"), &request)
+            .await
+            .map_err(|failure| match request.after {
+                Some(_) => failure.next(format!(
+                    "{target} is partly restored; finish with `stead snapshot restore {} {} --into {target}`",
+                    snapshot.bucket, snapshot.name
+                )),
+                None => failure,
+            })?;
+        changed += page.changes.len() as u64;
+        progress::message(&bar, &output::count(changed, "key"));
+        request.after = page.next;
+        if request.after.is_none() {
+            bar.finish_and_clear();
+            return Ok(changed);
+        }
+    }
+}
