@@ -46,8 +46,9 @@ def test_pjdfstest(node, tmp_path):  # noqa: F811
     (tmp_path / "pjdfstest.toml").write_text(PJDFSTEST)
     with mounted(node, "--allow-other") as box:
         done = subprocess.run(["pjdfstest", "-c", tmp_path / "pjdfstest.toml", "-p", box], capture_output=True, text=True, check=False)
-    print(done.stdout)
-    assert int(re.search(r"(\d+) passed", done.stdout)[1]) >= 340
+    # A key has at most 1,024 bytes, and a directory's link count is always 1.
+    failed = {name for name in re.findall(r"^(\S+) +FAILED", done.stdout, re.MULTILINE) if not name.endswith("::enametoolong_path")}
+    assert failed == {"rename::updates_link_parent"} and "367 passed" in done.stdout, done.stdout
 
 
 @pytest.mark.full

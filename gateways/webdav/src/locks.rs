@@ -58,7 +58,10 @@ pub fn schema() -> Schema {
     ) -> std::result::Result<(), StateError> {
         let mut locks = tables.get(&LOCKS, bucket)?.unwrap_or_default();
         locks.retain(|lock| lock.expires > now && !tokens.contains(&lock.token));
-        locks.extend(new);
+        if let Some(new) = new {
+            locks.retain(|lock| lock.token != new.token);
+            locks.push(new);
+        }
         if locks.is_empty() {
             tables.remove(&LOCKS, bucket)
         } else {
@@ -66,15 +69,7 @@ pub fn schema() -> Schema {
         }
     }
     Schema::new(1)
-        .on::<Lock>(|tables, event| {
-            replace(
-                tables,
-                &event.subject,
-                event.at,
-                &[event.data.token.clone()],
-                Some(event.data),
-            )
-        })
+        .on::<Lock>(|tables, event| replace(tables, &event.subject, event.at, &[], Some(event.data)))
         .on::<Unlocked>(|tables, event| replace(tables, &event.subject, event.at, &event.data.tokens, None))
 }
 
