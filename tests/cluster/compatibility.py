@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shutil
+import subprocess
 import sys
 import tarfile
 import tempfile
@@ -11,6 +12,7 @@ import urllib.request
 from pathlib import Path
 
 from nodes import Node
+from shares import mounted
 
 FIXTURES = Path(__file__).parent.parent / "compat"
 PARTS = [b"first part " * 500_000, b"last part"]
@@ -101,18 +103,42 @@ def complete(s3, key):
     s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
 
 
+def populate_files(node):
+    """Renamed and linked files, a snapshot, a quota and an export, with the data in an encrypted store beside the node."""
+    store = Path(node.data).with_name("store")
+    store.mkdir()
+    node.run("module", "enable", "nfs")
+    node.run("bucket", "create", "box")
+    node.run("store", "add", "nas", "dir", "--path", store, "--encrypt")
+    node.run("bucket", "set", "box", "--store", "nas")
+    with mounted(node) as box:
+        (box / "draft").write_text("old")
+        node.run("snapshot", "create", "box", "first")
+        (box / "draft").write_text("new")
+        os.setxattr(box / "draft", "user.kind", b"note")
+        subprocess.run("mv draft note; ln note hard; ln -s note soft; chmod 4711 note; chmod 750 .", shell=True, cwd=box, check=True)
+    node.run("export", "add", "box", "--allow", "127.0.0.1")
+    node.run("quota", "set", "box", "--objects", "9")
+    node.run("store", "wait")
+    node.run("gc", "--free-now")
+
+
 def record(name, node):
     if name.startswith("interface"):
         (FIXTURES / f"{name}.txt").write_text("\n".join(sorted(set(interface(node)))) + "\n")
         return
-    populate(node)
     directory = node.data
+    if name.startswith("files"):
+        populate_files(node)
+        directory = os.path.dirname(directory)
+    else:
+        populate(node)
     if name.startswith("backup"):
         directory += ".backup"
         node.run("backup", "create", directory)
     assert node.stop() == 0
     with tarfile.open(FIXTURES / f"{name}.tar.xz", "w:xz") as archive:
-        archive.add(directory, ".", filter=lambda entry: None if entry.name == "./ballast" else entry)
+        archive.add(directory, ".", filter=lambda entry: None if entry.name.endswith(("/ballast", ".log")) else entry)
 
 
 if __name__ == "__main__":

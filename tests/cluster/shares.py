@@ -4,6 +4,7 @@ import base64
 import contextlib
 import http.client
 import os
+import signal
 import socket
 import struct
 import subprocess
@@ -47,14 +48,14 @@ def errno_of(call, *arguments):
 
 
 @contextlib.contextmanager
-def mounted(node, *options, bucket="box", connection=None):
+def mounted(node, *options, bucket="box", connection=None, stop=signal.SIGTERM):
     directory = Path(tempfile.mkdtemp(prefix="stead-mount-"))
     command = [BINARY, *(connection or ["--data", node.data]), "mount", bucket, directory, *options]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert "Mounted" in process.stdout.readline()
             yield directory
-            process.terminate()
+            process.send_signal(stop)
             assert process.wait(PATIENCE) == 0
             assert not os.path.ismount(directory)
         finally:

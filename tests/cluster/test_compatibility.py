@@ -1,6 +1,7 @@
 """Released interfaces only grow, and released data directories and backups open whole."""
 
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -17,6 +18,7 @@ from compatibility import (
     fetch,
     interface,
 )
+from shares import Nfs, mounted
 from test_backup import empty_node, restored
 
 
@@ -72,3 +74,19 @@ def test_a_data_directory_of_format_1_opens_whole(cluster, views):
 def test_a_backup_of_format_1_restores_whole(cluster, tmp_path):
     unpack("backup-1", tmp_path)
     check_sample_data(restored(cluster, tmp_path))
+
+
+def test_files_snapshots_and_stores_of_format_2_open_whole(cluster, tmp_path):
+    node = empty_node(cluster)
+    unpack("files-2", tmp_path)
+    shutil.move(tmp_path / "data", node.data)
+    node.start().run("store", "set", "nas", "dir", "--path", tmp_path / "store")
+    node.run("gc", "--free-now")
+    with mounted(node) as box:
+        assert [(box / name).read_text() for name in ["soft", "hard", ".snapshots/first/draft"]] == ["new", "new", "old"]
+        assert [(path.stat().st_mode, path.stat().st_nlink) for path in [box / "note", box]] == [(0o104711, 2), (0o40750, 1)]
+        assert (os.getxattr(box / "hard", "user.kind"), os.statvfs(box).f_ffree) == (b"note", 6)
+    nfs = Nfs(node)
+    assert nfs.list(nfs.mount()) == ["hard", "note", "soft"]
+    node.run("scrub")
+    assert node.json("view", "rebuild")["equal"]

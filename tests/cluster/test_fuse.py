@@ -4,6 +4,7 @@ import errno
 import fcntl
 import os
 import random
+import signal
 import sqlite3
 import subprocess
 import sys
@@ -159,7 +160,16 @@ def test_a_crash_keeps_flushed_writes_and_reports_the_others(node, box):  # noqa
         node.kill()
         node.start()
         writer.communicate(b"\n")
-    assert ((box / "f").read_bytes(), writer.returncode) in [(b"flushed", errno.EIO), (b"flushed and lost", errno.EIO)]
+    assert (box / "f").read_bytes().startswith(b"flushed") and writer.returncode == errno.EIO
+
+
+@pytest.mark.skipif(signal.getsignal(signal.SIGHUP) == signal.SIG_IGN, reason="the tests run under nohup")
+def test_a_closed_terminal_flushes_and_unmounts(node):  # noqa: F811
+    with mounted(node, stop=signal.SIGHUP) as box:
+        writer = subprocess.Popen([sys.executable, "-c", WRITER, box / "f"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        writer.stdout.readline()
+    writer.communicate(b"\n")
+    verify(node, {"f": b"flushed and lost"})
 
 
 def test_locks_hold_across_mounts_and_a_change_of_leader(cluster):

@@ -6,6 +6,7 @@ import struct
 
 from shares import Nfs, errno_of, export, keys, libnfs, node  # noqa: F401
 from storage import MIB, check, put, refused, verify
+from test_backup import restored
 
 NAME_TOO_LONG, NOT_EMPTY, STALE, BAD_HANDLE = 63, 66, 70, 10001
 
@@ -109,9 +110,12 @@ def test_a_crash_changes_the_verifier_and_keeps_handles_and_commits(node):  # no
     assert nfs.commit(file) != verifier and nfs.read(file) == data + b"stable"
     put(node, {"from/s3/deeper/new": b""})
     assert nfs.list(implicit) == ["deeper", "file"] and nfs.stat(implicit).ctime != ctime
-    nfs.write(file, 0, b"at shutdown")
+    verifier = nfs.write(file, 0, b"at shutdown")
     node.stop()
-    assert Nfs(node.start()).read(file).startswith(b"at shutdown")
+    nfs = Nfs(node.start())
+    assert nfs.commit(file) == verifier and nfs.read(file).startswith(b"at shutdown")
+    node.kill()
+    assert Nfs(node.start()).commit(file) != verifier
 
 
 def test_handles_survive_renames_and_the_loss_of_a_node(cluster):
@@ -123,10 +127,25 @@ def test_handles_survive_renames_and_the_loss_of_a_node(cluster):
     file, verifiers = handles[-1], [one.write(handles[-1], 0, b"aa"), two.write(handles[-1], 8, b"bbbb")]
     one.rename(root, "old", root, "new")
     # Both nodes' writes survive, although each began from the same version.
-    assert [two.commit(file), one.commit(file)][::-1] == verifiers
+    assert two.commit(file) == verifiers[1] and one.read(file) == b"aa234567bbbb" and one.commit(file) == verifiers[0]
     put(first, {"old/sub/file": b"another"})
     first.kill()
     three = Nfs(cluster.nodes[2])
     assert three.read(file) == b"aa234567bbbb"
     assert [three.lookup(root, path) for path in ["new", "new/sub", "new/sub/file"]] == handles
     assert not {three.lookup(root, path) for path in ["old", "old/sub", "old/sub/file"]} & set(handles)
+
+
+def test_a_handle_from_after_a_backup_does_not_reach_another_file(cluster, node, tmp_path):  # noqa: F811
+    def create(member):
+        nfs = Nfs(member)
+        return nfs, [nfs.create(nfs.mount(), f"{member.number}-{name}") for name in "abc"]
+
+    node.run("backup", "create", tmp_path)
+    _, lost = create(node)
+    copy = restored(cluster, tmp_path)
+    copy.stop()
+    nfs, created = create(copy.start("--enable", "nfs"))
+    assert [handle[20:24] for handle in lost] == [handle[20:24] for handle in created]
+    # Handles of the same log position differ in 24 random bits.
+    assert errno_of(nfs.write, lost[0], 0, b"x") == STALE

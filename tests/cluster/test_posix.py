@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import pytest
 from guest import run_guest
 from shares import errno_of, export, keys, mounted, node  # noqa: F401
-from storage import put, verify
+from storage import put, refused, verify
 
 PJDFSTEST = """
 [features]
@@ -35,6 +35,10 @@ def test_memory_maps_and_directory_times(node):  # noqa: F811
         os.utime(box / "dir", (1000, 1000))
         (box / "dir/file").chmod(0o600)
         assert (box / "dir").stat().st_mtime == 1000
+        (box / "dir").rename(box / "away")
+        (box / "away").rename(box / "dir")
+        assert (box / "dir").stat().st_mtime == 1000
+        assert "already a FUSE mount" in refused(node, "mount", "box", box)
         (box / "dir/new").touch()
         assert (box / "dir").stat().st_mtime > 1000
         assert errno_of((box / "dir").rmdir) == errno.ENOTEMPTY

@@ -97,3 +97,15 @@ def test_a_lock_holds_on_every_node_and_for_its_key_only(cluster):
     assert there("UNLOCK", "/box/report", Lock_Token=token).status == 204
     assert here("PUT", "/box/report", b"late", If=f"({token})").status == 412
     assert here("GET", "/box/report").body == b"mine"
+
+
+def test_a_refused_upload_gets_its_status_over_http2(cluster, tmp_path):
+    member = cluster.found("--enable", "webdav", "--tls", "auto")
+    member.run("bucket", "create", "box")
+    member.run("quota", "set", "box", "--size", "1MB")
+    (tmp_path / "ca").write_text(member.run("tls", "ca").stdout)
+    (tmp_path / "file").write_bytes(bytes(6 * MIB))
+    dav = Dav(member)
+    curl = ["curl", "-sSo", os.devnull, "-w", "%{http_version} %{http_code}", "--cacert", "ca", "-u", f"{dav.user}:{dav.password}", "-T", "file"]
+    statuses = [subprocess.check_output([*curl, f"{dav.url}/box/{path}"], cwd=tmp_path) for path in ["file", "missing/file"]]
+    assert statuses == [b"2 507", b"2 409"]

@@ -220,6 +220,21 @@ await step('the log is live, filtered, and each line proves itself', async () =>
   await page.locator('.feed li').first().getByRole('link', { name: 'photos/live-2.txt' }).waitFor({ timeout: 5000 });
 });
 
+await step('a snapshot is created and deleted, and the shares and stores are listed', async () => {
+  await go('/snapshots', 'Snapshots');
+  await page.getByRole('button', { name: 'Create snapshot' }).click();
+  await page.getByRole('dialog').getByLabel('Bucket').fill('photos');
+  await page.getByRole('dialog').getByLabel('Name').fill('monday');
+  await page.getByRole('dialog').getByRole('button', { name: 'Create' }).click();
+  await page.getByRole('row').filter({ hasText: 'monday' }).getByRole('button', { name: 'Delete' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Delete' }).click();
+  await page.getByText('No snapshots').waitFor();
+  await go('/files', 'Shares');
+  await page.getByText('No bucket is exported').waitFor();
+  await go('/stores', 'Stores');
+  await page.getByText('All data is on the nodes').waitFor();
+});
+
 await step('a key is made, its secret is shown once and works, and it is revoked', async () => {
   await go('/locks', 'Locks');
   await go('/keys', 'Keys');

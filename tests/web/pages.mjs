@@ -17,6 +17,8 @@ const PAGES = {
   log: '/log',
   keys: '/keys',
   locks: '/locks',
+  shares: '/files',
+  snapshots: '/snapshots',
   cluster: '/cluster',
   plan: '/plan',
   health: '/health',

@@ -1,15 +1,19 @@
 //! The command: mounts, waits for an unmount or a signal, and flushes.
 
 use crate::dispatch::Dispatcher;
+use crate::locks::signal_mask;
 use crate::mount::Mount;
 use clap::Subcommand;
 use fuser::{Config, MountOption, Session, SessionACL};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use stead_cli::client::{Needs, find};
 use stead_cli::{Global, output, when};
 use stead_module::{Failure, codes, failure};
 use stead_runtime::blocking;
 use tokio::signal::unix::{SignalKind, signal};
+
+const FUSE_MAGIC: rustix::fs::FsWord = 0x6573_5546;
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -35,7 +39,20 @@ pub enum Command {
     },
 }
 
-pub async fn run(
+pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
+    // A request passes through several tasks. On one thread, that needs no context switches.
+    tokio::task::block_in_place(|| {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(|error| Failure::io("cannot start", &error))?;
+        let result = runtime.block_on(serve(global, command));
+        runtime.shutdown_background();
+        result
+    })
+}
+
+async fn serve(
     global: &Global,
     Command::Mount {
         bucket,
@@ -68,6 +85,12 @@ pub async fn run(
     ];
     let listen = |kind| signal(kind).map_err(|error| Failure::io("cannot listen for signals", &error));
     let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    // Under nohup the mount outlives its terminal.
+    let mut hangup = listen(if signal_mask(std::process::id(), "SigIgn:") & 1 == 0 {
+        SignalKind::hangup()
+    } else {
+        SignalKind::terminate()
+    })?;
     let mut session = Session::new(Dispatcher(mount.clone()), &dir, &config).map_err(|error| {
         Failure::io(format_args!("cannot mount {}", dir.display()), &error)
             .next("install the fuse3 package and check access to /dev/fuse; --allow-other needs user_allow_other in /etc/fuse.conf")
@@ -86,6 +109,7 @@ pub async fn run(
         ended = blocking(move || session.run()) => ended,
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
+        _ = hangup.recv() => Ok(()),
     };
     // A busy mount is detached instead. The error of a mount that is already gone does not matter.
     if unmounter.unmount().is_err() {
@@ -104,6 +128,14 @@ pub async fn run(
 
 fn check_directory(dir: &Path) -> Result<(), Failure> {
     match std::fs::metadata(dir) {
+        Ok(metadata)
+            if metadata.ino() == 1 && rustix::fs::statfs(dir).is_ok_and(|fs| fs.f_type == FUSE_MAGIC) =>
+        {
+            Err(
+                Failure::usage(format!("{} is already a FUSE mount", dir.display()))
+                    .next("unmount it, or choose another directory"),
+            )
+        }
         Ok(metadata) if metadata.is_dir() => Ok(()),
         Err(error) if error.raw_os_error() == Some(libc::ENOTCONN) => Err(Failure::io(dir.display(), &error)
             .next(format!(

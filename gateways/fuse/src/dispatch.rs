@@ -1,7 +1,7 @@
 //! The kernel's requests. Each runs in its own task.
 
 use crate::locks::Lock;
-use crate::mount::{Mount, Result, file_type};
+use crate::mount::{Mount, Result, TTL, file_type};
 use bytes::Bytes;
 use fuser::{
     BsdFileFlags, Errno, FileHandle, Filesystem, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
@@ -19,9 +19,6 @@ use stead_files::{
     Change, DirEntry, Kind, LockRange, MAX_NAME_BYTES, NewFile, Node, Stat, Time, Usage, Xattrs,
 };
 
-/// How long the kernel caches attributes, and the names of directories. A file's name is not cached, so that opening
-/// it never reaches a file that was renamed elsewhere.
-const TTL: Duration = Duration::from_secs(1);
 /// The file handle of a file that is open for writing.
 const WRITER: FileHandle = FileHandle(1);
 
@@ -87,14 +84,6 @@ fn send_xattr(reply: ReplyXattr, size: u32, bytes: &[u8]) {
 }
 
 impl Mount {
-    async fn set(&self, node: Node, change: Change) -> Result<Stat> {
-        let (stat, verifier): (Stat, Option<u64>) = self
-            .call(Request::Set(node, change, self.has_writer(node)))
-            .await?;
-        verifier.inspect(|verifier| self.wrote(node, *verifier));
-        Ok(stat)
-    }
-
     async fn set_xattr(&self, node: Node, name: String, value: Option<Bytes>, flags: i32) -> Result<()> {
         if flags != 0 {
             match (
@@ -124,12 +113,13 @@ impl Dispatcher {
     fn entry(&self, request: Result<Request>, reply: ReplyEntry) {
         respond!(self, reply, |mount| mount.call::<Stat>(request?).await, |stat| {
             mount.remember(stat.node);
+            mount.forget_stat(stat.node);
             let name_ttl = if stat.kind == Kind::Directory {
                 TTL
             } else {
                 Duration::ZERO
             };
-            reply.entry_with_ttls(&TTL, &name_ttl, &mount.attributes(&stat), Generation(0));
+            reply.entry_with_ttls(&TTL, &name_ttl, &mount.attributes(stat), Generation(0));
         })
     }
 
@@ -168,12 +158,9 @@ impl Filesystem for Dispatcher {
     }
 
     fn getattr(&self, _: &Call, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        respond!(
-            self,
-            reply,
-            |mount| mount.call::<Stat>(Request::Stat(mount.node(ino))).await,
-            |stat| reply.attr(&TTL, &mount.attributes(&stat))
-        )
+        respond!(self, reply, |mount| mount.stat(mount.node(ino)).await, |stat| {
+            reply.attr(&TTL, &mount.attributes(stat))
+        })
     }
 
     fn setattr(
@@ -207,7 +194,7 @@ impl Filesystem for Dispatcher {
             self,
             reply,
             |mount| mount.set(mount.node(ino), change).await,
-            |stat| reply.attr(&TTL, &mount.attributes(&stat))
+            |stat| reply.attr(&TTL, &mount.attributes(stat))
         )
     }
 
@@ -380,7 +367,7 @@ impl Filesystem for Dispatcher {
                 mount.opened(stat.node, true);
                 reply.created(
                     &Duration::ZERO,
-                    &mount.attributes(&stat),
+                    &mount.attributes(stat),
                     Generation(0),
                     WRITER,
                     FopenFlags::empty(),
@@ -422,19 +409,12 @@ impl Filesystem for Dispatcher {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let (node, len) = (self.0.node(ino), data.len() as u32);
-        let request = self
-            .0
-            .check_locks(node)
-            .map(|()| Request::Write(node, offset, Bytes::copy_from_slice(data)));
+        let (data, len) = (Bytes::copy_from_slice(data), data.len() as u32);
         respond!(
             self,
             reply,
-            |mount| mount.call::<(Stat, u64)>(request?).await,
-            |(_, verifier)| {
-                mount.wrote(node, verifier);
-                reply.written(len);
-            }
+            |mount| mount.write(mount.node(ino), offset, data).await,
+            |()| reply.written(len)
         )
     }
 
@@ -452,20 +432,19 @@ impl Filesystem for Dispatcher {
             return reply.error(Errno::ENOTSUP);
         }
         let (node, end) = (self.0.node(ino), offset.saturating_add(length));
-        let extend =
-            async move |mount: &Mount| match mount.call::<Stat>(Request::Stat(node)).await?.size < end {
-                true => mount
-                    .set(
-                        node,
-                        Change {
-                            size: Some(end),
-                            ..Change::default()
-                        },
-                    )
-                    .await
-                    .map(drop),
-                false => Ok(()),
-            };
+        let extend = async move |mount: &Mount| match mount.stat(node).await?.size < end {
+            true => mount
+                .set(
+                    node,
+                    Change {
+                        size: Some(end),
+                        ..Change::default()
+                    },
+                )
+                .await
+                .map(drop),
+            false => Ok(()),
+        };
         respond!(self, reply, |mount| extend(&mount).await, |()| reply.ok())
     }
 

@@ -52,16 +52,18 @@ fn without(held: &[Lock], owner: u64, removed: LockRange) -> Vec<Lock> {
     rest
 }
 
-/// The library does not pass on interrupts, so a waiting thread's signals are read from `/proc`.
-fn is_interrupted(thread: u32) -> bool {
+/// One of a thread's signal masks, such as `SigPnd:`.
+pub fn signal_mask(thread: u32, name: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
-    let mask = |name| {
-        status
-            .lines()
-            .find_map(|line| u64::from_str_radix(line.strip_prefix(name)?.trim(), 16).ok())
-            .unwrap_or(0)
-    };
-    (mask("SigPnd:") | mask("ShdPnd:")) & !mask("SigBlk:") != 0
+    status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix(name)?.trim(), 16).ok())
+        .unwrap_or(0)
+}
+
+/// The library does not pass on interrupts, so a waiting thread's signals are polled.
+fn is_interrupted(thread: u32) -> bool {
+    (signal_mask(thread, "SigPnd:") | signal_mask(thread, "ShdPnd:")) & !signal_mask(thread, "SigBlk:") != 0
 }
 
 impl Mount {

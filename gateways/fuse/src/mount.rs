@@ -19,6 +19,9 @@ use tokio::runtime::Handle;
 
 pub type Result<T> = std::result::Result<T, Errno>;
 
+/// How long attributes and the names of directories are cached. A file's name is not, so that opening it never reaches
+/// a file that was renamed elsewhere.
+pub const TTL: Duration = Duration::from_secs(1);
 /// How long a request is repeated while the node or its quorum is unavailable.
 const TIMEOUT: Duration = Duration::from_secs(60);
 pub const RETRY: Duration = Duration::from_millis(250);
@@ -140,7 +143,8 @@ impl Mount {
     }
 
     /// A file without an owner belongs to the user who mounted it.
-    pub fn attributes(&self, stat: &Stat) -> FileAttr {
+    pub fn attributes(&self, mut stat: Stat) -> FileAttr {
+        self.overlay(&mut stat);
         let (major, minor) = stat.device;
         FileAttr {
             ino: self.number(stat.node),
@@ -154,11 +158,7 @@ impl Mount {
             perm: stat
                 .mode
                 .unwrap_or(if stat.kind == Kind::File { 0o644 } else { 0o755 }) as u16,
-            nlink: if self.is_unlinked(stat.node) {
-                stat.links - 1
-            } else {
-                stat.links
-            },
+            nlink: stat.links,
             uid: stat.uid.unwrap_or_else(|| rustix::process::geteuid().as_raw()),
             gid: stat.gid.unwrap_or_else(|| rustix::process::getegid().as_raw()),
             rdev: rustix::fs::makedev(major, minor) as u32,

@@ -1,10 +1,12 @@
 //! Open files: whether their writes are safe, and keeping them readable after they are unlinked.
 
-use crate::mount::{Mount, Result};
+use crate::mount::{Mount, Result, TTL};
+use bytes::Bytes;
 use fuser::Errno;
 use std::collections::hash_map::Entry;
+use std::time::Instant;
 use stead_files::wire::Request;
-use stead_files::{Node, Stat};
+use stead_files::{Change, Node, Stat, Time};
 use stead_runtime::{Rng, blocking};
 
 #[derive(Default)]
@@ -14,10 +16,23 @@ pub struct OpenFile {
     /// The verifier of the uncommitted writes, and a count of all writes.
     verifier: Option<u64>,
     writes: u64,
+    /// The attributes that the last of them returned, and when.
+    stat: Option<(Stat, Instant)>,
+    /// Attribute changes that wait for the flush. Archivers make several to each file.
+    change: Change,
     /// Whether the node has lost writes that no flush has reported yet.
     lost: bool,
     /// The temporary name that keeps an unlinked file.
     hidden: Option<(Node, String)>,
+}
+
+impl OpenFile {
+    fn recent(&self, now: Instant) -> Option<Stat> {
+        self.stat
+            .as_ref()
+            .filter(|(_, at)| now < *at + TTL)
+            .map(|(stat, _)| stat.clone())
+    }
 }
 
 impl Mount {
@@ -49,46 +64,126 @@ impl Mount {
         flushed
     }
 
-    pub fn has_writer(&self, node: Node) -> bool {
-        self.open.lock().get(&node).is_some_and(|file| file.writers > 0)
+    /// Adds what only this mount knows about an open file.
+    pub fn overlay(&self, stat: &mut Stat) {
+        if let Some(file) = self.open.lock().get(&stat.node) {
+            file.change.apply(stat, stat.ctime);
+            stat.links -= u32::from(file.hidden.is_some());
+        }
     }
 
-    pub fn is_unlinked(&self, node: Node) -> bool {
-        self.open
+    pub async fn stat(&self, node: Node) -> Result<Stat> {
+        let recent = self
+            .open
             .lock()
             .get(&node)
-            .is_some_and(|file| file.hidden.is_some())
+            .and_then(|file| file.recent(self.clock.instant()));
+        match recent {
+            Some(stat) => Ok(stat),
+            None => self.call(Request::Stat(node)).await,
+        }
+    }
+
+    /// Stops answering from the attributes of the last write.
+    pub fn forget_stat(&self, node: Node) {
+        self.open.lock().entry(node).and_modify(|file| file.stat = None);
+    }
+
+    pub async fn write(&self, node: Node, offset: u64, data: Bytes) -> Result<()> {
+        self.check_locks(node)?;
+        self.send_change(node, true).await?;
+        let (mut stat, verifier): (Stat, u64) = self.call(Request::Write(node, offset, data)).await?;
+        // Concurrent writes can return in any order.
+        let earlier = self
+            .open
+            .lock()
+            .get(&node)
+            .and_then(|file| file.recent(self.clock.instant()));
+        stat.size = stat.size.max(earlier.map_or(0, |earlier| earlier.size));
+        self.wrote(stat, verifier);
+        Ok(())
+    }
+
+    pub async fn set(&self, node: Node, change: Change) -> Result<Stat> {
+        let is_plain = change.size.is_none()
+            && change.xattrs.is_empty()
+            && ![change.atime, change.mtime].contains(&Some(Time::Now));
+        let mut is_open = false;
+        if let Some(file) = self.open.lock().get_mut(&node).filter(|file| file.writers > 0) {
+            if let Some(stat) = file.recent(self.clock.instant()).filter(|_| is_plain) {
+                file.change.merge(&change, 0);
+                return Ok(stat);
+            }
+            (is_open, file.stat) = (true, None);
+        }
+        self.send_change(node, true).await?;
+        let (stat, verifier): (Stat, Option<u64>) = self.call(Request::Set(node, change, is_open)).await?;
+        match verifier.filter(|_| is_open) {
+            Some(verifier) => self.wrote(stat.clone(), verifier),
+            None => self.forget_stat(node),
+        }
+        Ok(stat)
+    }
+
+    /// Sends the waiting attribute changes. Returns the verifier if they joined pending writes.
+    async fn send_change(&self, node: Node, defer: bool) -> Result<Option<u64>> {
+        let Some(change) = self
+            .open
+            .lock()
+            .get(&node)
+            .map(|file| file.change.clone())
+            .filter(|change| *change != Change::default())
+        else {
+            return Ok(None);
+        };
+        let sent = self
+            .call::<(Stat, Option<u64>)>(Request::Set(node, change.clone(), defer))
+            .await;
+        if let Some(file) = self
+            .open
+            .lock()
+            .get_mut(&node)
+            .filter(|file| file.change == change)
+        {
+            (file.change, file.stat) = (Change::default(), None);
+        }
+        Ok(sent?.1)
     }
 
     /// Records an uncommitted write.
-    pub fn wrote(&self, node: Node, verifier: u64) {
+    fn wrote(&self, stat: Stat, verifier: u64) {
         let mut open = self.open.lock();
-        let file = open.entry(node).or_default();
+        let file = open.entry(stat.node).or_default();
         file.lost |= file
             .verifier
             .replace(verifier)
             .is_some_and(|earlier| earlier != verifier);
         file.writes += 1;
+        file.stat = Some((stat, self.clock.instant()));
     }
 
     /// Makes this mount's writes to a file durable, or reports once that some were lost.
     pub async fn flush(&self, node: Node) -> Result<()> {
-        let Some((expected, writes)) = self
+        // Without the attributes, no further change is left waiting.
+        self.forget_stat(node);
+        let state = self
             .open
             .lock()
             .get(&node)
-            .and_then(|file| Some((file.verifier?, file.writes)))
-        else {
+            .and_then(|file| Some((file.verifier?, file.writes)));
+        let committed = self.send_change(node, false).await?;
+        let Some((expected, writes)) = state else {
             return Ok(());
         };
-        let committed = self.call::<u64>(Request::Sync(node)).await;
-        let mut open = self.open.lock();
-        let file = open.entry(node).or_default();
-        let verifier = committed?;
-        if file.writes == writes {
-            file.verifier = None;
-        }
-        if std::mem::take(&mut file.lost) || verifier != expected {
+        let verifier = match committed {
+            Some(verifier) => verifier,
+            None => self.call(Request::Sync(node)).await?,
+        };
+        let lost = self.open.lock().get_mut(&node).is_some_and(|file| {
+            file.verifier = file.verifier.filter(|_| file.writes != writes);
+            std::mem::take(&mut file.lost)
+        });
+        if lost || verifier != expected {
             self.warn("the node lost writes before they were flushed; the program got an I/O error".into());
             return Err(Errno::EIO);
         }
@@ -115,6 +210,7 @@ impl Mount {
 
     /// Gives an open file a temporary name before `remove` takes its last one.
     pub async fn keeping_open(&self, directory: Node, name: &str, remove: Request) -> Result<()> {
+        self.open.lock().values_mut().for_each(|file| file.stat = None);
         let mut hidden = None;
         if self.open.lock().values().any(|file| file.handles > 0)
             && let Ok(stat) = self

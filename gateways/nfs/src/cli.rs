@@ -107,7 +107,7 @@ pub async fn run(global: &Global, Command::Export(action): Command) -> Result<u8
             let (host, port) = address.unwrap_or(("HOST", "2049"));
             output::line(format_args!("Exported {bucket}. Mount it with:"));
             output::line(format_args!(
-                "  mount -t nfs -o vers=3,tcp,nolock,port={port},mountport={port} {host}:/{bucket} /mnt"
+                "  mount -t nfs -o vers=3,tcp,nolock,nosuid,nodev,port={port},mountport={port} {host}:/{bucket} /mnt"
             ));
         }
         Some((bucket, false)) => output::line(format_args!("Removed the export of {bucket}")),

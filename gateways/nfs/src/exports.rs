@@ -145,7 +145,7 @@ impl Server {
                 Some(Export { bucket, .. }) => health::warn(
                     NAME,
                     format!("the export of {bucket} uses a revoked access key"),
-                    format!("run `stead export add {bucket}` again, with another --key"),
+                    format!("run `stead export add {bucket} --allow CIDR --key ID` for that network"),
                 ),
                 None => health::ok(NAME, stead_module::text::count(exports.len() as u64, "export")),
             },

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use stead_files::{Files, Kind};
 use stead_metrics::Answered;
 use stead_module::Host;
-use stead_module::auth::{Caller, ObjectError, identity::via};
+use stead_module::auth::{BodyError, Caller, ObjectError, identity::via};
 use stead_module::net::{Peer, Service, listen};
 
 const METHODS: [&str; 13] = [
@@ -104,7 +104,7 @@ impl Server {
         peer: Peer,
         request: Request<listen::Body>,
     ) -> Result<Response<<Self as Service>::Body>, Refusal> {
-        let (parts, body) = request.into_parts();
+        let (parts, mut body) = request.into_parts();
         let caller = self.authenticate(peer, &parts).await?;
         let principal = caller.identity.access_key.clone();
         let session = Session(Arc::new(Context::new(self.clone(), caller, &parts)));
@@ -119,7 +119,19 @@ impl Server {
             .build_handler();
         let method = parts.method.clone();
         let response = match method.as_str() {
-            "PUT" | "PATCH" => handler.handle(Request::from_parts(parts, body)).await,
+            "PUT" | "PATCH" => {
+                let is_waiting = parts.headers.contains_key(header::EXPECT);
+                let response = handler.handle(Request::from_parts(parts, &mut body)).await;
+                // A client that is still sending does not read the error.
+                if !response.status().is_success() && !is_waiting {
+                    stead_module::api::body::drain(
+                        body.into_data_stream()
+                            .map_err(|error| BodyError::Interrupted(error.to_string())),
+                    )
+                    .await;
+                }
+                response
+            }
             _ => {
                 handler
                     .handle(Request::from_parts(parts, Full::new(read_xml(body).await?)))

@@ -106,7 +106,7 @@ pub struct Change {
 
 impl Change {
     /// Applies everything but the size and the extended attributes.
-    pub(crate) fn apply(&self, stat: &mut Stat, now: i64) {
+    pub fn apply(&self, stat: &mut Stat, now: i64) {
         let time = |time| if let Time::At(time) = time { time } else { now };
         stat.mode = self.mode.map(|mode| mode & 0o7777).or(stat.mode);
         stat.uid = self.uid.or(stat.uid);
@@ -117,7 +117,7 @@ impl Change {
     }
 
     /// Adds a later change, other than its size and extended attributes.
-    pub(crate) fn merge(&mut self, later: &Self, now: i64) {
+    pub fn merge(&mut self, later: &Self, now: i64) {
         let time = |time| if time == Time::Now { Time::At(now) } else { time };
         self.mode = later.mode.or(self.mode);
         self.uid = later.uid.or(self.uid);

@@ -28,6 +28,8 @@ pub struct Changes {
     /// The ctime of directories whose last change is unknown.
     floor: i64,
     directories: HashMap<(String, String), Times>,
+    /// The new key of the directory that the current append renames.
+    renamed: Option<String>,
 }
 
 impl Changes {
@@ -66,13 +68,26 @@ impl Changes {
                 let (bucket, key, via) = match &event.body {
                     Body::ObjectPut(put) => (&put.bucket, &put.key, &put.via),
                     Body::ObjectDeleted(deleted) => (&deleted.bucket, &deleted.key, &deleted.via),
-                    _ => continue,
+                    // A rename ends with an event of this module.
+                    _ => {
+                        self.renamed = None;
+                        continue;
+                    }
                 };
                 let is_explicit = FILE_PROTOCOLS.contains(&via.protocol.as_str());
-                if is_explicit
-                    && matches!(&event.body, Body::ObjectPut(put) if put.source.is_none() && Posix::is_update(&put.metadata))
+                if let Body::ObjectPut(put) = &event.body
+                    && is_explicit
+                    && Posix::is_update(&put.metadata)
                 {
-                    continue;
+                    if put.source.is_none()
+                        || self
+                            .renamed
+                            .as_ref()
+                            .is_some_and(|renamed| key.starts_with(renamed))
+                    {
+                        continue;
+                    }
+                    self.renamed = Some(key.clone()).filter(|key| key.ends_with('/'));
                 }
                 let (mut directory, mut modified) = (parent(key), Some((event.seq, nanos(event.at))));
                 loop {

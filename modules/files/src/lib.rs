@@ -92,9 +92,10 @@ impl Module for FilesModule {
             keys: Default::default(),
             changes: Default::default(),
             windows: Default::default(),
-            writes: Arc::new(pending::Writes::new(u64::from_le_bytes(
-                host.context().rng.bytes(),
-            ))),
+            writes: Arc::new(
+                pending::Writes::open(host)
+                    .map_err(|error| Failure::io("cannot reset the write verifiers", &error))?,
+            ),
             locks: Default::default(),
         });
         locks::start(&files);
@@ -104,7 +105,7 @@ impl Module for FilesModule {
 
     async fn stop(&self, host: &Host) {
         if let Some(files) = host.registry().service::<Files>() {
-            files.writes.commit_all().await;
+            files.writes.close(host).await;
         }
     }
 }

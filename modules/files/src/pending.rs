@@ -4,15 +4,21 @@
 //! writes with that of the commit.
 
 use crate::edit::{Edit, MAX_ATTEMPTS, writable};
-use crate::tree::Entry;
+
 use crate::{Change, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, Node, Result, Share, Stat, Time};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
+use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
 use stead_event::Cid;
+use stead_module::Host;
+use stead_module::files::write_private;
 use stead_objects::Editor;
+use stead_view::ObjectRecord;
+use tokio::sync::OwnedMutexGuard;
 
 /// A file that is not written for this long is committed.
 const IDLE: Duration = Duration::from_secs(30);
@@ -25,22 +31,28 @@ const COMMIT_BYTES: usize = 96 << 20;
 const FILE_BYTES: usize = 8 << 10;
 const RANGE_BYTES: usize = 48;
 
+const VERIFIERS: usize = 1021;
+/// Holds the verifiers from a clean stop until the next start, so that clients do not take their writes for lost.
+const VERIFIER_FILE: &str = "file-verifiers";
+
 pub struct Writes {
     slots: Mutex<HashMap<(u64, u64), Arc<Slot>>>,
     memory: AtomicUsize,
     /// Shared by inodes with the same remainder.
-    verifiers: [AtomicU64; 1021],
+    verifiers: [AtomicU64; VERIFIERS],
+    is_used: AtomicBool,
+    is_closed: AtomicBool,
 }
 
 /// Outlives its commit by at least [`IDLE`], so a reader that found none has not missed one.
 pub struct Slot {
-    pub pending: tokio::sync::Mutex<Option<Pending>>,
+    pending: Arc<tokio::sync::Mutex<Option<Pending>>>,
     used: Mutex<Instant>,
 }
 
 /// An operation takes this out of its slot, so an error or a cancellation drops it and changes the verifier.
 pub struct Pending {
-    pub editor: Editor,
+    editor: Editor,
     /// The last writer, in whose name it is committed.
     share: Share,
     inode: u64,
@@ -56,24 +68,47 @@ pub struct Pending {
 }
 
 impl Writes {
-    pub fn new(seed: u64) -> Self {
-        Self {
+    pub fn open(host: &Host) -> io::Result<Self> {
+        let (path, seed) = (host.data().join(VERIFIER_FILE), host.context().rng.bytes());
+        let saved = std::fs::read(&path).unwrap_or_default();
+        if !saved.is_empty() {
+            std::fs::remove_file(&path)?;
+            std::fs::File::open(host.data())?.sync_all()?;
+        }
+        let verifier = |index| u64::from_le_bytes(saved.as_chunks().0.get(index).copied().unwrap_or(seed));
+        Ok(Self {
             slots: Mutex::default(),
             memory: AtomicUsize::new(0),
-            verifiers: std::array::from_fn(|_| AtomicU64::new(seed)),
-        }
+            verifiers: std::array::from_fn(|index| AtomicU64::new(verifier(index))),
+            is_used: AtomicBool::new(!saved.is_empty()),
+            is_closed: AtomicBool::new(false),
+        })
     }
 
     fn verifier(&self, inode: u64) -> &AtomicU64 {
         &self.verifiers[(inode % self.verifiers.len() as u64) as usize]
     }
 
-    pub async fn commit_all(&self) {
+    /// Commits all writes and refuses new ones.
+    pub async fn close(&self, host: &Host) {
+        self.is_closed.store(true, SeqCst);
         let slots = std::mem::take(&mut *self.slots.lock());
         for slot in slots.values() {
-            if let Err(error) = commit(&mut *slot.pending.lock().await).await {
+            let mut pending = slot.pending.lock().await;
+            if let Err(error) = commit(&mut pending).await {
                 tracing::warn!(%error, "cannot commit a file's writes at shutdown");
+                *pending = None;
             }
+        }
+        let verifiers: Vec<u8> = self
+            .verifiers
+            .iter()
+            .flat_map(|verifier| verifier.load(Relaxed).to_le_bytes())
+            .collect();
+        if self.is_used.load(Relaxed)
+            && let Err(error) = write_private(&host.data().join(VERIFIER_FILE), &verifiers)
+        {
+            tracing::warn!(%error, "cannot save the write verifiers; clients may report lost writes");
         }
     }
 }
@@ -86,6 +121,14 @@ impl Share {
         }
         let bucket = self.files.host.context().views.names()?.bucket(&self.bucket)?;
         Ok(bucket.and_then(|bucket| slots.lock().get(&(bucket.id, node.inode)).cloned()))
+    }
+
+    /// Locks a file's pending writes, if it has any. Read the tree afterwards.
+    pub(crate) async fn pending(&self, node: Node) -> Result<Option<OwnedMutexGuard<Option<Pending>>>> {
+        let Some(slot) = self.slot(node)? else {
+            return Ok(None);
+        };
+        Ok(Some(slot.pending.clone().lock_owned().await).filter(|pending| pending.is_some()))
     }
 
     /// The slot of a file that the caller may write.
@@ -129,7 +172,11 @@ impl Share {
         let entry = tree.inode(node.inode)?;
         let (record, stat) = (entry.file()?, tree.stat(&entry)?);
         let old = slot.as_ref().map_or(record.size, |pending| pending.editor.size());
+        self.files.writes.is_used.store(true, Relaxed);
         match size(old) {
+            _ if self.files.writes.is_closed.load(SeqCst) => {
+                return Err(ErrorKind::Unavailable.with("the node is stopping"));
+            }
             _ if stat.kind != Kind::File => return Err(ErrorKind::Invalid.with("not a regular file")),
             new if new > MAX_FILE_BYTES => return Err(ErrorKind::TooLarge.into()),
             new if new > old => self
@@ -191,7 +238,7 @@ impl Share {
         Ok(self.files.writes.verifier(node.inode).load(Relaxed))
     }
 
-    /// Changes attributes. With `defer`, the change may wait for [`Self::sync`]; the verifier is returned if it does.
+    /// Changes attributes. If that joins pending writes, it returns their verifier, and commits them unless `defer` is set.
     pub async fn set(&self, node: Node, change: &Change, defer: bool) -> Result<(Stat, Option<u64>)> {
         writable(node)?;
         if !change.xattrs.is_empty() {
@@ -215,7 +262,7 @@ impl Share {
                     commit(&mut slot).await?;
                 }
                 drop(slot);
-                return Ok((self.stat(node).await?, defer.then_some(verifier)));
+                return Ok((self.stat(node).await?, Some(verifier)));
             }
         }
         if *change != Change::default() {
@@ -227,7 +274,7 @@ impl Share {
 }
 
 impl Pending {
-    pub fn overlay(&self, stat: &mut Stat) {
+    fn overlay(&self, stat: &mut Stat) {
         self.change.apply(stat, self.ctime);
         stat.size = self.editor.size();
         stat.ctime = stat.ctime.max(self.ctime);
@@ -267,9 +314,11 @@ impl Pending {
         }
     }
 
-    /// Applies the writes to content that another node has committed meanwhile.
-    async fn rebase(&mut self, current: &Entry) -> Result<()> {
-        let record = current.file()?;
+    /// Applies the writes to the current content, if another node has changed that. An error or a cancellation changes nothing.
+    async fn rebase(&mut self, record: &ObjectRecord) -> Result<()> {
+        if record.cid == self.base {
+            return Ok(());
+        }
         let mut editor = self
             .share
             .files
@@ -305,6 +354,18 @@ impl Drop for Pending {
     }
 }
 
+/// Adds pending writes to the attributes of the current version, and returns the resulting content.
+pub async fn overlay<'a>(
+    slot: &'a mut Option<Pending>,
+    current: &ObjectRecord,
+    stat: &mut Stat,
+) -> Result<&'a Editor> {
+    let pending = slot.as_mut().ok_or(ErrorKind::Io)?;
+    pending.rebase(current).await?;
+    pending.overlay(stat);
+    Ok(&pending.editor)
+}
+
 /// Commits the slot's writes. They stay in it only if the cluster is unavailable.
 async fn commit(slot: &mut Option<Pending>) -> Result<()> {
     let Some(share) = slot.as_ref().map(|pending| pending.share.clone()) else {
@@ -319,9 +380,7 @@ async fn commit(slot: &mut Option<Pending>) -> Result<()> {
         });
         let (tree, mut pending) = (tree?, pending.ok_or(ErrorKind::Io)?);
         let links = tree.links(pending.inode)?;
-        if links[0].file()?.cid != pending.base {
-            pending.rebase(&links[0]).await?;
-        }
+        pending.rebase(links[0].file()?).await?;
         let (content, mut edit) = (pending.editor.finish().await?, Edit::new(&tree).await?);
         edit.update(&links, &pending.change, Some(&content))?;
         let result = edit.commit().await;

@@ -2,6 +2,7 @@
 
 use crate::attributes::{self, nanos};
 use crate::namespace::check_name;
+use crate::pending::overlay;
 use crate::tree::{Entry, Tree, parent};
 use crate::{ErrorKind, Files, Kind, Node, Result, Stat, Xattrs};
 use bytes::Bytes;
@@ -51,11 +52,7 @@ pub struct Usage {
 impl Share {
     /// The attributes of a node.
     pub async fn stat(&self, node: Node) -> Result<Stat> {
-        let slot = self.slot(node)?;
-        let pending = match &slot {
-            Some(slot) => Some(slot.pending.lock().await),
-            None => None,
-        };
+        let pending = self.pending(node).await?;
         let tree = self.tree(node.at).await?;
         if node == Node::SNAPSHOTS {
             return snapshots_directory(&tree);
@@ -63,8 +60,8 @@ impl Share {
         let entry = tree.inode(node.inode)?;
         tree.authorize_stat(&entry)?;
         let mut stat = tree.stat(&entry)?;
-        if let Some(pending) = pending.as_deref().and_then(Option::as_ref) {
-            pending.overlay(&mut stat);
+        if let Some(mut pending) = pending {
+            overlay(&mut pending, entry.file()?, &mut stat).await?;
         }
         Ok(stat)
     }
@@ -200,20 +197,18 @@ impl Share {
 
     /// Reads up to `len` bytes of a file, or of a symbolic link's target. Also returns the attributes.
     pub async fn read(&self, node: Node, offset: u64, len: usize) -> Result<(Bytes, Stat)> {
-        let (len, slot) = (len.min(MAX_IO_BYTES), self.slot(node)?);
-        let pending = match &slot {
-            Some(slot) => Some(slot.pending.lock().await).filter(|pending| pending.is_some()),
-            None => None,
-        };
+        let (len, pending) = (len.min(MAX_IO_BYTES), self.pending(node).await?);
         let download = self.download(node).await?;
         let mut stat = download.stat.clone();
-        match pending.as_deref().and_then(Option::as_ref) {
-            Some(pending) => {
-                pending.overlay(&mut stat);
-                Ok((pending.editor.read(offset, len).await?.into(), stat))
-            }
-            None => Ok((download.read(offset, len).await?, stat)),
-        }
+        let bytes = match pending {
+            Some(mut pending) => overlay(&mut pending, &download.record, &mut stat)
+                .await?
+                .read(offset, len)
+                .await?
+                .into(),
+            None => download.read(offset, len).await?,
+        };
+        Ok((bytes, stat))
     }
 
     /// The extended attributes of a node.

@@ -27,7 +27,7 @@ pub struct Download {
     pub stat: Stat,
     share: Share,
     key: String,
-    record: ObjectRecord,
+    pub(crate) record: ObjectRecord,
 }
 
 /// New content for a path. Nothing changes until it [finishes](Self::finish).

@@ -14,8 +14,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Marks the inode of a directory that has no marker object. The other bits are a hash of its key.
 pub const IMPLICIT: u64 = 1 << 62;
-/// Added to a position-based inode that is in use elsewhere, because a renamed version was undeleted.
-const GENERATION: u64 = 1 << 56;
+/// Other inodes are a log position in the low bits, and a hash of its event's id. A cluster that was restored from a
+/// backup reuses positions, and an old handle must not reach another file.
+const POSITION_BITS: u32 = 38;
 /// The inodes of the root and snapshot directories.
 const RESERVED: u64 = Node::SNAPSHOTS.inode;
 const MAX_CACHED_KEYS: usize = 100_000;
@@ -237,7 +238,8 @@ impl Tree<'_> {
             // A restored version can name an inode that has since moved or was deleted.
             stored = (keys.contains(&key) || keys.is_empty() && !posix.moved).then_some((inode, keys));
         }
-        let own = |attempt| record.seq + RESERVED + attempt * GENERATION;
+        let hash = |attempt| xxh3_64_with_seed(record.event.as_bytes(), attempt) >> (POSITION_BITS + 2);
+        let own = |attempt| hash(attempt) << POSITION_BITS | (record.seq + RESERVED);
         let (inode, keys) = stored.map_or_else(|| self.first_free(&key, own), Ok)?;
         Ok(Entry {
             key,
@@ -306,8 +308,14 @@ impl Tree<'_> {
         let key = match cached() {
             _ if inode == Node::ROOT.inode => return Ok(Some(String::new())),
             Some(key) => return Ok(Some(key)),
-            None if inode & IMPLICIT == 0 => self.key_at((inode % GENERATION).saturating_sub(RESERVED))?,
+            None if inode & IMPLICIT == 0 => {
+                self.key_at((inode % (1 << POSITION_BITS)).saturating_sub(RESERVED))?
+            }
             None => tokio::task::block_in_place(|| {
+                // Only callers of the API can make up an inode.
+                if self.share.any_position {
+                    self.authorize_list("")?;
+                }
                 let _one_scan = cache.scan.lock();
                 cached().map_or_else(|| self.scan(inode), |key| Ok(Some(key)))
             })?,

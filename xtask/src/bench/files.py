@@ -70,6 +70,7 @@ def untar(node: Node, box: Path, work: Path) -> dict[str, list[float]]:
     node.s3().create_bucket(Bucket="peer")
     other.mkdir()
     environment = {"AWS_ACCESS_KEY_ID": node.ready["access_key"], "AWS_SECRET_ACCESS_KEY": node.ready["secret_key"]}
+    environment["AWS_CA_BUNDLE"] = ""
     remote = f":s3,provider=Other,env_auth=true,endpoint='{node.ready['endpoints']['s3']}':peer"
     with subprocess.Popen(["rclone", "--config", "", "mount", remote, other], env=os.environ | environment) as rclone:
         try:

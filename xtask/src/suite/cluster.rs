@@ -18,7 +18,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("offsite", &["minio"]),
     ("stores", &["minio"]),
     ("tls", &["curl", "pebble"]),
-    ("webdav", &["litmus"]),
+    ("webdav", &["curl", "litmus"]),
     ("packages", &["runc", "skopeo", "systemd-analyze", "umoci"]),
 ];
 

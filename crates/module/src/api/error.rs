@@ -168,6 +168,10 @@ impl From<ObjectError> for ApiError {
             E::Damaged(_) | E::State(_) | E::LogDamaged(_) | E::Diverged(_) | E::File(_) | E::Internal(_) => {
                 StatusCode::INTERNAL_SERVER_ERROR
             }
+            E::BucketState(why) if why.contains("has snapshots") => {
+                return Self::new(StatusCode::CONFLICT, codes::BUCKET_NOT_EMPTY, why)
+                    .next("list them with `stead snapshot list`");
+            }
             _ => StatusCode::BAD_REQUEST,
         };
         Self::new(status, error.code(), error.to_string())
