@@ -17,6 +17,8 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_stores::StoresModule)
         .module(stead_backups::BackupsModule)
         .module(stead_locks::LocksModule)
+        .module(stead_volumes::VolumesModule)
+        .module(stead_gateway_nbd::NbdModule)
         .module(stead_ipfs::IpfsModule)
         .module(stead_gateway_ipfs::IpfsGatewayModule)
         .module(stead_gateway_bitswap::BitswapModule)

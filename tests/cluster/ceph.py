@@ -163,6 +163,7 @@ class Ceph:
 if __name__ == "__main__":
     with Ceph(sys.argv[1]) as cluster:
         cluster.pool("stead")
-        cluster.start_rgw()
+        if "--no-rgw" not in sys.argv:
+            cluster.start_rgw()
         print(cluster.rgw, flush=True)
         sys.stdin.read()

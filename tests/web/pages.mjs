@@ -18,6 +18,7 @@ const PAGES = {
   keys: '/keys',
   locks: '/locks',
   cluster: '/cluster',
+  volumes: '/volumes',
   plan: '/plan',
   health: '/health',
   guides: '/guides',

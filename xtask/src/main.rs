@@ -89,6 +89,8 @@ Benchmarks (complete runs update docs/benchmarks.md):
   bench copies [--only erasure|repair|many]... [--rounds N] [--gib N]
                [--nodes N]
       Erasure coding, node repair (needs 31 GiB of disk) and a 44-node cluster
+  bench nbd [--rounds N] [--smoke]
+      Volumes against nbdkit and Ceph RBD, and snapshot time
   bench console [--rounds N]
       First paint and transfer size of the overview page in Chromium
   bench mirror [--part NAME]...

@@ -5,6 +5,7 @@
 //! all of them when the module is disabled.
 
 pub mod api;
+pub mod backup;
 mod console;
 pub mod encoding;
 pub mod failure;

@@ -145,6 +145,17 @@ impl Registry {
         self.provide(owner, Arc::new(handler));
     }
 
+    /// Handles the binary requests that start with `prefix`, which must not be the start of a JSON document.
+    pub fn add_binary_rpc(
+        &self,
+        owner: &'static str,
+        prefix: Vec<u8>,
+        handler: impl Fn(&[u8]) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync + 'static,
+    ) {
+        let handler = move |request: &[u8]| request.strip_prefix(&prefix[..]).map(&handler);
+        self.provide(owner, Arc::new(RpcHandler(Box::new(handler))));
+    }
+
     /// Passes a member's request to the handler that can decode it.
     pub fn dispatch(&self, request: &[u8]) -> Response {
         let handlers = self.services::<RpcHandler>();

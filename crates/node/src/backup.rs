@@ -68,6 +68,9 @@ impl Backups {
             runtime: Handle::current(),
             roots: Box::new(std::iter::empty()),
         };
+        source
+            .runtime
+            .block_on(stead_module::backup::prepare(&node.registry));
         // A lagging node would otherwise appear older than the previous snapshot.
         source.catch_up()?;
         key_files::check_shared(node)?;

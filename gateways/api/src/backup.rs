@@ -71,6 +71,7 @@ async fn state(
 ) -> Result<Response, ApiError> {
     authorize(&caller)?;
     shared.node().check_backup_keys()?;
+    stead_module::backup::prepare(shared.api.registry()).await;
     let views = &shared.context().views;
     // One read transaction provides both the heads and the roots.
     let names = Arc::new(views.names()?);

@@ -10,6 +10,7 @@ mod https;
 mod ipfs;
 mod load;
 mod mirror;
+mod nbd;
 mod notifications;
 mod page;
 mod peers;
@@ -57,6 +58,7 @@ pub fn run(mut args: Args) -> Outcome {
         Some("https") => return https::run(args),
         Some("ipfs") => return ipfs::run(args),
         Some("mirror") => return mirror::run(args),
+        Some("nbd") => return nbd::run(args),
         Some("notifications") => return notifications::run(args),
         Some("release") => return release::run(args),
         _ => return Err("unknown benchmark; `cargo xtask help` lists them".into()),

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 const MIB: u64 = 1 << 20;
 
 /// Adds a row with the median ratio of paired rounds. Higher is better.
-fn compare(
+pub fn compare(
     section: &mut Section,
     what: &str,
     (peer, target): (&str, Option<f64>),

@@ -15,6 +15,8 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("mirror_edge", &["curl", "pebble"]),
     ("offsite", &["minio"]),
     ("stores", &["minio"]),
+    ("volumes", &["fio", "nbdinfo", "qemu-img"]),
+    ("volume_failover", &["mkfs.ext4", "nbdinfo", "qemu-img"]),
     ("tls", &["curl", "pebble"]),
     ("packages", &["runc", "skopeo", "systemd-analyze", "umoci"]),
 ];

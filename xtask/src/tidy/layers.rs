@@ -43,7 +43,7 @@ const LAYERS: &[&[&str]] = &[
     ],
     &["crates/module"],
     &["crates/node", "crates/cli", "crates/mirror-edge"],
-    &["crates/location"],
+    &["crates/location", "crates/journal"],
     &["modules/"],
     &["crates/gateway"],
     &["gateways/"],

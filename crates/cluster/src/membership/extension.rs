@@ -56,6 +56,29 @@ impl Membership {
         peer_handler(payload).await.map_err(ClusterError::Refused)
     }
 
+    pub(crate) fn request_peer<'a>(
+        &'a self,
+        peer: &'a NodeId,
+        payload: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Bytes, ClusterError>> {
+        Box::pin(async move {
+            if !self.consensus.others().contains(peer) {
+                return Err(ClusterError::Refused(format!(
+                    "node {} is not a member",
+                    peer.short()
+                )));
+            }
+            let (mesh, request) = (self.consensus.mesh()?, Request::Extension(payload));
+            match mesh.request(peer, &request, timeout).await {
+                Ok(Reply::Extension(response)) => Ok(response),
+                Ok(other) => Err(ClusterError::Mesh(other.unexpected().to_string())),
+                Err(crate::mesh::MeshError::Refused { why, .. }) => Err(ClusterError::Refused(why)),
+                Err(error) => Err(ClusterError::Mesh(error.to_string())),
+            }
+        })
+    }
+
     pub(crate) fn query_peers<'a>(
         &'a self,
         peers: &'a [NodeId],

@@ -176,6 +176,19 @@ impl RaftLog {
         self.membership.transfer_leadership().await
     }
 
+    /// Sends an opaque request to the [`crate::PeerHandler`] of another member. `timeout` starts once it is connected.
+    ///
+    /// # Errors
+    /// If the peer is not a member, is unreachable or refuses the request.
+    pub async fn request_peer(
+        &self,
+        peer: &NodeId,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, ClusterError> {
+        self.membership.request_peer(peer, request, timeout).await
+    }
+
     /// Sends an opaque request to the [`crate::PeerHandler`] handler of each peer, and returns the successful replies.
     pub async fn query_peers(&self, peers: &[NodeId], request: Bytes) -> Vec<(NodeId, Bytes)> {
         self.membership.query_peers(peers, request).await

@@ -1,0 +1,117 @@
+//! Connects the journals of a module to the mesh, and chooses their replicas.
+
+use crate::rpc::{Operation, Outcome};
+use crate::{Descriptor, JournalError, Journals, Writer};
+use bytes::Bytes;
+use futures::FutureExt;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_event::{NodeId, cids};
+use stead_module::Host;
+use stead_module::machine::SleepInhibitor;
+
+const REPLICAS: usize = 3;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The members that could store a new journal.
+struct Candidates {
+    /// Online members, best first.
+    online: Vec<NodeId>,
+    /// The replicas that a journal needs. Like a block, it needs two unless the cluster has fewer than three.
+    required: usize,
+}
+
+impl Candidates {
+    async fn find(host: &Host, subject: &str) -> Self {
+        let (mut nodes, own) = (host.cluster().nodes().await, &host.context().node);
+        nodes.retain(|node| !node.witness && !node.draining && !node.out);
+        let required = if nodes.len() < REPLICAS { 1 } else { 2 };
+        nodes.retain(|node| node.node == *own || (node.up != Some(false) && !node.asleep));
+        // Block placement spreads its owners over failure domains.
+        let placement = host.cluster().block_placement();
+        let owners = placement.map_or_else(Vec::new, |placement| {
+            placement.owners(&cids::raw(subject.as_bytes()))
+        });
+        let mut online: Vec<_> = nodes.into_iter().map(|node| node.node).collect();
+        online.sort_by_key(|node| (node != own, !owners.contains(node)));
+        Self { online, required }
+    }
+}
+
+impl Journals {
+    /// Stores the module's replicas in `journal/MODULE` of the data directory, and serves them to other members.
+    pub fn start(host: &Host) -> Arc<Self> {
+        let (context, cluster) = (host.context(), host.cluster().clone());
+        let prefix = format!("\0journal-1/{}\0", host.name()).into_bytes();
+        let header = prefix.clone();
+        let transport = move |node: NodeId, id: String, operation: Operation| {
+            let (cluster, mut request) = (cluster.clone(), header.clone());
+            async move {
+                serde_ipld_dagcbor::to_writer(&mut request, &(id, operation))
+                    .map_err(JournalError::unavailable)?;
+                let response = cluster.request_peer(&node, request.into(), REQUEST_TIMEOUT).await;
+                let response = response.map_err(JournalError::unavailable)?;
+                serde_ipld_dagcbor::from_slice::<Outcome>(&response).map_err(JournalError::unavailable)?
+            }
+            .boxed()
+        };
+        let journals = Arc::new(Self {
+            node: context.node.clone(),
+            dir: host.data().join("journal").join(host.name()),
+            space: context.space.clone(),
+            clock: context.clock.clone(),
+            rng: context.rng.clone(),
+            tasks: host.tasks().clone(),
+            transport: Box::new(transport),
+            loaded: Default::default(),
+        });
+        let this = journals.clone();
+        host.registry()
+            .add_binary_rpc(host.name(), prefix, move |request| {
+                let (this, request) = (this.clone(), serde_ipld_dagcbor::from_slice(request));
+                async move {
+                    let (id, operation): (String, Operation) = request.map_err(|error| error.to_string())?;
+                    let outcome = this.request(&this.node, &id, operation).await;
+                    serde_ipld_dagcbor::to_vec(&outcome)
+                        .map(Bytes::from)
+                        .map_err(|error| error.to_string())
+                }
+                .boxed()
+            });
+        let this = journals.clone();
+        host.provide(Arc::new(SleepInhibitor(Box::new(move || {
+            !this.loaded.lock().is_empty()
+        }))));
+        journals
+    }
+
+    /// Creates an empty journal for this node to write. `subject` spreads journals over the cluster.
+    pub async fn create(self: &Arc<Self>, host: &Host, subject: &str) -> Result<Descriptor, JournalError> {
+        let candidates = Candidates::find(host, subject).await;
+        self.create_on(&candidates.online, candidates.required, REPLICAS)
+            .await
+    }
+
+    /// Creates a journal to [switch](Writer::switch) to, if a replica has failed or left, or if another member could
+    /// add one. Fails if such a journal is needed but would be no better.
+    pub async fn create_replacement(
+        self: &Arc<Self>,
+        host: &Host,
+        subject: &str,
+        writer: &Writer,
+    ) -> Result<Option<Descriptor>, JournalError> {
+        let (Candidates { online, required }, current) =
+            (Candidates::find(host, subject).await, writer.descriptor());
+        let degraded =
+            writer.failing_replicas() > 0 || current.replicas.iter().any(|node| !online.contains(node));
+        if !degraded && current.replicas.len() >= online.len().min(REPLICAS) {
+            return Ok(None);
+        }
+        let required = if degraded {
+            required
+        } else {
+            current.replicas.len() + 1
+        };
+        self.create_on(&online, required, REPLICAS).await.map(Some)
+    }
+}

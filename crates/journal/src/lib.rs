@@ -1,0 +1,98 @@
+//! A replicated single-writer journal for high-rate data, such as volume writes and database pages.
+//!
+//! Records bypass Raft. They are synced on a majority of up to three members, and kept until the owning module has
+//! turned them into blocks. The module's events decide which journal is current:
+//!
+//! 1. [`Journals::create`] makes an empty journal. The module commits its [`Descriptor`], then starts a [`Writer`].
+//! 2. For a checkpoint, the module commits its new root with a sequence number, then calls [`Writer::truncate`].
+//! 3. To take over, another node calls [`Journals::seal`] and [`Journals::read`], and commits the replayed state.
+//!
+//! Each commit must expect the revision at which the descriptor was read. A journal has one writer in its lifetime, so
+//! replicas never disagree about a record; they differ only in length.
+
+mod cluster;
+mod frame;
+mod recovery;
+mod replica;
+mod rpc;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub use frame::{MAX_RECORD_BYTES, fuzz_frames};
+pub use recovery::{Sealed, Takeover};
+pub use rpc::Journals;
+pub use writer::Writer;
+
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use stead_event::NodeId;
+use stead_module::{Failure, codes};
+
+/// A replica refuses to be sealed for this long after the writer's last request.
+pub const LEASE: Duration = Duration::from_secs(6);
+
+/// Identifies a journal and its replicas. The owning module stores it in its state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Descriptor {
+    /// A random name, which is also the fencing token.
+    pub id: String,
+    /// The only node that may append.
+    pub writer: NodeId,
+    /// The members that store the records.
+    pub replicas: Vec<NodeId>,
+}
+
+impl Descriptor {
+    fn write_quorum(&self) -> usize {
+        self.replicas.len() / 2 + 1
+    }
+
+    /// Any set of this size overlaps every write quorum.
+    fn read_quorum(&self) -> usize {
+        self.replicas.len() + 1 - self.write_quorum()
+    }
+}
+
+/// The reason why a journal operation failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum JournalError {
+    /// A replica has no space for new records.
+    #[error("the journal's disk is full")]
+    Full,
+    /// Another node is taking over.
+    #[error("another node has sealed the journal")]
+    Sealed,
+    /// The writer is still active.
+    #[error("the writer's lease has not expired")]
+    Leased,
+    /// Replicas are offline, missing or damaged.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl JournalError {
+    fn unavailable(cause: impl ToString) -> Self {
+        Self::Unavailable(cause.to_string())
+    }
+}
+
+impl From<std::io::Error> for JournalError {
+    fn from(error: std::io::Error) -> Self {
+        use std::io::ErrorKind::{QuotaExceeded, StorageFull};
+        match error.kind() {
+            StorageFull | QuotaExceeded => Self::Full,
+            _ => Self::Unavailable(format!("journal I/O failed: {error}")),
+        }
+    }
+}
+
+impl From<JournalError> for Failure {
+    fn from(error: JournalError) -> Self {
+        let code = match error {
+            JournalError::Full => codes::DISK_FULL,
+            _ => codes::UNAVAILABLE,
+        };
+        Self::new(code, error.to_string())
+    }
+}

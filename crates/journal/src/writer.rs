@@ -1,0 +1,263 @@
+//! Appends records and replicates them with group commit.
+//!
+//! Records stay in memory until a checkpoint covers them, so a replica that was offline can catch up. Nothing is sent
+//! before a flush asks for it. Each replica has one request in flight, so a busy journal cannot starve the others.
+
+use crate::rpc::Operation;
+use crate::{Descriptor, JournalError, Journals, LEASE, frame};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use stead_runtime::TaskKind;
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+
+const HEARTBEAT: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_millis(250);
+/// The writer's lease ends this much earlier than the replicas', to allow for clock drift.
+const LEASE_MARGIN: Duration = Duration::from_secs(1);
+const BATCH_BYTES: usize = 2 << 20;
+/// The least that a record adds to the backlog. This also bounds the number of records.
+const MIN_RECORD_COST: usize = 4096;
+
+/// The writing end of a journal. Dropping it stops replication and lets the lease expire.
+pub struct Writer {
+    shared: Arc<Shared>,
+    senders: Mutex<Vec<AbortOnDropHandle<()>>>,
+}
+
+struct Shared {
+    journals: Arc<Journals>,
+    state: Mutex<State>,
+    /// The highest end that a flush has asked for.
+    requested: watch::Sender<u64>,
+    progressed: watch::Sender<()>,
+}
+
+struct State {
+    journal: Descriptor,
+    /// The sequence number of the first frame.
+    checkpoint: u64,
+    frames: VecDeque<Bytes>,
+    backlog: usize,
+    replicas: Vec<Progress>,
+}
+
+#[derive(Clone, Default)]
+struct Progress {
+    end: u64,
+    /// When the last request that renewed the lease was sent.
+    renewed: Option<Instant>,
+    error: Option<JournalError>,
+}
+
+impl State {
+    fn end(&self) -> u64 {
+        self.checkpoint + self.frames.len() as u64
+    }
+
+    fn count(&self, condition: impl Fn(&Progress) -> bool) -> usize {
+        self.replicas.iter().filter(|replica| condition(replica)).count()
+    }
+
+    /// Fails if so many replicas report `error` that no write quorum is left.
+    fn check(&self, error: JournalError) -> Result<(), JournalError> {
+        match self.count(|replica| replica.error.as_ref() == Some(&error)) < self.journal.read_quorum() {
+            true => Ok(()),
+            false => Err(error),
+        }
+    }
+
+    /// The next request for a replica that ends at `end`.
+    fn batch(&self, end: u64, requested: u64) -> (u64, Vec<Bytes>) {
+        let (first, mut bytes) = (end.max(self.checkpoint), 0);
+        let unsent = self.frames.iter().skip((first - self.checkpoint) as usize);
+        let frames = unsent.take_while(|frame| {
+            let fits = first < requested && bytes < BATCH_BYTES;
+            bytes += frame.len();
+            fits
+        });
+        (first, frames.cloned().collect())
+    }
+}
+
+impl Writer {
+    /// Starts writing a new journal at sequence number 0. Its descriptor must be committed.
+    pub fn start(journals: Arc<Journals>, journal: Descriptor) -> Self {
+        let state = State {
+            journal: journal.clone(),
+            checkpoint: 0,
+            frames: VecDeque::new(),
+            backlog: 0,
+            replicas: Vec::new(),
+        };
+        let writer = Self {
+            shared: Arc::new(Shared {
+                journals,
+                state: Mutex::new(state),
+                requested: watch::Sender::new(0),
+                progressed: watch::Sender::new(()),
+            }),
+            senders: Mutex::default(),
+        };
+        writer.switch(journal);
+        writer
+    }
+
+    /// Continues in a new journal, whose descriptor was committed with a checkpoint of all records so far. Append
+    /// nothing from that checkpoint until the outcome of the commit is known.
+    pub fn switch(&self, journal: Descriptor) {
+        let mut state = self.shared.state.lock();
+        state.replicas = vec![Progress::default(); journal.replicas.len()];
+        state.journal = journal.clone();
+        drop(state);
+        let senders = (0..journal.replicas.len()).map(|index| {
+            let sender = self.shared.clone().replicate(journal.clone(), index);
+            AbortOnDropHandle::new(
+                self.shared
+                    .journals
+                    .tasks
+                    .spawn(TaskKind::Core, "journal-sender", sender),
+            )
+        });
+        *self.senders.lock() = senders.collect();
+    }
+
+    /// The current journal.
+    pub fn descriptor(&self) -> Descriptor {
+        self.shared.state.lock().journal.clone()
+    }
+
+    /// Queues the concatenation of `parts` as one record, and returns its sequence number and bytes.
+    ///
+    /// # Panics
+    /// If the record is empty or exceeds [`MAX_RECORD_BYTES`](crate::MAX_RECORD_BYTES).
+    pub fn append(&self, parts: &[&[u8]]) -> (u64, Bytes) {
+        let mut state = self.shared.state.lock();
+        let sequence = state.end();
+        let frame = frame::encode(sequence, parts);
+        state.backlog += frame.len().max(MIN_RECORD_COST);
+        state.frames.push_back(frame.clone());
+        (sequence, frame.slice(frame::HEADER_BYTES..))
+    }
+
+    /// The sequence numbers of the records that no checkpoint covers.
+    pub fn pending(&self) -> std::ops::Range<u64> {
+        let state = self.shared.state.lock();
+        state.checkpoint..state.end()
+    }
+
+    /// The memory that those records use, in bytes. The owner applies backpressure to limit it.
+    pub fn backlog(&self) -> usize {
+        self.shared.state.lock().backlog
+    }
+
+    /// Releases the records before `checkpoint`, once a committed checkpoint covers them.
+    pub fn truncate(&self, checkpoint: u64) {
+        let mut state = self.shared.state.lock();
+        while state.checkpoint < checkpoint
+            && let Some(frame) = state.frames.pop_front()
+        {
+            state.backlog -= frame.len().max(MIN_RECORD_COST);
+            state.checkpoint += 1;
+        }
+        drop(state);
+        self.shared.progressed.send_replace(());
+    }
+
+    /// Waits until the records before `end` are durable. Waits indefinitely while a quorum is offline.
+    pub async fn flush(&self, end: u64) -> Result<(), JournalError> {
+        self.shared.requested.send_if_modified(|requested| {
+            let raised = end > *requested;
+            *requested = end.max(*requested);
+            raised
+        });
+        self.wait(|state| {
+            let synced = state.count(|replica| replica.end >= end);
+            if end <= state.checkpoint || synced >= state.journal.write_quorum() {
+                return Ok(true);
+            }
+            state.check(JournalError::Full).map(|()| false)
+        })
+        .await
+    }
+
+    /// Waits until the lease is valid. No other writer exists then, so the owner may serve a read.
+    pub async fn lease(&self) -> Result<(), JournalError> {
+        self.wait(|state| {
+            let now = self.shared.journals.clock.instant();
+            let valid =
+                |replica: &Progress| replica.renewed.is_some_and(|at| now < at + LEASE - LEASE_MARGIN);
+            Ok(state.count(valid) >= state.journal.write_quorum())
+        })
+        .await
+    }
+
+    /// The number of replicas whose last request failed.
+    pub fn failing_replicas(&self) -> usize {
+        self.shared.state.lock().count(|replica| replica.error.is_some())
+    }
+
+    async fn wait(&self, done: impl Fn(&State) -> Result<bool, JournalError>) -> Result<(), JournalError> {
+        let mut progressed = self.shared.progressed.subscribe();
+        loop {
+            {
+                let state = self.shared.state.lock();
+                if done(&state)? {
+                    return Ok(());
+                }
+                state.check(JournalError::Sealed)?;
+            }
+            let _ = progressed.changed().await;
+        }
+    }
+}
+
+impl Shared {
+    async fn replicate(self: Arc<Self>, journal: Descriptor, index: usize) {
+        let (mut requested, mut progress) = (self.requested.subscribe(), Progress::default());
+        loop {
+            let wanted = *requested.borrow();
+            let (checkpoint, (first, frames)) = {
+                let state = self.state.lock();
+                (state.checkpoint, state.batch(progress.end, wanted))
+            };
+            let frames = match &frames[..] {
+                [only] => only.clone(),
+                frames => frames.concat().into(),
+            };
+            let (sent, append) = (
+                self.journals.clock.instant(),
+                Operation::Append {
+                    first,
+                    frames,
+                    checkpoint,
+                },
+            );
+            let outcome = self
+                .journals
+                .request(&journal.replicas[index], &journal.id, append)
+                .await;
+            if matches!(outcome, Ok(_) | Err(JournalError::Full)) {
+                progress.renewed = Some(sent);
+            }
+            progress.error = outcome.map(|response| progress.end = response.end).err();
+            {
+                let mut state = self.state.lock();
+                if state.journal.id != journal.id {
+                    return;
+                }
+                state.replicas[index] = progress.clone();
+            }
+            self.progressed.send_replace(());
+            if progress.error.is_some() {
+                tokio::time::sleep(RETRY).await;
+            } else {
+                let behind = requested.wait_for(|requested| *requested > progress.end);
+                let _ = tokio::time::timeout(HEARTBEAT, behind).await;
+            }
+        }
+    }
+}

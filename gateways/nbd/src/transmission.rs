@@ -1,0 +1,192 @@
+//! The transmission phase. Changes are applied in the order of arrival, and replies are sent as requests complete.
+
+use crate::wire::*;
+use bytes::{BufMut, Bytes, BytesMut};
+use futures::future::{BoxFuture, ready};
+use futures::{FutureExt, StreamExt, stream};
+use std::io;
+use std::sync::Arc;
+use stead_module::net::Stream;
+use stead_module::{Failure, Host, codes};
+use stead_runtime::TaskKind;
+use stead_volumes::Export;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio_util::task::AbortOnDropHandle;
+
+const MAX_IN_FLIGHT: usize = 256;
+const BUFFER_BYTES: usize = 64 << 10;
+
+struct Reply<'a> {
+    request: Request,
+    result: Result<Bytes, Failure>,
+    /// Accounts for the data of a read until it is sent.
+    _memory: Option<SemaphorePermit<'a>>,
+}
+
+type Completion<'a> = BoxFuture<'a, Result<Bytes, Failure>>;
+
+pub async fn serve(host: &Host, stream: Stream, export: Arc<Export>) -> io::Result<()> {
+    let (reader, writer) = tokio::io::split(stream);
+    let memory = Semaphore::new(MAX_PAYLOAD_BYTES as usize);
+    let (sender, receiver) = mpsc::channel(MAX_IN_FLIGHT);
+    let requests = receive(
+        host,
+        &export,
+        BufReader::with_capacity(BUFFER_BYTES, reader),
+        &memory,
+        sender,
+    );
+    let replies = send(BufWriter::with_capacity(BUFFER_BYTES, writer), receiver);
+    tokio::select! {
+        result = futures::future::try_join(requests, replies) => result.map(drop),
+        failure = export.detached() => {
+            tracing::warn!("{}", failure.message);
+            Ok(())
+        }
+    }
+}
+
+/// Starts requests until the client disconnects.
+async fn receive<'a>(
+    host: &Host,
+    export: &'a Arc<Export>,
+    mut reader: impl AsyncRead + Unpin,
+    memory: &'a Semaphore,
+    replies: mpsc::Sender<BoxFuture<'a, Reply<'a>>>,
+) -> io::Result<()> {
+    loop {
+        let mut header = [0; REQUEST_BYTES];
+        reader.read_exact(&mut header).await?;
+        let request = Request::parse(&header).ok_or(io::ErrorKind::InvalidData)?;
+        let oversized = request.length > MAX_PAYLOAD_BYTES;
+        let (mut data, mut permit) = (BytesMut::new(), None);
+        match request.command {
+            CMD_DISC => return Ok(()),
+            CMD_READ if !oversized => permit = memory.acquire_many(request.length).await.ok(),
+            CMD_WRITE if oversized => {
+                tokio::io::copy(
+                    &mut (&mut reader).take(request.length.into()),
+                    &mut tokio::io::sink(),
+                )
+                .await?;
+            }
+            CMD_WRITE => {
+                data.reserve(request.length as usize);
+                let mut space = (&mut data).limit(request.length as usize);
+                while space.has_remaining_mut() {
+                    if reader.read_buf(&mut space).await? == 0 {
+                        return Err(io::ErrorKind::UnexpectedEof.into());
+                    }
+                }
+            }
+            _ => {}
+        }
+        let completion = start(host, export, request, data.freeze()).await;
+        let completion = completion.unwrap_or_else(|failure| ready(Err(failure)).boxed());
+        let reply = completion.map(move |result| Reply {
+            request,
+            result,
+            _memory: permit,
+        });
+        replies
+            .send(reply.boxed())
+            .await
+            .map_err(|_| io::ErrorKind::BrokenPipe)?;
+    }
+}
+
+/// Applies a change, or starts a read. The reply is due when the returned future completes.
+async fn start<'a>(
+    host: &Host,
+    export: &'a Arc<Export>,
+    request: Request,
+    data: Bytes,
+) -> Result<Completion<'a>, Failure> {
+    let Request {
+        flags,
+        command,
+        offset,
+        length,
+        ..
+    } = request;
+    let invalid = || Failure::new(codes::INVALID, "invalid request");
+    let allowed = match command {
+        CMD_WRITE_ZEROES => CMD_FLAG_FUA | CMD_FLAG_NO_HOLE | CMD_FLAG_FAST_ZERO,
+        _ => CMD_FLAG_FUA,
+    };
+    match command {
+        _ if flags & !allowed != 0 => return Err(invalid()),
+        CMD_READ | CMD_WRITE if length > MAX_PAYLOAD_BYTES => return Err(invalid()),
+        CMD_READ => {
+            // In its own task, so that a client that stops receiving holds no reader thread.
+            let export = export.clone();
+            let read = async move { export.read(offset, length).await };
+            let task = AbortOnDropHandle::new(host.tasks().spawn(TaskKind::Connection, "nbd-read", read));
+            return Ok(task
+                .map(|result| result.map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?)
+                .boxed());
+        }
+        CMD_WRITE => export.write(offset, data).await?,
+        CMD_TRIM | CMD_WRITE_ZEROES => export.zero(offset, length.into()).await?,
+        CMD_FLUSH => {}
+        _ => return Err(invalid()),
+    }
+    Ok(
+        match command == CMD_FLUSH || flags & CMD_FLAG_FUA != 0 || !export.is_write_back() {
+            true => export.flush().map(|result| result.map(|()| Bytes::new())).boxed(),
+            false => ready(Ok(Bytes::new())).boxed(),
+        },
+    )
+}
+
+/// Sends replies until all requests have completed.
+async fn send<'a>(
+    mut writer: impl AsyncWrite + Unpin,
+    mut pending: mpsc::Receiver<BoxFuture<'a, Reply<'a>>>,
+) -> io::Result<()> {
+    let mut replies = stream::poll_fn(|context| pending.poll_recv(context)).buffer_unordered(MAX_IN_FLIGHT);
+    loop {
+        let next = match replies.next().now_or_never() {
+            Some(next) => next,
+            None => {
+                writer.flush().await?;
+                replies.next().await
+            }
+        };
+        let Some(Reply {
+            request,
+            result,
+            _memory,
+        }) = next
+        else {
+            return writer.shutdown().await;
+        };
+        let (error, data) = match result {
+            Ok(data) => (0, data),
+            // An error reply would reach the file system; a closed connection lets the client retry elsewhere.
+            Err(failure) if failure.is(stead_volumes::DETACHED) => {
+                return Err(io::Error::other(failure.message));
+            }
+            Err(failure) => (errno(&request, &failure), Bytes::new()),
+        };
+        writer.write_u32(REPLY_MAGIC).await?;
+        writer.write_u32(error).await?;
+        writer.write_u64(request.cookie).await?;
+        writer.write_all(&data).await?;
+    }
+}
+
+fn errno(request: &Request, failure: &Failure) -> u32 {
+    let writes = matches!(request.command, CMD_WRITE | CMD_WRITE_ZEROES);
+    if failure.is(codes::DISK_FULL) || (writes && failure.is(codes::RANGE)) {
+        ENOSPC
+    } else if failure.is(codes::RANGE) || failure.is(codes::INVALID) {
+        EINVAL
+    } else if failure.is(codes::ACCESS_DENIED) {
+        EPERM
+    } else {
+        tracing::warn!(error = failure.message, request.offset, "an NBD request failed");
+        EIO
+    }
+}

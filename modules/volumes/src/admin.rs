@@ -1,0 +1,190 @@
+//! Creates, changes and deletes volumes. The API restricts these operations to the administrator.
+
+use crate::attach::require_detached;
+use crate::overlay::{Extent, Overlay};
+use crate::service::{Volumes, invalid};
+use crate::snapshots::MAX_SNAPSHOTS;
+use crate::state::{Configured, Created, Deleted, Image, Replaced, Schedule, VOLUMES};
+use crate::tree::MAX_SIZE;
+use std::sync::Arc;
+use stead_module::auth::Caller;
+use stead_module::state::{StateError, Transaction};
+use stead_module::{Failure, codes};
+
+pub const SECTOR_BYTES: u64 = 512;
+const MAX_NAME_BYTES: usize = 63;
+const MAX_VOLUMES: usize = 1000;
+
+pub fn check_name(name: &str) -> Result<(), Failure> {
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    if name.len() <= MAX_NAME_BYTES
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(allowed)
+    {
+        return Ok(());
+    }
+    Err(invalid(format!("invalid name {name:?}"))
+        .next(format!("use up to {MAX_NAME_BYTES} letters, digits, dots, hyphens and underscores, starting with a letter or digit")))
+}
+
+pub fn check_size(size: u64) -> Result<(), Failure> {
+    match (1..=MAX_SIZE).contains(&size) && size.is_multiple_of(SECTOR_BYTES) {
+        true => Ok(()),
+        false => Err(invalid(format!(
+            "invalid size {size}: it must be a multiple of 512 bytes, from 512 bytes to 16 TiB"
+        ))),
+    }
+}
+
+impl Volumes {
+    /// Fails if no volume can be created under this name.
+    pub(crate) async fn check_new(&self, name: &str) -> Result<(), Failure> {
+        check_name(name)?;
+        if self
+            .host
+            .state()
+            .read(&self.system)
+            .await?
+            .get(&VOLUMES, name)?
+            .is_some()
+        {
+            return Err(
+                Failure::new(codes::CONFLICT, format!("volume {name} already exists"))
+                    .next("choose another name"),
+            );
+        }
+        match self.list()?.len() < MAX_VOLUMES {
+            true => Ok(()),
+            false => {
+                Err(invalid(format!("the limit of {MAX_VOLUMES} volumes is reached")).next("delete a volume"))
+            }
+        }
+    }
+
+    /// Creates a volume. The caller must keep the image's blocks pinned.
+    pub(crate) async fn create(
+        &self,
+        caller: &Caller,
+        name: &str,
+        image: Image,
+        write_back: bool,
+    ) -> Result<(), Failure> {
+        check_size(image.size)?;
+        loop {
+            self.check_new(name).await?;
+            let mut transaction = self.host.state().transaction(caller);
+            transaction.reuse(name, 0, image.root.map(|root| root.cid));
+            transaction.append(name, &Created { image, write_back })?;
+            match transaction.commit().await {
+                Err(StateError::Conflict) => {}
+                result => return Ok(result.map(drop)?),
+            }
+        }
+    }
+
+    /// `None` keeps a setting, and `Some(None)` removes the schedule.
+    pub(crate) async fn configure(
+        &self,
+        caller: &Caller,
+        name: &str,
+        write_back: Option<bool>,
+        schedule: Option<Option<Schedule>>,
+    ) -> Result<(), Failure> {
+        if let Some(Some(Schedule { every_secs, keep })) = schedule
+            && (every_secs == 0 || !(1..=MAX_SNAPSHOTS / 2).contains(&keep))
+        {
+            return Err(invalid(format!(
+                "a schedule needs a positive interval and keeps 1 to {} snapshots",
+                MAX_SNAPSHOTS / 2
+            )));
+        }
+        let change = self.change(caller, name, |current, transaction| {
+            let event = Configured {
+                write_back: write_back.unwrap_or(current.volume.write_back),
+                schedule: schedule.unwrap_or(current.volume.schedule),
+            };
+            Ok(transaction.append(name, &event)?)
+        });
+        change.await
+    }
+
+    pub(crate) async fn resize(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: &str,
+        size: u64,
+        shrink: bool,
+    ) -> Result<(), Failure> {
+        check_size(size)?;
+        let changed = || {
+            Failure::new(
+                codes::PRECONDITION,
+                format!("volume {name} was changed concurrently"),
+            )
+            .next("try again")
+        };
+        let old_size = self.current(name).await?.volume.image.size;
+        if size >= old_size {
+            let grow = self.change(caller, name, |current, transaction| match current.volume.image {
+                image if image.size > size => Err(changed()),
+                Image { root, .. } => replace(current, transaction, Image { size, root }),
+            });
+            return grow.await;
+        }
+        if !shrink {
+            return Err(invalid("shrinking a volume discards the data at its end")
+                .next("shrink its file system first, then repeat the command with --shrink"));
+        }
+        let claim = self.claim(name).await?;
+        self.recover(&claim, false).await?;
+        let (base, mut tail) = (self.current(name).await?.volume.image.root, Overlay::default());
+        tail.insert(Extent::new(size..MAX_SIZE, None));
+        let (root, _pins) = self.store(self.tree(), base, tail).await?;
+        let shrink = self.change(caller, name, |current, transaction| {
+            require_detached(current)?;
+            match current.volume.image.root == base {
+                true => replace(current, transaction, Image { size, root }),
+                false => Err(changed()),
+            }
+        });
+        shrink.await
+    }
+
+    /// Needs no replay, so it also works on a full disk or after the journal was lost.
+    pub(crate) async fn delete(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: &str,
+        with_snapshots: bool,
+    ) -> Result<(), Failure> {
+        let check = |snapshots: u32| match snapshots == 0 || with_snapshots {
+            true => Ok(()),
+            false => Err(
+                Failure::new(codes::CONFLICT, format!("volume {name} has snapshots"))
+                    .next("add --snapshots to delete them too"),
+            ),
+        };
+        check(self.current(name).await?.volume.snapshots)?;
+        let claim = self.claim(name).await?;
+        let (fenced, _) = self.fence(&claim, true).await?;
+        let delete = self.change(caller, name, |current, transaction| {
+            check(current.volume.snapshots)?;
+            if current.volume.attachment != fenced.attachment {
+                require_detached(current)?;
+            }
+            Ok(transaction.append(name, &Deleted {})?)
+        });
+        delete.await?;
+        self.monitor.report(name, None);
+        Ok(())
+    }
+}
+
+pub fn replace(
+    current: &crate::service::Current,
+    transaction: &mut Transaction,
+    image: Image,
+) -> Result<(), Failure> {
+    current.reuse(transaction, image.root);
+    Ok(transaction.append(&current.name, &Replaced { image })?)
+}

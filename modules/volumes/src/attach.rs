@@ -1,0 +1,370 @@
+//! Grants one client at a time access to a volume, and recovers attachments whose node has stopped.
+
+use crate::disk::Disk;
+use crate::overlay::{Extent, Overlay};
+use crate::service::{Current, Volumes};
+use crate::state::{Attached, Attachment, Checkpointed, Detached, Volume};
+use crate::{DETACHED, IN_USE, checkpoint};
+use futures::future::join_all;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use stead_event::NodeId;
+use stead_journal::{JournalError, LEASE, Sealed, Takeover, Writer};
+use stead_module::auth::Caller;
+use stead_module::{Failure, codes};
+use stead_runtime::TaskKind;
+
+const POLL: Duration = Duration::from_millis(50);
+/// A client that reconnects may arrive before its previous connection has ended.
+const RECONNECT_GRACE: Duration = Duration::from_secs(2);
+/// Time limit for a checkpoint or recovery that another request is waiting for.
+const TRANSITION_TIMEOUT: Duration = Duration::from_secs(60);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The volumes that this node is working on. Those that are attached have a disk.
+#[derive(Clone, Default)]
+pub struct Claims(Arc<Mutex<HashMap<String, Option<Arc<Disk>>>>>);
+
+/// The exclusive right to attach or recover a volume on this node.
+pub struct Claim(Claims, String);
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.0.0.lock().remove(&self.1);
+    }
+}
+
+impl Claims {
+    pub fn try_claim(&self, name: &str) -> Option<Claim> {
+        let mut claims = self.0.lock();
+        if claims.contains_key(name) {
+            return None;
+        }
+        claims.insert(name.to_owned(), None);
+        Some(Claim(self.clone(), name.to_owned()))
+    }
+
+    pub fn disks(&self) -> Vec<Arc<Disk>> {
+        self.0.lock().values().flatten().cloned().collect()
+    }
+
+    fn disk(&self, name: &str) -> Option<Arc<Disk>> {
+        self.0.lock().get(name).cloned().flatten()
+    }
+
+    fn status(&self, name: &str) -> Status {
+        match self.0.lock().get(name) {
+            None => Status::Idle,
+            Some(Some(disk)) if !disk.is_stopped() => Status::Attached,
+            Some(_) => Status::Busy,
+        }
+    }
+}
+
+/// A request to the node that a volume is attached to. The response is its [`Status`] afterwards.
+#[derive(Serialize, Deserialize)]
+#[allow(clippy::enum_variant_names)] // Variant names must be unique among modules.
+pub enum Request {
+    VolumeStatus(String),
+    VolumeSync(String),
+    VolumeDisconnect(String),
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Status {
+    Idle,
+    Attached,
+    /// Attaching, detaching or recovering.
+    Busy,
+}
+
+fn in_use(name: &str) -> Failure {
+    Failure::new(IN_USE, format!("volume {name} is attached to another client"))
+}
+
+impl Volumes {
+    pub(crate) async fn handle(self: Arc<Self>, request: Request) -> Result<Status, Failure> {
+        let (Request::VolumeStatus(name) | Request::VolumeSync(name) | Request::VolumeDisconnect(name)) =
+            &request;
+        match (&request, self.claims.disk(name)) {
+            (Request::VolumeSync(_), Some(disk)) => match disk.sync().await {
+                Err(failure) if !failure.is(DETACHED) => return Err(failure),
+                _ => {}
+            },
+            (Request::VolumeSync(_), None) if self.claims.status(name) != Status::Idle => {
+                return Ok(Status::Busy);
+            }
+            (Request::VolumeDisconnect(_), Some(disk)) => drop(disk.stop("requested by an administrator")),
+            _ => {}
+        }
+        Ok(self.claims.status(name))
+    }
+
+    pub(crate) async fn request(
+        self: &Arc<Self>,
+        node: &NodeId,
+        request: Request,
+    ) -> Result<Status, Failure> {
+        if *node == self.host.context().node {
+            return self.clone().handle(request).await;
+        }
+        let failed = |error: &dyn std::fmt::Display| Failure::new(codes::UNAVAILABLE, error.to_string());
+        let timeout = if matches!(request, Request::VolumeSync(_)) {
+            TRANSITION_TIMEOUT
+        } else {
+            STATUS_TIMEOUT
+        };
+        let request = serde_json::to_vec(&request).map_err(|error| failed(&error))?;
+        let response = tokio::time::timeout(
+            timeout,
+            self.host.cluster().request_peer(node, request.into(), timeout),
+        )
+        .await;
+        let response = response
+            .map_err(|error| failed(&error))?
+            .map_err(|error| failed(&error))?;
+        serde_json::from_slice(&response).map_err(|error| failed(&error))
+    }
+
+    /// Sleeps briefly, or fails if a volume has had `status` for too long.
+    async fn wait(&self, name: &str, status: Status, since: Instant) -> Result<(), Failure> {
+        let waited = self.host.context().clock.instant() - since;
+        match status {
+            Status::Attached if waited > RECONNECT_GRACE => Err(in_use(name)),
+            _ if waited > TRANSITION_TIMEOUT => {
+                Err(Failure::new(codes::UNAVAILABLE, format!("volume {name} is busy")))
+            }
+            _ => {
+                tokio::time::sleep(POLL).await;
+                Ok(())
+            }
+        }
+    }
+
+    pub(crate) async fn claim(&self, name: &str) -> Result<Claim, Failure> {
+        let since = self.host.context().clock.instant();
+        loop {
+            match self.claims.try_claim(name) {
+                Some(claim) => return Ok(claim),
+                None => self.wait(name, self.claims.status(name), since).await?,
+            }
+        }
+    }
+
+    /// Makes sure that no node can write the volume. Returns it, with its sealed journal if it was not detached.
+    pub(crate) async fn fence(
+        self: &Arc<Self>,
+        Claim(_, name): &Claim,
+        force: bool,
+    ) -> Result<(Volume, Option<Sealed>), Failure> {
+        let context = self.host.context();
+        let since = context.clock.instant();
+        loop {
+            let volume = self.current(name).await?.volume;
+            let Some(Attachment {
+                journal, position, ..
+            }) = &volume.attachment
+            else {
+                return Ok((volume, None));
+            };
+            let status = match journal.writer == context.node {
+                true => Some(Status::Idle),
+                false => self
+                    .request(&journal.writer, Request::VolumeStatus(name.clone()))
+                    .await
+                    .ok(),
+            };
+            if let Some(status @ (Status::Attached | Status::Busy)) = status {
+                self.wait(name, status, since).await?;
+                continue;
+            }
+            let takeover = Takeover {
+                writer_stopped: status.is_some(),
+                // A backup holds no journals.
+                accept_loss: force || *position <= stead_module::stores::restored_at(self.host.data()),
+            };
+            match self.journals.seal(journal, takeover).await {
+                Ok(sealed) => return Ok((volume, Some(sealed))),
+                Err(JournalError::Leased) if context.clock.instant() > since + 4 * LEASE => {
+                    return Err(in_use(name));
+                }
+                Err(JournalError::Leased) => tokio::time::sleep(5 * POLL).await,
+                Err(_) if self.current(name).await?.volume.attachment != volume.attachment => {}
+                Err(error) => {
+                    return Err(Failure::new(codes::UNAVAILABLE, format!("cannot recover volume {name}: {error}")).next(format!(
+                        "bring the nodes back; if they are lost, `stead volume detach {name} --force` discards the missing writes"
+                    )));
+                }
+            }
+        }
+    }
+
+    /// Replays the journal of a stale attachment, if there is one. Fails if the volume has a client.
+    pub(crate) async fn recover(self: &Arc<Self>, claim: &Claim, force: bool) -> Result<(), Failure> {
+        let name = &claim.1;
+        while let (volume, Some(sealed)) = self.fence(claim, force).await? {
+            // The writer's final checkpoint or another node's recovery may win the race.
+            if let Err(failure) = self.replay(name, &volume, &sealed).await
+                && self.current(name).await?.volume.attachment == volume.attachment
+            {
+                return Err(failure);
+            }
+        }
+        self.monitor.report(name, None);
+        Ok(())
+    }
+
+    async fn replay(&self, name: &str, volume: &Volume, sealed: &Sealed) -> Result<(), Failure> {
+        let Some(attachment) = &volume.attachment else {
+            return Ok(());
+        };
+        let (records, mut overlay) = (
+            self.journals.read(sealed, attachment.sequence).await?,
+            Overlay::default(),
+        );
+        for record in &records {
+            let unknown = || {
+                Failure::new(
+                    codes::MODULE_STATE,
+                    format!("the journal of volume {name} has an unknown record"),
+                )
+            };
+            overlay.insert(Extent::decode(0, record).ok_or_else(unknown)?);
+        }
+        let (root, _pins) = self.store(self.tree(), volume.image.root, overlay).await?;
+        let sequence = attachment.sequence + records.len() as u64;
+        let commit = self.change(&self.system, name, |current, transaction| {
+            if current.volume.attachment != volume.attachment {
+                return Err(in_use(name));
+            }
+            current.reuse(transaction, root);
+            transaction.append(name, &Checkpointed { root, sequence })?;
+            Ok(transaction.append(name, &Detached {})?)
+        });
+        commit.await?;
+        tracing::info!(
+            volume = name,
+            records = records.len(),
+            "replayed a volume's journal"
+        );
+        self.journals.remove(attachment.journal.clone());
+        Ok(())
+    }
+
+    /// Attaches a volume to this node. It stays attached until the disk is stopped.
+    pub(crate) async fn attach(self: &Arc<Self>, caller: &Caller, name: &str) -> Result<Arc<Disk>, Failure> {
+        let claim = self.claim(name).await?;
+        self.recover(&claim, false).await?;
+        let journal = self.journals.create(&self.host, name).await?;
+        let commit = self.change(caller, name, |current, transaction| {
+            require_detached(current)?;
+            transaction.append(
+                name,
+                &Attached {
+                    journal: journal.clone(),
+                    sequence: 0,
+                },
+            )?;
+            Ok(current.volume.clone())
+        });
+        let volume = commit.await?;
+        let journal = Writer::start(self.journals.clone(), journal);
+        let disk = Arc::new(Disk::new(
+            name,
+            &volume,
+            self.host.context().store.clone(),
+            journal,
+        ));
+        self.claims.0.lock().insert(name.to_owned(), Some(disk.clone()));
+        self.host.tasks().spawn(
+            TaskKind::Background,
+            "volume",
+            checkpoint::run(self.clone(), disk.clone(), claim),
+        );
+        Ok(disk)
+    }
+
+    /// Disconnects the client, if there is one, and moves all writes into the image.
+    pub(crate) async fn detach(self: &Arc<Self>, name: &str, force: bool) -> Result<(), Failure> {
+        let attachment = self.current(name).await?.volume.attachment;
+        if let Some(attachment) = attachment {
+            // An unreachable node is fenced below.
+            let _ = self
+                .request(
+                    &attachment.journal.writer,
+                    Request::VolumeDisconnect(name.to_owned()),
+                )
+                .await;
+        }
+        self.recover(&self.claim(name).await?, force).await
+    }
+
+    /// Moves all writes that were acknowledged so far into the volume's image.
+    pub(crate) async fn sync(self: &Arc<Self>, name: &str) -> Result<(), Failure> {
+        let since = self.host.context().clock.instant();
+        loop {
+            let attachment = self.current(name).await?.volume.attachment;
+            let Some(Attachment { journal, .. }) = attachment else {
+                return Ok(());
+            };
+            let reachable = self
+                .request(&journal.writer, Request::VolumeStatus(name.to_owned()))
+                .await
+                .is_ok();
+            let status = match reachable {
+                true => {
+                    self.request(&journal.writer, Request::VolumeSync(name.to_owned()))
+                        .await?
+                }
+                false => Status::Idle,
+            };
+            // Only the node that is still the writer can vouch for the image.
+            let writer = self
+                .current(name)
+                .await?
+                .volume
+                .attachment
+                .map(|attachment| attachment.journal.writer);
+            if status == Status::Attached && writer.is_none_or(|writer| writer == journal.writer) {
+                return Ok(());
+            }
+            if status == Status::Idle
+                && let Some(claim) = self.claims.try_claim(name)
+            {
+                match self.recover(&claim, false).await {
+                    Err(failure) if failure.is(IN_USE) => {}
+                    result => return result,
+                }
+            }
+            self.wait(name, Status::Busy, since).await?;
+        }
+    }
+
+    /// Prepares for a backup.
+    pub(crate) async fn sync_all(self: Arc<Self>) {
+        let (volumes, this) = (self.list().unwrap_or_default(), &self);
+        let attached = volumes
+            .into_iter()
+            .filter(|(_, volume)| volume.attachment.is_some());
+        let syncs = attached.map(|(name, _)| async move {
+            if let Err(failure) = this.sync(&name).await {
+                tracing::warn!(
+                    volume = name,
+                    error = failure.message,
+                    "backing up the volume's previous checkpoint"
+                );
+            }
+        });
+        join_all(syncs).await;
+    }
+}
+
+pub fn require_detached(current: &Current) -> Result<(), Failure> {
+    match current.volume.attachment {
+        Some(_) => Err(in_use(&current.name)),
+        None => Ok(()),
+    }
+}

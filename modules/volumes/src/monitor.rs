@@ -1,0 +1,103 @@
+//! Metrics and the health check.
+
+use crate::DEGRADED;
+use crate::service::Volumes;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use stead_metrics::prometheus_client::metrics::counter::Counter;
+use stead_metrics::prometheus_client::metrics::gauge::Gauge;
+use stead_module::Host;
+use stead_module::codes::Code;
+use stead_module::health::{self, Check};
+use stead_module::text::count;
+
+#[derive(Default)]
+pub struct Monitor {
+    pub read_bytes: Counter,
+    pub written_bytes: Counter,
+    pub checkpoints: Counter,
+    attached: Gauge,
+    backlog_bytes: Gauge,
+    /// The last background failure of each volume.
+    problems: Mutex<BTreeMap<String, String>>,
+}
+
+impl Monitor {
+    pub fn new(host: &Host) -> Self {
+        let monitor = Self::default();
+        host.context().metrics.register(host.name(), |registry| {
+            registry.register(
+                "read_bytes",
+                "Bytes that clients read",
+                monitor.read_bytes.clone(),
+            );
+            registry.register(
+                "written_bytes",
+                "Bytes that clients wrote",
+                monitor.written_bytes.clone(),
+            );
+            registry.register(
+                "checkpoints",
+                "Checkpoints of attached volumes",
+                monitor.checkpoints.clone(),
+            );
+            registry.register(
+                "attached",
+                "Volumes attached to this node",
+                monitor.attached.clone(),
+            );
+            registry.register(
+                "backlog_bytes",
+                "Writes that await a checkpoint",
+                monitor.backlog_bytes.clone(),
+            );
+        });
+        monitor
+    }
+
+    /// Records or clears a volume's problem.
+    pub fn report(&self, volume: &str, problem: Option<String>) {
+        let mut problems = self.problems.lock();
+        match problem {
+            Some(problem) if problems.get(volume) != Some(&problem) => {
+                tracing::warn!(volume, problem, "a volume is degraded");
+                problems.insert(volume.to_owned(), problem);
+            }
+            Some(_) => {}
+            None => _ = problems.remove(volume),
+        }
+    }
+
+    pub fn retain(&self, keep: impl Fn(&str) -> bool) {
+        self.problems.lock().retain(|volume, _| keep(volume));
+    }
+}
+
+impl Volumes {
+    /// Also refreshes the gauges.
+    pub(crate) fn checks(&self) -> Vec<(Code, Check)> {
+        let (disks, mut problems) = (self.claims.disks(), self.monitor.problems.lock().clone());
+        self.monitor.attached.set(disks.len() as i64);
+        self.monitor
+            .backlog_bytes
+            .set(disks.iter().map(|disk| disk.journal.backlog() as i64).sum());
+        for disk in &disks {
+            if let Some(failure) = &disk.state.lock().failure {
+                problems.insert(
+                    disk.name.clone(),
+                    format!("its checkpoint failed: {}", failure.message),
+                );
+            }
+        }
+        let next = "bring offline nodes back, and free disk space; see docs/volumes.md";
+        let warn = |(volume, problem)| health::warn("volumes", format!("volume {volume}: {problem}"), next);
+        let mut checks: Vec<_> = problems.into_iter().map(warn).collect();
+        if checks.is_empty() && !disks.is_empty() {
+            checks.push(health::ok(
+                "volumes",
+                format!("{} attached", count(disks.len() as u64, "volume")),
+            ));
+        }
+        checks.into_iter().map(|check| (DEGRADED, check)).collect()
+    }
+}

@@ -1,0 +1,196 @@
+//! Creates, compares, clones and restores snapshots. None of these copies data.
+
+use crate::admin::{check_name, replace};
+use crate::attach::require_detached;
+use crate::disk::READERS;
+use crate::service::{Current, Volumes, block_failure, invalid};
+use crate::state::{Created, SNAPSHOTS, Snapshot, SnapshotCreated, SnapshotDeleted, Volume, snapshot_key};
+use std::ops::Range;
+use std::sync::Arc;
+use stead_event::Timestamp;
+use stead_module::auth::Caller;
+use stead_module::state::{StateError, Transaction};
+use stead_module::{Failure, codes};
+
+/// Per volume.
+pub const MAX_SNAPSHOTS: u32 = 1000;
+/// Ranges per page of a diff.
+pub const DIFF_PAGE: usize = 10_000;
+
+impl Current {
+    /// Oldest first.
+    pub fn snapshots(&self) -> Result<Vec<(String, Snapshot)>, Failure> {
+        let prefix = snapshot_key(&self.name, "");
+        let rows = self
+            .tables
+            .scan(&SNAPSHOTS, prefix.as_bytes(), None, usize::MAX)?
+            .into_iter();
+        let name = |key: Vec<u8>| String::from_utf8_lossy(&key[prefix.len()..]).into_owned();
+        let mut snapshots: Vec<_> = rows.map(|(key, snapshot)| (name(key), snapshot)).collect();
+        snapshots.sort_by_key(|(_, snapshot)| snapshot.position);
+        Ok(snapshots)
+    }
+
+    /// Adds a snapshot to a transaction that deletes `deleted` others.
+    fn add_snapshot(
+        &self,
+        transaction: &mut Transaction,
+        name: &str,
+        scheduled: bool,
+        deleted: usize,
+    ) -> Result<(), Failure> {
+        if self.image(Some(name)).is_ok() {
+            let message = format!("snapshot {} already exists", snapshot_key(&self.name, name));
+            return Err(Failure::new(codes::CONFLICT, message).next("choose another name"));
+        }
+        if self.volume.snapshots - deleted as u32 >= MAX_SNAPSHOTS {
+            return Err(
+                invalid(format!("the limit of {MAX_SNAPSHOTS} snapshots is reached"))
+                    .next("delete a snapshot"),
+            );
+        }
+        Ok(transaction.append(
+            &self.name,
+            &SnapshotCreated {
+                name: name.to_owned(),
+                scheduled,
+            },
+        )?)
+    }
+}
+
+impl Volume {
+    /// A previous snapshot in the future also counts as old, because the clock was then wrong.
+    pub fn is_snapshot_due(&self, now: Timestamp) -> bool {
+        let age = self.last_scheduled.map_or(u64::MAX, |last| {
+            now.as_micros().abs_diff(last.as_micros()) / 1_000_000
+        });
+        self.schedule.is_some_and(|schedule| age >= schedule.every_secs)
+    }
+}
+
+impl Volumes {
+    pub(crate) async fn snapshot(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: &str,
+        snapshot: &str,
+    ) -> Result<(), Failure> {
+        check_name(snapshot)?;
+        self.sync(name).await?;
+        self.change(caller, name, |current, transaction| {
+            current.add_snapshot(transaction, snapshot, false, 0)
+        })
+        .await
+    }
+
+    /// Takes a scheduled snapshot and deletes the oldest ones. Fails with `PRECONDITION` if none is due.
+    pub(crate) async fn scheduled_snapshot(self: &Arc<Self>, name: &str) -> Result<(), Failure> {
+        self.sync(name).await?;
+        let change = self.change(&self.system, name, |current, transaction| {
+            let now = self.host.context().now();
+            let schedule = current
+                .volume
+                .schedule
+                .filter(|_| current.volume.is_snapshot_due(now));
+            let schedule = schedule.ok_or_else(|| Failure::new(codes::PRECONDITION, "no snapshot is due"))?;
+            let scheduled = current
+                .snapshots()?
+                .into_iter()
+                .rev()
+                .filter(|(_, snapshot)| snapshot.scheduled);
+            let expired: Vec<_> = scheduled.skip(schedule.keep as usize - 1).collect();
+            let time = stead_module::text::moment(now)
+                .replace(['-', ':'], "")
+                .replace(' ', "-");
+            current.add_snapshot(transaction, &format!("auto-{time}"), true, expired.len())?;
+            for (snapshot, _) in expired {
+                transaction.append(name, &SnapshotDeleted { name: snapshot })?;
+            }
+            Ok(())
+        });
+        change.await
+    }
+
+    pub(crate) async fn delete_snapshot(
+        &self,
+        caller: &Caller,
+        name: &str,
+        snapshot: &str,
+    ) -> Result<(), Failure> {
+        let change = self.change(caller, name, |current, transaction| {
+            current.image(Some(snapshot))?;
+            Ok(transaction.append(
+                name,
+                &SnapshotDeleted {
+                    name: snapshot.to_owned(),
+                },
+            )?)
+        });
+        change.await
+    }
+
+    pub(crate) async fn restore(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: &str,
+        snapshot: &str,
+    ) -> Result<(), Failure> {
+        self.current(name).await?.image(Some(snapshot))?;
+        let claim = self.claim(name).await?;
+        self.recover(&claim, false).await?;
+        let change = self.change(caller, name, |current, transaction| {
+            require_detached(current)?;
+            replace(current, transaction, current.image(Some(snapshot))?)
+        });
+        change.await
+    }
+
+    pub(crate) async fn clone_snapshot(
+        &self,
+        caller: &Caller,
+        name: &str,
+        snapshot: &str,
+        target: &str,
+    ) -> Result<(), Failure> {
+        loop {
+            self.check_new(target).await?;
+            let (source, mut transaction) =
+                (self.current(name).await?, self.host.state().transaction(caller));
+            let image = source.image(Some(snapshot))?;
+            source.reuse(&mut transaction, image.root);
+            transaction.expect(target, 0);
+            transaction.append(
+                target,
+                &Created {
+                    image,
+                    write_back: source.volume.write_back,
+                },
+            )?;
+            match transaction.commit().await {
+                Err(StateError::Conflict) => {}
+                result => return Ok(result.map(drop)?),
+            }
+        }
+    }
+
+    /// One page of the ranges that differ between a snapshot and another one, or the volume.
+    pub(crate) async fn diff(
+        self: &Arc<Self>,
+        name: &str,
+        from: &str,
+        to: Option<&str>,
+        offset: u64,
+    ) -> Result<Vec<Range<u64>>, Failure> {
+        if to.is_none() {
+            self.sync(name).await?;
+        }
+        let (current, tree) = (self.current(name).await?, self.tree());
+        let images = [current.image(Some(from))?, current.image(to)?];
+        drop(current);
+        let size = images[0].size.max(images[1].size);
+        let diff = move || tree.diff(images.map(|image| image.root), offset, DIFF_PAGE);
+        let ranges = READERS.run(diff).await.map_err(block_failure)?.into_iter();
+        Ok(ranges.map(|range| range.start..range.end.min(size)).collect())
+    }
+}

@@ -1,0 +1,192 @@
+//! Events and tables. The subject of every event is a volume's name.
+
+use crate::tree::Link;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use stead_event::{Position, Timestamp};
+use stead_journal::Descriptor;
+use stead_module::state::{EventKind, Recorded, Schema, StateError, Table, Writer};
+
+pub const VOLUMES: Table<Volume> = Table::new("volumes");
+/// Keyed by [`snapshot_key`].
+pub const SNAPSHOTS: Table<Snapshot> = Table::new("snapshots");
+
+pub fn snapshot_key(volume: &str, snapshot: &str) -> String {
+    format!("{volume}@{snapshot}")
+}
+
+/// The content of a volume or snapshot.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Image {
+    pub size: u64,
+    /// `None` if all bytes are zero.
+    pub root: Option<Link>,
+}
+
+impl Image {
+    pub fn allocated(&self) -> u64 {
+        self.root.map_or(0, |root| root.bytes)
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Volume {
+    /// The position of the event that created it. A new volume of the same name has another.
+    pub id: Position,
+    pub created: Timestamp,
+    /// The last checkpoint.
+    pub image: Image,
+    pub attachment: Option<Attachment>,
+    pub write_back: bool,
+    pub schedule: Option<Schedule>,
+    pub last_scheduled: Option<Timestamp>,
+    pub snapshots: u32,
+}
+
+/// Exists from the moment a node may write until its last record is in the image.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Attachment {
+    pub journal: Descriptor,
+    /// The first record that the image lacks.
+    pub sequence: u64,
+    pub position: Position,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Snapshot {
+    pub position: Position,
+    pub created: Timestamp,
+    pub image: Image,
+    pub scheduled: bool,
+}
+
+/// Automatic snapshots.
+#[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(rename = "VolumeSchedule")]
+pub struct Schedule {
+    pub every_secs: u64,
+    /// The number of scheduled snapshots to keep.
+    pub keep: u32,
+}
+
+macro_rules! events {
+    ($($(#[$doc:meta])* $kind:literal $name:ident { $($field:ident: $type:ty),* })*) => {$(
+        $(#[$doc])*
+        #[derive(Serialize, Deserialize)]
+        pub struct $name { $(pub $field: $type),* }
+
+        impl EventKind for $name {
+            const KIND: &'static str = $kind;
+        }
+    )*};
+}
+
+events! {
+    "created" Created { image: Image, write_back: bool }
+    "configured" Configured { write_back: bool, schedule: Option<Schedule> }
+    /// A resize or a restore.
+    "replaced" Replaced { image: Image }
+    /// Starts an attachment, or moves it to another journal.
+    "attached" Attached { journal: Descriptor, sequence: u64 }
+    "checkpointed" Checkpointed { root: Option<Link>, sequence: u64 }
+    "detached" Detached {}
+    "snapshot-created" SnapshotCreated { name: String, scheduled: bool }
+    "snapshot-deleted" SnapshotDeleted { name: String }
+}
+
+/// Deletes a volume and its snapshots.
+#[derive(Serialize, Deserialize)]
+pub struct Deleted {}
+
+impl EventKind for Deleted {
+    const KIND: &'static str = "deleted";
+    const DELETES: bool = true;
+}
+
+/// Changes the event's volume, and returns it.
+fn change<E>(
+    tables: &mut Writer<'_, '_>,
+    event: &Recorded<E>,
+    change: impl FnOnce(&mut Volume),
+) -> Result<Volume, StateError> {
+    let volume = tables.get(&VOLUMES, &event.subject)?;
+    let mut volume = volume.ok_or_else(|| StateError::invalid("the volume does not exist"))?;
+    change(&mut volume);
+    tables.put(&VOLUMES, &event.subject, &volume)?;
+    Ok(volume)
+}
+
+pub fn schema() -> Schema {
+    Schema::new(1)
+        .on::<Created>(|tables, event| {
+            let volume = Volume {
+                id: event.position,
+                created: event.at,
+                image: event.data.image,
+                attachment: None,
+                write_back: event.data.write_back,
+                schedule: None,
+                last_scheduled: None,
+                snapshots: 0,
+            };
+            tables.put(&VOLUMES, event.subject, &volume)
+        })
+        .on::<Configured>(|tables, event| {
+            let Configured { write_back, schedule } = event.data;
+            change(tables, &event, |volume| {
+                (volume.write_back, volume.schedule) = (write_back, schedule)
+            })
+            .map(drop)
+        })
+        .on::<Replaced>(|tables, event| {
+            change(tables, &event, |volume| volume.image = event.data.image).map(drop)
+        })
+        .on::<Attached>(|tables, event| {
+            let attachment = Attachment {
+                journal: event.data.journal.clone(),
+                sequence: event.data.sequence,
+                position: event.position,
+            };
+            change(tables, &event, |volume| volume.attachment = Some(attachment)).map(drop)
+        })
+        .on::<Checkpointed>(|tables, event| {
+            let checkpoint = |volume: &mut Volume| {
+                volume.image.root = event.data.root;
+                if let Some(attachment) = &mut volume.attachment {
+                    attachment.sequence = event.data.sequence;
+                }
+            };
+            change(tables, &event, checkpoint).map(drop)
+        })
+        .on::<Detached>(|tables, event| change(tables, &event, |volume| volume.attachment = None).map(drop))
+        .on::<SnapshotCreated>(|tables, event| {
+            let scheduled = event.data.scheduled;
+            let volume = change(tables, &event, |volume| {
+                volume.snapshots += 1;
+                volume.last_scheduled = scheduled.then_some(event.at).or(volume.last_scheduled);
+            })?;
+            let snapshot = Snapshot {
+                position: event.position,
+                created: event.at,
+                image: volume.image,
+                scheduled,
+            };
+            tables.put(
+                &SNAPSHOTS,
+                snapshot_key(&event.subject, &event.data.name),
+                &snapshot,
+            )
+        })
+        .on::<SnapshotDeleted>(|tables, event| {
+            change(tables, &event, |volume| volume.snapshots -= 1)?;
+            tables.remove(&SNAPSHOTS, snapshot_key(&event.subject, &event.data.name))
+        })
+        .on::<Deleted>(|tables, event| {
+            let prefix = snapshot_key(&event.subject, "");
+            for (key, _) in tables.scan(&SNAPSHOTS, prefix.as_bytes(), None, usize::MAX)? {
+                tables.remove(&SNAPSHOTS, key)?;
+            }
+            tables.remove(&VOLUMES, event.subject)
+        })
+}
