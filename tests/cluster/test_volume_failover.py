@@ -24,8 +24,8 @@ def grow(cluster, count):
 
 @pytest.fixture
 def nodes(cluster):
-    """Three nodes with the 64 MiB volume `disk`."""
-    grow(cluster, 3)[0].run("volume", "create", "disk", "--size", "64M")
+    """Three nodes with the 32 MiB volume `disk`."""
+    grow(cluster, 3)[0].run("volume", "create", "disk", "--size", "32M")
     return cluster.nodes
 
 

@@ -89,7 +89,7 @@ impl Journals {
         }
         let replica = self.replica(id)?;
         let (mut replica, mut response) = (replica.lock(), Response::default());
-        let now = self.clock.instant();
+        let now = self.clock.shared_instant();
         match operation {
             Operation::Create => {}
             Operation::Append {
@@ -113,7 +113,7 @@ impl Journals {
         }
         let replica = Arc::new(Mutex::new(Replica::load(
             self.dir.join(id),
-            self.clock.instant(),
+            self.clock.shared_instant(),
         )?));
         loaded.insert(id.to_owned(), replica.clone());
         Ok(replica)
@@ -203,7 +203,7 @@ impl Journals {
             for (id, had_records) in stored {
                 let Ok(replica) = this.replica(&id) else { continue };
                 let mut replica = replica.lock();
-                if had_records || this.clock.instant() > replica.renewed + CREATION_GRACE {
+                if had_records || this.clock.shared_instant() > replica.renewed + CREATION_GRACE {
                     this.unload(&id, &mut replica)?;
                     remaining -= 1;
                 }

@@ -7,9 +7,9 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use stead_event::NodeId;
-use stead_runtime::{Clock, Rng, Space, Tasks, TimeSource};
+use stead_runtime::{Clock, ManualTime, Rng, Space, Tasks};
 
 const STOPPED: Takeover = Takeover {
     writer_stopped: true,
@@ -20,28 +20,9 @@ fn id(node: usize) -> NodeId {
     NodeId(node.to_string().repeat(64))
 }
 
-/// Monotonic time that only the test advances.
-struct Time(Mutex<Instant>);
-
-impl Time {
-    fn advance(&self, by: Duration) {
-        *self.0.lock() += by;
-    }
-}
-
-impl TimeSource for Time {
-    fn now_micros(&self) -> i64 {
-        0
-    }
-
-    fn instant(&self) -> Instant {
-        *self.0.lock()
-    }
-}
-
 struct Lab {
     dir: tempfile::TempDir,
-    time: Arc<Time>,
+    time: Arc<ManualTime>,
     online: Arc<Mutex<BTreeMap<NodeId, Arc<Journals>>>>,
 }
 
@@ -50,7 +31,7 @@ impl Lab {
     async fn new() -> (Self, Descriptor, Writer) {
         let lab = Self {
             dir: tempfile::tempdir().unwrap(),
-            time: Arc::new(Time(Mutex::new(Clock::system().instant()))),
+            time: ManualTime::new(0),
             online: Arc::default(),
         };
         (0..3).for_each(|node| lab.start(node, 0));
@@ -160,8 +141,12 @@ async fn a_lease_delays_the_takeover_and_a_seal_fences_the_writer_across_restart
     let early = lab.node(1).seal(&journal, Takeover::default()).await;
     assert_eq!(early.unwrap_err(), JournalError::Leased);
     // A heartbeat can renew the lease between the two steps.
-    while lab.node(1).seal(&journal, Takeover::default()).await.is_err() {
-        lab.time.advance(LEASE);
+    for attempt in 0.. {
+        lab.time.sleep(LEASE);
+        match lab.node(1).seal(&journal, Takeover::default()).await {
+            Ok(_) => break,
+            Err(error) => assert!(attempt < 100, "{error}"),
+        }
     }
     for node in [1, 2] {
         lab.stop(node).await;
@@ -229,7 +214,7 @@ async fn full_disks_fail_flushes_but_keep_the_lease() {
         lab.start(node, u64::MAX);
     }
     assert_eq!(write(&writer, b"first").await, Err(JournalError::Full));
-    lab.time.advance(LEASE);
+    lab.time.sleep(LEASE);
     writer.lease().await.unwrap();
     writer.truncate(1);
     writer.switch(lab.node(0).create_on(&[id(1), id(2), id(0)], 1, 2).await.unwrap());
@@ -253,6 +238,6 @@ async fn the_sweep_keeps_current_and_new_journals_and_a_stale_writer_revives_non
     let flush = tokio::time::timeout(Duration::from_millis(300), write(&writer, b"second"));
     assert!(!matches!(flush.await, Ok(Ok(()))));
     assert!(lab.files(1, &journal).is_empty());
-    lab.time.advance(Duration::from_secs(3600));
+    lab.time.sleep(Duration::from_secs(3600));
     assert_eq!(sweep(&[]).await, Ok(0));
 }

@@ -187,7 +187,7 @@ impl Writer {
     /// Waits until the lease is valid. No other writer exists then, so the owner may serve a read.
     pub async fn lease(&self) -> Result<(), JournalError> {
         self.wait(|state| {
-            let now = self.shared.journals.clock.instant();
+            let now = self.shared.journals.clock.shared_instant();
             let valid =
                 |replica: &Progress| replica.renewed.is_some_and(|at| now < at + LEASE - LEASE_MARGIN);
             Ok(state.count(valid) >= state.journal.write_quorum())
@@ -229,7 +229,7 @@ impl Shared {
                 frames => frames.concat().into(),
             };
             let (sent, append) = (
-                self.journals.clock.instant(),
+                self.journals.clock.shared_instant(),
                 Operation::Append {
                     first,
                     frames,

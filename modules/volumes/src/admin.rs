@@ -2,7 +2,7 @@
 
 use crate::attach::require_detached;
 use crate::overlay::{Extent, Overlay};
-use crate::service::{Volumes, invalid};
+use crate::service::{Current, Volumes, invalid};
 use crate::snapshots::MAX_SNAPSHOTS;
 use crate::state::{Configured, Created, Deleted, Image, Replaced, Schedule, VOLUMES};
 use crate::tree::MAX_SIZE;
@@ -174,17 +174,11 @@ impl Volumes {
             }
             Ok(transaction.append(name, &Deleted {})?)
         });
-        delete.await?;
-        self.monitor.report(name, None);
-        Ok(())
+        delete.await
     }
 }
 
-pub fn replace(
-    current: &crate::service::Current,
-    transaction: &mut Transaction,
-    image: Image,
-) -> Result<(), Failure> {
+pub fn replace(current: &Current, transaction: &mut Transaction, image: Image) -> Result<(), Failure> {
     current.reuse(transaction, image.root);
     Ok(transaction.append(&current.name, &Replaced { image })?)
 }

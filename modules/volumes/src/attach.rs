@@ -210,10 +210,10 @@ impl Volumes {
             if let Err(failure) = self.replay(name, &volume, &sealed).await
                 && self.current(name).await?.volume.attachment == volume.attachment
             {
-                return Err(failure);
+                let message = format!("cannot recover volume {name}: {}", failure.message);
+                return Err(Failure { message, ..failure });
             }
         }
-        self.monitor.report(name, None);
         Ok(())
     }
 

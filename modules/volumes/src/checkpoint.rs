@@ -7,6 +7,7 @@ use crate::state::{Attached, Checkpointed, Detached, VOLUMES, Volume};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_journal::Descriptor;
+use stead_module::state::Transaction;
 use stead_module::{Failure, codes};
 use stead_runtime::scaled;
 
@@ -59,7 +60,6 @@ pub async fn run(volumes: Arc<Volumes>, disk: Arc<Disk>, claim: Claim) {
             .await;
         }
     }
-    volumes.monitor.report(&disk.name, None);
     drop(claim);
 }
 
@@ -96,8 +96,7 @@ async fn maintain(volumes: &Volumes, disk: &Disk) {
             let problem = review(volumes, disk).await.err();
             review_at =
                 clock.instant() + scaled(problem.as_ref().map_or(REVIEW_INTERVAL, |_| REVIEW_BACKOFF));
-            let problem = problem.map(|failure| format!("its journal lacks replicas: {}", failure.message));
-            volumes.monitor.report(&disk.name, problem);
+            disk.state.lock().degraded = problem;
         }
     }
 }
@@ -115,7 +114,7 @@ async fn review(volumes: &Volumes, disk: &Disk) -> Result<(), Failure> {
     disk.state.lock().paused = true;
     // After a failed commit, either journal may become current. Writes must stay paused until that is known.
     while let Err(failure) = checkpoint(volumes, disk, Then::Switch(&new)).await {
-        if failure.is(codes::DISK_FULL) && keep_journal(volumes, disk, &old).await.is_ok() {
+        if keep_journal(volumes, disk, &old).await.is_ok() {
             volumes.journals.remove(new);
             resume(disk);
             return Err(failure);
@@ -143,7 +142,7 @@ fn resume(disk: &Disk) {
 
 /// Advances the volume's revision, so that no earlier attempt to switch can commit.
 async fn keep_journal(volumes: &Volumes, disk: &Disk, journal: &Descriptor) -> Result<(), Failure> {
-    let keep = |current: &Current, transaction: &mut stead_module::state::Transaction| {
+    let keep = |current: &Current, transaction: &mut Transaction| {
         let attachment = current
             .volume
             .attachment

@@ -15,6 +15,7 @@ use stead_journal::{JournalError, Writer};
 use stead_module::{Failure, codes};
 use stead_runtime::Threads;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 /// A checkpoint starts at this journal backlog.
 pub const CHECKPOINT_BYTES: usize = 32 << 20;
@@ -53,6 +54,8 @@ pub struct State {
     pub wanted: u64,
     /// The error of the last checkpoint.
     pub failure: Option<Failure>,
+    /// Why a journal with too few replicas could not be replaced.
+    pub degraded: Option<Failure>,
 }
 
 /// Reads a range of a tree with `changes` on top, which are ordered and within the range.
@@ -177,14 +180,17 @@ impl Disk {
         };
         while start < end {
             let part = change.clip(&(start..start + step));
-            self.bounded(async {
-                let mut changed = self.changed.subscribe();
-                while !self.try_write(&part)? {
-                    let _ = changed.changed().await;
+            let (mut changed, deadline) = (self.changed.subscribe(), Instant::now() + STALL_TIMEOUT);
+            while !self.try_write(&part)? {
+                // A slow checkpoint is backpressure; only a failing one is a stall.
+                if Instant::now() > deadline && self.state.lock().failure.is_some() {
+                    return Err(self.stop("its checkpoints keep failing"));
                 }
-                Ok(())
-            })
-            .await?;
+                tokio::select! {
+                    _ = changed.changed() => {}
+                    failure = self.stopped() => return Err(failure),
+                }
+            }
             start += step;
         }
         Ok(())

@@ -3,7 +3,7 @@
 use crate::disk::{self, Disk};
 use crate::overlay::Extent;
 use crate::service::Volumes;
-use crate::state::{Image, snapshot_key};
+use crate::state::Image;
 use crate::tree::Tree;
 use bytes::Bytes;
 use std::ops::Range;
@@ -137,11 +137,6 @@ impl Volumes {
             Some(_) => Source::Snapshot(self.tree(), image),
             None => Source::Volume(self.attach(&caller, name.volume).await?),
         };
-        let label = name.snapshot.map_or_else(
-            || name.volume.to_owned(),
-            |snapshot| snapshot_key(name.volume, snapshot),
-        );
-        tracing::debug!(export = label, remote = caller.via.remote, "opened an export");
         Ok(Export {
             volumes: self.clone(),
             caller,

@@ -3,7 +3,6 @@
 use crate::DEGRADED;
 use crate::service::Volumes;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use stead_metrics::prometheus_client::metrics::counter::Counter;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::Host;
@@ -18,8 +17,8 @@ pub struct Monitor {
     pub checkpoints: Counter,
     attached: Gauge,
     backlog_bytes: Gauge,
-    /// The last background failure of each volume.
-    problems: Mutex<BTreeMap<String, String>>,
+    /// The failures in the worker's last pass.
+    problems: Mutex<Vec<String>>,
 }
 
 impl Monitor {
@@ -55,21 +54,13 @@ impl Monitor {
         monitor
     }
 
-    /// Records or clears a volume's problem.
-    pub fn report(&self, volume: &str, problem: Option<String>) {
-        let mut problems = self.problems.lock();
-        match problem {
-            Some(problem) if problems.get(volume) != Some(&problem) => {
-                tracing::warn!(volume, problem, "a volume is degraded");
-                problems.insert(volume.to_owned(), problem);
-            }
-            Some(_) => {}
-            None => _ = problems.remove(volume),
+    /// Replaces the worker's failures, and logs the new ones.
+    pub fn report(&self, problems: Vec<String>) {
+        let mut known = self.problems.lock();
+        for problem in problems.iter().filter(|problem| !known.contains(problem)) {
+            tracing::warn!("{problem}");
         }
-    }
-
-    pub fn retain(&self, keep: impl Fn(&str) -> bool) {
-        self.problems.lock().retain(|volume, _| keep(volume));
+        *known = problems;
     }
 }
 
@@ -82,15 +73,20 @@ impl Volumes {
             .backlog_bytes
             .set(disks.iter().map(|disk| disk.journal.backlog() as i64).sum());
         for disk in &disks {
-            if let Some(failure) = &disk.state.lock().failure {
-                problems.insert(
-                    disk.name.clone(),
-                    format!("its checkpoint failed: {}", failure.message),
+            let state = disk.state.lock();
+            for (failure, action) in [
+                (&state.failure, "checkpoint"),
+                (&state.degraded, "add journal replicas to"),
+            ] {
+                problems.extend(
+                    failure
+                        .iter()
+                        .map(|failure| format!("cannot {action} volume {}: {}", disk.name, failure.message)),
                 );
             }
         }
         let next = "bring offline nodes back, and free disk space; see docs/volumes.md";
-        let warn = |(volume, problem)| health::warn("volumes", format!("volume {volume}: {problem}"), next);
+        let warn = |problem| health::warn("volumes", problem, next);
         let mut checks: Vec<_> = problems.into_iter().map(warn).collect();
         if checks.is_empty() && !disks.is_empty() {
             checks.push(health::ok(

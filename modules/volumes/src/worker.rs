@@ -2,12 +2,12 @@
 //!
 //! With nothing to do, the worker waits for the next event instead of a timer.
 
-use crate::attach::{Request, Status};
+use crate::IN_USE;
+use crate::attach::Request;
 use crate::service::Volumes;
-use crate::state::Volume;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use stead_module::{Failure, codes};
 use stead_runtime::scaled;
 
@@ -17,36 +17,41 @@ const OFFLINE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn run(volumes: Arc<Volumes>) {
     let context = volumes.host.context();
+    // By journal id.
     let mut offline_since = HashMap::new();
     loop {
         let position = context.views.position(&context.tenant);
-        let mut list = volumes.list().unwrap_or_default();
-        volumes.monitor.retain(|name| {
-            list.iter()
-                .any(|(known, volume)| known == name && is_active(volume))
-        });
-        list.retain(|(_, volume)| is_active(volume));
-        let mut still_offline = HashMap::new();
-        for (name, volume) in &list {
+        let mut active = volumes.list().unwrap_or_default();
+        active.retain(|(_, volume)| volume.attachment.is_some() || volume.schedule.is_some());
+        let (previous, mut problems) = (std::mem::take(&mut offline_since), Vec::new());
+        for (name, volume) in &active {
             if let Some(journal) = volume.attachment.as_ref().map(|attachment| &attachment.journal) {
-                let since = *offline_since.get(&journal.id).unwrap_or(&context.clock.instant());
-                if !recover_if_stale(&volumes, name, &journal.writer, since).await {
-                    still_offline.insert(journal.id.clone(), since);
+                // Each node recovers its own attachments, and the leader those of offline nodes.
+                let mut responsible = journal.writer == context.node;
+                let status = Request::VolumeStatus(name.clone());
+                if !responsible && context.leads() && volumes.request(&journal.writer, status).await.is_err()
+                {
+                    let since = *previous.get(&journal.id).unwrap_or(&context.clock.instant());
+                    offline_since.insert(journal.id.clone(), since);
+                    responsible = since.elapsed() >= scaled(OFFLINE_TIMEOUT);
+                }
+                if responsible
+                    && let Some(claim) = volumes.claims.try_claim(name)
+                    && let Err(failure) = volumes.recover(&claim, false).await
+                    && !failure.is(IN_USE)
+                {
+                    problems.push(failure.message);
                 }
             }
-            if context.leads() && volume.is_snapshot_due(context.now()) {
-                let failure = volumes
-                    .scheduled_snapshot(name)
-                    .await
-                    .err()
-                    .filter(|failure| !failure.is(codes::PRECONDITION));
-                volumes.monitor.report(
-                    name,
-                    failure.map(|failure| format!("a scheduled snapshot failed: {}", failure.message)),
-                );
+            if context.leads()
+                && volume.is_snapshot_due(context.now())
+                && let Err(failure) = volumes.scheduled_snapshot(name).await
+                && !failure.is(codes::PRECONDITION)
+            {
+                problems.push(format!("cannot snapshot volume {name}: {}", failure.message));
             }
         }
-        offline_since = still_offline;
+        volumes.monitor.report(problems);
         let current = async {
             context.caught_up().await?;
             let attachments = volumes
@@ -56,43 +61,9 @@ pub async fn run(volumes: Arc<Volumes>) {
             Ok::<_, Failure>(attachments.map(|attachment| attachment.journal.id).collect())
         };
         let replicas = volumes.journals.sweep(current).await;
-        if list.is_empty() && matches!(replicas, Ok(0)) {
+        if active.is_empty() && matches!(replicas, Ok(0)) {
             context.views.at(&context.tenant, position + 1).await;
         }
         tokio::time::sleep(scaled(INTERVAL)).await;
     }
-}
-
-fn is_active(volume: &Volume) -> bool {
-    volume.attachment.is_some() || volume.schedule.is_some()
-}
-
-/// Each node recovers its own attachments, and the leader those of offline nodes. Returns false if `writer` is offline.
-async fn recover_if_stale(
-    volumes: &Arc<Volumes>,
-    name: &str,
-    writer: &stead_event::NodeId,
-    offline_since: Instant,
-) -> bool {
-    let context = volumes.host.context();
-    let own = *writer == context.node;
-    if !own {
-        if !context.leads() {
-            volumes.monitor.report(name, None);
-            return true;
-        }
-        let status: Result<Status, _> = volumes
-            .request(writer, Request::VolumeStatus(name.to_owned()))
-            .await;
-        if status.is_ok() || context.clock.instant() < offline_since + scaled(OFFLINE_TIMEOUT) {
-            return status.is_ok();
-        }
-    }
-    if let Some(claim) = volumes.claims.try_claim(name)
-        && let Err(failure) = volumes.recover(&claim, false).await
-        && !failure.is(crate::IN_USE)
-    {
-        volumes.monitor.report(name, Some(failure.message));
-    }
-    own
 }

@@ -117,5 +117,8 @@ fn the_format_is_stable() {
         None,
         [write(5000, b"stead".to_vec()), write(MAX_SIZE - 1, vec![1])],
     );
-    assert_eq!(root.unwrap().cid.to_string(), "bafyreifznevb5nadk4oykmokg3zoimf5ejkyrae4txm6fc34fxhjnfuqce");
+    assert_eq!(
+        root.unwrap().cid.to_string(),
+        "bafyreifznevb5nadk4oykmokg3zoimf5ejkyrae4txm6fc34fxhjnfuqce"
+    );
 }
