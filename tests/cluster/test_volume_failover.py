@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from nbd import MIB, address, balancer, connect, content, device, ext4, run
+from nbd import MIB, address, balancer, connect, content, device, ext4, guest, run
 from nodes import wait_for
 from storage import refused, wait_check
 
@@ -102,6 +102,30 @@ def test_ext4_passes_fsck_after_its_node_is_killed_mid_write(nodes, tmp_path, cl
         run("e2fsck", "-fn", image)
         with ext4(image, mountpoint):
             workload.verify(mountpoint)
+
+
+@pytest.mark.full
+def test_the_kernel_client_moves_ext4_between_nodes(nodes, tmp_path):
+    ports = [address(node)[1] for node in nodes]
+    with device(tmp_path / "a", ports[0], "disk", 0) as image:
+        run("mkfs.ext4", "-q", "-b", "4096", image)
+    script = f"""
+        /nbd-client 10.0.2.2 {ports[1]} /dev/nbd0 -name disk
+        mount -t ext4 /dev/nbd0 /mnt
+        head -c 4000000 /dev/urandom >/mnt/kept
+        head -c 16000000 /dev/urandom >/mnt/trimmed
+        sha256sum /mnt/kept >/sum
+        sync; rm /mnt/trimmed; sync; fstrim /mnt
+        umount /mnt; /nbd-client -d /dev/nbd0
+        /nbd-client 10.0.2.2 {ports[2]} /dev/nbd1 -name disk
+        mount -t ext4 /dev/nbd1 /mnt
+        sha256sum -c /sum
+        umount /mnt; /nbd-client -d /dev/nbd1
+    """
+    guest(tmp_path, script)
+    with device(tmp_path / "b", ports[0], "disk", 0) as image:
+        run("e2fsck", "-fn", image)
+    assert 4_000_000 < nodes[0].json("volume", "show", "disk")["allocated_bytes"] < 8 * MIB
 
 
 def test_a_paused_writer_is_fenced_and_serves_nothing_stale(nodes):

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from nbd import FUA, MIB, Client, address, connect, content, fill, run, uri
-from nodes import wait_for
+from nodes import BINARY, wait_for
 from storage import check, refused
 from test_backup import restored
 from test_full import fill as fill_disk
@@ -126,6 +126,24 @@ def test_import_export_and_resize(node, tmp_path):
         node.run("volume", "resize", "vm", "--size", "2M")
         client.write(0, b"grown")
     assert content(node, "vm") == b"grown" + data[5:1536] + bytes(2 * MIB - 1536)
+
+
+def test_the_api_serves_only_the_administrator_and_an_incomplete_import_creates_nothing(node, tmp_path):
+    def remote(key, *words):
+        options = ["--access-key", key["access_key"], "--secret-key", key["secret_key"]]
+        return run(BINARY, "--server", node.ready["endpoints"]["api"], *options, "volume", *words, check=False)
+
+    data = os.urandom(9 * MIB + 1)
+    (tmp_path / "in").write_bytes(data)
+    assert "STEAD-0200" in remote(node.json("key", "create", "user"), "export", "disk", tmp_path / "out").stderr
+    assert remote(node.ready, "import", "vm", tmp_path / "in").returncode == 0
+    assert remote(node.ready, "export", "vm", tmp_path / "out").returncode == 0
+    assert (tmp_path / "out").read_bytes() == data + bytes(511)
+
+    put = ["curl", "-sS", "--unix-socket", f"{node.data}/stead.sock", "--upload-file", tmp_path / "in"]
+    for length in (len(data) - 1, len(data) + 1):
+        assert "announced" in run(*put, f"http://localhost/api/v1/volumes/new/data?length={length}").stdout
+    assert [volume["name"] for volume in node.json("volume", "list")] == ["disk", "vm"]
 
 
 def test_bad_commands_change_nothing(node):

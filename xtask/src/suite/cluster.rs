@@ -15,7 +15,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("mirror_edge", &["curl", "pebble"]),
     ("offsite", &["minio"]),
     ("stores", &["minio"]),
-    ("volumes", &["fio", "nbdinfo", "qemu-img"]),
+    ("volumes", &["curl", "fio", "nbdinfo", "qemu-img"]),
     ("volume_failover", &["mkfs.ext4", "nbdinfo", "qemu-img"]),
     ("tls", &["curl", "pebble"]),
     ("packages", &["runc", "skopeo", "systemd-analyze", "umoci"]),
@@ -64,6 +64,9 @@ fn run(session: &Session) -> Outcome {
     }
     if subject == "mirror_appliance" && session.full {
         need(&super::tools::APPLIANCE.map(|(program, _)| program))?;
+    }
+    if subject == "volume_failover" && session.full {
+        need(&super::tools::NBD_GUEST.map(|(program, _)| program))?;
     }
     clients::standalone(session, &format!("{suite}/test_{subject}.py"))
 }

@@ -222,6 +222,14 @@ const FIXED: &[Step] = &[
         |session| tried(session, &["torture", "refusals"]),
     ),
     client(
+        "volume-power-cut",
+        "acknowledged NBD writes survive power cuts",
+        |session| {
+            need(&["qemu-img"])?;
+            tried(session, &["torture", "volume-power-cut"])
+        },
+    ),
+    client(
         "pictures",
         "the planner's pictures and page to print in Chromium: texts apart, inside, readable",
         console::pictures,

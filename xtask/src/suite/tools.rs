@@ -79,6 +79,19 @@ pub const APPLIANCE: [(&str, &str); 8] = [
     ("/usr/share/ovmf/OVMF.fd", "ovmf"),
 ];
 
+/// Boots a guest with the kernel's NBD client. Installed only for `--full`.
+pub const NBD_GUEST: [(&str, &str); 6] = [
+    ("cpio", "cpio"),
+    ("modprobe", "kmod"),
+    ("nbd-client", "nbd-client"),
+    ("qemu-system-x86_64", "qemu-system-x86"),
+    ("/usr/share/doc/busybox-static/copyright", "busybox-static"),
+    (
+        "/usr/share/doc/linux-image-cloud-amd64/copyright",
+        "linux-image-cloud-amd64",
+    ),
+];
+
 /// Programs that Debian lacks, and their conda-forge packages.
 const CONDA: &[(&str, &str)] = &[
     ("minio", "minio-server=2025.01.20.14.49.07"),
@@ -130,6 +143,7 @@ fn package(program: &str) -> &str {
     PACKAGES
         .iter()
         .chain(&APPLIANCE)
+        .chain(&NBD_GUEST)
         .find(|(own, _)| *own == program)
         .map_or(program, |(_, package)| package)
 }

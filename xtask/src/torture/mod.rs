@@ -4,6 +4,7 @@ mod bit_rot;
 mod connections;
 mod disk_full;
 mod refusals;
+mod volume;
 
 use crate::args::Args;
 use crate::client::{CallError, Client};
@@ -22,6 +23,7 @@ const ALL: &[(&str, Torture)] = &[
     ("slow-clients", connections::slow),
     ("idle-connections", connections::idle),
     ("refusals", refusals::run),
+    ("volume-power-cut", volume::run),
 ];
 
 /// What a test has: the binary, and a directory.
