@@ -7,7 +7,6 @@ import shutil
 import threading
 
 import pytest
-
 from nbd import MIB, address, balancer, connect, content, device, ext4, guest, run
 from nodes import wait_for
 from storage import refused, wait_check

@@ -10,7 +10,6 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-
 from nbd import FUA, MIB, Client, address, connect, content, fill, run, uri
 from nodes import BINARY, wait_for
 from storage import check, refused

@@ -91,7 +91,8 @@ pub enum Action {
     #[command(after_help = "Example:
   stead volume token vm1 --key ACCESS_KEY
 
-The name is a secret. It works for this volume and its snapshots until the key is revoked.")]
+The name is a secret. It works for this volume and its snapshots until the
+key is revoked.")]
     Token {
         /// The volume, or VOLUME@SNAPSHOT
         name: String,
