@@ -1,7 +1,7 @@
 // @ts-check
 // The console page that lists volumes and their snapshots.
 
-/** @typedef {{name: string, size_bytes: number, allocated_bytes: number, node: string | null, snapshots: number, schedule: {every_secs: number, keep: number} | null}} Volume */
+/** @typedef {{name: string, size_bytes: number, allocated_bytes: number | null, node: string | null, snapshots: number, schedule: {every_secs: number, keep: number} | null}} Volume */
 /** @typedef {{name: string, created: string, size_bytes: number, allocated_bytes: number}} Snapshot */
 
 /** @param {import('../../gateways/web/assets/js/kit.js').PageContext} context */
@@ -19,7 +19,7 @@ export default async function volumes({ root, signal, params, kit }) {
   const rows = all.map(({ name, size_bytes: size, allocated_bytes: allocated, node, snapshots, schedule }) => [
     h('a', { href: `/volumes?name=${encodeURIComponent(name)}` }, name),
     bytes(size),
-    bytes(allocated),
+    allocated === null ? 'In Ceph' : bytes(allocated),
     node ?? 'Not attached',
     schedule ? `${snapshots} (scheduled)` : String(snapshots),
   ]);

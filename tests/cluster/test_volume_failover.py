@@ -7,7 +7,8 @@ import shutil
 import threading
 
 import pytest
-from nbd import MIB, address, balancer, connect, content, device, ext4, guest, run
+from ceph import Ceph
+from nbd import MIB, address, balancer, connect, content, device, ext4, guest, run, uri
 from nodes import wait_for
 from storage import refused, wait_check
 
@@ -151,7 +152,7 @@ def test_the_journal_follows_joins_failures_and_drains(cluster):
     first.run("volume", "create", "disk", "--size", "4M")
     with connect(first, "disk") as client:
         client.write(0, data[:MIB])
-        _, second, third = grow(cluster, 3)
+        third = grow(cluster, 3)[2]
         wait_replicas(first, "n0", "n1", "n2")
         third.kill()
         client.write(MIB, data[MIB : 2 * MIB])
@@ -162,8 +163,9 @@ def test_the_journal_follows_joins_failures_and_drains(cluster):
         first.run("node", "drain", "n0", limit=180)
         wait_replicas(first, "n1", "n2")
         client.write(3 * MIB, data[3 * MIB :])
-        cluster.settle(voters=len(second.status()["voters"]), writing=True)
-        first.stop()
+        first.kill()
+    first.start(*NBD)
+    wait_replicas(first)
     assert content(third, "disk") == data
 
 
@@ -197,3 +199,37 @@ def test_a_lost_journal_is_reported_and_needs_force(cluster):
     assert "--force" in refused(node, "volume", "detach", "disk")
     node.run("volume", "detach", "disk", "--force")
     assert content(node, "disk")[:10] == b"checkpoint"
+
+
+@pytest.mark.full
+def test_a_volume_in_ceph_is_an_rbd_image_with_one_writer(nodes, tmp_path):
+    with Ceph(tmp_path / "ceph") as ceph:
+        caps = ["mon", "allow r, profile rbd", "osd", "allow rw pool=disks, profile rbd pool=disks"]
+        (tmp_path / "keyring").write_bytes(ceph.run("ceph", "auth", "get-or-create", "client.stead", *caps))
+        location = ["--conf", ceph.conf, "--pool", ceph.pool("disks"), "--user", "stead", "--keyring", tmp_path / "keyring"]
+        nodes[0].run("store", "add", "main", "ceph", *location)
+        image = nodes[0].json("volume", "create", "vm", "--size", "8M", "--store", "main")["rbd_image"]
+        model = bytearray(os.urandom(8 * MIB))
+        with connect(nodes[1], "vm") as stale:
+            stale.write(0, bytes(model))
+            stale.call("trim", 5 * MIB, 100, 0)
+            model[100 : 5 * MIB + 100] = bytes(5 * MIB)
+            assert stale.read() == model
+            with pytest.raises(OSError, match="policy"):
+                connect(nodes[2], "vm")
+            nodes[0].run("volume", "resize", "vm", "--size", "12M")
+            nodes[1].pause()
+            with connect(nodes[2], "vm") as new:
+                assert new.read() == model + bytes(4 * MIB)
+                new.write(8 * MIB, b"new")
+                nodes[1].go_on()
+                with pytest.raises(OSError):
+                    stale.write(8 * MIB, b"old")
+        assert len(ceph.run("ceph", "osd", "blocklist", "ls").splitlines()) == 1
+        fio = ["fio", "--name=test", "--ioengine=nbd", f"--uri={uri(nodes[0], 'vm')}", "--verify=crc32c"]
+        run(*fio, "--verify_state_save=0", "--rw=randwrite", "--iodepth=16", "--offset=10m", "--size=2m")
+        assert ceph.run("rbd", "export", f"disks/{image}", "-")[: 8 * MIB + 3] == model + b"new"
+        assert image in refused(nodes[0], "volume", "snapshot", "create", "vm@one")
+        assert image in refused(nodes[0], "volume", "export", "vm", tmp_path / "vm.raw")
+        nodes[0].run("volume", "delete", "vm")
+        assert ceph.run("rbd", "ls", "disks") == b""

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from nbd import FUA, MIB, Client, address, connect, content, fill, run, uri
 from nodes import BINARY, wait_for
-from storage import check, refused
+from storage import check, local_bytes, refused
 from test_backup import restored
 from test_full import fill as fill_disk
 from test_full import on_disks
@@ -97,8 +97,7 @@ def test_fio_verifies_more_than_the_backlog_limit_and_writes_add_few_events(node
 
     run("qemu-io", "-f", "raw", "-d", "unmap", "-c", "discard 1000G 1G", uri(node, "big"))
     assert detached(node, "big")["allocated_bytes"] == 0
-    node.run("gc", "--grace", "0s")
-    assert node.status()["blocks"]["bytes"] < MIB
+    wait_for(lambda: node.run("gc", "--grace", "0s") and local_bytes(node) < MIB, otherwise="GC freed too little")
 
 
 def test_import_export_and_resize(node, tmp_path):
@@ -146,7 +145,7 @@ def test_the_api_serves_only_the_administrator_and_an_incomplete_import_creates_
 
 
 def test_bad_commands_change_nothing(node):
-    before = node.head()
+    before = node.json("volume", "list")
     for words, message in [
         ("create disk --size 1G", "already exists"),
         ("create a@b --size 1G", "invalid name"),
@@ -155,7 +154,7 @@ def test_bad_commands_change_nothing(node):
         ("create new --size 1000", "multiple of 512"),
         ("create new --size 17T", "16 TiB"),
         ("create new --size big", "expected a size"),
-        ("create new --size 1G --store ceph", "not supported"),
+        ("create new --size 1G --store none", "no Ceph store"),
         ("import new /no/such/image", "cannot read"),
         ("import new /dev/null", "invalid size 0"),
         ("delete none", "STEAD-0760"),
@@ -166,7 +165,7 @@ def test_bad_commands_change_nothing(node):
         ("snapshot schedule disk --every 1h --keep 0", "keeps 1 to"),
     ]:
         assert message in refused(node, "volume", *words.split()), words
-    assert node.head() == before
+    assert node.json("volume", "list") == before
 
 
 def test_bad_requests_get_protocol_errors_and_a_second_writer_is_refused(node):

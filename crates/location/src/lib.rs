@@ -89,6 +89,27 @@ The password is read from STEAD_WEBDAV_PASSWORD.")]
 }
 
 impl Location {
+    /// The connection options, if this is a Ceph pool.
+    pub fn ceph_options(&self, namespace: &str, prefix: &str) -> Option<Options> {
+        let Self::Ceph {
+            conf,
+            pool,
+            user,
+            keyring,
+        } = self
+        else {
+            return None;
+        };
+        Some(Options {
+            conf: conf.clone(),
+            keyring: keyring.clone(),
+            user: user.trim_start_matches("client.").to_owned(),
+            pool: pool.clone(),
+            namespace: namespace.to_owned(),
+            prefix: prefix.to_owned(),
+        })
+    }
+
     /// Makes paths absolute and reads the credentials from the environment, after parsing a command line.
     pub fn complete(mut self) -> Result<Self, Failure> {
         let variable = |name: &str| {
@@ -142,20 +163,10 @@ impl Location {
         tasks: &Tasks,
     ) -> Result<Arc<dyn Storage>, StorageError> {
         Ok(match self {
-            Self::Ceph {
-                conf,
-                pool,
-                user,
-                keyring,
-            } => {
-                let options = Options {
-                    conf: conf.clone(),
-                    keyring: keyring.clone(),
-                    user: user.trim_start_matches("client.").to_owned(),
-                    pool: pool.clone(),
-                    namespace: tenant.to_owned(),
-                    prefix: prefix.to_owned(),
-                };
+            Self::Ceph { .. } => {
+                let options = self
+                    .ceph_options(tenant, prefix)
+                    .expect("the location is a Ceph pool");
                 Arc::new(CephStorage::connect(options).await?)
             }
             Self::Dir { path } => Arc::new(OpendalStorage::directory(path, prefix, create).await?),
@@ -189,6 +200,11 @@ impl Location {
         })
     }
 }
+
+/// A service that returns the id and location of the external store with this name.
+pub struct FindStore(pub Box<FindStoreFn>);
+
+type FindStoreFn = dyn Fn(&str) -> Result<Option<(u64, Location)>, Failure> + Send + Sync;
 
 fn server<'a>(
     url: &'a str,

@@ -83,7 +83,7 @@ impl Server {
         let mut shutdown = self.host.tasks().shutdown_signal();
         let session = async {
             match handshake::negotiate(self, stream, peer).await? {
-                Some((stream, export)) => transmission::serve(&self.host, stream, Arc::new(export)).await,
+                Some((stream, export)) => transmission::serve(stream, export).await,
                 None => Ok(()),
             }
         };

@@ -1,18 +1,15 @@
-//! The transmission phase. Changes are applied in the order of arrival, and replies are sent as requests complete.
+//! The transmission phase. Requests start in the order of arrival, and replies are sent as requests complete.
 
 use crate::wire::*;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt, stream};
 use std::io;
-use std::sync::Arc;
 use stead_module::net::Stream;
-use stead_module::{Failure, Host, codes};
-use stead_runtime::TaskKind;
-use stead_volumes::Export;
+use stead_module::{Failure, codes};
+use stead_volumes::{Completion, Export};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
-use tokio_util::task::AbortOnDropHandle;
 
 const MAX_IN_FLIGHT: usize = 256;
 const BUFFER_BYTES: usize = 64 << 10;
@@ -20,18 +17,15 @@ const BUFFER_BYTES: usize = 64 << 10;
 struct Reply<'a> {
     request: Request,
     result: Result<Bytes, Failure>,
-    /// Accounts for the data of a read until it is sent.
+    /// Accounts for the request's data until the reply is sent.
     _memory: Option<SemaphorePermit<'a>>,
 }
 
-type Completion<'a> = BoxFuture<'a, Result<Bytes, Failure>>;
-
-pub async fn serve(host: &Host, stream: Stream, export: Arc<Export>) -> io::Result<()> {
+pub async fn serve(stream: Stream, export: Export) -> io::Result<()> {
     let (reader, writer) = tokio::io::split(stream);
     let memory = Semaphore::new(MAX_PAYLOAD_BYTES as usize);
     let (sender, receiver) = mpsc::channel(MAX_IN_FLIGHT);
     let requests = receive(
-        host,
         &export,
         BufReader::with_capacity(BUFFER_BYTES, reader),
         &memory,
@@ -49,8 +43,7 @@ pub async fn serve(host: &Host, stream: Stream, export: Arc<Export>) -> io::Resu
 
 /// Starts requests until the client disconnects.
 async fn receive<'a>(
-    host: &Host,
-    export: &'a Arc<Export>,
+    export: &Export,
     mut reader: impl AsyncRead + Unpin,
     memory: &'a Semaphore,
     replies: mpsc::Sender<BoxFuture<'a, Reply<'a>>>,
@@ -60,10 +53,14 @@ async fn receive<'a>(
         reader.read_exact(&mut header).await?;
         let request = Request::parse(&header).ok_or(io::ErrorKind::InvalidData)?;
         let oversized = request.length > MAX_PAYLOAD_BYTES;
-        let (mut data, mut permit) = (BytesMut::new(), None);
+        let buffered = matches!(request.command, CMD_READ | CMD_WRITE) && !oversized;
+        let permit = memory
+            .acquire_many(if buffered { request.length } else { 0 })
+            .await
+            .ok();
+        let mut data = BytesMut::new();
         match request.command {
             CMD_DISC => return Ok(()),
-            CMD_READ if !oversized => permit = memory.acquire_many(request.length).await.ok(),
             CMD_WRITE if oversized => {
                 tokio::io::copy(
                     &mut (&mut reader).take(request.length.into()),
@@ -82,7 +79,7 @@ async fn receive<'a>(
             }
             _ => {}
         }
-        let completion = start(host, export, request, data.freeze()).await;
+        let completion = start(export, request, data.freeze()).await;
         let completion = completion.unwrap_or_else(|failure| ready(Err(failure)).boxed());
         let reply = completion.map(move |result| Reply {
             request,
@@ -97,12 +94,7 @@ async fn receive<'a>(
 }
 
 /// Applies a change, or starts a read. The reply is due when the returned future completes.
-async fn start<'a>(
-    host: &Host,
-    export: &'a Arc<Export>,
-    request: Request,
-    data: Bytes,
-) -> Result<Completion<'a>, Failure> {
+async fn start(export: &Export, request: Request, data: Bytes) -> Result<Completion, Failure> {
     let Request {
         flags,
         command,
@@ -110,34 +102,21 @@ async fn start<'a>(
         length,
         ..
     } = request;
+    let durable = flags & CMD_FLAG_FUA != 0;
     let invalid = || Failure::new(codes::INVALID, "invalid request");
     let allowed = match command {
         CMD_WRITE_ZEROES => CMD_FLAG_FUA | CMD_FLAG_NO_HOLE | CMD_FLAG_FAST_ZERO,
         _ => CMD_FLAG_FUA,
     };
     match command {
-        _ if flags & !allowed != 0 => return Err(invalid()),
-        CMD_READ | CMD_WRITE if length > MAX_PAYLOAD_BYTES => return Err(invalid()),
-        CMD_READ => {
-            // In its own task, so that a client that stops receiving holds no reader thread.
-            let export = export.clone();
-            let read = async move { export.read(offset, length).await };
-            let task = AbortOnDropHandle::new(host.tasks().spawn(TaskKind::Connection, "nbd-read", read));
-            return Ok(task
-                .map(|result| result.map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?)
-                .boxed());
-        }
-        CMD_WRITE => export.write(offset, data).await?,
-        CMD_TRIM | CMD_WRITE_ZEROES => export.zero(offset, length.into()).await?,
-        CMD_FLUSH => {}
-        _ => return Err(invalid()),
+        _ if flags & !allowed != 0 => Err(invalid()),
+        CMD_READ | CMD_WRITE if length > MAX_PAYLOAD_BYTES => Err(invalid()),
+        CMD_READ => export.read(offset, length),
+        CMD_WRITE => export.write(offset, data, durable).await,
+        CMD_TRIM | CMD_WRITE_ZEROES => export.zero(offset, length.into(), durable).await,
+        CMD_FLUSH => Ok(export.flush()),
+        _ => Err(invalid()),
     }
-    Ok(
-        match command == CMD_FLUSH || flags & CMD_FLAG_FUA != 0 || !export.is_write_back() {
-            true => export.flush().map(|result| result.map(|()| Bytes::new())).boxed(),
-            false => ready(Ok(Bytes::new())).boxed(),
-        },
-    )
 }
 
 /// Sends replies until all requests have completed.

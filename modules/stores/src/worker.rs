@@ -78,6 +78,15 @@ impl Worker {
             mover: Default::default(),
             wake_mover: Notify::new(),
         });
+        let catalog = worker.catalog.clone();
+        host.provide(Arc::new(stead_location::FindStore(Box::new(move |name| {
+            catalog.refresh()?;
+            let store = catalog.stores().into_iter().find(|store| store.row.name == name);
+            let found = store.map(|store| store.access.clone().map(|access| (store.row.id, access.location)));
+            found
+                .transpose()
+                .map_err(|error| Failure::new(stead_module::codes::UNAVAILABLE, error.to_string()))
+        }))));
         *worker.catalog.worker.write() = Arc::downgrade(&worker);
         host.provide(worker.clone());
         let handler = worker.clone();

@@ -61,20 +61,46 @@ impl Volumes {
         }
     }
 
-    /// Creates a volume. The caller must keep the image's blocks pinned.
+    /// Creates an empty volume, on the nodes' disks or in a Ceph store.
     pub(crate) async fn create(
         &self,
         caller: &Caller,
         name: &str,
-        image: Image,
+        size: u64,
         write_back: bool,
+        store: Option<String>,
     ) -> Result<(), Failure> {
-        check_size(image.size)?;
+        check_size(size)?;
+        self.check_new(name).await?;
+        let rbd = match store {
+            Some(_) if write_back => return Err(invalid("volumes in Ceph do not support write-back")),
+            Some(store) => Some(self.create_rbd(name, store, size).await?),
+            None => None,
+        };
+        self.commit_new(
+            caller,
+            name,
+            Created {
+                image: Image { size, root: None },
+                write_back,
+                rbd,
+            },
+        )
+        .await
+    }
+
+    /// The caller must keep the image's blocks pinned.
+    pub(crate) async fn commit_new(
+        &self,
+        caller: &Caller,
+        name: &str,
+        event: Created,
+    ) -> Result<(), Failure> {
         loop {
             self.check_new(name).await?;
             let mut transaction = self.host.state().transaction(caller);
-            transaction.reuse(name, 0, image.root.map(|root| root.cid));
-            transaction.append(name, &Created { image, write_back })?;
+            transaction.reuse(name, 0, event.image.root.map(|root| root.cid));
+            transaction.append(name, &event)?;
             match transaction.commit().await {
                 Err(StateError::Conflict) => {}
                 result => return Ok(result.map(drop)?),
@@ -99,6 +125,9 @@ impl Volumes {
             )));
         }
         let change = self.change(caller, name, |current, transaction| {
+            if write_back == Some(true) || schedule.flatten().is_some() {
+                current.volume.require_blocks("write-back or snapshots")?;
+            }
             let event = Configured {
                 write_back: write_back.unwrap_or(current.volume.write_back),
                 schedule: schedule.unwrap_or(current.volume.schedule),
@@ -131,6 +160,7 @@ impl Volumes {
             });
             return grow.await;
         }
+        self.current(name).await?.volume.require_blocks("shrinking")?;
         if !shrink {
             return Err(invalid("shrinking a volume discards the data at its end")
                 .next("shrink its file system first, then repeat the command with --shrink"));
@@ -167,6 +197,9 @@ impl Volumes {
         check(self.current(name).await?.volume.snapshots)?;
         let claim = self.claim(name).await?;
         let (fenced, _) = self.fence(&claim, true).await?;
+        if let Some(rbd) = fenced.rbd.clone() {
+            self.remove_rbd(rbd).await?;
+        }
         let delete = self.change(caller, name, |current, transaction| {
             check(current.volume.snapshots)?;
             if current.volume.attachment != fenced.attachment {

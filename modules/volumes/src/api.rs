@@ -2,7 +2,7 @@
 
 use crate::service::{Volumes, invalid};
 use crate::snapshots::DIFF_PAGE;
-use crate::state::{Image, Schedule, Volume};
+use crate::state::{Schedule, Volume};
 use crate::{IN_USE, NOT_FOUND};
 use futures::StreamExt;
 use schemars::JsonSchema;
@@ -19,11 +19,14 @@ use stead_module::{Failure, codes};
 pub struct VolumeInfo {
     pub name: String,
     pub size_bytes: u64,
-    /// The non-zero pages at the last checkpoint, including those shared with snapshots.
-    pub allocated_bytes: u64,
+    /// The non-zero pages at the last checkpoint, including those shared with snapshots. Null in Ceph.
+    pub allocated_bytes: Option<u64>,
     #[schemars(with = "String")]
     pub created: Timestamp,
     pub write_back: bool,
+    /// The Ceph store and the RBD image in its pool, unless the volume is on the nodes' disks.
+    pub store: Option<String>,
+    pub rbd_image: Option<String>,
     /// The node that it is attached to.
     pub node: Option<String>,
     /// The nodes that store its journal while it is attached.
@@ -49,7 +52,7 @@ pub struct CreateVolume {
     /// Acknowledges writes before they are durable.
     #[serde(default)]
     pub write_back: bool,
-    /// An external store. Not supported.
+    /// A Ceph store, in whose pool the volume becomes an RBD image.
     pub store: Option<String>,
 }
 
@@ -206,9 +209,11 @@ fn info(volumes: &Volumes, name: String, volume: Volume) -> VolumeInfo {
     VolumeInfo {
         name,
         size_bytes: volume.image.size,
-        allocated_bytes: volume.image.allocated(),
+        allocated_bytes: volume.rbd.is_none().then(|| volume.image.allocated()),
         created: volume.created,
         write_back: volume.write_back,
+        store: volume.rbd.as_ref().map(|rbd| rbd.store.clone()),
+        rbd_image: volume.rbd.map(|rbd| rbd.image),
         node: journal.map(|journal| label(&journal.writer)),
         journal_replicas: journal
             .iter()
@@ -245,21 +250,13 @@ async fn create(
     Path(name): Name,
     JsonBody(request): JsonBody<CreateVolume>,
 ) -> Reply<VolumeInfo> {
-    if request.store.is_some() {
-        let failure = invalid("volumes in external stores, including Ceph RBD images, are not supported");
-        return Err(failure
-            .next("omit --store to keep the volume on the nodes' disks")
-            .into());
-    }
     volumes
         .create(
             &caller,
             &name,
-            Image {
-                size: request.size_bytes,
-                root: None,
-            },
+            request.size_bytes,
             request.write_back,
+            request.store,
         )
         .await?;
     describe(&volumes, name).await

@@ -279,11 +279,16 @@ impl Volumes {
             journal,
         ));
         self.claims.0.lock().insert(name.to_owned(), Some(disk.clone()));
+        let opened = match volume.rbd {
+            Some(rbd) => self.open_rbd(&disk, rbd).await,
+            None => Ok(()),
+        };
         self.host.tasks().spawn(
             TaskKind::Background,
             "volume",
             checkpoint::run(self.clone(), disk.clone(), claim),
         );
+        opened.inspect_err(|failure| drop(disk.stop(&failure.message)))?;
         Ok(disk)
     }
 

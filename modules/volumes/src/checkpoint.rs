@@ -45,6 +45,7 @@ pub async fn run(volumes: Arc<Volumes>, disk: Arc<Disk>, claim: Claim) {
             maintain.await;
         }
     }
+    crate::rbd::close(&disk).await;
     match checkpoint(&volumes, &disk, Then::Detach).await {
         Ok(()) => volumes.journals.remove(disk.journal.descriptor()),
         Err(failure) => {

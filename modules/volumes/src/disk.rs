@@ -8,12 +8,13 @@ use crate::tree::{Link, Tree};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stead_block::BlockStore;
 use stead_journal::{JournalError, Writer};
 use stead_module::{Failure, codes};
 use stead_runtime::Threads;
+use stead_store_ceph::RbdImage;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -34,6 +35,8 @@ pub struct Disk {
     pub write_back: bool,
     pub tree: Arc<Tree>,
     pub journal: Writer,
+    /// Replaces the tree and the journal's records for a volume in Ceph.
+    pub rbd: OnceLock<Arc<RbdImage>>,
     pub state: Mutex<State>,
     /// Wakes the checkpoint task.
     pub wake: Notify,
@@ -95,6 +98,7 @@ impl Disk {
             write_back: volume.write_back,
             tree: Arc::new(Tree::new(store.clone())),
             journal,
+            rbd: OnceLock::new(),
             state: Mutex::new(State {
                 root: volume.image.root,
                 ..State::default()
@@ -149,14 +153,23 @@ impl Disk {
         }
     }
 
-    pub async fn read(&self, range: Range<u64>) -> Result<Bytes, Failure> {
+    /// Waits until no other node can be attached.
+    pub async fn lease(&self) -> Result<(), Failure> {
         self.bounded(async {
             self.journal
                 .lease()
                 .await
                 .map_err(|error| self.journal_failure(error))
         })
-        .await?;
+        .await
+    }
+
+    pub async fn read(&self, range: Range<u64>) -> Result<Bytes, Failure> {
+        self.lease().await?;
+        if let Some(image) = self.rbd.get().cloned() {
+            let read = move |image: &RbdImage| image.read(range.start, (range.end - range.start) as usize);
+            return crate::rbd::request(self, image, read).await.map(Bytes::from);
+        }
         loop {
             let (root, changes) = {
                 let state = self.state.lock();

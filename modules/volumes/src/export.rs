@@ -6,13 +6,18 @@ use crate::service::Volumes;
 use crate::state::Image;
 use crate::tree::Tree;
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use std::ops::Range;
 use std::sync::Arc;
 use stead_event::{Position, Via};
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
 use stead_module::{Failure, codes};
+use stead_runtime::TaskKind;
+use stead_store_ceph::RbdImage;
 use subtle::ConstantTimeEq;
+use tokio_util::task::AbortOnDropHandle;
 
 /// `VOLUME[@SNAPSHOT][:ACCESS_KEY:TOKEN]`. It has no `Debug`, because the token is secret.
 #[derive(Clone, Copy)]
@@ -49,6 +54,13 @@ pub struct ExportInfo {
     pub size: u64,
     /// True for a snapshot.
     pub read_only: bool,
+}
+
+/// A started request. Acknowledge it when this completes. Only a read yields bytes.
+pub type Completion = BoxFuture<'static, Result<Bytes, Failure>>;
+
+fn done() -> Completion {
+    std::future::ready(Ok(Bytes::new())).boxed()
 }
 
 enum Source {
@@ -163,48 +175,79 @@ impl Export {
         Ok(offset..end.ok_or_else(|| Failure::new(codes::RANGE, "the request exceeds the volume's size"))?)
     }
 
-    /// Reads bytes into memory. The gateway limits the length.
-    pub async fn read(&self, offset: u64, length: u32) -> Result<Bytes, Failure> {
-        let range = self.range(offset, length.into())?;
-        let data = match &self.source {
-            Source::Volume(disk) => disk.read(range).await?,
-            Source::Snapshot(tree, image) => disk::read(tree.clone(), image.root, range, Vec::new()).await?,
-        };
-        self.volumes.monitor.read_bytes.inc_by(length.into());
-        Ok(data)
+    /// Runs a request in its own task, so that a client that stops receiving holds no thread.
+    fn spawn(&self, request: impl Future<Output = Result<Bytes, Failure>> + Send + 'static) -> Completion {
+        let task = AbortOnDropHandle::new(self.volumes.host.tasks().spawn(
+            TaskKind::Connection,
+            "volume-io",
+            request,
+        ));
+        task.map(|result| result.map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?)
+            .boxed()
     }
 
-    /// Queues a write. Acknowledge it after a [flush](Self::flush), unless [`Self::is_write_back`].
-    pub async fn write(&self, offset: u64, data: Bytes) -> Result<(), Failure> {
+    /// Starts reading bytes into memory. The gateway limits the length.
+    pub fn read(&self, offset: u64, length: u32) -> Result<Completion, Failure> {
+        let range = self.range(offset, length.into())?;
+        self.volumes.monitor.read_bytes.inc_by(length.into());
+        Ok(match &self.source {
+            Source::Volume(disk) => {
+                let disk = disk.clone();
+                self.spawn(async move { disk.read(range).await })
+            }
+            Source::Snapshot(tree, image) => {
+                self.spawn(disk::read(tree.clone(), image.root, range, Vec::new()))
+            }
+        })
+    }
+
+    /// Starts a write, after waiting for backpressure. Unless the volume is write-back, every write is `durable`.
+    pub async fn write(&self, offset: u64, data: Bytes, durable: bool) -> Result<Completion, Failure> {
         let length = data.len() as u64;
-        self.disk()?
-            .write(Extent::new(self.range(offset, length)?, Some(data)))
+        let completion = self
+            .change(Extent::new(self.range(offset, length)?, Some(data)), durable)
             .await?;
         self.volumes.monitor.written_bytes.inc_by(length);
-        Ok(())
+        Ok(completion)
     }
 
     /// Like [`Self::write`] with zeros, which use no space.
-    pub async fn zero(&self, offset: u64, length: u64) -> Result<(), Failure> {
-        self.disk()?
-            .write(Extent::new(self.range(offset, length)?, None))
+    pub async fn zero(&self, offset: u64, length: u64, durable: bool) -> Result<Completion, Failure> {
+        self.change(Extent::new(self.range(offset, length)?, None), durable)
             .await
     }
 
-    /// Whether writes may be acknowledged before they are durable.
-    pub fn is_write_back(&self) -> bool {
-        self.disk().is_ok_and(|disk| disk.write_back)
+    async fn change(&self, change: Extent, durable: bool) -> Result<Completion, Failure> {
+        let Source::Volume(disk) = &self.source else {
+            return Err(Failure::new(codes::ACCESS_DENIED, "snapshots are read-only"));
+        };
+        if let Some(image) = disk.rbd.get().cloned() {
+            let (disk, Range { start, end }) = (disk.clone(), change.range);
+            let write = move |image: &RbdImage| match change.data {
+                Some(data) => image.write(start, &data),
+                None => image.zero(start, (end - start) as usize),
+            };
+            return Ok(self.spawn(async move {
+                crate::rbd::request(&disk, image, write)
+                    .await
+                    .map(|()| Bytes::new())
+            }));
+        }
+        disk.write(change).await?;
+        Ok(if durable || !disk.write_back {
+            self.flush()
+        } else {
+            done()
+        })
     }
 
-    /// Completes once the writes that were queued before this call are durable on a quorum.
-    pub fn flush(&self) -> impl Future<Output = Result<(), Failure>> + Send + '_ {
-        let pending = self.disk().ok().map(|disk| (disk, disk.journal.pending().end));
-        async move {
-            match pending {
-                Some((disk, end)) => disk.flush(end).await,
-                None => Ok(()),
-            }
-        }
+    /// Completes once the writes that completed before this call are durable.
+    pub fn flush(&self) -> Completion {
+        let Source::Volume(disk) = &self.source else {
+            return done();
+        };
+        let (disk, end) = (disk.clone(), disk.journal.pending().end);
+        async move { disk.flush(end).await.map(|()| Bytes::new()) }.boxed()
     }
 
     /// Completes when the node ends the attachment. The gateway must then close the connection.
@@ -212,13 +255,6 @@ impl Export {
         match &self.source {
             Source::Volume(disk) => disk.stopped().await,
             Source::Snapshot(..) => std::future::pending().await,
-        }
-    }
-
-    fn disk(&self) -> Result<&Disk, Failure> {
-        match &self.source {
-            Source::Volume(disk) => Ok(disk),
-            Source::Snapshot(..) => Err(Failure::new(codes::ACCESS_DENIED, "snapshots are read-only")),
         }
     }
 }

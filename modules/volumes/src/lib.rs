@@ -16,6 +16,7 @@ mod disk;
 mod export;
 mod monitor;
 mod overlay;
+mod rbd;
 mod service;
 mod snapshots;
 mod state;
@@ -23,7 +24,7 @@ mod transfer;
 mod tree;
 mod worker;
 
-pub use export::{Export, ExportInfo, ExportName};
+pub use export::{Completion, Export, ExportInfo, ExportName};
 pub use overlay::fuzz_record;
 pub use service::Volumes;
 

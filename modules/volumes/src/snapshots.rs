@@ -39,6 +39,7 @@ impl Current {
         scheduled: bool,
         deleted: usize,
     ) -> Result<(), Failure> {
+        self.volume.require_blocks("snapshots")?;
         if self.image(Some(name)).is_ok() {
             let message = format!("snapshot {} already exists", snapshot_key(&self.name, name));
             return Err(Failure::new(codes::CONFLICT, message).next("choose another name"));
@@ -165,6 +166,7 @@ impl Volumes {
                 &Created {
                     image,
                     write_back: source.volume.write_back,
+                    rbd: None,
                 },
             )?;
             match transaction.commit().await {

@@ -36,11 +36,22 @@ pub struct Volume {
     pub created: Timestamp,
     /// The last checkpoint.
     pub image: Image,
+    /// If set, the data is there and `image` has only the size.
+    pub rbd: Option<Rbd>,
     pub attachment: Option<Attachment>,
     pub write_back: bool,
     pub schedule: Option<Schedule>,
     pub last_scheduled: Option<Timestamp>,
     pub snapshots: u32,
+}
+
+/// An RBD image in the pool of a Ceph store.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Rbd {
+    pub store: String,
+    /// A later store of the same name has another id.
+    pub store_id: u64,
+    pub image: String,
 }
 
 /// Exists from the moment a node may write until its last record is in the image.
@@ -83,7 +94,7 @@ macro_rules! events {
 }
 
 events! {
-    "created" Created { image: Image, write_back: bool }
+    "created" Created { image: Image, write_back: bool, rbd: Option<Rbd> }
     "configured" Configured { write_back: bool, schedule: Option<Schedule> }
     /// A resize or a restore.
     "replaced" Replaced { image: Image }
@@ -124,6 +135,7 @@ pub fn schema() -> Schema {
                 id: event.position,
                 created: event.at,
                 image: event.data.image,
+                rbd: event.data.rbd,
                 attachment: None,
                 write_back: event.data.write_back,
                 schedule: None,

@@ -4,7 +4,7 @@ use crate::admin::{SECTOR_BYTES, check_size};
 use crate::disk;
 use crate::overlay::{Extent, Overlay};
 use crate::service::{Volumes, block_failure, invalid, merge};
-use crate::state::Image;
+use crate::state::{Created, Image};
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt, stream};
 use sha2::{Digest, Sha256};
@@ -63,7 +63,16 @@ impl Volumes {
             ));
         }
         let _pins = writer.finish().await.map_err(block_failure)?;
-        self.create(caller, name, Image { size, root }, false).await
+        self.commit_new(
+            caller,
+            name,
+            Created {
+                image: Image { size, root },
+                write_back: false,
+                rbd: None,
+            },
+        )
+        .await
     }
 
     /// The size and content of a snapshot, or of the volume as of this call.
@@ -72,6 +81,7 @@ impl Volumes {
         name: &str,
         snapshot: Option<&str>,
     ) -> Result<(u64, impl Stream<Item = Result<Bytes, Failure>> + use<>), Failure> {
+        self.current(name).await?.volume.require_blocks("export")?;
         if snapshot.is_none() {
             self.sync(name).await?;
         }

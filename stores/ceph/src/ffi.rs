@@ -1,4 +1,4 @@
-//! The part of the librados C API that Stead uses. The library is loaded on first use and never unloaded.
+//! The parts of the librados and librbd C APIs that Stead uses. Each library is loaded on first use and never unloaded.
 
 use libloading::Library;
 use std::ffi::{c_char, c_int, c_void};
@@ -10,18 +10,18 @@ type Text = *const c_char;
 type Callback = extern "C" fn(Handle, *mut c_void);
 
 macro_rules! functions {
-    ($($name:ident($($argument:ty),*) $(-> $result:ty)?;)*) => {
-        pub(crate) struct Api {
+    ($api:ident = $load:ident($file:literal, $prefix:literal); $($name:ident($($argument:ty),*) $(-> $result:ty)?;)*) => {
+        pub(crate) struct $api {
             $(pub $name: unsafe extern "C" fn($($argument),*) $(-> $result)?,)*
             _library: Library,
         }
 
-        fn load() -> Result<Api, libloading::Error> {
-            // SAFETY: the signatures are those of librados.h, whose ABI is fixed by the version in the file name.
+        fn $load() -> Result<$api, libloading::Error> {
+            // SAFETY: the signatures are those of the library's header, whose ABI is fixed by the version in the file name.
             unsafe {
-                let library = Library::new("librados.so.2")?;
-                Ok(Api {
-                    $($name: *library.get(concat!("rados_", stringify!($name), "\0").as_bytes())?,)*
+                let library = Library::new($file)?;
+                Ok($api {
+                    $($name: *library.get(concat!($prefix, stringify!($name), "\0").as_bytes())?,)*
                     _library: library,
                 })
             }
@@ -30,6 +30,7 @@ macro_rules! functions {
 }
 
 functions! {
+    Api = load("librados.so.2", "rados_");
     create(*mut Handle, Text) -> c_int;
     conf_read_file(Handle, Text) -> c_int;
     conf_set(Handle, Text, Text) -> c_int;
@@ -64,4 +65,32 @@ pub(crate) fn api() -> Result<&'static Api, StorageError> {
     // librados allocates a buffer for each message.
     stead_runtime::keep_large_buffers();
     Ok(API.get_or_init(|| api))
+}
+
+functions! {
+    Rbd = load_rbd("librbd.so.1", "rbd_");
+    create2(Handle, Text, u64, u64, *mut c_int) -> c_int;
+    remove(Handle, Text) -> c_int;
+    open(Handle, Text, *mut Handle, Text) -> c_int;
+    close(Handle) -> c_int;
+    get_size(Handle, *mut u64) -> c_int;
+    resize(Handle, u64) -> c_int;
+    lock_acquire(Handle, c_int) -> c_int;
+    lock_get_owners(Handle, *mut c_int, *mut *mut c_char, *mut usize) -> c_int;
+    lock_get_owners_cleanup(*mut *mut c_char, usize);
+    lock_break(Handle, c_int, Text) -> c_int;
+    read(Handle, u64, usize, *mut u8) -> isize;
+    write(Handle, u64, usize, *const u8) -> isize;
+    write_zeroes(Handle, u64, usize, c_int, c_int) -> isize;
+}
+
+/// Like [`api`], for librbd.
+pub(crate) fn rbd() -> std::io::Result<&'static Rbd> {
+    static RBD: OnceLock<Rbd> = OnceLock::new();
+    if let Some(rbd) = RBD.get() {
+        return Ok(rbd);
+    }
+    let missing = |error| format!("cannot load librbd; install the package librbd1 ({error})");
+    let rbd = load_rbd().map_err(|error| std::io::Error::other(missing(error)))?;
+    Ok(RBD.get_or_init(|| rbd))
 }

@@ -4,6 +4,10 @@
 mod ffi;
 #[allow(unsafe_code)]
 mod pool;
+#[allow(unsafe_code)]
+mod rbd;
+
+pub use rbd::RbdImage;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -53,7 +57,7 @@ impl CephStorage {
     /// Connects, or fails within about ten seconds.
     pub async fn connect(options: Options) -> Result<Self, StorageError> {
         let connect = move || {
-            let pool = Arc::new(Pool::connect(&options)?);
+            let pool = Arc::new(Pool::connect(&options, &[])?);
             Ok(Self {
                 pool,
                 options,

@@ -21,7 +21,7 @@ const TIMEOUTS: [(&CStr, &CStr); 3] = [
 pub(crate) struct Pool {
     api: &'static Api,
     cluster: Handle,
-    io: Handle,
+    pub io: Handle,
 }
 
 // SAFETY: cluster and I/O handles are thread-safe, as long as the namespace is not changed.
@@ -73,7 +73,8 @@ fn require(code: c_int, missing: impl FnOnce() -> String) -> Result<(), StorageE
 }
 
 impl Pool {
-    pub fn connect(options: &Options) -> Result<Self, StorageError> {
+    /// `settings` override the configuration file and the default timeouts.
+    pub fn connect(options: &Options, settings: &[(&CStr, &CStr)]) -> Result<Self, StorageError> {
         let api = api()?;
         let (user, name, namespace) = (
             text(&*options.user)?,
@@ -107,8 +108,8 @@ impl Pool {
                     keyring.as_ptr(),
                 ))?;
             }
-            for (option, seconds) in TIMEOUTS {
-                check((api.conf_set)(pool.cluster, option.as_ptr(), seconds.as_ptr()))?;
+            for (option, value) in TIMEOUTS.iter().chain(settings) {
+                check((api.conf_set)(pool.cluster, option.as_ptr(), value.as_ptr()))?;
             }
             let incomplete = || {
                 format!(

@@ -66,6 +66,7 @@ fn run(session: &Session) -> Outcome {
         need(&super::tools::APPLIANCE.map(|(program, _)| program))?;
     }
     if subject == "volume_failover" && session.full {
+        need(&["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "fio"])?;
         need(&super::tools::NBD_GUEST.map(|(program, _)| program))?;
     }
     clients::standalone(session, &format!("{suite}/test_{subject}.py"))

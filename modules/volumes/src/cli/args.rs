@@ -32,7 +32,7 @@ pub enum Action {
         /// Acknowledge writes before they are durable; a node failure then loses unflushed writes
         #[arg(long)]
         write_back: bool,
-        /// An external store (not supported for volumes)
+        /// Make the volume an RBD image in the pool of this Ceph store
         #[arg(long)]
         store: Option<String>,
     },

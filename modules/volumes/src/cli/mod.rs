@@ -226,6 +226,10 @@ async fn diff(
     Ok(())
 }
 
+fn allocated(volume: &VolumeInfo) -> String {
+    volume.allocated_bytes.map_or_else(|| "in Ceph".into(), size)
+}
+
 fn list(volumes: Vec<VolumeInfo>) {
     let columns = [
         ("Name", Align::Left),
@@ -237,7 +241,7 @@ fn list(volumes: Vec<VolumeInfo>) {
     let mut table =
         Table::new(&columns).or("no volumes; create one with `stead volume create NAME --size 10G`");
     for volume in volumes {
-        let (total, allocated, node) = (size(volume.size_bytes), size(volume.allocated_bytes), volume.node);
+        let (total, allocated, node) = (size(volume.size_bytes), allocated(&volume), volume.node);
         table.row([
             volume.name,
             total,
@@ -253,10 +257,18 @@ fn show(volume: VolumeInfo) {
     let schedule =
         |Schedule { every_secs, keep }| format!(", every {}, keeping {keep}", duration(every_secs));
     let attached = |node| format!("{node}; journal on {}", volume.journal_replicas.join(", "));
+    let rbd = volume.store.as_ref().zip(volume.rbd_image.as_ref());
     for (label, value) in [
         ("Name", volume.name.clone()),
         ("Size", size(volume.size_bytes)),
-        ("Allocated", size(volume.allocated_bytes)),
+        ("Allocated", allocated(&volume)),
+        (
+            "Storage",
+            rbd.map_or_else(
+                || "the nodes' disks".into(),
+                |(store, image)| format!("RBD image {image} in store {store}"),
+            ),
+        ),
         ("Created", moment(volume.created)),
         (
             "Cache",
