@@ -5,6 +5,7 @@ import os
 import random
 import shutil
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from ceph import Ceph
@@ -126,6 +127,38 @@ def test_the_kernel_client_moves_ext4_between_nodes(nodes, tmp_path):
     with device(tmp_path / "b", ports[0], "disk", 0) as image:
         run("e2fsck", "-fn", image)
     assert 4_000_000 < nodes[0].json("volume", "show", "disk")["allocated_bytes"] < 8 * MIB
+
+
+@pytest.mark.full
+def test_no_write_is_lost_while_nodes_restart_during_checkpoints_and_gc(cluster, nodes, tmp_path):
+    model, stop = bytearray(32 * MIB), threading.Event()
+
+    def write(image):
+        rng = random.Random(1)
+        with open(image, "r+b", buffering=0) as file:
+            while not stop.is_set():
+                data = rng.randbytes(rng.choice([512, 4096, 300_000]))
+                offset = rng.randrange(len(model) - len(data))
+                assert os.pread(file.fileno(), len(data), offset) == model[offset : offset + len(data)]
+                assert os.pwrite(file.fileno(), data, offset) == len(data)
+                model[offset : offset + len(data)] = data
+
+    with balancer(nodes) as port, device(tmp_path / "a", port, "disk", 180) as image, ThreadPoolExecutor() as pool:
+        writer = pool.submit(write, image)
+        try:
+            for step, victim in enumerate([0, 2, 1, 0]):
+                wait_replicas(nodes[victim], "n0", "n1", "n2")
+                nodes[victim].run("volume", "snapshot", "create", f"disk@{step}")
+                for node in nodes:
+                    node.run("gc", "--grace", "0s")
+                nodes[victim].kill()
+                wait_replicas(nodes[victim - 1], *(f"n{other}" for other in range(3) if other != victim))
+                nodes[victim].start(*NBD)
+                cluster.settle(writing=True)
+        finally:
+            stop.set()
+        writer.result()
+    assert content(nodes[1], "disk") == model
 
 
 def test_a_paused_writer_is_fenced_and_serves_nothing_stale(nodes):

@@ -220,6 +220,14 @@ await step('the log is live, filtered, and each line proves itself', async () =>
   await page.locator('.feed li').first().getByRole('link', { name: 'photos/live-2.txt' }).waitFor({ timeout: 5000 });
 });
 
+await step('a volume links to its snapshots', async () => {
+  stead('volume', 'create', 'vm1', '--size', '10G');
+  stead('volume', 'snapshot', 'create', 'vm1@monday');
+  await go('/volumes', 'Volumes');
+  await page.getByRole('link', { name: 'vm1' }).click();
+  await page.getByRole('cell', { name: 'monday' }).waitFor();
+});
+
 await step('a key is made, its secret is shown once and works, and it is revoked', async () => {
   await go('/locks', 'Locks');
   await go('/keys', 'Keys');
