@@ -235,6 +235,14 @@ await step('a snapshot is created and deleted, and the shares and stores are lis
   await page.getByText('All data is on the nodes').waitFor();
 });
 
+await step('a volume links to its snapshots', async () => {
+  stead('volume', 'create', 'vm1', '--size', '10G');
+  stead('volume', 'snapshot', 'create', 'vm1@monday');
+  await go('/volumes', 'Volumes');
+  await page.getByRole('link', { name: 'vm1' }).click();
+  await page.getByRole('cell', { name: 'monday' }).waitFor();
+});
+
 await step('a key is made, its secret is shown once and works, and it is revoked', async () => {
   await go('/locks', 'Locks');
   await go('/keys', 'Keys');

@@ -20,6 +20,7 @@ const PAGES = {
   shares: '/files',
   snapshots: '/snapshots',
   cluster: '/cluster',
+  volumes: '/volumes',
   plan: '/plan',
   health: '/health',
   guides: '/guides',

@@ -17,6 +17,8 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("nfs", &["nfs-cp"]),
     ("offsite", &["minio"]),
     ("stores", &["minio"]),
+    ("volumes", &["curl", "fio", "nbdinfo", "qemu-img"]),
+    ("volume_failover", &["mkfs.ext4", "nbdinfo", "qemu-img"]),
     ("tls", &["curl", "pebble"]),
     ("webdav", &["curl", "litmus"]),
     ("packages", &["runc", "skopeo", "systemd-analyze", "umoci"]),
@@ -70,6 +72,10 @@ fn run(session: &Session) -> Outcome {
     }
     if subject == "mirror_appliance" && session.full {
         need(&super::tools::APPLIANCE.map(|(program, _)| program))?;
+    }
+    if subject == "volume_failover" && session.full {
+        need(&["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "fio"])?;
+        need(&super::tools::GUEST.map(|(program, _)| program))?;
     }
     clients::standalone(session, &format!("{suite}/test_{subject}.py"))
 }

@@ -38,6 +38,9 @@ const PACKAGES: &[(&str, &str)] = &[
     ("ceph-osd", "ceph-osd"),
     ("unzip", "unzip"),
     ("wrk", "wrk"),
+    ("fio", "fio"),
+    ("nbdinfo", "libnbd-bin"),
+    ("qemu-img", "qemu-utils"),
     ("rsync", "rsync"),
     ("gpg", "gpg"),
     ("gpg-agent", "gpg-agent"),
@@ -88,7 +91,8 @@ pub const GANESHA: [(&str, &str); 3] = [
 ];
 
 /// Runs a Linux guest for the kernel's clients. Installed only for `--full`.
-pub const GUEST: [(&str, &str); 5] = [
+pub const GUEST: [(&str, &str); 6] = [
+    ("nbd-client", "nbd-client"),
     ("qemu-system-x86_64", "qemu-system-x86"),
     (
         "/usr/share/doc/linux-image-cloud-amd64/copyright",

@@ -1,0 +1,69 @@
+//! Background work: recovers stale attachments, takes scheduled snapshots and deletes obsolete journals.
+//!
+//! With nothing to do, the worker waits for the next event instead of a timer.
+
+use crate::IN_USE;
+use crate::attach::Request;
+use crate::service::Volumes;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_module::{Failure, codes};
+use stead_runtime::scaled;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// The leader recovers an attachment whose node has not responded for this long. A client that reconnects does not wait.
+const OFFLINE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub async fn run(volumes: Arc<Volumes>) {
+    let context = volumes.host.context();
+    // By journal id.
+    let mut offline_since = HashMap::new();
+    loop {
+        let position = context.views.position(&context.tenant);
+        let mut active = volumes.list().unwrap_or_default();
+        active.retain(|(_, volume)| volume.attachment.is_some() || volume.schedule.is_some());
+        let (previous, mut problems) = (std::mem::take(&mut offline_since), Vec::new());
+        for (name, volume) in &active {
+            if let Some(journal) = volume.attachment.as_ref().map(|attachment| &attachment.journal) {
+                // Each node recovers its own attachments, and the leader those of offline nodes.
+                let mut responsible = journal.writer == context.node;
+                let status = Request::VolumeStatus(name.clone());
+                if !responsible && context.leads() && volumes.request(&journal.writer, status).await.is_err()
+                {
+                    let since = *previous.get(&journal.id).unwrap_or(&context.clock.instant());
+                    offline_since.insert(journal.id.clone(), since);
+                    responsible = since.elapsed() >= scaled(OFFLINE_TIMEOUT);
+                }
+                if responsible
+                    && let Some(claim) = volumes.claims.try_claim(name)
+                    && let Err(failure) = volumes.recover(&claim, false).await
+                    && !failure.is(IN_USE)
+                {
+                    problems.push(failure.message);
+                }
+            }
+            if context.leads()
+                && volume.is_snapshot_due(context.now())
+                && let Err(failure) = volumes.scheduled_snapshot(name).await
+                && !failure.is(codes::PRECONDITION)
+            {
+                problems.push(format!("cannot snapshot volume {name}: {}", failure.message));
+            }
+        }
+        volumes.monitor.report(problems);
+        let current = async {
+            context.caught_up().await?;
+            let attachments = volumes
+                .list()?
+                .into_iter()
+                .filter_map(|(_, volume)| volume.attachment);
+            Ok::<_, Failure>(attachments.map(|attachment| attachment.journal.id).collect())
+        };
+        let replicas = volumes.journals.sweep(current).await;
+        if active.is_empty() && matches!(replicas, Ok(0)) {
+            context.views.at(&context.tenant, position + 1).await;
+        }
+        tokio::time::sleep(scaled(INTERVAL)).await;
+    }
+}
