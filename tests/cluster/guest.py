@@ -21,8 +21,8 @@ def run_guest(directory, script, modules, programs=()):
         (root / destination[1:]).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(source, root / destination[1:])
     (root / "script").write_text(script)
-    setup = ["#!/bin/busybox sh", "/bin/busybox --install -s /bin", "mkdir -p /dev /proc /mnt /tmp", "mount -t devtmpfs dev /dev"]
-    setup += ["mount -t proc proc /proc", *(f"insmod {driver}" for driver in drivers)]
+    setup = ["#!/bin/busybox sh", "/bin/busybox --install -s /bin", "mkdir -p /dev /proc /sys /mnt /tmp", "mount -t devtmpfs dev /dev"]
+    setup += ["mount -t proc proc /proc", "mount -t sysfs sys /sys", *(f"insmod {driver}" for driver in drivers)]
     setup += ["ip link set lo up", "ip link set eth0 up", "ip address add 10.0.2.15/24 dev eth0"]
     (root / "init").write_text("\n".join([*setup, "sh -e /script && echo SCRIPT PASSED", "poweroff -f", ""]))
     (root / "init").chmod(0o755)

@@ -3,12 +3,9 @@
 import contextlib
 import ctypes
 import os
-import re
-import shutil
 import socket
 import subprocess
 import threading
-from pathlib import Path
 from urllib.parse import urlsplit
 
 from nodes import wait_for
@@ -146,34 +143,3 @@ def ext4(image, directory):
         run("umount", directory)
 
 
-INIT = """#!/bin/busybox sh
-/bin/busybox --install -s /bin
-mount -t proc proc /proc; mount -t sysfs sys /sys; mount -t devtmpfs dev /dev
-for module in {modules}; do insmod $module; done
-ip address add 10.0.2.15/24 dev eth0; ip link set eth0 up
-sh -ex /script && echo "script succeeded"
-poweroff -f
-"""
-
-
-def guest(directory, script):
-    """Runs a shell script in an emulated Linux guest with /nbd-client. There, 10.0.2.2 is this machine's loopback."""
-    kernel, root = max(Path("/boot").glob("vmlinuz-*-cloud-amd64")), directory / "root"
-    version = kernel.name.removeprefix("vmlinuz-")
-    needed = run("modprobe", "--set-version", version, "--show-depends", "--all", "virtio_pci", "virtio_net", "nbd")
-    modules = list(dict.fromkeys(re.findall(r"insmod (\S+)", needed.stdout)))
-    client = shutil.which("nbd-client")
-    for file in ["/bin/busybox", *modules, *re.findall(r"/\S+", run("ldd", client).stdout)]:
-        (root / file[1:]).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(file, root / file[1:])
-    shutil.copy(client, root)
-    for name in ("proc", "sys", "dev", "mnt"):
-        (root / name).mkdir()
-    (root / "script").write_text(script)
-    (root / "init").write_text(INIT.format(modules=" ".join(modules)))
-    (root / "init").chmod(0o755)
-    subprocess.run("find . | cpio --create --format=newc --quiet >../initrd", shell=True, cwd=root, check=True)
-    machine = "-accel tcg -m 256 -nodefaults -no-reboot -display none -serial stdio -nic user,model=virtio-net-pci,ipv6=off"
-    boot = ["-kernel", kernel, "-initrd", directory / "initrd", "-append", "console=ttyS0 quiet panic=-1"]
-    output = run("qemu-system-x86_64", *machine.split(), *boot).stdout
-    assert "script succeeded" in output, output

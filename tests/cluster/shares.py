@@ -9,6 +9,7 @@ import socket
 import struct
 import subprocess
 import tempfile
+import time
 from collections import namedtuple
 from pathlib import Path
 from urllib.parse import quote, unquote, urlsplit
@@ -121,15 +122,16 @@ class Nfs:
     def take_attributes(self, optional=True):
         return Attributes(*self.take("5I2Q2I5Q")) if not optional or self.take("I") else None
 
-    def call(self, procedure, *arguments, program=100003):
+    def call(self, procedure, *arguments, program=100003, attempts=120):
         credentials = opaque(struct.pack(">5I", 0, 0, self.uid, self.uid, 0))
         record = struct.pack(">7I", 1, 0, 2, program, 3, procedure, 1) + credentials + bytes(8) + b"".join(arguments)
         self.socket.sendall(struct.pack(">I", len(record) | 1 << 31) + record)
         self.rest = self.input.read(struct.unpack(">I", self.input.read(4))[0] & ~(1 << 31))
         assert self.take("6I") == (1, 1, 0, 0, 0, 0)
         status = self.take("I")
-        if status == 10008:
-            return self.call(procedure, *arguments, program=program)
+        if status == 10008 and attempts > 1:
+            time.sleep(0.5)
+            return self.call(procedure, *arguments, program=program, attempts=attempts - 1)
         if status:
             raise NfsError(status, "NFS error")
         return self

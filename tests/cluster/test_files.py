@@ -5,7 +5,6 @@ import os
 import random
 import subprocess
 
-
 import pytest
 from nodes import wait_for
 from shares import Dav, Nfs, errno_of, export, keys, mounted, node  # noqa: F401

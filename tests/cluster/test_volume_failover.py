@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from ceph import Ceph
-from nbd import MIB, address, balancer, connect, content, device, ext4, guest, run, uri
+from guest import run_guest
+from nbd import MIB, address, balancer, connect, content, device, ext4, run, uri
 from nodes import wait_for
 from storage import refused, wait_check
 
@@ -111,19 +112,19 @@ def test_the_kernel_client_moves_ext4_between_nodes(nodes, tmp_path):
     with device(tmp_path / "a", ports[0], "disk", 0) as image:
         run("mkfs.ext4", "-q", "-b", "4096", image)
     script = f"""
-        /nbd-client 10.0.2.2 {ports[1]} /dev/nbd0 -name disk
+        /bin/nbd-client 10.0.2.2 {ports[1]} /dev/nbd0 -name disk
         mount -t ext4 /dev/nbd0 /mnt
         head -c 4000000 /dev/urandom >/mnt/kept
         head -c 16000000 /dev/urandom >/mnt/trimmed
         sha256sum /mnt/kept >/sum
         sync; rm /mnt/trimmed; sync; fstrim /mnt
-        umount /mnt; /nbd-client -d /dev/nbd0
-        /nbd-client 10.0.2.2 {ports[2]} /dev/nbd1 -name disk
+        umount /mnt; /bin/nbd-client -d /dev/nbd0
+        /bin/nbd-client 10.0.2.2 {ports[2]} /dev/nbd1 -name disk
         mount -t ext4 /dev/nbd1 /mnt
         sha256sum -c /sum
-        umount /mnt; /nbd-client -d /dev/nbd1
+        umount /mnt; /bin/nbd-client -d /dev/nbd1
     """
-    guest(tmp_path, script)
+    run_guest(tmp_path, script, ["nbd"], ["nbd-client"])
     with device(tmp_path / "b", ports[0], "disk", 0) as image:
         run("e2fsck", "-fn", image)
     assert 4_000_000 < nodes[0].json("volume", "show", "disk")["allocated_bytes"] < 8 * MIB

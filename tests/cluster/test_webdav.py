@@ -11,12 +11,12 @@ from urllib.parse import urlsplit
 from shares import Dav, export, keys, node  # noqa: F401
 from storage import MIB, put, verify
 
-LOCK = b'<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype><owner>Ada</owner></lockinfo>'
+LOCK = b'<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype><owner>Ada Lovelace</owner></lockinfo>'
 
 
 def test_litmus(node, tmp_path):  # noqa: F811
     dav = Dav(node)
-    done = subprocess.run(["litmus", "-k", f"{dav.url}/box/", dav.user, dav.password], cwd=tmp_path, capture_output=True)
+    done = subprocess.run(["litmus", "-k", f"{dav.url}/box/", dav.user, dav.password], cwd=tmp_path, capture_output=True, check=False)
     output = done.stdout.decode(errors="replace")
     assert sum(int(count) for count in re.findall(r"tests run: (\d+) passed", output)) == 104, output
 
@@ -90,7 +90,9 @@ def test_a_lock_holds_on_every_node_and_for_its_key_only(cluster):
     here, there = Dav(first), Dav(cluster.nodes[1], first.ready["access_key"], first.ready["secret_key"])
     token = here("LOCK", "/box/report", LOCK, Timeout="Second-600").headers["Lock-Token"]
     assert there("PUT", "/box/report", b"x").status == 423 and there("LOCK", "/box/report", LOCK).status == 423
-    assert b"Ada" in there("PROPFIND", "/box/report", Depth="0").body and b"Ada" not in first.output("log", "--json")
+    assert b"Ada Lovelace" in there("PROPFIND", "/box/report", Depth="0").body
+    log = first.output("log", "--json")
+    assert b"locked" in log and b"Ada Lovelace" not in log
     key = first.json("key", "create", "other", "--bucket", "box")
     assert Dav(first, key["access_key"], key["secret_key"])("PUT", "/box/report", b"x", If=f"({token})").status == 423
     assert there("PUT", "/box/report", b"mine", If=f"({token})").status == 204

@@ -90,8 +90,7 @@ def large_file(node: Node, box: Path, gib: int) -> dict[str, list[float]]:
     block = os.urandom(MIB - 8)
     Path(f"/proc/{node.process.pid}/clear_refs").write_text("5")
     with open(box / "large", "wb", buffering=0) as file:
-        for number in range(gib * 1024):
-            file.write(number.to_bytes(8, "big") + block)
+        file.writelines(number.to_bytes(8, "big") + block for number in range(gib * 1024))
     memory = process_figure(node, "status", "VmHWM") / 1024
     written = []
     with open(box / "large", "r+b", buffering=0) as file:
