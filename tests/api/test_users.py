@@ -12,6 +12,7 @@ from conftest import KEY, Api, put
 
 # The endpoints that answer any user, and tell nothing of anybody else's data.
 OPEN = {
+    ("GET", "/api/v1/quotas"),
     ("GET", "/healthz"),
     ("GET", "/readyz"),
     ("GET", "/metrics"),
@@ -118,6 +119,11 @@ def table(nobody):
         for method in methods:
             if method in ("get", "put", "post", "delete", "head", "patch"):
                 yield method.upper(), path
+
+
+def test_quotas_are_listed_only_to_the_bucket_owner(ana, ben, local, home):
+    local.ok("PUT", f"/api/v1/quotas/{home}", {"objects": 100})
+    assert [home in [quota["bucket"] for quota in user.get("/api/v1/quotas")["quotas"]] for user in (ana, ben)] == [True, False]
 
 
 def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home):

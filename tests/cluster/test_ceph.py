@@ -86,7 +86,9 @@ def test_a_bucket_moves_to_ceph_under_load_and_kubo_fetches_it(cluster, ceph, tm
     assert store_info(third, "main")["bytes"] < 1.1 * sum(map(len, objects.values()))
     assert {namespace for namespace, _ in ceph.objects("stead")} == {"main"}
 
-    root = second.json("ipfs", "publish", "box")["cid"]
+    second.run("ipfs", "publish", "box")
+    # The command waits only briefly for the first root.
+    root = wait_for(lambda: third.json("ipfs", "ls")["published"][0].get("cid"))
     assert fetch_with_kubo(tmp_path / "kubo", third.ready["endpoints"]["bitswap"], f"{root}/o5") == objects["o5"]
     verify(third, objects)
     third.run("scrub")

@@ -13,6 +13,7 @@ from guest import run_guest
 from nbd import MIB, address, balancer, connect, content, device, ext4, run, uri
 from nodes import wait_for
 from storage import refused, wait_check
+from test_backup import empty_node
 
 NBD = ("--enable", "nbd")
 
@@ -217,7 +218,7 @@ def test_the_leader_recovers_the_volume_of_a_lost_node_and_all_nodes_may_crash(c
     assert content(nodes[1], "disk")[:5] == b"first"
 
 
-def test_a_lost_journal_is_reported_and_needs_force(cluster):
+def test_a_lost_journal_is_reported_and_needs_force(cluster, tmp_path):
     node = grow(cluster, 1)[0]
     node.run("volume", "create", "disk", "--size", "1M")
     with connect(node, "disk") as client:
@@ -231,8 +232,13 @@ def test_a_lost_journal_is_reported_and_needs_force(cluster):
     with pytest.raises(OSError):
         connect(node, "disk")
     assert "--force" in refused(node, "volume", "detach", "disk")
+    assert "recent writes of volume disk" in refused(node, "backup", "create", tmp_path)
+    copy = empty_node(cluster)
+    copy.run("backup", "restore", tmp_path, "--allow-incomplete")
+    assert content(copy.start(*NBD), "disk")[:10] == b"checkpoint"
     node.run("volume", "detach", "disk", "--force")
     assert content(node, "disk")[:10] == b"checkpoint"
+    node.run("backup", "create", tmp_path)
 
 
 @pytest.mark.full

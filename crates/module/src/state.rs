@@ -86,6 +86,7 @@ impl From<StateError> for Failure {
             StateError::Invalid(_) => codes::INVALID,
             StateError::Log(error) => ObjectError::from(error).code(),
             StateError::Block(error) => ObjectError::from(*error).code(),
+            _ if message == stead_view::ViewError::Rebuilding.to_string() => codes::REBUILDING,
             _ => codes::MODULE_STATE,
         };
         Self::new(code, message)

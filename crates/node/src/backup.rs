@@ -67,10 +67,8 @@ impl Backups {
             context: running.write.clone(),
             runtime: Handle::current(),
             roots: Box::new(std::iter::empty()),
+            missing: Handle::current().block_on(stead_module::backup::prepare(&node.registry)),
         };
-        source
-            .runtime
-            .block_on(stead_module::backup::prepare(&node.registry));
         // A lagging node would otherwise appear older than the previous snapshot.
         source.catch_up()?;
         key_files::check_shared(node)?;
@@ -109,6 +107,8 @@ pub fn check_separate(target: &Path, source: &Path) -> Result<(), Failure> {
 struct LocalSource {
     context: WriteContext,
     runtime: Handle,
+    /// The data that modules could not prepare.
+    missing: Vec<(String, stead_event::Cid)>,
     roots: Box<dyn Iterator<Item = Result<Root, BackupError>> + Send>,
 }
 
@@ -132,10 +132,19 @@ impl Source for LocalSource {
             // Lines become readable just after their transaction commits.
             self.runtime.block_on(self.context.views.at(tenant, head.seq));
         }
-        self.roots = Box::new(names.all_references().flat_map(|reference| match reference {
-            Ok(reference) => roots(&reference).map(Ok).collect(),
-            Err(error) => vec![Err(source_error(error))],
-        }));
+        let missing = self.missing.clone().into_iter().map(|(name, cid)| {
+            Ok(Root {
+                cid,
+                name,
+                partial: false,
+            })
+        });
+        self.roots = Box::new(
+            missing.chain(names.all_references().flat_map(|reference| match reference {
+                Ok(reference) => roots(&reference).map(Ok).collect(),
+                Err(error) => vec![Err(source_error(error))],
+            })),
+        );
         Ok(heads.into_iter().filter(|(_, head)| head.seq > 0).collect())
     }
 

@@ -71,7 +71,14 @@ async fn state(
 ) -> Result<Response, ApiError> {
     authorize(&caller)?;
     shared.node().check_backup_keys()?;
-    stead_module::backup::prepare(shared.api.registry()).await;
+    let missing = stead_module::backup::prepare(shared.api.registry())
+        .await
+        .into_iter();
+    let missing = missing.map(|(name, cid)| BackupLine::Root {
+        cid: cid.to_string(),
+        name,
+        partial: false,
+    });
     let views = &shared.context().views;
     // One read transaction provides both the heads and the roots.
     let names = Arc::new(views.names()?);
@@ -95,7 +102,8 @@ async fn state(
         let names = names.clone();
         blocking(move || cursor.map(|cursor| roots(&names, &cursor)).transpose())
     });
-    let lines = stream::iter([encode(&[BackupLine::Heads(heads)])]).chain(pages);
+    let first: Vec<_> = [BackupLine::Heads(heads)].into_iter().chain(missing).collect();
+    let lines = stream::iter([encode(&first)]).chain(pages);
     let body = Body::from_stream(lines.map(|lines| lines.map_err(|error| error.to_string())));
     Ok(([(header::CONTENT_TYPE, NDJSON)], body).into_response())
 }

@@ -8,8 +8,9 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use stead_event::Via;
 use stead_module::api::{Access, ApiError, Body, Endpoint, HeaderMap, Json, Path, Service, body, get, post};
-use stead_module::auth::Caller;
+use stead_module::auth::{Caller, ObjectError};
 use stead_runtime::TaskKind;
+use stead_view::ListQuery;
 
 /// About as many entries as the kernel takes at once.
 const LIST_PAGE: usize = 128;
@@ -57,7 +58,14 @@ async fn call(
     headers: HeaderMap,
     body: Body,
 ) -> std::result::Result<Bytes, ApiError> {
-    caller.identity.check_read(&bucket)?;
+    // Every mount lists the root. Other callers must not make the node search the bucket for an inode.
+    let root = ListQuery {
+        delimiter: Some("/".into()),
+        ..ListQuery::default()
+    };
+    if let Err(denied @ ObjectError::Denied { .. }) = files.objects.list(&caller.identity, &bucket, &root) {
+        return Err(denied.into());
+    }
     let request = wire::decode(&body::whole(&headers, body).await?)
         .map_err(|error| ApiError::invalid(error.message))?;
     let caller = Caller::new(

@@ -312,10 +312,6 @@ impl Tree<'_> {
                 self.key_at((inode % (1 << POSITION_BITS)).saturating_sub(RESERVED))?
             }
             None => tokio::task::block_in_place(|| {
-                // Only callers of the API can make up an inode.
-                if self.share.any_position {
-                    self.authorize_list("")?;
-                }
                 let _one_scan = cache.scan.lock();
                 cached().map_or_else(|| self.scan(inode), |key| Ok(Some(key)))
             })?,

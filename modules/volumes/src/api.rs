@@ -313,7 +313,7 @@ async fn token(
     let (id, key) = (volumes.current(&name).await?.volume.id, request.access_key);
     if volumes.host.context().credentials().find(&key).is_err() {
         return Err(invalid("the access key does not exist")
-            .next("run `stead key list`")
+            .next("give --key an id from `stead key list`, not a name")
             .into());
     }
     Ok(Json(VolumeToken {

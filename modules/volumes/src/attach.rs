@@ -348,22 +348,22 @@ impl Volumes {
         }
     }
 
-    /// Prepares for a backup.
-    pub(crate) async fn sync_all(self: Arc<Self>) {
+    /// Prepares for a backup, and names the writes that it will lack.
+    pub(crate) async fn sync_all(self: Arc<Self>) -> Vec<String> {
         let (volumes, this) = (self.list().unwrap_or_default(), &self);
         let attached = volumes
             .into_iter()
             .filter(|(_, volume)| volume.attachment.is_some());
         let syncs = attached.map(|(name, _)| async move {
-            if let Err(failure) = this.sync(&name).await {
-                tracing::warn!(
-                    volume = name,
-                    error = failure.message,
-                    "backing up the volume's previous checkpoint"
-                );
-            }
+            let failure = this.sync(&name).await.err()?;
+            tracing::warn!(
+                volume = name,
+                error = failure.message,
+                "backing up the volume's previous checkpoint"
+            );
+            Some(format!("recent writes of volume {name}"))
         });
-        join_all(syncs).await;
+        join_all(syncs).await.into_iter().flatten().collect()
     }
 }
 

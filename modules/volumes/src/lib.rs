@@ -51,7 +51,7 @@ const PAGES: [Page; 4] = [
         code: IN_USE,
         title: "The volume is in use",
         meaning: "A volume has one client at a time. It cannot be deleted, shrunk or restored while it is attached.",
-        next: "disconnect its client, or run `stead volume detach NAME`",
+        next: "stop its client; `stead volume detach` only disconnects it, and a client that reconnects would not notice a restore",
     },
     Page {
         code: DETACHED,

@@ -114,8 +114,11 @@ impl Volumes {
         let volume = tables.get(&VOLUMES, name)?;
         Ok(Current {
             name: name.to_owned(),
-            volume: volume
-                .ok_or_else(|| Failure::new(NOT_FOUND, format!("volume {name:?} does not exist")))?,
+            volume: volume.ok_or_else(|| match name.contains('@') {
+                true => Failure::new(NOT_FOUND, format!("{name:?} names a snapshot"))
+                    .next("use `stead volume snapshot`"),
+                false => Failure::new(NOT_FOUND, format!("volume {name:?} does not exist")),
+            })?,
             revision: tables.revision(name)?,
             tables,
         })
