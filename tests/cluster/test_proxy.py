@@ -115,9 +115,9 @@ def test_policies_and_logs_see_the_client(site):
     log = wait_for(lambda: site.s3.list_objects_v2(Bucket="logs").get("Contents"))[0]["Key"]
     lines = site.s3.get_object(Bucket="logs", Key=log)["Body"].read().splitlines()
     assert {line.split()[4] for line in lines} == {b"127.0.0.1"}
-    with site.api("/events?kind=object.put&stream=bucket/box") as events:
+    with site.api("/events?kind=object.put") as events:
         site.s3.put_object(Bucket="box", Key="live", Body=b"")
-        assert b"127.0.0.1:0" in next(line for line in events if line.startswith(b"data:"))
+        assert b"127.0.0.1:0" in next(line for line in events if b'"key":"live"' in line)
 
 
 def test_signatures_survive_the_proxy(site):
