@@ -1,0 +1,165 @@
+//! The procedures that run on the primary: a batch of requests from many clients, and the removal of expired keys.
+
+use crate::commands;
+use crate::parser::{self, Words};
+use crate::pubsub::Message;
+use crate::reply::{Fault, Reply, Result};
+use crate::store::{Store, Watch, check_reply_size};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use stead_database::{Context, Error, Procedure};
+
+/// A batch takes no more requests once its input or its output has this size.
+pub const BATCH_BYTES: usize = 1 << 20;
+/// A batch starts no more requests after this long.
+const BATCH_TIME: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Request {
+    Command(Words),
+    /// Runs the commands unless a watched key has changed.
+    Transaction(Vec<Watch>, Vec<Words>),
+    /// Returns the version of each key.
+    Versions(Vec<Bytes>),
+}
+
+impl Request {
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Command(words) | Self::Versions(words) => parser::size(words),
+            Self::Transaction(watches, commands) => {
+                Watch::size(watches) + commands.iter().map(|words| parser::size(words)).sum::<usize>()
+            }
+        }
+    }
+
+    fn run(&self, store: &Store, writes: bool) -> Result {
+        match self {
+            Self::Command(words) => commands::run(store, words),
+            Self::Versions(keys) => keys.iter().map(|key| Ok(store.watch(key)?.1)).collect(),
+            Self::Transaction(watches, commands) if writes => {
+                store.atomically(|| transaction(store, watches, commands))
+            }
+            Self::Transaction(watches, commands) => transaction(store, watches, commands),
+        }
+    }
+}
+
+fn transaction(store: &Store, watches: &[Watch], commands: &[Words]) -> Result {
+    for watch in watches {
+        if store.watch(&watch.0)? != *watch {
+            return Ok(Reply::NilArray);
+        }
+    }
+    let mut size = 0;
+    let run = |words: &Words| {
+        store.db.check()?;
+        let reply = isolate(store, commands::run(store, words))?;
+        size += reply.size();
+        check_reply_size(size).map(|()| reply)
+    };
+    commands.iter().map(run).collect()
+}
+
+/// Whether the error is about invalid data, a constraint, the schema or a limit.
+pub fn is_command_error(error: &Error) -> bool {
+    ["22", "23", "42", "54"]
+        .iter()
+        .any(|class| error.sqlstate.starts_with(class))
+}
+
+/// Turns a command's own failure into its reply. Other failures, such as a lost lock, end the batch.
+pub fn isolate(store: &Store, result: Result) -> std::result::Result<Reply, Error> {
+    match result {
+        Err(Fault::Database(error)) if !is_command_error(&error) || store.db.is_autocommit() => Err(error),
+        result => Ok(result.unwrap_or_else(Reply::from)),
+    }
+}
+
+/// Consecutive requests of one connection.
+#[derive(Serialize, Deserialize)]
+pub struct Job {
+    pub requests: Vec<Request>,
+    /// Whether a request may write, and the client is authorized to.
+    pub writes: bool,
+    /// Whether the job needs a batch of its own, because its last batch failed.
+    pub alone: bool,
+}
+
+/// The replies to a job's first requests. The others did not run, and the connection submits them again.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Outcome {
+    pub replies: Vec<Reply>,
+    pub published: Vec<Message>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Batch {
+    pub jobs: Vec<Job>,
+    pub script_timeout: Duration,
+}
+
+impl Procedure for Batch {
+    const NAME: &'static str = "redis.batch";
+    type Output = Vec<Outcome>;
+
+    fn writes(&self) -> bool {
+        self.jobs.iter().any(|job| job.writes)
+    }
+
+    fn run(&self, db: &Context<'_>) -> std::result::Result<Vec<Outcome>, Error> {
+        let store = Store::new(db, self.writes())?;
+        let end = store.clock.instant() + BATCH_TIME;
+        let (mut outcomes, mut size) = (Vec::with_capacity(self.jobs.len()), 0);
+        for job in &self.jobs {
+            let mut outcome = Outcome::default();
+            store.writable.set(job.writes);
+            for request in &job.requests {
+                let now = store.clock.instant();
+                if size > BATCH_BYTES || (size > 0 && now > end) {
+                    break;
+                }
+                store.deadline.set(now + self.script_timeout);
+                let reply = isolate(&store, request.run(&store, job.writes))?;
+                let published = store.published.take();
+                size += reply.size() + published.iter().map(Message::size).sum::<usize>();
+                outcome.replies.push(reply);
+                outcome.published.extend(published);
+            }
+            outcomes.push(outcome);
+        }
+        Ok(outcomes)
+    }
+}
+
+/// Deletes some expired keys, and returns whether more may remain.
+#[derive(Serialize, Deserialize)]
+pub struct Sweep;
+
+impl Procedure for Sweep {
+    const NAME: &'static str = "redis.sweep";
+    type Output = bool;
+
+    /// Most runs find nothing, and need no lock.
+    fn writes(&self) -> bool {
+        false
+    }
+
+    fn run(&self, db: &Context<'_>) -> std::result::Result<bool, Error> {
+        const KEYS: usize = 500;
+        let store = Store::new(db, false)?;
+        let sweep = || {
+            let sql = format!("SELECT id FROM stead_redis_keys WHERE expires_ms <= ?1 LIMIT {KEYS}");
+            let expired: Vec<(i64,)> = store.rows(&sql, [store.now_ms])?;
+            for id in &expired {
+                store.execute("DELETE FROM stead_redis_keys WHERE id = ?1", *id)?;
+            }
+            Ok(expired.len() == KEYS)
+        };
+        sweep().map_err(|fault| match fault {
+            Fault::Database(error) => error,
+            Fault::Reply(message) => Error::invalid(message),
+        })
+    }
+}

@@ -1,0 +1,261 @@
+//! Commands for keys of any type: expiry, renaming, deletion and scanning.
+
+use super::{Access, Command, read, write};
+use crate::args::{Args, SYNTAX};
+use crate::glob;
+use crate::pubsub::Message;
+use crate::reply::{Reply, Result, fail, replies};
+use crate::store::{Store, check_key};
+
+#[rustfmt::skip]
+pub const COMMANDS: &[Command] = &[
+    read("exists", -2, |store, args| count(store, args, false)),
+    read("touch", -2, |store, args| count(store, args, false)),
+    write("del", -2, |store, args| count(store, args, true)),
+    write("unlink", -2, |store, args| count(store, args, true)),
+    read("type", 2, kind),
+    write("expire", -3, |store, args| expire(store, args, "ex")),
+    write("pexpire", -3, |store, args| expire(store, args, "px")),
+    write("expireat", -3, |store, args| expire(store, args, "exat")),
+    write("pexpireat", -3, |store, args| expire(store, args, "pxat")),
+    write("persist", 2, persist),
+    read("ttl", 2, |store, args| remaining(store, args, store.now_ms, 1000)),
+    read("pttl", 2, |store, args| remaining(store, args, store.now_ms, 1)),
+    read("expiretime", 2, |store, args| remaining(store, args, 0, 1000)),
+    read("pexpiretime", 2, |store, args| remaining(store, args, 0, 1)),
+    write("rename", 3, |store, args| rename(store, args, true).map(|_| Reply::Ok)),
+    write("renamenx", 3, |store, args| rename(store, args, false)),
+    read("keys", 2, keys),
+    read("scan", -2, scan),
+    read("randomkey", 1, randomkey),
+    read("dbsize", 1, dbsize),
+    write("flushdb", -1, flush),
+    write("flushall", -1, flush),
+    read("time", 1, |store, _| Ok([store.now_ms / 1000, store.now_ms % 1000 * 1000].iter().map(i64::to_string).collect())),
+    // Only scripts reach these two. A connection handles them itself.
+    read("ping", 1, |_, _| Ok(Reply::Status("PONG".into()))),
+    Command::new("publish", 3, Access::AtomicWrite, publish),
+];
+
+/// Counts the keys that exist.
+fn count(store: &Store, args: &mut Args, delete: bool) -> Result {
+    let mut count = 0_i64;
+    for name in args.rest() {
+        if store.find(name)?.exists() {
+            count += 1;
+            if delete {
+                store.remove(name)?;
+            }
+        }
+    }
+    Ok(count.into())
+}
+
+fn kind(store: &Store, args: &mut Args) -> Result {
+    let key = store.find(args.bytes()?)?;
+    Ok(Reply::Status(if key.exists() { key.kind } else { "none".into() }))
+}
+
+/// Converts an amount in one of SET's units to Unix milliseconds.
+pub fn expiry(store: &Store, amount: i64, unit: &str) -> Result<i64> {
+    let (scale, base) = match unit {
+        "ex" => (1000, store.now_ms),
+        "px" => (1, store.now_ms),
+        "exat" => (1000, 0),
+        "pxat" => (1, 0),
+        _ => return fail(SYNTAX),
+    };
+    Ok(amount
+        .checked_mul(scale)
+        .and_then(|ms| ms.checked_add(base))
+        .ok_or("invalid expire time")?)
+}
+
+fn expire(store: &Store, args: &mut Args, unit: &str) -> Result {
+    let key = store.find(args.bytes()?)?;
+    let (new, old) = (expiry(store, args.integer()?, unit)?, key.expires_ms);
+    let options: Vec<_> = std::iter::from_fn(|| args.option()).collect();
+    let has = |name: &str| options.iter().any(|option| option == name);
+    if (has("nx") && (has("xx") || has("gt") || has("lt"))) || (has("gt") && has("lt")) {
+        return fail("NX, XX, GT and LT options in this combination are not compatible");
+    }
+    let mut applies = key.exists();
+    for option in &options {
+        applies &= match option.as_str() {
+            "nx" => old.is_none(),
+            "xx" => old.is_some(),
+            "gt" => old.is_some_and(|old| new > old),
+            "lt" => old.is_none_or(|old| new < old),
+            _ => return fail(SYNTAX),
+        };
+    }
+    if applies {
+        store.set_expiry(&key, Some(new))?;
+    }
+    Ok(applies.into())
+}
+
+fn persist(store: &Store, args: &mut Args) -> Result {
+    let key = store.find(args.bytes()?)?;
+    if key.expires_ms.is_some() {
+        store.set_expiry(&key, None)?;
+    }
+    Ok(key.expires_ms.is_some().into())
+}
+
+fn remaining(store: &Store, args: &mut Args, since_ms: i64, unit_ms: i64) -> Result {
+    let key = store.find(args.bytes()?)?;
+    Ok(Reply::Integer(match key.expires_ms {
+        Some(expires_ms) => (expires_ms - since_ms).saturating_add(unit_ms / 2) / unit_ms,
+        None if key.exists() => -1,
+        None => -2,
+    }))
+}
+
+fn rename(store: &Store, args: &mut Args, overwrite: bool) -> Result {
+    let (from, to) = (args.bytes()?, args.bytes()?);
+    let key = store.find(from)?;
+    if !key.exists() {
+        return fail("no such key");
+    }
+    if from == to || (!overwrite && store.find(to)?.exists()) {
+        return Ok(false.into());
+    }
+    check_key(to)?;
+    store.remove(to)?;
+    let sql = "UPDATE stead_redis_keys SET key = ?2, version = random() WHERE id = ?1";
+    Ok(store.execute(sql, (key.id, &to[..]))?.into())
+}
+
+/// The state of a SCAN, HSCAN, SSCAN or ZSCAN call. The cursor is the last row id that the client has seen.
+pub struct Scan<'a> {
+    pub cursor: i64,
+    pub names_only: bool,
+    pattern: &'a [u8],
+    kind: Option<String>,
+    remaining: i64,
+}
+
+impl<'a> Scan<'a> {
+    pub fn parse(args: &mut Args<'a>) -> Result<Self> {
+        let cursor = args.at_least(0).or(fail("invalid cursor"))?;
+        let mut scan = Self {
+            cursor,
+            names_only: false,
+            pattern: b"*",
+            kind: None,
+            remaining: 10,
+        };
+        while let Some(option) = args.option() {
+            match (option.as_str(), args.name) {
+                ("match", _) => scan.pattern = glob::checked(args.bytes()?)?,
+                ("count", _) => scan.remaining = args.at_least(1)?,
+                ("type", "scan") => scan.kind = Some(args.option().ok_or(SYNTAX)?),
+                ("novalues", "hscan") | ("noscores", "zscan") => scan.names_only = true,
+                _ => return fail(SYNTAX),
+            }
+        }
+        Ok(scan)
+    }
+
+    /// Advances to a row, and returns whether its name matches.
+    pub fn visit(&mut self, store: &Store, id: i64, name: &[u8]) -> Result<bool> {
+        store.db.check()?;
+        (self.cursor, self.remaining) = (id, self.remaining - 1);
+        Ok(self.pattern == b"*" || glob::matches(self.pattern, name))
+    }
+
+    pub fn wants_more(&self) -> bool {
+        self.remaining > 0
+    }
+
+    pub fn reply(&self, items: Vec<Reply>) -> Reply {
+        let cursor = if self.wants_more() { 0 } else { self.cursor };
+        Reply::Array(replies![cursor.to_string(), Reply::Array(items)])
+    }
+
+    fn keys(&mut self, store: &Store) -> Result<Vec<Reply>> {
+        let sql = "SELECT id, key, type FROM stead_redis_keys
+            WHERE id > ?1 AND (expires_ms IS NULL OR expires_ms > ?2) ORDER BY id";
+        let mut names = Vec::new();
+        store.scan(
+            sql,
+            (self.cursor, store.now_ms),
+            |(id, name, kind): (i64, Vec<u8>, String)| {
+                if self.visit(store, id, &name)? && self.kind.as_ref().is_none_or(|wanted| *wanted == kind) {
+                    store.charge(name.len())?;
+                    names.push(name.into());
+                }
+                Ok(self.wants_more())
+            },
+        )?;
+        Ok(names)
+    }
+}
+
+fn scan(store: &Store, args: &mut Args) -> Result {
+    let mut scan = Scan::parse(args)?;
+    scan.keys(store).map(|names| scan.reply(names))
+}
+
+fn keys(store: &Store, args: &mut Args) -> Result {
+    let pattern = glob::checked(args.bytes()?)?;
+    let mut scan = Scan {
+        cursor: 0,
+        names_only: true,
+        pattern,
+        kind: None,
+        remaining: i64::MAX,
+    };
+    scan.keys(store).map(Reply::Array)
+}
+
+fn randomkey(store: &Store, _: &mut Args) -> Result {
+    let last = store.number("SELECT max(id) FROM stead_redis_keys", ())?;
+    let first_after = |cursor| {
+        let mut scan = Scan {
+            cursor,
+            names_only: true,
+            pattern: b"*",
+            kind: None,
+            remaining: 1,
+        };
+        scan.keys(store).map(|mut names| names.pop())
+    };
+    Ok(first_after(store.random(last.max(1))?)?
+        .or(first_after(0)?)
+        .into())
+}
+
+fn dbsize(store: &Store, _: &mut Args) -> Result {
+    let sql = "SELECT (SELECT count(*) FROM stead_redis_keys) - count(*) FROM stead_redis_keys WHERE expires_ms <= ?1";
+    Ok(store.number(sql, [store.now_ms])?.into())
+}
+
+fn flush(store: &Store, args: &mut Args) -> Result {
+    args.optional(|args| args.either("sync", "async"))?;
+    args.end()?;
+    store
+        .execute("DELETE FROM stead_redis_keys", ())
+        .map(|_| Reply::Ok)
+}
+
+/// The message is delivered after the commit, so the number of receivers is not known yet.
+fn publish(store: &Store, args: &mut Args) -> Result {
+    let (message, mut published) = (
+        Message::new(args.bytes()?, args.bytes()?)?,
+        store.published.borrow_mut(),
+    );
+    if published.len() >= 1000
+        || published
+            .iter()
+            .chain([&message])
+            .map(Message::size)
+            .sum::<usize>()
+            > 1 << 20
+    {
+        return fail("a script can publish at most 1000 messages and 1 MiB");
+    }
+    published.push(message);
+    Ok(Reply::Integer(0))
+}

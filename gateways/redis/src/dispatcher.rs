@@ -1,0 +1,247 @@
+//! The sessions that a node's connections share for one database. They turn queued jobs into batches.
+
+use crate::batch::{BATCH_BYTES, Batch, Job, Outcome, Request, Sweep};
+use crate::{Metrics, Server, Settings};
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use stead_database::{Databases, Error, Procedure, Session};
+use stead_module::auth::{Caller, Identity};
+use stead_runtime::TaskKind;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+
+/// Sessions for each of the two queues. While one waits for its commit or its peer, another runs the next batch.
+const SESSIONS: usize = 2;
+const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+/// A dispatcher stops after this many sweeps without a connection.
+const IDLE_SWEEPS: u32 = 30;
+/// Keeps a script within the default time limit of its batch.
+const MAX_SCRIPT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// By database id.
+pub type Dispatchers = Arc<Mutex<HashMap<u64, Weak<Dispatcher>>>>;
+type Responder = oneshot::Sender<Result<Outcome, Error>>;
+/// Each connection queues at most one job, which bounds the queue.
+type Queue = mpsc::UnboundedSender<(Job, Responder)>;
+
+pub struct Dispatcher {
+    reads: Queue,
+    writes: Queue,
+    changes: watch::Sender<()>,
+    watched: Notify,
+    /// Authorization depends on the access key and the address. Connections that have both in common share a session
+    /// for it, because a node has far fewer sessions than connections.
+    authorizers: Mutex<HashMap<(String, Option<IpAddr>), Weak<Session>>>,
+}
+
+impl Dispatcher {
+    /// The dispatcher of the session's database.
+    pub fn get(server: &Server, session: &Session) -> Arc<Self> {
+        let mut dispatchers = server.dispatchers.lock();
+        if let Some(dispatcher) = dispatchers.get(&session.id()).and_then(Weak::upgrade) {
+            return dispatcher;
+        }
+        let link = || Link {
+            databases: server.databases.clone(),
+            name: session.database().to_owned(),
+            id: session.id(),
+            session: None,
+        };
+        let settings = server.host.settings::<Settings>().unwrap_or_default();
+        let script_timeout = Duration::from_millis(settings.script_timeout_ms).min(MAX_SCRIPT_TIMEOUT);
+        let queue = || {
+            let (queue, jobs) = mpsc::unbounded_channel();
+            let jobs = Arc::new(tokio::sync::Mutex::new(jobs));
+            for _ in 0..SESSIONS {
+                // A worker outlives the shutdown signal, so that connections can finish their commands.
+                let worker = Worker {
+                    link: link(),
+                    script_timeout,
+                    metrics: server.metrics.clone(),
+                };
+                server
+                    .host
+                    .tasks()
+                    .spawn(TaskKind::Connection, "redis-batches", worker.run(jobs.clone()));
+            }
+            queue
+        };
+        let dispatcher = Arc::new(Self {
+            reads: queue(),
+            writes: queue(),
+            changes: watch::Sender::new(()),
+            watched: Notify::new(),
+            authorizers: Mutex::default(),
+        });
+        dispatchers.insert(session.id(), Arc::downgrade(&dispatcher));
+        let (this, all, watcher, sweeper) = (dispatcher.clone(), server.dispatchers.clone(), link(), link());
+        server.host.spawn("redis-expiry", async move {
+            tokio::select! {
+                () = this.announce_changes(watcher) => {}
+                () = this.sweep_until_idle(sweeper, all) => {}
+            }
+        });
+        dispatcher
+    }
+
+    /// Exchanges a connection's session for a shared one with the same rights.
+    pub fn share(&self, client: (String, Option<IpAddr>), session: Session) -> Arc<Session> {
+        let rights = |session: &Session| [false, true].map(|write| session.authorize(write).is_ok());
+        let mut authorizers = self.authorizers.lock();
+        authorizers.retain(|_, shared| shared.strong_count() > 0);
+        let slot = authorizers.entry(client).or_default();
+        let shared = slot.upgrade().filter(|shared| rights(shared) == rights(&session));
+        let shared = shared.unwrap_or_else(|| Arc::new(session));
+        *slot = Arc::downgrade(&shared);
+        shared
+    }
+
+    /// Runs a job that the caller has authorized.
+    pub async fn submit(&self, job: Job) -> Result<Outcome, Error> {
+        let (responder, response) = oneshot::channel();
+        _ = if job.writes { &self.writes } else { &self.reads }.send((job, responder));
+        response
+            .await
+            .unwrap_or_else(|_| Err(Error::new("08007", "the worker has stopped")))
+    }
+
+    /// Fires after each commit, and sometimes without one.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        let changes = self.changes.subscribe();
+        self.watched.notify_one();
+        changes
+    }
+
+    async fn announce_changes(&self, mut link: Link) {
+        loop {
+            if self.changes.is_closed() {
+                self.watched.notified().await;
+            }
+            // The empty batch reads the version. Announcing after it covers every earlier commit.
+            let read = link
+                .call(Batch {
+                    jobs: Vec::new(),
+                    script_timeout: Duration::ZERO,
+                })
+                .await;
+            self.changes.send_replace(());
+            let waited = match link.session.as_mut().filter(|_| read.is_ok()) {
+                Some(session) => session.changed(session.version(), Duration::MAX).await.is_ok(),
+                None => false,
+            };
+            if !waited {
+                tokio::time::sleep(SWEEP_INTERVAL).await;
+            }
+        }
+    }
+
+    async fn sweep_until_idle(self: &Arc<Self>, mut link: Link, dispatchers: Dispatchers) {
+        let mut idle = 0;
+        loop {
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            while link.call(Sweep).await == Ok(true) {}
+            // The lock keeps a new connection from finding a dispatcher that is about to stop.
+            let mut dispatchers = dispatchers.lock();
+            idle = if Arc::strong_count(self) == 1 { idle + 1 } else { 0 };
+            if idle == IDLE_SWEEPS {
+                dispatchers.remove(&link.id);
+                return;
+            }
+        }
+    }
+}
+
+/// An unrestricted session, opened on first use.
+struct Link {
+    databases: Arc<Databases>,
+    name: String,
+    id: u64,
+    session: Option<Session>,
+}
+
+impl Link {
+    async fn call<P: Procedure>(&mut self, procedure: P) -> Result<P::Output, Error> {
+        let session = match &mut self.session {
+            Some(session) => session,
+            None => {
+                let caller = Caller::new(Identity::local("redis"), Default::default());
+                let session = self.databases.connect(caller, &self.name).await?;
+                // The connections were not authorized for a later database of the same name.
+                if session.id() != self.id {
+                    return Err(Error::new(
+                        "3D000",
+                        format!("database {:?} was deleted", self.name),
+                    ));
+                }
+                self.session.insert(session)
+            }
+        };
+        session.call(procedure).await
+    }
+}
+
+struct Worker {
+    link: Link,
+    script_timeout: Duration,
+    metrics: Metrics,
+}
+
+impl Worker {
+    async fn run(mut self, queue: Arc<tokio::sync::Mutex<mpsc::UnboundedReceiver<(Job, Responder)>>>) {
+        loop {
+            let (mut batch, mut size) = (Vec::new(), 0);
+            let mut queue = queue.lock().await;
+            let mut next = queue.recv().await;
+            while let Some((job, responder)) = next {
+                size += job.requests.iter().map(Request::size).sum::<usize>();
+                batch.push((job, responder));
+                next = if size < BATCH_BYTES {
+                    queue.try_recv().ok()
+                } else {
+                    None
+                };
+            }
+            drop(queue);
+            if batch.is_empty() {
+                return;
+            }
+            let (alone, together) = batch.into_iter().partition::<Vec<_>, _>(|(job, _)| job.alone);
+            for batch in [together]
+                .into_iter()
+                .chain(alone.into_iter().map(|job| vec![job]))
+            {
+                self.execute(batch).await;
+            }
+        }
+    }
+
+    async fn execute(&mut self, batch: Vec<(Job, Responder)>) {
+        if batch.is_empty() {
+            return;
+        }
+        let (jobs, responders): (_, Vec<_>) = batch.into_iter().unzip();
+        self.metrics.batches.inc();
+        match self
+            .link
+            .call(Batch {
+                jobs,
+                script_timeout: self.script_timeout,
+            })
+            .await
+        {
+            Ok(outcomes) => {
+                for (outcome, responder) in outcomes.into_iter().zip(responders) {
+                    _ = responder.send(Ok(outcome));
+                }
+            }
+            Err(error) => {
+                self.metrics.unknown_outcomes.inc_by(error.is("08007").into());
+                responders
+                    .into_iter()
+                    .for_each(|responder| _ = responder.send(Err(error.clone())));
+            }
+        }
+    }
+}

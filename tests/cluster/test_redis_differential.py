@@ -1,0 +1,222 @@
+"""Seeded command sequences and scripts must get the same replies from Stead as from Valkey."""
+
+import itertools
+import random
+import re
+
+import pytest
+from resp import Client, Error, client, node  # noqa: F401
+from servers import free_port, running
+
+# `<x>` is a random value from VALUES, `[x]` is optional, `{x}` repeats, and `a|b` is a choice.
+COMMANDS = """
+get <s>; set <s> <v> [nx|xx] [get] [keepttl]; set <k> <v> exat <t>; setnx <s> <v>; getset <s> <v>; getdel <s>
+getex <s> [persist]; getex <s> exat <t>; mget {<k>}; mset {<s> <v>}; msetnx {<s> <v>}; append <s> <v>; strlen <s>
+getrange <s> <i> <i>; setrange <s> <n> <v>; incr|decr <s>; incrby|decrby <s> <i>; incrbyfloat f1 0.1|0.2|-2.5|3|x
+del|unlink <k>; exists|touch {<k>}; type <k>; rename|renamenx <k> <k>; keys <g>; dbsize; persist <k>
+expireat <k> <t> [nx|xx|gt|lt]; expiretime|pexpiretime <k>; echo <v>; ping; nosuchcommand; get; hset <h> <m>
+hset|hmset <h> {<m> <v>}; hsetnx <h> <m> <v>; hget|hexists|hstrlen <h> <m>; hmget|hdel <h> {<m>}
+hgetall|hkeys|hvals|hlen <h>; hincrby <h> <m> <i>; hincrbyfloat f2 <m> 0.5|-0.25|7; hscan <h> 0 [match <g>] count 99
+lpush|rpush <l> {<m>}; lpush|rpush <l> {<m>} {<m>}; lpushx|rpushx <l> <m>; lpop|rpop <l> [<n>]; llen <l>
+lrange <l> <i> <i>; lrange <l> 0 -1; ltrim <l> <i> <i>; lindex <l> <i>; lset <l> <i> <m>; lrem <l> <i> <m>
+linsert <l> before|after <m> <m>; lpos <l> <m> [rank <i>] [count <n>] [maxlen <n>]; rpoplpush <l> <l>
+lmove <l> <l> left|right left|right; lmpop 2 <l> <l> left|right [count <n>]; blpop|brpop <l> <l> 0.001
+sadd <e> {<m>}; sadd <e> {<m>} {<m>}; srem|smismember <e> {<m>}; sismember <e> <m>; smembers|scard <e>
+smove <e> <e> <m>; sunion|sinter|sdiff {<e>}; sunionstore|sinterstore|sdiffstore <e> {<e>}
+sintercard 2 <e> <e> [limit <n>]; srandmember <e> 99; spop <e> 0|99
+zadd <z> {<f> <m>} {<f> <m>}; zadd <z> [nx|xx] [gt|lt] [ch] [incr] <f> <m>; zincrby <z> <f> <m>; zrem|zmscore <z> {<m>}
+zscore <z> <m>; zcard <z>; zrank|zrevrank <z> <m> [withscore]; zcount|zremrangebyscore <z> <b> <b>
+zrange <z> <i> <i> [rev] [withscores]; zrevrange <z> <i> <i> [withscores]; zremrangebyrank <z> <i> <i>
+zrange <z> <b> <b> byscore [rev] [limit <i> <i>] [withscores]; zrange <z> 0 -1 withscores
+zrangebyscore|zrevrangebyscore <z> <b> <b> [withscores] [limit <i> <i>]; zrangestore <z> <z> <i> <i> [rev]
+zpopmin|zpopmax <z> [<n>]; zmpop 2 <z> <z> min|max [count <n>]; bzpopmin|bzpopmax <z> 0.001
+zunion|zinter 2 <z> <z> [weights <i> <i>] [aggregate sum|min|max] [withscores]; zdiff 2 <z> <e> [withscores]
+zunionstore|zinterstore|zdiffstore <z> 2 <z> <e>; zintercard 2 <z> <z>
+zadd lex {0 <m>}; zlexcount|zremrangebylex lex <a> <a>; zrangebylex|zrevrangebylex lex <a> <a> [limit <n> <i>]
+xadd <x> [nomkstream] [maxlen 9] <next> {<m> <v>}; xadd <x> <next> <m> <v>; xadd <x> <d> <m> <v>; xlen <x>
+xrange|xrevrange <x> <r> <r> [count <n>]; xdel <x> {<d>}; xtrim <x> maxlen 4|6; xtrim <x> minid <d>
+xread [count <n>] streams <x> <x> <d> 0|$; xgroup create <x> <c> 0|$ [mkstream]; xgroup setid <x> <c> <d>
+xgroup createconsumer|delconsumer <x> <c> <c>; xreadgroup group <c> <c> [count <n>] [noack] streams <x> >
+xreadgroup group <c> <c> streams <x> >|0; xack <x> <c> {<d>}; xpending <x> <c> [- + 9 <c>]; xpending <x> <c> <r> <r> <n>
+xclaim <x> <c> <c> 0 {<d>} [justid]; xautoclaim <x> <c> <c> 0 0 [count 2] [justid]; xinfo groups <x>
+"""
+TEMPLATES = [
+    template.strip() for template in re.split("[;\n]", COMMANDS) if template.strip()
+]
+KEYS = {kind: [f"{kind}1", f"{kind}2"] for kind in "shlezx"}
+ALL_KEYS = list(itertools.chain(*KEYS.values()))
+VALUES = {
+    **{kind: keys * 12 + ALL_KEYS[::4] for kind, keys in KEYS.items()},
+    "k": ALL_KEYS,
+    "v": ["", "1", "-7", "007", "text", "a\r\n\0é", str(2**63 - 1)],
+    "m": ["", "a", "b", "c", "d", "aa", "é", "1"],
+    "i": [*range(-5, 6)] * 3 + [99, -99, "x"],
+    "n": [0, 1, 1, 2, 3, 5],
+    "t": [1, 4_000_000_000, 4_000_000_001, 4_100_000_000],
+    "f": [0, 1, 1, 2, -3, 1.5, 0.1, 1e30, "inf", "-inf"] * 2 + ["nan"],
+    "b": ["-inf", "+inf"] * 3 + [0, 1, 2, "(1", "(2", "(inf", "(-inf"],
+    "a": ["-", "+", "[a", "(a", "[c", "(c", "[", "a"],
+    "g": ["*", "?1", "[a-h]*", "[^s]2", "*a", "\\a"],
+    "c": ["one", "one", "two"],
+}
+UNORDERED = {"keys", "smembers", "sunion", "sinter", "sdiff", "spop", "srandmember"}
+
+
+def generate(seed):
+    """Yields pipelines: single commands, transactions and scripts."""
+    rng, clock = random.Random(seed), [1]
+
+    def value(word):
+        clock[0] += word == "<next>"
+        recent = f"{max(clock[0] - rng.randrange(12), 1)}{rng.choice(['', '-0', '-1'])}"
+        special = {
+            "<next>": [f"{clock[0]}-0", f"{clock[0]}-*"],
+            "<d>": [recent],
+            "<r>": ["-", "+", recent, f"({recent}"],
+        }
+        return rng.choice(
+            special.get(word)
+            or (VALUES[word[1:-1]] if word[0] == "<" else word.split("|"))
+        )
+
+    def command():
+        text = re.sub(
+            r"\[(.*?)\]",
+            lambda found: rng.choice(["", found[1]]),
+            rng.choice(TEMPLATES),
+        )
+        text = re.sub(
+            r"\{(.*?)\}", lambda found: f" {found[1]}" * rng.randint(1, 3), text
+        )
+        return [value(word) for word in text.split()]
+
+    while True:
+        commands = [command() for _ in range(3)]
+        plain = any(
+            words[0] in {*UNORDERED, "xpending", "xinfo", "echo"} for words in commands
+        )
+        if plain or rng.random() < 0.9:
+            yield commands
+        elif rng.random() < 0.8:
+            yield [["multi"], *commands, ["exec"]]
+        else:
+            yield [
+                ["eval", "return redis.pcall(unpack(ARGV))", 0, *words]
+                for words in commands
+            ]
+
+
+def normalize(reply, name=None):
+    """Drops what may differ: error texts, the order of sets, idle times and estimated lags."""
+    if isinstance(reply, Error):
+        return Error(reply.split()[0])
+    if isinstance(reply, tuple) and isinstance(reply[1], list):
+        return reply[0], normalize(reply[1], name)
+    if not isinstance(reply, list):
+        return reply
+    if name == "xpending" and all(isinstance(row, list) for row in reply):
+        return [row[:2] + row[3:] for row in reply]
+    if name == "xinfo":
+        return [(row if isinstance(row, list) else row[1])[:8] for row in reply]
+    return sorted(reply) if name in UNORDERED else [normalize(item) for item in reply]
+
+
+@pytest.fixture
+def valkey(tmp_path):
+    port = free_port()
+    with running(
+        [
+            "valkey-server",
+            "--port",
+            str(port),
+            "--bind",
+            "127.0.0.1",
+            "--save",
+            "",
+            "--dir",
+            tmp_path,
+            "--logfile",
+            "log",
+        ],
+        port,
+    ):
+        yield Client(port)
+
+
+def compare(ours, theirs, commands):
+    for words, actual, expected in zip(
+        commands, ours.pipeline(commands), theirs.pipeline(commands), strict=True
+    ):
+        assert normalize(actual, words[0]) == normalize(expected, words[0]), (
+            words,
+            actual,
+            expected,
+        )
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [2, 3, *(pytest.param(seed, marks=pytest.mark.full) for seed in range(4, 24))],
+)
+def test_random_commands(client, valkey, seed):  # noqa: F811
+    assert not any(
+        isinstance(server("HELLO", 2 + seed % 2), Error) for server in [client, valkey]
+    )
+    pipelines = generate(seed)
+    for _ in range(40):
+        compare(client, valkey, list(itertools.chain(*itertools.islice(pipelines, 40))))
+
+
+SCRIPTS = r"""
+return {1, 2.9, "x", true, false, {KEYS[1], ARGV[1]}, nil, 5}
+return {redis.status_reply("FINE"), redis.error_reply("CUSTOM text"), redis.call("set", "k", 1.5), redis.call("get", "k")}
+return {redis.call("get", "missing"), redis.pcall("incr", "k"), redis.call("zadd", "z", 2^52 + 1, "a"), redis.call("zscore", "z", "a")}
+return redis.call("lpush", "k", "x")
+return {pcall(function() return 1, 2 end)}
+return {type(select(2, pcall(redis.call, "incr", "k"))), xpcall(function() error("x") end, function() return "handled" end)}
+return undefined_variable
+global = 1
+return (
+return redis.sha1hex("text")
+return cjson.encode({1, "a/\"\n\1é", 0.1, 1e15, 1 / 3, 1700000000000, {}, {x = cjson.null}, {[3] = true}, {[0] = false}})
+local v = cjson.decode('{"a": [1, null, "\\u00e9"], "b": 2.5}') return {v.a[1], v.a[2] == cjson.null, v.a[3], tostring(v.b)}
+return cjson.decode("{")
+return cmsgpack.pack({1, -200, 2^40, 0.5, 0.1, true, {}, {a = "b"}, ("x"):rep(40), ("y"):rep(300)}, "\255")
+local a, b = cmsgpack.unpack(cmsgpack.pack({k = {1, 2^40, "\255"}}, 7)) return {a.k, b}
+return {bit.band(12, 10, 8), bit.bor(1, 2), bit.bxor(5, 1), bit.lshift(1, 31), bit.rshift(-1, 28), bit.arshift(-16, 2), bit.bnot(0)}
+return {("a.b"):find(".", 1, true), ("key:12"):match("(%a+):(%d+)")}
+return {{("abc"):gsub("", "-")}, {("a b"):gsub("(%w)", "<%1%0%%>")}, {("aaa"):gsub("^a", "b")}, {("abc"):gsub("%w*", "x")}}
+return {{("a b c"):gsub("%w", {a = 1, b = false})}, {("a b c"):gsub("%w", string.upper, 2)}, {string.gsub(123, "()2", "%1")}}
+local all = {} for k, v in ("a=1, b=, ^"):gmatch("(%w)=(%d*)") do table.insert(all, k .. v) end for w in ("ab"):gmatch("a*") do all[#all + 1] = w end return all
+local t = {3, 1, 2} table.sort(t) table.insert(t, 1, 9) table.remove(t) table.remove(t, 2) table.remove({}) return {unpack(t)}
+"""
+
+
+def test_scripts(client, valkey):  # noqa: F811
+    compare(
+        client,
+        valkey,
+        [
+            ["eval", script, 1, "key", "argument"]
+            for script in SCRIPTS.strip().splitlines()
+        ],
+    )
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_subscriptions(client, valkey, protocol):  # noqa: F811
+    def transcript(server):
+        server("HELLO", protocol)
+        server.send(
+            ["unsubscribe"],
+            ["subscribe", "a", "b"],
+            ["psubscribe", "c*"],
+            ["ping"],
+            ["get", "k"],
+        )
+        server.send(
+            ["unsubscribe", "b", "x"], ["punsubscribe"], ["unsubscribe"], ["ping"]
+        )
+        return [normalize(server.read()) for _ in range(11)]
+
+    assert transcript(client) == transcript(valkey)
