@@ -1,0 +1,77 @@
+//! Converts stored values to PostgreSQL's text and binary formats.
+
+use super::decode::{format_uuid, is_json, parse, parse_uuid};
+use super::{Type, datetime, numeric};
+use std::io::Write;
+use stead_database::Value;
+
+/// Appends a value that is not NULL. Returns `None` if the type cannot represent it exactly.
+pub fn encode(value: &Value, of: Type, binary: bool, out: &mut Vec<u8>) -> Option<()> {
+    match (of, value) {
+        (Type::Int4, Value::Integer(number)) if binary => {
+            out.extend(i32::try_from(*number).ok()?.to_be_bytes())
+        }
+        (Type::Int8, Value::Integer(number)) if binary => out.extend(number.to_be_bytes()),
+        (Type::Int4 | Type::Int8 | Type::Text, Value::Integer(number)) => write!(out, "{number}").ok()?,
+        (Type::Int4 | Type::Int8, Value::Real(number)) if number.fract() == 0.0 && number.abs() < 9e18 => {
+            encode(&Value::Integer(*number as i64), of, binary, out)?
+        }
+        (Type::Float8, Value::Real(number)) if binary => out.extend(number.to_be_bytes()),
+        (Type::Float8 | Type::Text, Value::Real(number)) => float(*number, out)?,
+        (Type::Float8, Value::Integer(number)) if *number as f64 as i128 == i128::from(*number) => {
+            encode(&Value::Real(*number as f64), of, binary, out)?
+        }
+        (Type::Text, Value::Text(text)) if !text.contains('\0') => out.extend(text.as_bytes()),
+        (Type::Bytea, Value::Blob(bytes)) if binary => out.extend(bytes),
+        (Type::Bytea | Type::Text, Value::Blob(bytes)) => write!(out, "\\x{}", hex::encode(bytes)).ok()?,
+        (Type::Bool, Value::Integer(number @ (0 | 1))) if binary => out.push(*number as u8),
+        (Type::Bool, Value::Integer(number @ (0 | 1))) => out.push(b"ft"[*number as usize]),
+        // A literal such as 'true' or '\x00' is stored as text.
+        (Type::Bool | Type::Bytea, Value::Text(text)) => encode(&parse(text, of).ok()?, of, binary, out)?,
+        (Type::Numeric(scale), _) => {
+            let text = numeric::format(value, scale)?;
+            out.extend(if binary {
+                numeric::to_binary(&text)
+            } else {
+                text.into()
+            });
+        }
+        (Type::Json | Type::Jsonb, _) => {
+            let valid = match value {
+                Value::Text(text) => is_json(text),
+                Value::Real(number) => number.is_finite(),
+                other => matches!(other, Value::Integer(_)),
+            };
+            out.extend((binary && of == Type::Jsonb).then_some(1));
+            encode(valid.then_some(value)?, Type::Text, false, out)?
+        }
+        (Type::Uuid, Value::Text(text)) => encode(&Value::Blob(parse_uuid(text)?), of, binary, out)?,
+        (Type::Uuid, Value::Blob(bytes)) if bytes.len() == 16 => out.extend(if binary {
+            bytes.clone()
+        } else {
+            format_uuid(bytes).into()
+        }),
+        (Type::Date | Type::Time | Type::Timestamp | Type::Timestamptz, Value::Text(text)) => {
+            let moment = datetime::parse(text, of, of != Type::Date)?;
+            if of == Type::Date && moment.time() != time::Time::MIDNIGHT {
+                return None;
+            }
+            let zone = if of == Type::Timestamptz { "+00" } else { "" };
+            match binary {
+                true => out.extend(datetime::to_binary(moment, of)),
+                false => write!(out, "{}{zone}", datetime::format(moment, of)).ok()?,
+            }
+        }
+        _ => return None,
+    }
+    Some(())
+}
+
+fn float(number: f64, out: &mut Vec<u8>) -> Option<()> {
+    match number.abs() {
+        f64::INFINITY => write!(out, "{}Infinity", if number < 0.0 { "-" } else { "" }),
+        0.0 | 1e-4..1e15 => write!(out, "{number}"),
+        _ => write!(out, "{number:e}"),
+    }
+    .ok()
+}

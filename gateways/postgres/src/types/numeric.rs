@@ -1,0 +1,111 @@
+//! The `numeric` type. SQLite stores it as a 64-bit integer or float. Its binary form has base-10,000 digits.
+
+use super::Type;
+use stead_database::{Error, Value};
+
+const NEGATIVE: u16 = 0x4000;
+
+/// Rejects a number that storage would round.
+pub fn parse(text: &str) -> Result<Value, Error> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    if let Some(integer) = whole
+        .parse()
+        .ok()
+        .filter(|_| fraction.bytes().all(|digit| digit == b'0'))
+    {
+        return Ok(Value::Integer(integer));
+    }
+    let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
+    let number = number.ok_or_else(|| Type::Numeric(0).invalid(text))?;
+    if significant_digits(text) != significant_digits(&number.to_string()) {
+        let message =
+            format!("the number {text:.60} cannot be stored exactly: round it to 15 digits, or use text");
+        return Err(Error::new("22003", message));
+    }
+    Ok(Value::Real(number))
+}
+
+fn significant_digits(text: &str) -> String {
+    let mantissa = text
+        .chars()
+        .take_while(|character| !matches!(character, 'e' | 'E'));
+    mantissa
+        .filter(char::is_ascii_digit)
+        .collect::<String>()
+        .trim_matches('0')
+        .into()
+}
+
+/// Formats a number with at least `scale` decimal places.
+pub fn format(value: &Value, scale: u8) -> Option<String> {
+    let text = match value {
+        Value::Integer(number) => number.to_string(),
+        Value::Real(number) if number.is_finite() => number.to_string(),
+        _ => return None,
+    };
+    let ((whole, fraction), scale) = (text.split_once('.').unwrap_or((&text, "")), usize::from(scale));
+    Some(
+        format!("{whole}.{fraction:0<scale$}")
+            .trim_end_matches('.')
+            .into(),
+    )
+}
+
+/// Converts the output of [`format`].
+pub fn to_binary(text: &str) -> Vec<u8> {
+    let unsigned = text.trim_start_matches('-');
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let (left, right) = (
+        whole.len().next_multiple_of(4),
+        fraction.len().next_multiple_of(4),
+    );
+    let padded = format!("{whole:0>left$}{fraction:0<right$}");
+    let digit = |group: &[u8]| {
+        group
+            .iter()
+            .fold(0, |sum, digit| sum * 10 + u16::from(digit - b'0'))
+    };
+    let zeros = padded
+        .as_bytes()
+        .chunks(4)
+        .take_while(|group| digit(group) == 0)
+        .count();
+    let digits = padded.as_bytes().chunks(4).skip(zeros).map(digit);
+    let weight = if digits.len() == 0 {
+        0
+    } else {
+        (left / 4).wrapping_sub(1 + zeros) as u16
+    };
+    let sign = if text.starts_with('-') { NEGATIVE } else { 0 };
+    let header = [digits.len() as u16, weight, sign, fraction.len() as u16];
+    header
+        .into_iter()
+        .chain(digits)
+        .flat_map(u16::to_be_bytes)
+        .collect()
+}
+
+/// Converts the binary form to text for [`parse`].
+pub fn from_binary(bytes: &[u8]) -> Option<String> {
+    let (words, []) = bytes.as_chunks() else {
+        return None;
+    };
+    let words: Vec<u16> = words.iter().copied().map(u16::from_be_bytes).collect();
+    let [count, weight, sign @ (0 | NEGATIVE), _scale, digits @ ..] = words.as_slice() else {
+        return None;
+    };
+    let whole = i32::from(*weight as i16) + 1;
+    if usize::from(*count) != digits.len() || digits.iter().any(|&digit| digit > 9999) || whole.abs() > 100 {
+        return None;
+    }
+    let mut text = String::from(if *sign == NEGATIVE { "-0" } else { "0" });
+    for position in whole.min(0)..whole.max(i32::from(*count)) {
+        let digit = usize::try_from(position).ok().and_then(|index| digits.get(index));
+        text += &format!(
+            "{}{:04}",
+            if position == whole { "." } else { "" },
+            digit.unwrap_or(&0)
+        );
+    }
+    Some(text)
+}
