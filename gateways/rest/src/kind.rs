@@ -1,0 +1,119 @@
+//! Converts between SQLite values, JSON and URL text, according to a column's declared type.
+
+use crate::Result;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use stead_database::rusqlite::types::ValueRef;
+use stead_database::{Error, Value};
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Kind {
+    Integer,
+    Real,
+    Text,
+    Boolean,
+    Blob,
+    Json,
+    /// No declared type, or one that does not imply a storage class, such as `TIMESTAMP`.
+    Any,
+}
+
+impl Kind {
+    pub fn of(declared_type: &str) -> Self {
+        const KINDS: [(&[&str], Kind); 7] = [
+            (&["INTERVAL", "POINT"], Kind::Any),
+            (&["BOOL"], Kind::Boolean),
+            (&["JSON"], Kind::Json),
+            (&["INT"], Kind::Integer),
+            (&["CHAR", "CLOB", "TEXT", "UUID"], Kind::Text),
+            (&["BLOB", "BYTEA"], Kind::Blob),
+            (&["REAL", "FLOA", "DOUB", "NUMERIC", "DECIMAL"], Kind::Real),
+        ];
+        let name = declared_type.to_ascii_uppercase();
+        let found = KINDS
+            .iter()
+            .find(|(parts, _)| parts.iter().any(|part| name.contains(part)));
+        found.map_or(Self::Any, |(_, kind)| *kind)
+    }
+
+    /// Parses a value from a URL or from a JSON string.
+    pub fn parse(self, text: &str, column: &str) -> Result<Value> {
+        let (value, expected) = match self {
+            Self::Integer => (text.parse().ok().map(Value::Integer), "a 64-bit integer"),
+            Self::Real => (number(text), "a number"),
+            Self::Boolean => (boolean(text), "true or false"),
+            Self::Blob => {
+                let bytes = text
+                    .strip_prefix("\\x")
+                    .and_then(|digits| hex::decode(digits).ok());
+                (bytes.map(Value::Blob), "\\x followed by hexadecimal digits")
+            }
+            Self::Text | Self::Json | Self::Any => return Ok(Value::Text(text.into())),
+        };
+        value.ok_or_else(|| {
+            let message = format!("Invalid value {text:.60} for column \"{column}\": expected {expected}");
+            Error::new("22P02", message)
+        })
+    }
+
+    /// Converts a well-formed JSON value.
+    pub fn parse_json(self, json: &str, column: &str) -> Result<Value> {
+        match self {
+            _ if json == "null" => Ok(Value::Null),
+            Self::Json => Ok(Value::Text(json.into())),
+            Self::Any => Ok(scalar(json)),
+            _ if json.starts_with('"') => match serde_json::from_str::<String>(json) {
+                Ok(text) => self.parse(&text, column),
+                Err(error) => Err(Error::new(
+                    "22P02",
+                    format!("Invalid string for column \"{column}\": {error}"),
+                )),
+            },
+            _ => self.parse(json, column),
+        }
+    }
+
+    /// Appends a value as JSON. A stored value that does not have the declared type keeps its own type.
+    pub fn write(self, value: ValueRef<'_>, output: &mut String) {
+        let json = match (self, value) {
+            (Self::Boolean, ValueRef::Integer(number)) => (number != 0).into(),
+            (_, ValueRef::Text(bytes)) => {
+                let text = String::from_utf8_lossy(bytes);
+                if self == Self::Json && serde_json::from_str::<IgnoredAny>(&text).is_ok() {
+                    return output.push_str(&text);
+                }
+                text.into()
+            }
+            _ => Value::from(value).to_json(),
+        };
+        output.push_str(&json.to_string());
+    }
+}
+
+pub fn number(text: &str) -> Option<Value> {
+    let real = || {
+        text.parse()
+            .ok()
+            .filter(|real: &f64| real.is_finite())
+            .map(Value::Real)
+    };
+    text.parse().ok().map(Value::Integer).or_else(real)
+}
+
+pub fn boolean(text: &str) -> Option<Value> {
+    match text {
+        "true" | "1" => Some(Value::Integer(1)),
+        "false" | "0" => Some(Value::Integer(0)),
+        _ => None,
+    }
+}
+
+/// The SQL value of a JSON scalar. Any other input remains text.
+pub fn scalar(json: &str) -> Value {
+    let text = || Value::Text(serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()));
+    number(json).or_else(|| boolean(json)).unwrap_or_else(text)
+}
+
+pub fn json_string(text: &str) -> String {
+    serde_json::Value::from(text).to_string()
+}

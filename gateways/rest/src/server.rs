@@ -1,0 +1,191 @@
+//! Authenticates and routes requests.
+
+use crate::connection::{Connection, Schemas};
+use crate::message::{self, Request, Response, set_header};
+use crate::{NAME, Result, graphql, rest};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use http::{Method, StatusCode, header};
+use std::sync::Arc;
+use stead_database::{Databases, Error};
+use stead_event::Timestamp;
+use stead_metrics::Answered;
+use stead_module::Host;
+use stead_module::auth::{Caller, ObjectError, identity::via};
+use stead_module::net::{Peer, Service, listen};
+use tokio::sync::Semaphore;
+
+const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
+
+#[derive(Clone)]
+pub struct Server {
+    pub host: Host,
+    pub databases: Arc<Databases>,
+    pub schemas: Arc<Schemas>,
+    pub streams: Arc<Semaphore>,
+}
+
+impl Service for Server {
+    type Body = message::Body;
+
+    async fn call(&self, peer: Peer, request: http::Request<listen::Body>) -> Response {
+        let context = self.host.context();
+        let started = context.clock.instant();
+        let (head, body) = request.into_parts();
+        let is_graphql = head
+            .uri
+            .path()
+            .trim_matches('/')
+            .split('/')
+            .skip(1)
+            .eq(["graphql"]);
+        let method = METHODS.into_iter().find(|method| head.method == *method);
+        let mut request = Request {
+            head,
+            parameters: Vec::new(),
+            body: Vec::new(),
+        };
+        let mut response = match self.respond(peer, &mut request, body, is_graphql).await {
+            Ok(response) => response,
+            Err(error) if is_graphql => graphql::error_response(&request, &error),
+            Err(error) => rest::error_response(&error),
+        };
+        if response.status() == StatusCode::UNAUTHORIZED {
+            set_header(
+                &mut response,
+                header::WWW_AUTHENTICATE,
+                "Basic realm=\"Stead\", charset=\"UTF-8\"",
+            );
+        }
+        // With a wildcard origin, browsers do not let other sites use stored credentials.
+        set_header(&mut response, header::ACCESS_CONTROL_ALLOW_ORIGIN, "*");
+        set_header(
+            &mut response,
+            header::ACCESS_CONTROL_EXPOSE_HEADERS,
+            "Content-Range",
+        );
+        set_header(&mut response, header::CACHE_CONTROL, "no-store");
+        set_header(&mut response, header::X_CONTENT_TYPE_OPTIONS, "nosniff");
+        context.metrics.answered(Answered {
+            gateway: NAME,
+            operation: if is_graphql {
+                "GraphQL"
+            } else {
+                method.unwrap_or("Other")
+            },
+            status: response.status().as_u16(),
+            took: context.clock.instant() - started,
+        });
+        response
+    }
+}
+
+impl Server {
+    async fn respond(
+        &self,
+        peer: Peer,
+        request: &mut Request,
+        body: listen::Body,
+        is_graphql: bool,
+    ) -> Result<Response> {
+        if request.head.method == Method::OPTIONS {
+            return Ok(preflight(request));
+        }
+        let caller = self.authenticate(peer, request).await?;
+        request.parameters = message::parse_parameters(request.head.uri.query().unwrap_or_default())?;
+        let path = request
+            .head
+            .uri
+            .path()
+            .trim_matches('/')
+            .split('/')
+            .map(message::decode);
+        let path = path.collect::<Result<Vec<_>>>()?;
+        let path: Vec<_> = path.iter().map(String::as_str).collect();
+        let (database, resource) = match path.as_slice() {
+            [database, resource @ ..] if !database.is_empty() => (*database, resource),
+            _ => return Err(rest::invalid_path()),
+        };
+        // The body is read first, so that a slow client does not hold a session.
+        let limit = if is_graphql {
+            graphql::MAX_BODY_BYTES
+        } else {
+            rest::MAX_BODY_BYTES
+        };
+        request.read_body(body, limit).await?;
+        let connection = self.connect(caller, database, request).await?;
+        match is_graphql {
+            true => graphql::respond(self, connection, request).await,
+            false => rest::respond(self, connection, resource, request).await,
+        }
+    }
+
+    async fn connect(&self, caller: Caller, database: &str, request: &mut Request) -> Result<Connection> {
+        let header = request
+            .head
+            .headers
+            .get("stead-at")
+            .map(|value| String::from_utf8_lossy(value.as_bytes()).into());
+        let at = request
+            .take_parameter("_at")
+            .or(header)
+            .map(|text| text.parse::<Timestamp>())
+            .transpose();
+        let at = at.map_err(|_| {
+            Error::new(
+                "22007",
+                "The time must be in RFC 3339 format, such as 2030-01-31T12:00:00Z",
+            )
+        })?;
+        let session = match at {
+            Some(at) => self.databases.connect_at(caller, database, at).await?,
+            None => self.databases.connect(caller, database).await?,
+        };
+        Connection::new(session, &self.schemas, at.is_none()).await
+    }
+
+    async fn authenticate(&self, peer: Peer, request: &Request) -> Result<Caller> {
+        let unauthorized = || {
+            Error::new(
+                "28000",
+                "Send a valid access key and secret, as Basic credentials or as \"Bearer KEY:SECRET\"",
+            )
+        };
+        let credentials = request.header("authorization").and_then(|value| {
+            let (scheme, token) = value.split_once(' ')?;
+            match scheme.to_ascii_lowercase().as_str() {
+                "basic" => String::from_utf8(BASE64_STANDARD.decode(token.trim()).ok()?).ok(),
+                "bearer" => Some(token.trim().to_owned()),
+                _ => None,
+            }
+        });
+        let (key, secret) = credentials
+            .as_deref()
+            .and_then(|text| text.split_once(':'))
+            .ok_or_else(unauthorized)?;
+        let context = self.host.context();
+        match context
+            .caught_up()
+            .await
+            .and_then(|()| context.authenticate(key, secret, via(NAME, peer)))
+        {
+            Ok(caller) => Ok(caller.with_conditions(stead_module::api::conditions(&request.head))),
+            Err(ObjectError::Denied { .. }) => Err(unauthorized()),
+            Err(error) => Err(Error::new("57P03", error.to_string())),
+        }
+    }
+}
+
+fn preflight(request: &Request) -> Response {
+    let mut response = message::empty(StatusCode::NO_CONTENT);
+    let headers = request
+        .header("access-control-request-headers")
+        .unwrap_or_default();
+    set_header(
+        &mut response,
+        header::ACCESS_CONTROL_ALLOW_METHODS,
+        &METHODS.join(", "),
+    );
+    set_header(&mut response, header::ACCESS_CONTROL_ALLOW_HEADERS, headers);
+    set_header(&mut response, header::ACCESS_CONTROL_MAX_AGE, "3600");
+    response
+}
