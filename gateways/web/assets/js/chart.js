@@ -4,6 +4,7 @@ import { get, path, query } from './api.js';
 import { s } from './dom.js';
 
 const W = 300;
+const HISTORY_WAIT_MS = 250;
 
 export function line(points, { label, format, height = 34, large = false }) {
   const values = points.map(([, value]) => value);
@@ -23,16 +24,25 @@ export function line(points, { label, format, height = 34, large = false }) {
     points.length > 1 ? s('path', { class: 'stroke', d: path }) : null);
 }
 
-// Figures over the last `seconds`: all of them at first, later only what is new, so that an open page asks for little.
+// Returns a loader of the metrics of the last `seconds`. After its first call, it requests only new points.
+// Points from before the node started come from the recorded history, which may be empty or arrive late.
 export function past(names, seconds) {
   let known = [];
+  let recorded = [];
+  let loading;
   return async (signal) => {
+    loading ??= get(path('series', 'history') + query({ seconds }), signal).then(({ series }) => { recorded = series; }, () => {});
     const last = Math.max(0, ...known.map(({ points }) => points.at(-1)?.[0] ?? 0));
-    const more = await get(path('series') + query({ names: names.join(','), since: last || -seconds }), signal);
+    const [more] = await Promise.all([
+      get(path('series') + query({ names: names.join(','), since: last || -seconds }), signal),
+      Promise.race([loading, new Promise((resolve) => { setTimeout(resolve, HISTORY_WAIT_MS); })]),
+    ]);
     known = more.series.map((one, at) => {
       const before = known[at]?.points ?? [];
       const seen = before.at(-1)?.[0] ?? 0;
-      const points = [...before, ...one.points.filter(([time]) => time > seen)];
+      const live = [...before, ...one.points.filter(([time]) => time > seen)];
+      const earlier = recorded.find(({ name }) => name === one.name)?.points ?? [];
+      const points = [...earlier.filter(([time]) => time < (live[0]?.[0] ?? Infinity)), ...live];
       const end = points.at(-1)?.[0] ?? 0;
       return { ...one, points: points.filter(([time]) => time > end - seconds) };
     });

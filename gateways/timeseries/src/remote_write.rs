@@ -1,0 +1,116 @@
+//! Decodes Prometheus remote write 1.0. A metric becomes a measurement with the field `value`.
+
+use prost::Message;
+use stead_database::{Error, Value};
+use stead_models::series::{Batch, Tags};
+
+/// Limits memory, because a decoded message is many times larger than its encoding.
+const MAX_SERIES_BYTES: usize = 1 << 20;
+/// The key of field 1 with a length-delimited value.
+const SERIES_KEY: u8 = 0x0a;
+
+#[derive(Message)]
+struct TimeSeries {
+    #[prost(message, repeated, tag = "1")]
+    labels: Vec<Label>,
+    #[prost(message, repeated, tag = "2")]
+    samples: Vec<Sample>,
+}
+
+#[derive(Message)]
+struct Label {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "2")]
+    value: String,
+}
+
+#[derive(Message)]
+struct Sample {
+    #[prost(double, tag = "1")]
+    value: f64,
+    #[prost(int64, tag = "2")]
+    timestamp_ms: i64,
+}
+
+fn malformed(cause: impl std::fmt::Display) -> Error {
+    Error::invalid(format!("invalid remote write request: {cause}"))
+}
+
+/// Decodes an uncompressed `WriteRequest`, one series at a time. Skips metadata, exemplars and native histograms.
+pub fn decode(mut message: &[u8]) -> Result<Batch, Error> {
+    let mut batch = Batch::default();
+    while let [key, rest @ ..] = message {
+        if key & 0x87 != 2 {
+            return Err(malformed("unexpected field"));
+        }
+        message = rest;
+        let length = prost::decode_length_delimiter(&mut message).map_err(malformed)?;
+        let field = message
+            .split_off(..length)
+            .ok_or_else(|| malformed("it is truncated"))?;
+        match *key {
+            SERIES_KEY if length > MAX_SERIES_BYTES => return Err(malformed("a series exceeds 1 MiB")),
+            SERIES_KEY => add(&mut batch, TimeSeries::decode(field).map_err(malformed)?)?,
+            _ => {}
+        }
+    }
+    Ok(batch)
+}
+
+fn add(batch: &mut Batch, mut series: TimeSeries) -> Result<(), Error> {
+    let labels = series.labels.into_iter().filter(|label| !label.value.is_empty());
+    let mut tags: Tags = labels.map(|label| (label.name, label.value)).collect();
+    let name = tags
+        .remove("__name__")
+        .ok_or_else(|| malformed("a series has no __name__ label"))?;
+    // SQLite cannot store NaN, which Prometheus also uses as its staleness marker.
+    series.samples.retain(|sample| !sample.value.is_nan());
+    if series.samples.is_empty() {
+        return Ok(());
+    }
+    let index = batch.add_series(&name, "value", &tags)?;
+    series.samples.into_iter().try_for_each(|sample| {
+        let time = sample
+            .timestamp_ms
+            .checked_mul(1_000_000)
+            .ok_or_else(|| malformed("a timestamp is out of range"))?;
+        batch.push(index, time, Value::Real(sample.value))
+    })
+}
+
+/// Decodes arbitrary bytes, which must not panic.
+#[doc(hidden)]
+pub fn fuzz_remote_write(data: &[u8]) {
+    if let Ok(batch) = decode(data) {
+        assert!(batch.points() <= data.len());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use proptest::sample::Index;
+    use proptest::test_runner::RngSeed;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(22), failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn requests_decode_and_damaged_ones_never_panic(
+            values in prop::collection::vec(prop::num::f64::ANY, 1..20), position: Index, byte: u8,
+        ) {
+            let series = TimeSeries {
+                labels: vec![Label { name: "__name__".into(), value: "up".into() }],
+                samples: values.iter().zip(0..).map(|(&value, timestamp_ms)| Sample { value, timestamp_ms }).collect(),
+            };
+            let mut message = [vec![SERIES_KEY], series.encode_length_delimited_to_vec()].concat();
+            prop_assert_eq!(decode(&message).unwrap().points(), values.iter().filter(|value| !value.is_nan()).count());
+            let position = position.index(message.len());
+            prop_assert!(position == 0 || decode(&message[..position]).is_err());
+            message[position] = byte;
+            fuzz_remote_write(&message);
+        }
+    }
+}

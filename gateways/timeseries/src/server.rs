@@ -1,0 +1,261 @@
+//! The HTTP endpoints.
+
+use crate::{NAME, remote_write};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use http::header::{self, HeaderValue};
+use http::request::Parts;
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use serde_json::json;
+use std::io::Read;
+use std::sync::Arc;
+use stead_database::{Databases, Error, MAX_VALUE_BYTES};
+use stead_metrics::Answered;
+use stead_metrics::prometheus_client::metrics::counter::Counter;
+use stead_models::series::parse_lines;
+use stead_module::api::{conditions, query_value};
+use stead_module::auth::{Caller, ObjectError, identity::via};
+use stead_module::net::{Peer, Service, listen};
+use stead_module::{Failure, Host};
+use stead_runtime::blocking;
+use tokio::sync::Semaphore;
+
+/// Batches that are decoded or being written, which bounds their memory. Others wait.
+const MAX_BATCHES: usize = 16;
+
+struct Refusal(StatusCode, String);
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        let status = match error.sqlstate.as_str() {
+            // Clients repeat a batch only after a 5xx, and repeating one is harmless.
+            "40001" | "55P03" | "57014" => StatusCode::SERVICE_UNAVAILABLE,
+            // Telegraf splits a batch after a 413.
+            "54000" if error.message.ends_with("in a batch") => StatusCode::PAYLOAD_TOO_LARGE,
+            _ => error.http_status(),
+        };
+        Self(status, error.message)
+    }
+}
+
+fn bad_request(message: impl ToString) -> Refusal {
+    Refusal(StatusCode::BAD_REQUEST, message.to_string())
+}
+
+fn too_large() -> Refusal {
+    Refusal(
+        StatusCode::PAYLOAD_TOO_LARGE,
+        "the uncompressed body exceeds 16 MiB".into(),
+    )
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Format {
+    Lines,
+    RemoteWrite,
+}
+
+#[derive(Clone)]
+pub struct Server {
+    host: Host,
+    databases: Arc<Databases>,
+    batches: Arc<Semaphore>,
+    points: Counter,
+}
+
+impl Service for Server {
+    type Body = Full<Bytes>;
+
+    async fn call(&self, peer: Peer, request: Request<listen::Body>) -> Response<Full<Bytes>> {
+        let (context, (parts, body)) = (self.host.context(), request.into_parts());
+        let started = context.clock.instant();
+        let (operation, outcome) = match (&parts.method, parts.uri.path()) {
+            (&Method::GET | &Method::HEAD, "/ping") => ("Ping", Ok(())),
+            (&Method::POST, "/write" | "/api/v2/write") => {
+                ("Write", self.write(peer, &parts, body, Format::Lines).await)
+            }
+            (&Method::POST, "/api/v1/prom/write") => (
+                "RemoteWrite",
+                self.write(peer, &parts, body, Format::RemoteWrite).await,
+            ),
+            _ => {
+                let message = "use POST /write, /api/v2/write or /api/v1/prom/write; InfluxQL, Flux and PromQL are not supported";
+                ("Other", Err(Refusal(StatusCode::NOT_FOUND, message.into())))
+            }
+        };
+        let response = respond(outcome);
+        let (status, took) = (response.status().as_u16(), context.clock.instant() - started);
+        context.metrics.answered(Answered {
+            gateway: NAME,
+            operation,
+            status,
+            took,
+        });
+        response
+    }
+}
+
+fn respond(outcome: Result<(), Refusal>) -> Response<Full<Bytes>> {
+    let mut response = Response::<Full<Bytes>>::default();
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    if let Err(Refusal(status, message)) = outcome {
+        // InfluxDB 1 clients read `error`, and InfluxDB 2 clients `code` and `message`.
+        let code = match status {
+            StatusCode::UNAUTHORIZED => "unauthorized",
+            StatusCode::FORBIDDEN => "forbidden",
+            StatusCode::NOT_FOUND => "not found",
+            StatusCode::PAYLOAD_TOO_LARGE => "request too large",
+            _ if status.is_server_error() => "unavailable",
+            _ => "invalid",
+        };
+        *response.body_mut() = json!({ "code": code, "error": message, "message": message })
+            .to_string()
+            .into();
+        *response.status_mut() = status;
+        let headers = response.headers_mut();
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        if status == StatusCode::UNAUTHORIZED {
+            headers.insert(
+                header::WWW_AUTHENTICATE,
+                HeaderValue::from_static("Token realm=\"Stead\""),
+            );
+        }
+    }
+    response
+}
+
+fn header_text(parts: &Parts, name: header::HeaderName) -> &str {
+    parts
+        .headers
+        .get(name)
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default()
+}
+
+fn decompress(body: Bytes, encoding: &str) -> Result<Bytes, Refusal> {
+    let invalid =
+        |error: &dyn std::error::Error| bad_request(format!("the body is not valid {encoding}: {error}"));
+    let mut plain = Vec::new();
+    match encoding {
+        "" | "identity" => return Ok(body),
+        "gzip" => {
+            let mut decoder = flate2::read::MultiGzDecoder::new(&body[..]).take(MAX_VALUE_BYTES as u64 + 1);
+            decoder.read_to_end(&mut plain).map_err(|error| invalid(&error))?;
+        }
+        "snappy" if snap::raw::decompress_len(&body).is_ok_and(|length| length > MAX_VALUE_BYTES) => {
+            return Err(too_large());
+        }
+        "snappy" => {
+            plain = snap::raw::Decoder::new()
+                .decompress_vec(&body)
+                .map_err(|error| invalid(&error))?
+        }
+        _ => {
+            return Err(Refusal(
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                "the content encoding must be gzip or snappy".into(),
+            ));
+        }
+    }
+    match plain.len() <= MAX_VALUE_BYTES {
+        true => Ok(plain.into()),
+        false => Err(too_large()),
+    }
+}
+
+impl Server {
+    pub fn new(host: &Host) -> Result<Self, Failure> {
+        let points = Counter::default();
+        host.context().metrics.register(NAME, |registry| {
+            registry.register("points", "Points that clients wrote", points.clone())
+        });
+        Ok(Self {
+            host: host.clone(),
+            databases: host.require()?,
+            batches: Arc::new(Semaphore::new(MAX_BATCHES)),
+            points,
+        })
+    }
+
+    async fn write(
+        &self,
+        peer: Peer,
+        parts: &Parts,
+        body: listen::Body,
+        format: Format,
+    ) -> Result<(), Refusal> {
+        let caller = self.authenticate(peer, parts).await?;
+        let parameter = |name| query_value(parts.uri.query().unwrap_or_default(), name);
+        let database = parameter("db").or_else(|| parameter("bucket"));
+        let database =
+            database.ok_or_else(|| bad_request("name the database with ?db=NAME or ?bucket=NAME"))?;
+        if header_text(parts, header::CONTENT_TYPE).contains("io.prometheus.write.v2") {
+            return Err(Refusal(
+                StatusCode::UNSUPPORTED_MEDIA_TYPE,
+                "use remote write 1.0".into(),
+            ));
+        }
+        let mut session = self.databases.connect(caller, &database).await?;
+        session.authorize(true)?;
+        let body = Limited::new(body, MAX_VALUE_BYTES)
+            .collect()
+            .await
+            .map_err(|error| match error.is::<LengthLimitError>() {
+                true => too_large(),
+                false => bad_request(error),
+            })?;
+        let _permit = self.batches.acquire().await;
+        let (precision, now) = (parameter("precision"), self.host.context().now());
+        let encoding = header_text(parts, header::CONTENT_ENCODING).to_ascii_lowercase();
+        let decode = move || match format {
+            Format::Lines => Ok(parse_lines(
+                &decompress(body.to_bytes(), &encoding)?,
+                precision.as_deref(),
+                now,
+            )?),
+            Format::RemoteWrite => {
+                Ok::<_, Refusal>(remote_write::decode(&decompress(body.to_bytes(), "snappy")?)?)
+            }
+        };
+        let batch = blocking(decode).await?;
+        let points = batch.points();
+        if points > 0 {
+            session.call(batch).await?;
+        }
+        self.points.inc_by(points as u64);
+        Ok(())
+    }
+
+    async fn authenticate(&self, peer: Peer, parts: &Parts) -> Result<Caller, Refusal> {
+        let unauthorized = || {
+            let message = "send an access key and its secret as Basic credentials, or as `Authorization: Token KEY:SECRET`";
+            Refusal(StatusCode::UNAUTHORIZED, message.into())
+        };
+        let (scheme, value) = header_text(parts, header::AUTHORIZATION)
+            .split_once(' ')
+            .ok_or_else(unauthorized)?;
+        let credentials = match scheme.to_ascii_lowercase().as_str() {
+            "basic" => BASE64_STANDARD
+                .decode(value.trim())
+                .ok()
+                .and_then(|bytes| String::from_utf8(bytes).ok()),
+            "token" | "bearer" => Some(value.trim().to_owned()),
+            _ => None,
+        };
+        let (key, secret) = credentials
+            .as_deref()
+            .and_then(|text| text.split_once(':'))
+            .ok_or_else(unauthorized)?;
+        let context = self.host.context();
+        match context
+            .caught_up()
+            .await
+            .and_then(|()| context.authenticate(key, secret, via(NAME, peer)))
+        {
+            Ok(caller) => Ok(caller.with_conditions(conditions(parts))),
+            Err(ObjectError::Denied { .. }) => Err(unauthorized()),
+            Err(error) => Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, error.to_string())),
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! `stead transaction`, `search`, `doc`, `series`, `graph` and `attachment`.
+
+mod args;
+mod attachment;
+mod show;
+
+use crate::Operation;
+use crate::api::OperationResults;
+use crate::documents::{DocPut, Object};
+use crate::series::{SeriesExpire, SeriesWrite};
+use args::{Command, Doc, Graph, In, Search, Series};
+use clap::Args;
+use http::Method;
+use serde_json::{Value as Json, json};
+use std::io::Read;
+use std::path::PathBuf;
+use stead_cli::client::{self, Client, Needs, Url, find};
+use stead_cli::{Global, output, when};
+use stead_database::MAX_VALUE_BYTES;
+use stead_module::codes;
+use stead_module::failure::{self, Failure};
+
+pub fn parse_object(text: &str) -> Result<Object, String> {
+    serde_json::from_str(text).map_err(|error| format!("expected a JSON object: {error}"))
+}
+
+fn url(database: &str, endpoint: &str) -> Url {
+    Url::new("/api/v1/databases").segment(database).segment(endpoint)
+}
+
+/// Reads a file or standard input, without a byte order mark.
+fn read_input(file: Option<PathBuf>) -> Result<String, Failure> {
+    let file = file.filter(|path| path.as_os_str() != "-");
+    let name = file
+        .as_ref()
+        .map_or("standard input".into(), |path| path.display().to_string());
+    let failed = |error| Failure::io(format_args!("cannot read {name}"), &error);
+    let source: Box<dyn Read> = match file {
+        Some(path) => Box::new(std::fs::File::open(path).map_err(failed)?),
+        None => Box::new(std::io::stdin()),
+    };
+    let mut bytes = Vec::new();
+    source
+        .take(MAX_VALUE_BYTES as u64 + 1)
+        .read_to_end(&mut bytes)
+        .map_err(failed)?;
+    if bytes.len() > MAX_VALUE_BYTES {
+        return Err(Failure::new(codes::INVALID, format!("{name} exceeds 16 MiB"))
+            .next("split it into smaller files"));
+    }
+    let text = String::from_utf8(bytes).map_err(|error| {
+        Failure::new(codes::INVALID, format!("{name} is not UTF-8: {error}")).next("save it as UTF-8")
+    })?;
+    Ok(text.trim_start_matches('\u{feff}').into())
+}
+
+fn parse_documents(text: &str) -> Result<Vec<Object>, Failure> {
+    let documents = match text.trim_start().starts_with('[') {
+        true => serde_json::from_str(text),
+        false => serde_json::Deserializer::from_str(text).into_iter().collect(),
+    };
+    documents.map_err(|error| {
+        Failure::new(codes::INVALID, format!("invalid document: {error}"))
+            .next("give a JSON object, an array of objects, or one object per line")
+    })
+}
+
+async fn send(client: &Client, database: &str, operation: Operation) -> Result<Json, Failure> {
+    let mut response: OperationResults = client.post(url(database, "transaction"), &[operation]).await?;
+    Ok(response.results.pop().unwrap_or_default())
+}
+
+fn split<T: Args + Into<Operation>>(arguments: In<T>, show: fn(&Json)) -> (String, Operation, fn(&Json)) {
+    (arguments.database, arguments.operation.into(), show)
+}
+
+pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
+    let client = find(global, Needs::Node).await?;
+    let (database, operation, show) = match command {
+        Command::Transaction { database, file, at } => {
+            let url = url(&database, "transaction").maybe("at", when::at(at.as_deref())?.as_deref());
+            let request = client::request(Method::POST, url, client::body_of(read_input(file)?.into()))?;
+            let response: OperationResults = client::read(client.send(request).await?).await?;
+            return print(global, &json!(response), |response| {
+                response["results"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .for_each(output::json)
+            });
+        }
+        Command::Attachment(action) => return attachment::run(global, &client, action).await,
+        Command::Search(Search::Create(arguments)) => split(arguments, show::fields),
+        Command::Search(Search::Query(arguments)) => split(arguments, show::matches),
+        Command::Search(Search::Drop(arguments)) => split(arguments, show::fields),
+        Command::Doc(Doc::Put {
+            database,
+            collection,
+            file,
+        }) => {
+            let operation = DocPut {
+                collection,
+                documents: parse_documents(&read_input(file)?)?,
+            };
+            (
+                database,
+                operation.into(),
+                (|result| show::lines(&result["ids"])) as fn(&Json),
+            )
+        }
+        Command::Doc(Doc::Get(arguments)) => split(arguments, show::lines),
+        Command::Doc(Doc::Find(arguments)) => split(arguments, show::lines),
+        Command::Doc(Doc::Count(arguments)) => split(arguments, show::lines),
+        Command::Doc(Doc::Patch(arguments)) => split(arguments, show::fields),
+        Command::Doc(Doc::Delete(arguments)) => split(arguments, show::fields),
+        Command::Doc(Doc::Index(arguments)) => split(arguments, show::fields),
+        Command::Series(Series::Write {
+            database,
+            file,
+            precision,
+        }) => (
+            database,
+            SeriesWrite {
+                lines: read_input(file)?,
+                precision,
+            }
+            .into(),
+            show::fields as fn(&Json),
+        ),
+        Command::Series(Series::List(arguments)) => split(arguments, show::series),
+        Command::Series(Series::Query { mut query, tag }) => {
+            query.operation.tags.extend(tag);
+            split(query, show::points)
+        }
+        Command::Series(Series::Retention(arguments)) => split(arguments, show::policies),
+        Command::Series(Series::Expire(In { database, .. })) => {
+            let mut deleted = 0;
+            loop {
+                let result = send(&client, &database, SeriesExpire {}.into()).await?;
+                deleted += result["deleted"].as_u64().unwrap_or(0);
+                if result["more"] != true {
+                    return print(global, &json!({ "deleted": deleted }), show::fields);
+                }
+            }
+        }
+        Command::Graph(Graph::Node(arguments)) => split(arguments, show::fields),
+        Command::Graph(Graph::Edge(arguments)) => split(arguments, show::fields),
+        Command::Graph(Graph::Get(arguments)) => split(arguments, show::lines),
+        Command::Graph(Graph::Delete(arguments)) => split(arguments, show::fields),
+        Command::Graph(Graph::Neighbors(arguments)) => split(arguments, show::edges),
+        Command::Graph(Graph::Traverse(arguments)) => split(arguments, show::nodes),
+        Command::Graph(Graph::Path(arguments)) => split(arguments, show::path),
+    };
+    print(global, &send(&client, &database, operation).await?, show)
+}
+
+/// A null result, such as a missing document, makes the command fail.
+fn print(global: &Global, result: &Json, show: fn(&Json)) -> Result<u8, Failure> {
+    match (global.json, result.is_null()) {
+        (true, _) => output::json(result),
+        (false, true) => output::aside("not found"),
+        (false, false) => show(result),
+    }
+    Ok(if result.is_null() {
+        failure::FAILED
+    } else {
+        failure::OK
+    })
+}

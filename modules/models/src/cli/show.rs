@@ -1,0 +1,132 @@
+//! Prints the results of operations as text.
+
+use serde_json::{Value as Json, json};
+use stead_cli::output::{self, Align, Table};
+
+fn text(value: &Json) -> String {
+    match value {
+        Json::String(text) if !text.is_empty() => text.clone(),
+        Json::String(_) | Json::Null => "-".into(),
+        other => other.to_string(),
+    }
+}
+
+fn items(value: &Json) -> &[Json] {
+    value
+        .as_array()
+        .map_or(std::slice::from_ref(value), Vec::as_slice)
+}
+
+/// `columns` are headings with JSON pointers.
+fn table(rows: &Json, columns: &[(&'static str, &str)]) {
+    let headings: Vec<_> = columns
+        .iter()
+        .map(|(heading, _)| (*heading, Align::Left))
+        .collect();
+    let mut table = Table::new(&headings).or("no results");
+    for row in items(rows) {
+        table.row(
+            columns
+                .iter()
+                .map(|(_, pointer)| text(row.pointer(pointer).unwrap_or(&Json::Null))),
+        );
+    }
+    table.print();
+}
+
+pub fn lines(result: &Json) {
+    items(result).iter().map(text).for_each(output::line);
+}
+
+pub fn fields(result: &Json) {
+    for (name, value) in result.as_object().into_iter().flatten() {
+        output::line(format_args!("{name}: {}", text(value)));
+    }
+}
+
+pub fn matches(result: &Json) {
+    table(result, &[("SNIPPET", "/snippet"), ("ROW", "/row")]);
+}
+
+pub fn series(result: &Json) {
+    table(
+        result,
+        &[
+            ("ID", "/id"),
+            ("MEASUREMENT", "/measurement"),
+            ("FIELD", "/field"),
+            ("TAGS", "/tags"),
+        ],
+    );
+}
+
+pub fn points(result: &Json) {
+    let rows = items(result).iter().flat_map(|series| {
+        items(&series["points"])
+            .iter()
+            .map(move |point| json!([series["field"], series["tags"], point[0], point[1]]))
+    });
+    table(
+        &rows.collect(),
+        &[("FIELD", "/0"), ("TAGS", "/1"), ("TIME", "/2"), ("VALUE", "/3")],
+    );
+}
+
+pub fn policies(result: &Json) {
+    table(
+        result,
+        &[
+            ("MEASUREMENT", "/measurement"),
+            ("KEEP", "/keep"),
+            ("ROLLUP", "/rollup"),
+            ("KEEP ROLLUPS", "/keep_rollups"),
+        ],
+    );
+}
+
+pub fn edges(result: &Json) {
+    table(
+        result,
+        &[
+            ("SOURCE", "/edge/source"),
+            ("LABEL", "/edge/label"),
+            ("TARGET", "/edge/target"),
+            ("PROPERTIES", "/edge/properties"),
+        ],
+    );
+}
+
+pub fn nodes(result: &Json) {
+    table(
+        result,
+        &[
+            ("DEPTH", "/depth"),
+            ("NODE", "/node/id"),
+            ("LABEL", "/node/label"),
+            ("PROPERTIES", "/node/properties"),
+        ],
+    );
+}
+
+pub fn path(result: &Json) {
+    let nodes: Vec<_> = items(&result["nodes"]).iter().map(text).collect();
+    output::line(format_args!(
+        "{} (cost {})",
+        nodes.join(" -> "),
+        result["cost"].as_f64().unwrap_or(f64::INFINITY)
+    ));
+}
+
+pub fn attachments(result: &Json) {
+    let mut result = result.clone();
+    for attachment in result.as_array_mut().into_iter().flatten() {
+        attachment["size"] = attachment["size"]
+            .as_u64()
+            .map_or("missing".into(), output::size)
+            .into();
+    }
+    table(
+        &result,
+        &[("CID", "/cid"), ("SIZE", "/size"), ("REFERENCES", "/references")],
+    );
+}

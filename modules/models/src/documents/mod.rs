@@ -1,0 +1,353 @@
+//! Document collections. Each is a table `stead_docs_NAME(id, doc)`; a document's `_id` is stored only in `id`.
+
+mod filter;
+
+pub use filter::{Object, extract, fuzz_filter};
+
+use crate::cli::parse_object;
+use crate::store::{
+    Store, VALUE_OVERHEAD, at, ensure, exists, not_found, page, require_at_most, stored_json,
+};
+use clap::Args;
+use filter::{Field, Filter, ID};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+use stead_database::rusqlite::params_from_iter;
+use stead_database::{Error, Value, quote};
+
+const MAX_ID_BYTES: usize = 256;
+const MAX_NAME_BYTES: usize = 64;
+
+/// The name of a collection's table, which needs no quotes.
+fn table(collection: &str) -> Result<String, Error> {
+    let allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
+    match (1..=MAX_NAME_BYTES).contains(&collection.len()) && collection.bytes().all(allowed) {
+        true => Ok(format!("stead_docs_{collection}")),
+        false => Err(Error::invalid(format!(
+            "invalid collection name {collection:?}: use 1 to {MAX_NAME_BYTES} lowercase letters, digits or underscores"
+        ))),
+    }
+}
+
+fn create(db: &Store<'_>, collection: &str) -> Result<String, Error> {
+    let table = table(collection)?;
+    let columns = "id TEXT PRIMARY KEY NOT NULL DEFAULT (lower(hex(randomblob(12)))), \
+                   doc TEXT NOT NULL CHECK (json_valid(doc) AND json_type(doc) = 'object')";
+    ensure(db, &table, &format!("CREATE TABLE {table}({columns})"))?;
+    Ok(table)
+}
+
+/// The documents of a collection that match an id and a filter.
+struct Selection {
+    /// `None` if the collection does not exist, which is the same as an empty one.
+    table: Option<String>,
+    condition: String,
+    filter: Filter,
+}
+
+impl Selection {
+    fn new(
+        db: &Store<'_>,
+        collection: &str,
+        id: Option<&str>,
+        object: Option<&Object>,
+    ) -> Result<Self, Error> {
+        let (table, mut filter) = (table(collection)?, Filter::default());
+        let mut condition = filter.compile(object.unwrap_or(&Object::new()))?;
+        if let Some(id) = id {
+            condition += &format!(" AND id = {}", filter.bind(&json!(id))?);
+        }
+        Ok(Self {
+            table: exists(db, &table)?.then_some(table),
+            condition,
+            filter,
+        })
+    }
+
+    /// Runs `VERB TABLE ASSIGNMENT WHERE ..`, and returns the number of documents that it changed.
+    fn change(&self, db: &Store<'_>, verb: &str, assignment: &str) -> Result<usize, Error> {
+        let Some(table) = &self.table else { return Ok(0) };
+        let sql = format!("{verb} {table} {assignment} WHERE {}", self.condition);
+        Ok(db
+            .prepare_cached(&sql)?
+            .execute(params_from_iter(&self.filter.parameters))?)
+    }
+
+    fn select(&self, db: &Store<'_>, verb: &str, order: &str) -> Result<Vec<Vec<Value>>, Error> {
+        let Some(table) = &self.table else {
+            return Ok(Vec::new());
+        };
+        let sql = format!("{verb} FROM {table} WHERE {} {order}", self.condition);
+        Ok(db.select(&sql, &self.filter.parameters)?.rows)
+    }
+
+    fn documents(&self, db: &Store<'_>, order: &str) -> Result<Vec<Json>, Error> {
+        let document = |row: Vec<Value>| match stored_json(row[1].to_json().as_str().unwrap_or_default())? {
+            Json::Object(mut document) => {
+                document.insert(ID.into(), row[0].to_json());
+                Ok(document.into())
+            }
+            _ => Err(Error::invalid("a stored document is not a JSON object")),
+        };
+        self.select(db, "SELECT id, doc", order)?
+            .into_iter()
+            .map(document)
+            .collect()
+    }
+}
+
+fn require_target(id: &Option<String>, filter: &Option<Object>) -> Result<(), Error> {
+    match id.is_some() || filter.is_some() {
+        true => Ok(()),
+        false => Err(Error::invalid(
+            "give an id or a filter; the filter {} matches all documents",
+        )),
+    }
+}
+
+/// Inserts or replaces documents, and creates the collection if necessary.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DocPut {
+    pub collection: String,
+    /// A document without an `_id` gets a random one.
+    pub documents: Vec<Object>,
+}
+
+impl DocPut {
+    pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
+        let mut insert = db.prepare_cached(&format!(
+            "INSERT INTO {}(id, doc) VALUES (coalesce(?1, lower(hex(randomblob(12)))), ?2)
+             ON CONFLICT (id) DO UPDATE SET doc = excluded.doc RETURNING id",
+            create(db, &self.collection)?
+        ))?;
+        let mut put = |mut document: Object| -> Result<String, Error> {
+            let id = match document.remove(ID) {
+                None => None,
+                Some(Json::String(id)) if (1..=MAX_ID_BYTES).contains(&id.len()) => Some(id),
+                Some(_) => {
+                    return Err(Error::invalid(format!(
+                        "_id must be a string of 1 to {MAX_ID_BYTES} bytes"
+                    )));
+                }
+            };
+            let id: String = insert.query_one((id, Json::from(document).to_string()), |row| row.get(0))?;
+            db.charge(VALUE_OVERHEAD + id.len())?;
+            Ok(id)
+        };
+        let numbered = self.documents.iter().zip(1..);
+        let ids = numbered.map(|(document, number)| {
+            put(document.clone()).map_err(|error| at(format_args!("document {number}"), error))
+        });
+        Ok(json!({ "ids": ids.collect::<Result<Vec<_>, _>>()? }))
+    }
+}
+
+/// Returns a document, or null.
+#[derive(Args, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DocGet {
+    /// The collection
+    collection: String,
+    /// The document's _id
+    id: String,
+}
+
+impl DocGet {
+    pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
+        let selection = Selection::new(db, &self.collection, Some(&self.id), None)?;
+        Ok(selection.documents(db, "")?.pop().into())
+    }
+}
+
+/// Returns the documents that match a filter.
+#[derive(Args, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DocFind {
+    /// The collection
+    collection: String,
+    /// A JSON filter (default: all documents)
+    #[arg(value_parser = parse_object)]
+    filter: Option<Object>,
+    /// Paths to sort by, before _id; a leading - sorts in descending order
+    #[arg(long, value_delimiter = ',', allow_hyphen_values = true)]
+    #[serde(default)]
+    sort: Vec<String>,
+    /// The maximum number of documents (default: 100)
+    #[arg(long)]
+    limit: Option<u32>,
+    /// The number of documents to skip
+    #[arg(long)]
+    offset: Option<u32>,
+    /// Return the query plan instead of the documents
+    #[arg(long)]
+    #[serde(default)]
+    explain: bool,
+}
+
+impl DocFind {
+    pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
+        let selection = Selection::new(db, &self.collection, None, self.filter.as_ref())?;
+        let mut order = String::from("ORDER BY ");
+        for key in &self.sort {
+            let (path, direction) = key
+                .strip_prefix('-')
+                .map_or((key.as_str(), "ASC"), |path| (path, "DESC"));
+            order += &format!("{} {direction}, ", Field::new(path)?.value);
+        }
+        // The plus sign keeps the planner from scanning in id order where an index on a filtered path exists.
+        let by_id = self
+            .filter
+            .as_ref()
+            .is_none_or(|filter| filter.is_empty() || filter.contains_key(ID));
+        order += if by_id { "id " } else { "+id " };
+        order += &page(self.limit, self.offset)?;
+        if self.explain {
+            let steps = selection.select(db, "EXPLAIN QUERY PLAN SELECT id, doc", &order)?;
+            return Ok(steps
+                .iter()
+                .filter_map(|step| step.last())
+                .map(Value::to_json)
+                .collect());
+        }
+        Ok(selection.documents(db, &order)?.into())
+    }
+}
+
+/// Counts the documents that match a filter.
+#[derive(Args, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DocCount {
+    /// The collection
+    collection: String,
+    /// A JSON filter (default: all documents)
+    #[arg(value_parser = parse_object)]
+    filter: Option<Object>,
+}
+
+impl DocCount {
+    pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
+        let selection = Selection::new(db, &self.collection, None, self.filter.as_ref())?;
+        let rows = selection.select(db, "SELECT count(*)", "")?;
+        Ok(rows.first().map_or(json!(0), |row| row[0].to_json()))
+    }
+}
+
+/// Applies a JSON merge patch (RFC 7396). With an id, fails unless that document exists and matches the filter.
+#[derive(Args, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DocPatch {
+    /// The collection
+    collection: String,
+    /// The members to set; null removes a member
+    #[arg(value_parser = parse_object)]
+    patch: Object,
+    /// The document's _id
+    #[arg(long)]
+    id: Option<String>,
+    /// A JSON filter
+    #[arg(long, value_parser = parse_object)]
+    filter: Option<Object>,
+}
+
+impl DocPatch {
+    pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
+        require_target(&self.id, &self.filter)?;
+        if self.patch.contains_key(ID) {
+            return Err(Error::invalid("a patch cannot change _id"));
+        }
+        let mut selection = Selection::new(db, &self.collection, self.id.as_deref(), self.filter.as_ref())?;
+        let patch = selection.filter.bind(&self.patch.clone().into())?;
+        match (
+            selection.change(db, "UPDATE", &format!("SET doc = json_patch(doc, {patch})"))?,
+            &self.id,
+        ) {
+            (0, Some(id)) if self.filter.is_some() => {
+                Err(not_found(format_args!("a matching document {id:?}")))
+            }
+            (0, Some(id)) => Err(not_found(format_args!("document {id:?}"))),
+            (patched, _) => Ok(json!({ "patched": patched })),
+        }
+    }
+}
+
+/// Deletes the documents that match an id, a filter or both.
+#[derive(Args, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DocDelete {
+    /// The collection
+    collection: String,
+    /// The document's _id
+    #[arg(long)]
+    id: Option<String>,
+    /// A JSON filter
+    #[arg(long, value_parser = parse_object)]
+    filter: Option<Object>,
+}
+
+impl DocDelete {
+    pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
+        require_target(&self.id, &self.filter)?;
+        let selection = Selection::new(db, &self.collection, self.id.as_deref(), self.filter.as_ref())?;
+        Ok(json!({ "deleted": selection.change(db, "DELETE FROM", "")? }))
+    }
+}
+
+/// Creates, replaces or drops the index on a list of paths.
+#[derive(Args, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DocIndex {
+    /// The collection
+    collection: String,
+    /// The paths, such as address.city
+    #[arg(required = true)]
+    paths: Vec<String>,
+    /// Reject documents that have the same values at these paths
+    #[arg(long)]
+    #[serde(default)]
+    unique: bool,
+    /// Drop the index
+    #[arg(long, conflicts_with = "unique")]
+    #[serde(default)]
+    drop: bool,
+}
+
+impl DocIndex {
+    pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
+        const MAX_PATHS: usize = 16;
+        require_at_most(self.paths.len(), MAX_PATHS, "paths in an index")?;
+        let values = self.paths.iter().map(|path| Ok(Field::new(path)?.value));
+        let values = values.collect::<Result<Vec<_>, Error>>()?.join(", ");
+        if values.is_empty() {
+            return Err(Error::invalid("an index needs at least one path"));
+        }
+        // Index names ignore case, but paths do not.
+        let escape = |c: char| match c.is_ascii_uppercase() || matches!(c, ',' | '^') {
+            true => format!("^{c}"),
+            false => c.to_string(),
+        };
+        let paths: Vec<String> = self
+            .paths
+            .iter()
+            .map(|path| path.chars().map(escape).collect())
+            .collect();
+        let name = format!("{}({})", table(&self.collection)?, paths.join(","));
+        if self.drop && !exists(db, &name)? {
+            return Err(not_found(format_args!("index {name}")));
+        }
+        db.execute(&format!("DROP INDEX IF EXISTS {}", quote(&name)), [])?;
+        if self.drop {
+            return Ok(json!({ "deleted": 1 }));
+        }
+        let (table, unique) = (
+            create(db, &self.collection)?,
+            if self.unique { "UNIQUE" } else { "" },
+        );
+        db.execute(
+            &format!("CREATE {unique} INDEX {} ON {table}({values})", quote(&name)),
+            [],
+        )?;
+        Ok(json!({ "index": name }))
+    }
+}

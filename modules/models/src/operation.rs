@@ -1,0 +1,118 @@
+//! The operations of a transaction, and the procedure that runs them.
+
+use crate::store::{Store, at};
+use crate::{attachments, documents, graph, search, series};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+use stead_database::{Context, Error, Procedure, Value};
+use stead_event::Timestamp;
+
+macro_rules! operations {
+    ($($name:literal $variant:ident($arguments:ty) writes: $writes:literal,)*) => {
+        /// One step of a transaction. `op` selects its kind.
+        #[derive(Serialize, Deserialize, JsonSchema)]
+        #[serde(tag = "op")]
+        #[schemars(rename = "DatabaseOperation")]
+        pub enum Operation {$(
+            #[doc = concat!("The `", $name, "` operation.")]
+            #[serde(rename = $name)]
+            $variant($arguments),
+        )*}
+
+        $(impl From<$arguments> for Operation {
+            fn from(arguments: $arguments) -> Self {
+                Self::$variant(arguments)
+            }
+        })*
+
+        impl Operation {
+            fn writes(&self) -> bool {
+                match self {$(Self::$variant(_) => $writes,)*}
+            }
+
+            fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
+                match self {$(Self::$variant(arguments) => arguments.run(db),)*}
+            }
+        }
+    };
+}
+
+// `writes` is a hint to take the write lock at the start. Other operations take it when they first write.
+operations! {
+    "sql" Sql(SqlOperation) writes: false,
+    "search.create" SearchCreate(search::SearchCreate) writes: true,
+    "search.drop" SearchDrop(search::SearchDrop) writes: true,
+    "search.query" SearchQuery(search::SearchQuery) writes: false,
+    "doc.put" DocPut(documents::DocPut) writes: true,
+    "doc.get" DocGet(documents::DocGet) writes: false,
+    "doc.find" DocFind(documents::DocFind) writes: false,
+    "doc.count" DocCount(documents::DocCount) writes: false,
+    "doc.patch" DocPatch(documents::DocPatch) writes: true,
+    "doc.delete" DocDelete(documents::DocDelete) writes: true,
+    "doc.index" DocIndex(documents::DocIndex) writes: true,
+    "series.write" SeriesWrite(series::SeriesWrite) writes: true,
+    "series.list" SeriesList(series::SeriesList) writes: false,
+    "series.query" SeriesQuery(series::SeriesQuery) writes: false,
+    "series.retention" SeriesRetention(series::SeriesRetention) writes: false,
+    "series.expire" SeriesExpire(series::SeriesExpire) writes: false,
+    "graph.node" GraphNode(graph::GraphNode) writes: true,
+    "graph.edge" GraphEdge(graph::GraphEdge) writes: true,
+    "graph.get" GraphGet(graph::GraphGet) writes: false,
+    "graph.delete" GraphDelete(graph::GraphDelete) writes: true,
+    "graph.neighbors" GraphNeighbors(graph::GraphNeighbors) writes: false,
+    "graph.traverse" GraphTraverse(graph::GraphTraverse) writes: false,
+    "graph.path" GraphPath(graph::GraphPath) writes: false,
+}
+
+/// Runs one SQL statement.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SqlOperation {
+    sql: String,
+    #[serde(default)]
+    parameters: Vec<Json>,
+}
+
+impl SqlOperation {
+    fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
+        let parameters: Vec<_> = self.parameters.iter().map(Value::from_json).collect();
+        let result = db.select(&self.sql, &parameters)?;
+        let sql = self.sql.to_ascii_lowercase();
+        if sql.contains("table") && sql.contains("object") && result.columns.is_empty() {
+            attachments::add_checks(db)?;
+        }
+        let columns: Vec<_> = result.columns.iter().map(|column| &column.name).collect();
+        let row = |row: &Vec<Value>| row.iter().map(Value::to_json).collect();
+        let rows: Vec<Json> = result.rows.iter().map(row).collect();
+        Ok(json!({ "columns": columns, "rows": rows, "changes": result.changes }))
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Transaction {
+    pub operations: Vec<Operation>,
+    /// The only time by which an operation may destroy data.
+    pub retention_now: Timestamp,
+}
+
+impl Procedure for Transaction {
+    const NAME: &'static str = "models.transaction";
+    type Output = Vec<Json>;
+
+    fn writes(&self) -> bool {
+        self.operations.iter().any(Operation::writes)
+    }
+
+    fn run(&self, db: &Context<'_>) -> Result<Vec<Json>, Error> {
+        let db = Store::new(db, self.retention_now);
+        let run = |(index, operation): (usize, &Operation)| {
+            db.check()?;
+            operation.run(&db).map_err(|error| match self.operations.len() {
+                1 => error,
+                _ => at(format_args!("operation {}", index + 1), error),
+            })
+        };
+        self.operations.iter().enumerate().map(run).collect()
+    }
+}

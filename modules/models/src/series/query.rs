@@ -1,0 +1,166 @@
+//! Lists series, and reads their points or aggregates.
+
+use super::summary::{Aggregate, POINTS, ROLLUPS, Summary};
+use super::{Tags, times};
+use crate::store::{Store, VALUE_OVERHEAD, exists, page, require_at_most, size, stored_json};
+use clap::Args;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use stead_database::{Error, Value};
+
+const MAX_RESULT_POINTS: usize = 100_000;
+
+/// Lists series by measurement, field and tags.
+#[derive(Args, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SeriesList {
+    /// Only series of this measurement
+    measurement: Option<String>,
+    /// The maximum number of series (default: 100)
+    #[arg(long)]
+    limit: Option<u32>,
+    /// The number of series to skip
+    #[arg(long)]
+    offset: Option<u32>,
+}
+
+impl SeriesList {
+    pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
+        let page = page(self.limit, self.offset)?;
+        if !exists(db, "stead_series")? {
+            return Ok(json!([]));
+        }
+        let sql = format!(
+            "SELECT json_object('id', id, 'measurement', measurement, 'field', field, 'tags', json(tags))
+             FROM stead_series WHERE ?1 IS NULL OR measurement = ?1 ORDER BY measurement, field, tags {page}"
+        );
+        let rows = db
+            .select(&sql, &[self.measurement.clone().map_or(Value::Null, Value::Text)])?
+            .rows;
+        rows.iter()
+            .map(|row| stored_json(row[0].to_json().as_str().unwrap_or_default()))
+            .collect()
+    }
+}
+
+/// Returns the points of a measurement, or their aggregates by time bucket.
+#[derive(Args, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SeriesQuery {
+    /// The measurement, or the name of a Prometheus metric
+    pub measurement: String,
+    /// The field (default: all)
+    #[arg(long)]
+    pub field: Option<String>,
+    /// Only series that have these tag values.
+    #[arg(skip)]
+    #[serde(default)]
+    pub tags: Tags,
+    /// The start: a UTC time, or an age such as 1h
+    #[arg(long, value_name = "TIME")]
+    pub from: Option<String>,
+    /// The end, which is excluded: a UTC time or an age
+    #[arg(long, value_name = "TIME")]
+    pub to: Option<String>,
+    /// The width of a time bucket, such as 5m
+    #[arg(long, value_name = "DURATION")]
+    pub every: Option<String>,
+    /// The function to apply to each bucket (default: mean), or to the whole range
+    #[arg(long)]
+    pub aggregate: Option<Aggregate>,
+    /// Merge series that agree in these tags; an empty list merges all
+    #[arg(long, value_name = "TAGS", value_delimiter = ',', num_args = 0..=1)]
+    pub group_by: Option<Vec<String>>,
+}
+
+/// Summaries by bucket.
+type Buckets = BTreeMap<i64, Summary>;
+
+impl SeriesQuery {
+    pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
+        let bound = |text: &Option<String>| {
+            text.as_deref()
+                .map(|text| times::bound(text, times::nanos(db.now())))
+                .transpose()
+        };
+        let first = bound(&self.from)?.unwrap_or(i64::MIN);
+        let last = bound(&self.to)?.map_or(i64::MAX, |end| end.saturating_sub(1));
+        let width = self.every.as_deref().map(times::duration).transpose()?;
+        let aggregate = self.aggregate.or(width.map(|_| Aggregate::Mean));
+        if aggregate.is_none() && self.group_by.is_some() {
+            return Err(Error::invalid("grouping requires a bucket width or an aggregate"));
+        }
+        if !exists(db, "stead_series")? {
+            return Ok(json!([]));
+        }
+        let (sources, bucket): (&[&str], &dyn Fn(i64) -> i64) = match (aggregate, width) {
+            (None, _) => (&[POINTS], &|time| time),
+            (_, None) => (&[ROLLUPS, POINTS], &|_| 0),
+            (_, Some(width)) => (&[ROLLUPS, POINTS], &move |time| times::bucket(width, time)),
+        };
+        let (mut groups, mut points) = (BTreeMap::<(String, Tags), Buckets>::new(), 0);
+        let sql =
+            "SELECT id, field, tags FROM stead_series WHERE measurement = ?1 AND (?2 IS NULL OR field = ?2)";
+        let mut select = db.prepare_cached(sql)?;
+        let mut all_series = select.query((&self.measurement, &self.field))?;
+        while let Some(series) = all_series.next()? {
+            db.check()?;
+            let Some(tags) = self.group(&series.get::<_, String>(2)?)? else {
+                continue;
+            };
+            let (id, key): (i64, (String, _)) = (series.get(0)?, (series.get(1)?, tags));
+            let mut buckets = groups.remove(&key).unwrap_or_default();
+            let is_new = buckets.is_empty();
+            for source in sources {
+                for summary in db
+                    .prepare_cached(source)?
+                    .query_map((id, first, last), Summary::read)?
+                {
+                    let summary = summary?;
+                    match buckets.entry(bucket(summary.time)) {
+                        Entry::Occupied(known) => known.into_mut().merge(summary),
+                        Entry::Vacant(new) => {
+                            points += 1;
+                            require_at_most(
+                                points,
+                                MAX_RESULT_POINTS,
+                                "points in a result; use a shorter range or wider buckets",
+                            )?;
+                            db.charge(2 * VALUE_OVERHEAD + size(&summary.last))?;
+                            new.insert(summary);
+                        }
+                    }
+                }
+            }
+            if !buckets.is_empty() {
+                if is_new {
+                    db.charge(json!(key).to_string().len())?;
+                }
+                groups.insert(key, buckets);
+            }
+        }
+        let describe = |((field, tags), buckets): ((String, Tags), Buckets)| {
+            let point = |(start, summary): (i64, Summary)| {
+                let time = times::format(width.map_or(summary.time, |_| start));
+                json!([time, summary.get(aggregate.unwrap_or(Aggregate::Last))])
+            };
+            json!({ "field": field, "tags": tags, "points": buckets.into_iter().map(point).collect::<Json>() })
+        };
+        Ok(groups.into_iter().map(describe).collect())
+    }
+
+    /// The tags of the group that a series belongs to, or `None` if the query excludes it.
+    fn group(&self, tags: &str) -> Result<Option<Tags>, Error> {
+        let mut tags: Tags = serde_json::from_str(tags)
+            .map_err(|_| Error::invalid("the tags in stead_series must be a JSON object of strings"))?;
+        let matches = self
+            .tags
+            .iter()
+            .all(|(name, value)| tags.get(name) == Some(value));
+        tags.retain(|name, _| self.group_by.as_ref().is_none_or(|names| names.contains(name)));
+        Ok(matches.then_some(tags))
+    }
+}

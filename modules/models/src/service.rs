@@ -1,0 +1,110 @@
+//! Runs transactions for callers.
+
+use crate::Settings;
+use crate::operation::{Operation, Transaction};
+use crate::state::{RetentionEnabled, retention_subject};
+use crate::store::require_at_most;
+use serde_json::Value as Json;
+use std::sync::Arc;
+use stead_database::{Databases, Error, Session};
+use stead_event::Timestamp;
+use stead_metrics::prometheus_client::metrics::counter::Counter;
+use stead_module::auth::{Caller, Identity};
+use stead_module::{Failure, Host};
+
+const MAX_OPERATIONS: usize = 10_000;
+
+/// The service of the `models` module.
+pub struct Models {
+    pub(crate) host: Host,
+    pub(crate) databases: Arc<Databases>,
+    /// The caller of background jobs, and the owner of the module's state.
+    pub(crate) system: Caller,
+    pub(crate) expired_rows: Counter,
+    pub(crate) released_attachments: Counter,
+    operations: Counter,
+}
+
+impl Models {
+    pub(crate) fn new(host: &Host) -> Result<Self, Failure> {
+        let models = Self {
+            host: host.clone(),
+            databases: host.require()?,
+            system: Caller::new(Identity::local(host.name()), Default::default()),
+            expired_rows: Counter::default(),
+            released_attachments: Counter::default(),
+            operations: Counter::default(),
+        };
+        host.context().metrics.register(host.name(), |registry| {
+            for (name, help, counter) in [
+                (
+                    "operations",
+                    "Operations in committed transactions",
+                    &models.operations,
+                ),
+                (
+                    "expired_rows",
+                    "Points and rollups that the retention job deleted",
+                    &models.expired_rows,
+                ),
+                (
+                    "released_attachments",
+                    "Attachments released to garbage collection",
+                    &models.released_attachments,
+                ),
+            ] {
+                registry.register(name, help, counter.clone());
+            }
+        });
+        Ok(models)
+    }
+
+    pub(crate) fn settings(&self) -> Result<Settings, Failure> {
+        Ok(self.host.watch_settings::<Settings>()?.current().clone())
+    }
+
+    /// Opens a database, or a read-only view of its past.
+    pub async fn connect(
+        &self,
+        caller: &Caller,
+        database: &str,
+        at: Option<Timestamp>,
+    ) -> Result<Session, Error> {
+        match at {
+            Some(at) => self.databases.connect_at(caller.clone(), database, at).await,
+            None => self.databases.connect(caller.clone(), database).await,
+        }
+    }
+
+    /// Commits all operations or none, and returns one result for each.
+    pub async fn run(&self, session: &mut Session, operations: Vec<Operation>) -> Result<Vec<Json>, Error> {
+        require_at_most(operations.len(), MAX_OPERATIONS, "operations in a transaction")?;
+        let sets_policy = |operation: &Operation| matches!(operation, Operation::SeriesRetention(policy) if policy.keep.is_some());
+        // Scheduled first, because a database without a policy is harmless to the job.
+        if operations.iter().any(sets_policy) {
+            session.authorize(true)?;
+            self.schedule_retention(session.database()).await?;
+        }
+        let retention_now = self.host.context().retention_now();
+        let results = session
+            .call(Transaction {
+                operations,
+                retention_now,
+            })
+            .await?;
+        self.operations.inc_by(results.len() as u64);
+        Ok(results)
+    }
+
+    async fn schedule_retention(&self, database: &str) -> Result<(), Failure> {
+        let mut transaction = self.host.state().transaction(&self.system);
+        transaction.append(
+            &retention_subject(database),
+            &RetentionEnabled {
+                database: database.into(),
+            },
+        )?;
+        transaction.commit().await?;
+        Ok(())
+    }
+}
