@@ -40,7 +40,9 @@ impl Candidates {
 
 impl Journals {
     /// Stores the module's replicas in `journal/MODULE` of the data directory, and serves them to other members.
-    pub fn start(host: &Host) -> Arc<Self> {
+    ///
+    /// `lease` is part of the module's protocol: all members must use the same one.
+    pub fn start(host: &Host, lease: Duration) -> Arc<Self> {
         let (context, cluster) = (host.context(), host.cluster().clone());
         let prefix = format!("\0journal-1/{}\0", host.name()).into_bytes();
         let header = prefix.clone();
@@ -57,6 +59,8 @@ impl Journals {
         };
         let journals = Arc::new(Self {
             node: context.node.clone(),
+            lease,
+
             dir: host.data().join("journal").join(host.name()),
             space: context.space.clone(),
             clock: context.clock.clone(),
@@ -86,8 +90,18 @@ impl Journals {
     }
 
     /// Creates an empty journal for this node to write. `subject` spreads journals over the cluster.
-    pub async fn create(self: &Arc<Self>, host: &Host, subject: &str) -> Result<Descriptor, JournalError> {
-        let candidates = Candidates::find(host, subject).await;
+    /// `unreachable` is a member that has just failed to respond, but may still count as online.
+    pub async fn create(
+        self: &Arc<Self>,
+        host: &Host,
+        subject: &str,
+        unreachable: Option<&NodeId>,
+    ) -> Result<Descriptor, JournalError> {
+        let mut candidates = Candidates::find(host, subject).await;
+        if candidates.online.len() > candidates.required {
+            candidates.online.retain(|node| Some(node) != unreachable);
+        }
+
         self.create_on(&candidates.online, candidates.required, REPLICAS)
             .await
     }

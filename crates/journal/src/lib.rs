@@ -29,7 +29,7 @@ use std::time::Duration;
 use stead_event::NodeId;
 use stead_module::{Failure, codes};
 
-/// A replica refuses to be sealed for this long after the writer's last request.
+/// The default lease. A replica refuses to be sealed for this long after the writer's last request.
 pub const LEASE: Duration = Duration::from_secs(6);
 
 /// Identifies a journal and its replicas. The owning module stores it in its state.

@@ -5,11 +5,8 @@ use crate::{Descriptor, JournalError, Journals, frame};
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use std::sync::Arc;
-use std::time::Duration;
-use stead_event::NodeId;
 
-/// How long to wait for replicas beyond the quorum. They may have records that a damaged disk has lost.
-const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(2);
+use stead_event::NodeId;
 
 /// The options of [`Journals::seal`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,7 +47,8 @@ impl Journals {
         loop {
             let next = match ends.len() < journal.read_quorum() {
                 true => requests.next().await,
-                false => tokio::time::timeout(STRAGGLER_TIMEOUT, requests.next())
+                // Replicas beyond the quorum may have records that a damaged disk has lost.
+                false => tokio::time::timeout(self.lease / 3, requests.next())
                     .await
                     .unwrap_or_default(),
             };

@@ -3,13 +3,13 @@
 //! A replica is a directory of segment files, each named after the sequence number of its first frame. Its records are
 //! consecutive, and start at or before the writer's last checkpoint.
 
-use crate::{JournalError, LEASE, frame};
+use crate::{JournalError, frame};
 use bytes::Bytes;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use stead_runtime::Space;
 
 const SEGMENT_BYTES: u64 = 8 << 20;
@@ -169,9 +169,9 @@ impl Replica {
     }
 
     /// Permanently refuses appends, and returns the end.
-    pub fn seal(&mut self, ignore_lease: bool, now: Instant) -> Result<u64, JournalError> {
+    pub fn seal(&mut self, lease: Option<Duration>, now: Instant) -> Result<u64, JournalError> {
         if !self.sealed {
-            if !ignore_lease && now < self.renewed + LEASE {
+            if lease.is_some_and(|lease| now < self.renewed + lease) {
                 return Err(JournalError::Leased);
             }
             File::create(self.dir.join(SEALED_FILE))?.sync_all()?;

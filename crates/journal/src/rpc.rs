@@ -50,6 +50,8 @@ pub(crate) type Transport = dyn Fn(NodeId, String, Operation) -> BoxFuture<'stat
 pub struct Journals {
     pub(crate) node: NodeId,
     pub(crate) dir: PathBuf,
+    pub(crate) lease: Duration,
+
     pub(crate) space: Space,
     pub(crate) clock: Clock,
     pub(crate) rng: Rng,
@@ -99,7 +101,9 @@ impl Journals {
             } => {
                 response.end = replica.append(first, frames, checkpoint, &self.space, now)?;
             }
-            Operation::Seal { ignore_lease } => response.end = replica.seal(ignore_lease, now)?,
+            Operation::Seal { ignore_lease } => {
+                response.end = replica.seal((!ignore_lease).then_some(self.lease), now)?
+            }
             Operation::Read { from } => response.frames = replica.read(from)?,
             Operation::Remove => self.unload(id, &mut replica)?,
         }

@@ -44,6 +44,7 @@ impl Lab {
         let online = self.online.clone();
         let journals = Journals {
             node: id(node),
+            lease: LEASE,
             dir: self.dir.path().join(node.to_string()),
             space: Space::new(self.dir.path(), reserve),
             clock: Clock::from_source(self.time.clone()),

@@ -4,7 +4,7 @@
 //! before a flush asks for it. Each replica has one request in flight, so a busy journal cannot starve the others.
 
 use crate::rpc::Operation;
-use crate::{Descriptor, JournalError, Journals, LEASE, frame};
+use crate::{Descriptor, JournalError, Journals, frame};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -14,10 +14,11 @@ use stead_runtime::TaskKind;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-const HEARTBEAT: Duration = Duration::from_secs(1);
+/// Heartbeats per lease. The writer's lease also ends one heartbeat before the replicas', to allow for clock drift.
+const HEARTBEATS: u32 = 6;
+
 const RETRY: Duration = Duration::from_millis(250);
-/// The writer's lease ends this much earlier than the replicas', to allow for clock drift.
-const LEASE_MARGIN: Duration = Duration::from_secs(1);
+
 const BATCH_BYTES: usize = 2 << 20;
 /// The least that a record adds to the backlog. This also bounds the number of records.
 const MIN_RECORD_COST: usize = 4096;
@@ -125,7 +126,13 @@ impl Writer {
         *self.senders.lock() = senders.collect();
     }
 
+    /// Stops replication, as dropping the writer does.
+    pub fn close(&self) {
+        self.senders.lock().clear();
+    }
+
     /// The current journal.
+
     pub fn descriptor(&self) -> Descriptor {
         self.shared.state.lock().journal.clone()
     }
@@ -187,9 +194,15 @@ impl Writer {
     /// Waits until the lease is valid. No other writer exists then, so the owner may serve a read.
     pub async fn lease(&self) -> Result<(), JournalError> {
         self.wait(|state| {
-            let now = self.shared.journals.clock.shared_instant();
-            let valid =
-                |replica: &Progress| replica.renewed.is_some_and(|at| now < at + LEASE - LEASE_MARGIN);
+            let (now, lease) = (
+                self.shared.journals.clock.shared_instant(),
+                self.shared.journals.lease,
+            );
+            let valid = |replica: &Progress| {
+                replica
+                    .renewed
+                    .is_some_and(|at| now < at + lease - lease / HEARTBEATS)
+            };
             Ok(state.count(valid) >= state.journal.write_quorum())
         })
         .await
@@ -256,7 +269,7 @@ impl Shared {
                 tokio::time::sleep(RETRY).await;
             } else {
                 let behind = requested.wait_for(|requested| *requested > progress.end);
-                let _ = tokio::time::timeout(HEARTBEAT, behind).await;
+                let _ = tokio::time::timeout(self.journals.lease / HEARTBEATS, behind).await;
             }
         }
     }

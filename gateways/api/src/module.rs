@@ -7,7 +7,7 @@ use stead_auth::Identity;
 use stead_module::api::{ApiContext, Body, InProcessApi, Response};
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
 use stead_net::Gateway;
-use stead_net::listen::{self, Peer};
+use stead_net::listen::Peer;
 
 /// Serves the routes of the node and of all its modules. Register it to manage a node with the `stead` command.
 pub struct ApiModule;
@@ -36,12 +36,7 @@ impl Module for ApiModule {
 
 #[async_trait]
 impl InProcessApi for Api {
-    async fn call(
-        &self,
-        identity: Arc<Identity>,
-        peer: Peer,
-        mut request: Request<listen::Body>,
-    ) -> Response {
+    async fn call(&self, identity: Arc<Identity>, peer: Peer, mut request: Request<Body>) -> Response {
         request.extensions_mut().insert(Vouched(identity));
         self.answer(peer, request).await.map(Body::new)
     }

@@ -74,6 +74,7 @@ struct ApiBackend(Arc<Box<dyn InProcessApi>>);
 #[async_trait]
 impl Backend for ApiBackend {
     async fn call(&self, identity: Arc<Identity>, peer: Peer, request: Request<Body>) -> Response<Answer> {
+        let request = request.map(stead_module::api::Body::new);
         self.0.call(identity, peer, request).await.map(boxed)
     }
 }

@@ -258,7 +258,7 @@ impl Volumes {
     pub(crate) async fn attach(self: &Arc<Self>, caller: &Caller, name: &str) -> Result<Arc<Disk>, Failure> {
         let claim = self.claim(name).await?;
         self.recover(&claim, false).await?;
-        let journal = self.journals.create(&self.host, name).await?;
+        let journal = self.journals.create(&self.host, name, None).await?;
         let commit = self.change(caller, name, |current, transaction| {
             require_detached(current)?;
             transaction.append(

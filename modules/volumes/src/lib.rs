@@ -15,19 +15,20 @@ mod cli;
 mod disk;
 mod export;
 mod monitor;
-mod overlay;
+
 mod rbd;
 mod service;
 mod snapshots;
 mod state;
 mod transfer;
-mod tree;
+
 mod worker;
 
 pub use export::{Completion, Export, ExportInfo, ExportName};
 pub use overlay::fuzz_record;
 pub use service::Volumes;
 
+use stead_image::{overlay, tree};
 use stead_module::codes::{Code, Page};
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 

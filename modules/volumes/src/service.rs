@@ -8,16 +8,12 @@ use crate::tree::{Link, Tree};
 use crate::{NOT_FOUND, worker};
 use futures::FutureExt;
 use std::sync::Arc;
-use stead_block::{BlockError, BlockWriter};
+use stead_block::BlockError;
 use stead_journal::Journals;
 use stead_module::auth::{Caller, Identity};
 use stead_module::backup::BeforeBackup;
 use stead_module::state::{Position, Reader, StateError, Transaction};
 use stead_module::{Failure, Host, codes};
-use stead_runtime::Threads;
-
-/// Limits the CPU and disk time that all checkpoints and imports take from other work. Waiters are served in order.
-static MERGERS: Threads = Threads::new(2);
 
 /// Volumes and snapshots. Gateways get it with [`Host::require`].
 pub struct Volumes {
@@ -62,29 +58,11 @@ pub(crate) fn block_failure(error: BlockError) -> Failure {
     StateError::from(error).into()
 }
 
-/// Merges an overlay into a tree, and returns the new root. The new blocks are durable once the writer finishes.
-pub(crate) async fn merge(
-    tree: Arc<Tree>,
-    root: Option<Link>,
-    overlay: Overlay,
-    mut writer: BlockWriter,
-) -> Result<(Option<Link>, BlockWriter), Failure> {
-    let runtime = tokio::runtime::Handle::current();
-    let merge = move || {
-        let root = tree.update(root, &overlay, &mut |block| {
-            writer.write_blocking(&block)?;
-            runtime.block_on(writer.keep_pace())
-        })?;
-        Ok((root, writer))
-    };
-    MERGERS.run(merge).await.map_err(block_failure)
-}
-
 impl Volumes {
     pub(crate) fn start(host: &Host) {
         let volumes = Arc::new(Self {
             host: host.clone(),
-            journals: Journals::start(host),
+            journals: Journals::start(host, stead_journal::LEASE),
             claims: Claims::default(),
             monitor: Monitor::new(host),
             system: Caller::new(Identity::local(host.name()), Default::default()),
@@ -164,7 +142,6 @@ impl Volumes {
         root: Option<Link>,
         overlay: Overlay,
     ) -> Result<(Option<Link>, stead_block::Written), Failure> {
-        let (root, writer) = merge(tree, root, overlay, self.host.context().store.writer()).await?;
-        Ok((root, writer.finish().await.map_err(block_failure)?))
+        tree.store(root, overlay).await.map_err(block_failure)
     }
 }

@@ -3,7 +3,7 @@
 use crate::admin::{SECTOR_BYTES, check_size};
 use crate::disk;
 use crate::overlay::{Extent, Overlay};
-use crate::service::{Volumes, block_failure, invalid, merge};
+use crate::service::{Volumes, block_failure, invalid};
 use crate::state::{Created, Image};
 use bytes::{Bytes, BytesMut};
 use futures::{Stream, StreamExt, stream};
@@ -52,7 +52,11 @@ impl Volumes {
                 let range = offset..offset + data.len() as u64;
                 offset = range.end;
                 overlay.insert(Extent::new(range, Some(data)));
-                (root, writer) = merge(tree.clone(), root, overlay, writer).await?;
+                (root, writer) = tree
+                    .clone()
+                    .merge(root, overlay, writer)
+                    .await
+                    .map_err(block_failure)?;
                 ended &= buffer.is_empty();
             }
         }

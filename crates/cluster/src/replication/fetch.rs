@@ -24,8 +24,7 @@ const NAMES: usize = 4096;
 const GATHER: usize = 100_000;
 /// A new member that lacks more blocks starts serving first, and is `syncing` until repair has fetched them.
 const MAX_UNDEFERRED: usize = 10_000;
-/// Time for a peer to summarize its blocks. Its scan continues after a timeout, and a retry gets the result.
-const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
+
 
 /// Fetches the missing replicas that `from` stores, and returns their count. If `membership` is given, the peer must
 /// know that entry, or its listing would be incomplete. With `defer_data`, data blocks are skipped if there are many.
@@ -96,7 +95,8 @@ async fn differing(
         .map_err(io::Error::other)?
         .expected(from);
     let request = Request::Digests(digests::root(&expected), membership);
-    match mesh.request(from, &request, SCAN_TIMEOUT).await {
+        // The peer's scan continues after a timeout, and a retry gets the result.
+    match mesh.request(from, &request, REQUEST_TIMEOUT).await {
         Ok(Reply::Digests(None)) => Ok(Some(Vec::new())),
         Ok(Reply::Digests(Some(offered))) if offered.len() == PARTITIONS => {
             Ok(Some(digests::select(|index| offered[index] != expected[index])))

@@ -1,11 +1,11 @@
 //! API calls from other gateways in the same process.
 
-use super::Response;
+use super::{Body, Response};
 use async_trait::async_trait;
 use http::Request;
 use std::sync::Arc;
 use stead_auth::Identity;
-use stead_net::listen::{Body, Peer};
+use stead_net::listen::Peer;
 
 /// The API module provides this service as a `Box<dyn InProcessApi>`.
 #[async_trait]

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use stead_block::BlockError;
 use stead_event::Cid;
 
-const GENERATION_BYTES: usize = 2 << 20;
-
-#[derive(Default)]
-pub struct Cache<T>(Mutex<Generations<T>>);
+pub struct Cache<T> {
+    generations: Mutex<Generations<T>>,
+    generation_bytes: usize,
+}
 
 #[derive(Default)]
 struct Generations<T> {
@@ -17,7 +17,14 @@ struct Generations<T> {
     old: HashMap<Cid, (T, usize)>,
 }
 
-impl<T: Clone> Cache<T> {
+impl<T: Clone + Default> Cache<T> {
+    pub fn new(bytes: usize) -> Self {
+        Self {
+            generations: Mutex::default(),
+            generation_bytes: bytes / 2,
+        }
+    }
+
     /// `load` returns the value and its size in bytes. It runs without the lock.
     pub fn get_or_load(
         &self,
@@ -25,15 +32,15 @@ impl<T: Clone> Cache<T> {
         load: impl FnOnce() -> Result<(T, usize), BlockError>,
     ) -> Result<T, BlockError> {
         let old = {
-            let mut cache = self.0.lock();
+            let mut cache = self.generations.lock();
             if let Some((value, _)) = cache.young.get(&cid) {
                 return Ok(value.clone());
             }
             cache.old.remove(&cid)
         };
         let (value, bytes) = old.map_or_else(load, Ok)?;
-        let mut cache = self.0.lock();
-        if cache.young_bytes >= GENERATION_BYTES {
+        let mut cache = self.generations.lock();
+        if cache.young_bytes >= self.generation_bytes {
             cache.old = std::mem::take(&mut cache.young);
             cache.young_bytes = 0;
         }

@@ -3,6 +3,10 @@
 use super::{FANOUT, Link, MAX_SIZE, Node, PAGE_BYTES, Page, ROOT_LEVEL, Tree, slots, span};
 use crate::overlay::{Overlay, relative};
 use bytes::Bytes;
+use std::sync::Arc;
+use stead_block::{BlockWriter, Written};
+use stead_runtime::Threads;
+
 use stead_block::{Block, BlockError};
 use stead_event::cids;
 
@@ -22,7 +26,39 @@ enum Content {
     New(Bytes),
 }
 
+/// Limits the CPU and disk time that all checkpoints and imports take from other work. Waiters are served in order.
+static MERGERS: Threads = Threads::new(2);
+
 impl Tree {
+    /// Stores `overlay` on top of `root`. Hold the result until the commit, because it pins the new blocks.
+    pub async fn store(
+        self: Arc<Self>,
+        root: Option<Link>,
+        overlay: Overlay,
+    ) -> Result<(Option<Link>, Written), BlockError> {
+        let writer = self.store.writer();
+        let (root, writer) = self.merge(root, overlay, writer).await?;
+        Ok((root, writer.finish().await?))
+    }
+
+    /// Like [`Self::store`], but the new blocks are durable only once the writer finishes.
+    pub async fn merge(
+        self: Arc<Self>,
+        root: Option<Link>,
+        overlay: Overlay,
+        mut writer: BlockWriter,
+    ) -> Result<(Option<Link>, BlockWriter), BlockError> {
+        let runtime = tokio::runtime::Handle::current();
+        let merge = move || {
+            let root = self.update(root, &overlay, &mut |block| {
+                writer.write_blocking(&block)?;
+                runtime.block_on(writer.keep_pace())
+            })?;
+            Ok((root, writer))
+        };
+        MERGERS.run(merge).await
+    }
+
     /// Returns the new root. Passes each new block to `sink`, children first.
     pub fn update(
         &self,

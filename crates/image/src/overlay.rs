@@ -12,6 +12,7 @@ const HEADER_BYTES: usize = 17;
 /// A changed range of bytes.
 #[derive(Clone, Debug)]
 pub struct Extent {
+    /// The offsets in the image.
     pub range: Range<u64>,
     /// `None` means zeros.
     pub data: Option<Bytes>,
@@ -20,6 +21,7 @@ pub struct Extent {
 }
 
 impl Extent {
+    /// An extent that no journal record has yet.
     pub fn new(range: Range<u64>, data: Option<Bytes>) -> Self {
         Self {
             range,
@@ -36,6 +38,7 @@ impl Extent {
         header
     }
 
+    /// Returns `None` for an invalid record.
     pub fn decode(sequence: u64, record: &Bytes) -> Option<Self> {
         let (kind, rest) = record.split_first()?;
         let (start, rest) = rest.split_first_chunk()?;
@@ -68,6 +71,7 @@ impl Extent {
     }
 }
 
+/// The offsets in both ranges.
 pub fn intersect(a: &Range<u64>, b: &Range<u64>) -> Range<u64> {
     a.start.max(b.start)..a.end.min(b.end)
 }

@@ -1,4 +1,4 @@
-//! The content of a volume as a copy-on-write tree of blocks. All methods block.
+//! The content of an image as a copy-on-write tree of blocks. Methods that are not async block.
 //!
 //! Three levels of branches with up to 256 children each lead to leaves. A leaf maps the 256 pages of a 1 MiB region to
 //! pages of raw data blocks, so a small write adds a small block instead of rewriting a large one. Pages of zeros and
@@ -18,9 +18,11 @@ use std::sync::Arc;
 use stead_block::{BlockError, BlockStore};
 use stead_event::Cid;
 
+/// The unit of allocation.
 pub const PAGE_BYTES: usize = 4096;
 const FANOUT: usize = 256;
 const ROOT_LEVEL: u32 = 3;
+/// The size limit of an image: 16 TiB.
 pub const MAX_SIZE: u64 = span(ROOT_LEVEL);
 
 /// The bytes that a node covers. Leaves are at level 0.
@@ -31,7 +33,9 @@ const fn span(level: u32) -> u64 {
 /// A subtree and the bytes of its non-zero pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
+    /// The subtree's top block.
     pub cid: Cid,
+    /// The allocated size.
     pub bytes: u64,
 }
 
@@ -83,7 +87,7 @@ fn slots(level: u32, base: u64, bounds: &Range<u64>) -> impl Iterator<Item = (us
         .map(move |index| (index as usize, base + index * step..base + (index + 1) * step))
 }
 
-/// Reads and updates trees, with a small cache.
+/// Reads and updates trees, with a cache.
 pub struct Tree {
     store: BlockStore,
     nodes: Cache<Arc<Node>>,
@@ -91,11 +95,17 @@ pub struct Tree {
 }
 
 impl Tree {
+    /// With a cache of 8 MiB.
     pub fn new(store: BlockStore) -> Self {
+        Self::with_cache(store, 8 << 20)
+    }
+
+    /// Nodes and data get half of the cache each.
+    pub fn with_cache(store: BlockStore, bytes: usize) -> Self {
         Self {
             store,
-            nodes: Cache::default(),
-            blocks: Cache::default(),
+            nodes: Cache::new(bytes / 2),
+            blocks: Cache::new(bytes / 2),
         }
     }
 
@@ -105,7 +115,7 @@ impl Tree {
         };
         self.nodes.get_or_load(cid, || {
             let bytes = self.store.read(&cid)?;
-            let why = "it is not a node of a volume";
+            let why = "it is not a node of an image";
             let node =
                 serde_ipld_dagcbor::from_slice(&bytes).map_err(|_| BlockError::NotAFile { cid, why })?;
             // A decoded CID is about twice as large as an encoded one.
@@ -125,7 +135,7 @@ impl Tree {
             self.blocks.get_or_load(cid, load)?,
             usize::from(index) * PAGE_BYTES,
         );
-        let why = "it is shorter than the volume's page map";
+        let why = "it is shorter than the image's page map";
         let page = block
             .get(start..start + PAGE_BYTES)
             .ok_or(BlockError::NotAFile { cid, why })?;

@@ -1,0 +1,301 @@
+//! Creates, branches, configures and deletes databases.
+
+use crate::service::{Current, LEASE};
+use crate::state::{Configured, Created, DATABASES, Database, Deleted, Image};
+use crate::{Databases, Error, METRICS, SYSTEM, history};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use stead_event::Timestamp;
+use stead_journal::{JournalError, Takeover};
+use stead_module::auth::Caller;
+use stead_module::state::{StateError, Transaction};
+
+const MAX_NAME_BYTES: usize = 63;
+const MAX_DATABASES: usize = 1000;
+const DEFAULT_HISTORY_SECS: u64 = 86_400;
+const MAX_HISTORY_SECS: u64 = 3650 * 86_400;
+
+/// A database's properties.
+#[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "DatabaseInfo")]
+pub struct Info {
+    /// The name.
+    pub name: String,
+    /// The time of creation.
+    #[schemars(with = "String")]
+    pub created: Timestamp,
+    /// The size of the SQLite file: current on the primary, and as of the last checkpoint on other nodes.
+    pub size_bytes: u64,
+    /// How long past states are kept.
+    pub history_secs: u64,
+    /// The earliest time that can be read.
+    #[schemars(with = "String")]
+    pub oldest: Timestamp,
+    /// The primary. An idle database has none.
+    pub node: Option<String>,
+    /// The nodes that store the primary's journal.
+    pub journal_replicas: Vec<String>,
+}
+
+impl Databases {
+    fn info(&self, name: &str, database: &Database) -> Result<Info, Error> {
+        let oldest = history::checkpoints(&self.host.state().read_local(&self.system)?, name, 1)?.pop();
+        let (journal, label) = (database.attachment.as_ref().map(|at| &at.journal), |node| {
+            self.host.cluster().display_name(node)
+        });
+        Ok(Info {
+            name: name.to_owned(),
+            created: database.created,
+            size_bytes: self
+                .primary(database.id)
+                .map_or(database.image.size, |primary| primary.head().snapshot.size),
+            history_secs: database.history_secs,
+            oldest: oldest.map_or(database.created, |checkpoint| checkpoint.time),
+            node: journal.map(|journal| label(&journal.writer)),
+            journal_replicas: journal
+                .iter()
+                .flat_map(|journal| &journal.replicas)
+                .map(label)
+                .collect(),
+        })
+    }
+
+    /// The databases that the caller may read, without `system`.
+    pub async fn list(&self, caller: &Caller) -> Result<Vec<Info>, Error> {
+        self.authorize(caller, SYSTEM, false)?;
+        self.host.state().read(&self.system).await?;
+        let visible = self
+            .all()?
+            .into_iter()
+            .filter(|(name, database)| self.admit(caller, name, database).is_ok());
+        visible
+            .map(|(name, database)| self.info(&name, &database))
+            .collect()
+    }
+
+    /// Describes one database.
+    pub async fn show(&self, caller: &Caller, name: &str) -> Result<Info, Error> {
+        self.info(name, &self.open(caller, name).await?.database)
+    }
+
+    /// Like buckets, databases are created and deleted only with unrestricted keys.
+    fn require_unrestricted(&self, caller: &Caller, name: &str) -> Result<(), Error> {
+        self.authorize(caller, name, true)?;
+        match caller.identity.may_administer() {
+            true => Ok(()),
+            false => Err(Error::new(
+                "42501",
+                "a scoped key cannot create, configure or delete databases",
+            )),
+        }
+    }
+
+    /// Fails unless the caller may create a database of this name now.
+    pub async fn check_new(&self, caller: &Caller, name: &str) -> Result<(), Error> {
+        let allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+        if name.len() > MAX_NAME_BYTES
+            || !name.starts_with(|c: char| c.is_ascii_alphanumeric())
+            || !name.chars().all(allowed)
+        {
+            return Err(Error::invalid(format!(
+                "invalid name {name:?}: use up to {MAX_NAME_BYTES} letters, digits, dots, hyphens and underscores, starting with a letter or digit"
+            )));
+        }
+        self.require_unrestricted(caller, name)?;
+        // Otherwise a user could own the database that others write to without naming it.
+        let is_default =
+            name == METRICS || name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '-') == "redis";
+        if is_default && !caller.identity.is_administrator() {
+            return Err(Error::new(
+                "42501",
+                format!("only the administrator may create database {name}"),
+            ));
+        }
+        if name == SYSTEM
+            || self
+                .host
+                .state()
+                .read(&self.system)
+                .await?
+                .get(&DATABASES, name)?
+                .is_some()
+        {
+            return Err(Error::new("42P04", format!("database {name} already exists")));
+        }
+        match self.all()?.len() < MAX_DATABASES {
+            true => Ok(()),
+            false => Err(Error::new(
+                "54000",
+                format!("the limit of {MAX_DATABASES} databases is reached"),
+            )),
+        }
+    }
+
+    /// `transaction` must protect the image's blocks. Returns false if one of its preconditions failed.
+    pub(crate) async fn commit_new(
+        &self,
+        caller: &Caller,
+        name: &str,
+        image: Image,
+        mut transaction: Transaction,
+    ) -> Result<bool, Error> {
+        self.check_new(caller, name).await?;
+        transaction.expect(name, 0);
+        let owner = caller.identity.canonical_id.clone();
+        transaction.append(
+            name,
+            &Created {
+                owner,
+                history_secs: DEFAULT_HISTORY_SECS,
+                image,
+            },
+        )?;
+        committed(transaction).await
+    }
+
+    /// Creates an empty database.
+    pub async fn create(&self, caller: &Caller, name: &str) -> Result<(), Error> {
+        while !self
+            .commit_new(
+                caller,
+                name,
+                Image::default(),
+                self.host.state().transaction(caller),
+            )
+            .await?
+        {}
+        Ok(())
+    }
+
+    /// Creates a database that shares the blocks of `source`, as it is now or was at a time.
+    pub async fn branch(
+        self: &Arc<Self>,
+        caller: &Caller,
+        source: &str,
+        name: &str,
+        at: Option<Timestamp>,
+    ) -> Result<(), Error> {
+        self.check_new(caller, name).await?;
+        loop {
+            let (snapshot, Current { revision, .. }) =
+                self.snapshot(self.open(caller, source).await?, at).await?;
+            let (root, _pins) = self
+                .storage
+                .tree
+                .clone()
+                .store(snapshot.base.root, snapshot.overlay())
+                .await?;
+            let mut transaction = self.host.state().transaction(caller);
+            transaction.reuse(source, revision, root.map(|root| root.cid));
+            if self
+                .commit_new(
+                    caller,
+                    name,
+                    Image {
+                        size: snapshot.size,
+                        root,
+                    },
+                    transaction,
+                )
+                .await?
+            {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn manage(&self, caller: &Caller, name: &str) -> Result<(Current, Transaction), Error> {
+        self.require_unrestricted(caller, name)?;
+        let (current, mut transaction) = (
+            self.open(caller, name).await?,
+            self.host.state().transaction(caller),
+        );
+        transaction.expect(name, current.revision);
+        Ok((current, transaction))
+    }
+
+    /// Sets how long past states are kept, and drops older ones.
+    pub async fn set_history(&self, caller: &Caller, name: &str, history_secs: u64) -> Result<(), Error> {
+        if history_secs > MAX_HISTORY_SECS {
+            return Err(Error::invalid("the history may be at most 3650 days"));
+        }
+        loop {
+            let (current, mut transaction) = self.manage(caller, name).await?;
+            transaction.append(
+                name,
+                &Configured {
+                    history_secs,
+                    keep_from: self.keep_from(&current, history_secs)?,
+                },
+            )?;
+            if committed(transaction).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Deletes a database and its history. Its branches stay.
+    pub async fn delete(&self, caller: &Caller, name: &str) -> Result<(), Error> {
+        let database = loop {
+            let (Current { database, .. }, mut transaction) = self.manage(caller, name).await?;
+            transaction.append(name, &Deleted {})?;
+            if committed(transaction).await? {
+                break database;
+            }
+        };
+        self.primary(database.id).inspect(|primary| drop(primary.stop()));
+        // No session may go on to use the deleted database.
+        if let Some(journal) = database.attachment.map(|attachment| attachment.journal) {
+            let takeover = Takeover {
+                writer_stopped: true,
+                accept_loss: false,
+            };
+            if matches!(
+                self.journals.seal(&journal, takeover).await,
+                Ok(_) | Err(JournalError::Unavailable(_))
+            ) && journal.writer != self.host.context().node
+            {
+                tokio::time::sleep(LEASE).await;
+            }
+            self.journals.remove(journal);
+        }
+        Ok(())
+    }
+
+    /// Moves the journal into a checkpoint. With `force`, transactions whose journal replicas are lost are discarded.
+    pub async fn recover_journal(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: &str,
+        force: bool,
+    ) -> Result<(), Error> {
+        self.manage(caller, name).await.map(drop)?;
+        let result = self.sync(name).await;
+        let (Err(error), true) = (&result, force) else {
+            return result;
+        };
+        let current = self.current(name).await?;
+        let claim = self.try_claim(current.database.id).ok_or_else(|| error.clone())?;
+        match self
+            .recover(
+                &claim,
+                current,
+                Takeover {
+                    writer_stopped: false,
+                    accept_loss: true,
+                },
+            )
+            .await?
+        {
+            true => Ok(()),
+            false => result,
+        }
+    }
+}
+
+async fn committed(transaction: Transaction) -> Result<bool, Error> {
+    match transaction.commit().await {
+        Err(StateError::Conflict) => Ok(false),
+        result => Ok(result.map(|_| true)?),
+    }
+}

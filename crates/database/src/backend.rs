@@ -1,0 +1,309 @@
+//! The part of a session that lives with the data. It schedules the session's requests and enforces their time limits.
+
+use crate::engine::{Control, Engine, Work};
+use crate::primary::{Head, Primary};
+use crate::view::View;
+use crate::{Context, Databases, Error, Procedure};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use stead_module::auth::Caller;
+use stead_runtime::{Threads, blocking_behind};
+use tokio::time::Instant;
+
+/// Queries may wait for peers, so they do not use the shared pool.
+pub static THREADS: Threads = Threads::new(48);
+/// For requests of transactions that hold a write lock, so that slow queries cannot hold all writers back.
+static WRITERS: Threads = Threads::new(16);
+const MAX_BACKENDS: usize = 1024;
+/// The idle timeout of a transaction whose write lock others are waiting for.
+const CONTENDED_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Frees the backend of a session whose node has failed. A live session loses only its temporary state.
+const REMOTE_IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Options {
+    /// Increases with each request of the session, so that none runs twice.
+    pub number: u64,
+    pub may_write: bool,
+    /// Take the write lock first. Without it, a request outside a transaction changes nothing.
+    pub lock: bool,
+    /// Whether the session expects to be in a transaction.
+    pub in_transaction: bool,
+    pub timeout: Duration,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Reply<T> {
+    /// `Ok(None)` asks the session to repeat the request with the write lock.
+    pub result: Result<Option<T>, Error>,
+    pub in_transaction: bool,
+    pub version: u64,
+    /// The node is no longer the primary. Unless the result is SQLSTATE 08007, the request changed nothing.
+    pub moved: bool,
+}
+
+impl<T> Reply<T> {
+    /// For a request that did not start.
+    pub fn refused(error: Error, options: Options) -> Self {
+        Self {
+            moved: error.is("40001"),
+            result: Err(error),
+            in_transaction: options.in_transaction,
+            version: 0,
+        }
+    }
+}
+
+struct Activity {
+    number: u64,
+    /// `None` while a request runs.
+    idle_since: Option<Instant>,
+    in_transaction: bool,
+    has_lock: bool,
+    /// The transaction was rolled back for being idle.
+    expired: bool,
+}
+
+pub struct Backend {
+    pub primary: Option<Arc<Primary>>,
+    engine: Arc<Mutex<Engine>>,
+    control: Arc<Control>,
+    activity: Mutex<Activity>,
+    idle_timeout: Duration,
+    remote: bool,
+}
+
+/// Marks the backend idle when a request ends, even if it was abandoned.
+struct Running<'a>(&'a Backend);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.control.cancel();
+        self.0.activity.lock().idle_since = Some(Instant::now());
+    }
+}
+
+impl Backend {
+    /// Without a primary, the backend reads `head`, or the `system` database as a caller.
+    pub fn new(
+        databases: &Arc<Databases>,
+        primary: Option<Arc<Primary>>,
+        head: Head,
+        system: Option<Caller>,
+        remote: bool,
+    ) -> Arc<Self> {
+        let (view, control) = (
+            View::new(databases.storage.clone(), primary.clone(), head),
+            Arc::<Control>::default(),
+        );
+        Arc::new(Self {
+            primary,
+            engine: Arc::new(Mutex::new(Engine::new(
+                databases.clone(),
+                view,
+                control.clone(),
+                system,
+            ))),
+            control,
+            activity: Mutex::new(Activity {
+                number: 0,
+                idle_since: Some(Instant::now()),
+                in_transaction: false,
+                has_lock: false,
+                expired: false,
+            }),
+            idle_timeout: Duration::from_secs(databases.settings().idle_transaction_timeout_secs),
+            remote,
+        })
+    }
+
+    pub fn cancel(&self) {
+        self.control.cancel();
+    }
+
+    /// Rolls back a transaction that has been idle for too long. Returns false if the backend itself has expired.
+    pub fn expire(&self, contended: bool) -> bool {
+        let mut activity = self.activity.lock();
+        let Some(idle) = activity.idle_since.map(|since| since.elapsed()) else {
+            return true;
+        };
+        let blocks_others = contended && activity.has_lock && idle >= CONTENDED_IDLE_TIMEOUT;
+        if activity.in_transaction
+            && (blocks_others || idle >= self.idle_timeout)
+            && let Some(mut engine) = self.engine.try_lock()
+        {
+            engine.reset();
+            (activity.in_transaction, activity.has_lock, activity.expired) = (false, false, true);
+        }
+        !self.remote || idle < REMOTE_IDLE_TIMEOUT
+    }
+
+    /// Returns whether the session already holds the write lock.
+    fn begin(&self, options: Options) -> Result<bool, Error> {
+        let mut activity = self.activity.lock();
+        if options.number <= activity.number || activity.idle_since.is_none() {
+            return Err(Error::unknown_outcome("the request was delivered twice"));
+        }
+        activity.number = options.number;
+        if options.in_transaction != activity.in_transaction {
+            return Err(match std::mem::take(&mut activity.expired) {
+                true => Error::new(
+                    "25P03",
+                    "the transaction was rolled back because it was idle for too long",
+                ),
+                false => Error::new(
+                    "40001",
+                    "the transaction was rolled back because the database's primary has changed",
+                ),
+            });
+        }
+        activity.idle_since = None;
+        Ok(activity.has_lock)
+    }
+
+    /// `finish` converts the output before the commit, so that its failure changes nothing.
+    pub async fn call<P: Procedure, T: Send + 'static>(
+        self: Arc<Self>,
+        procedure: Arc<P>,
+        options: Options,
+        finish: fn(P::Output) -> Result<T, Error>,
+    ) -> Reply<T> {
+        let output = Arc::new(Mutex::new(None));
+        let slot = output.clone();
+        let work = move |db: &Context<'_>| {
+            *slot.lock() = Some(finish(procedure.run(db)?)?);
+            Ok(())
+        };
+        let Reply {
+            result,
+            in_transaction,
+            version,
+            moved,
+        } = self.run(options, P::ATOMIC, Box::new(work)).await;
+        let result = result.map(|done| done.and_then(|()| output.lock().take()));
+        Reply {
+            result,
+            in_transaction,
+            version,
+            moved,
+        }
+    }
+
+    async fn run(&self, options: Options, atomic: bool, mut work: Box<Work>) -> Reply<()> {
+        let has_lock = match self.begin(options) {
+            Ok(has_lock) => has_lock,
+            Err(error) => {
+                return Reply {
+                    in_transaction: false,
+                    ..Reply::refused(error, options)
+                };
+            }
+        };
+        let (_running, cancelled, mut lock) = (Running(self), self.control.start(options.timeout), None);
+        if let Some(primary) = self
+            .primary
+            .as_ref()
+            .filter(|_| options.lock && options.may_write && !has_lock)
+        {
+            let wait = tokio::select! {
+                biased;
+                lock = primary.lock() => lock,
+                () = primary.stopped.cancelled() => Err(primary.moved()),
+                () = cancelled.cancelled() => Err(Error::new("57014", "the statement was cancelled")),
+                () = tokio::time::sleep(options.timeout) => Err(Error::new("55P03", "timed out waiting for another transaction's write lock")),
+            };
+            match wait {
+                Ok(acquired) => lock = Some(acquired),
+                Err(error) => return Reply::refused(error, options),
+            }
+        }
+        let (engine, threads) = (
+            self.engine.clone(),
+            if has_lock || lock.is_some() {
+                &WRITERS
+            } else {
+                &THREADS
+            },
+        );
+        // Until the outcome is known, so that an abandoned request expires like an idle transaction.
+        {
+            let mut activity = self.activity.lock();
+            (activity.in_transaction, activity.has_lock) = (true, has_lock || lock.is_some());
+        }
+        let run = move || {
+            let mut engine = engine.lock();
+            engine.lock = lock.or(engine.lock.take());
+            (
+                engine.run(options, atomic, &mut work),
+                engine.in_transaction(),
+                engine.lock.is_some(),
+            )
+        };
+        let (outcome, in_transaction, has_lock) = threads.run(run).await;
+        {
+            let mut activity = self.activity.lock();
+            (activity.in_transaction, activity.has_lock) = (in_transaction, has_lock);
+        }
+        let mut reply = Reply {
+            result: outcome.result.map(|done| done.then_some(())),
+            in_transaction,
+            version: outcome.seen.0,
+            moved: false,
+        };
+        if let Some(primary) = &self.primary {
+            primary.databases.monitor.requests.inc();
+            if let Err(error) = primary.confirm(outcome.seen.1, outcome.committed).await {
+                reply.moved = true;
+                if !reply.result.as_ref().is_err_and(|error| error.is("08007")) {
+                    reply.result = Err(error);
+                }
+            }
+        }
+        reply
+    }
+}
+
+impl Drop for Backend {
+    fn drop(&mut self) {
+        // A running request owns the engine too, and drops it when it ends.
+        match self.engine.try_lock() {
+            Some(mut engine) => engine.reset(),
+            None => {
+                let engine = self.engine.clone();
+                blocking_behind(move || engine.lock().reset());
+            }
+        }
+    }
+}
+
+impl Primary {
+    /// The backend of a session. It is created on first use.
+    pub fn backend(self: &Arc<Self>, session: u64, remote: bool) -> Result<Arc<Backend>, Error> {
+        let mut backends = self.backends.lock();
+        if self.stopped.is_cancelled() {
+            return Err(self.moved());
+        }
+        if backends.len() >= MAX_BACKENDS && !backends.contains_key(&session) {
+            return Err(Error::new(
+                "53300",
+                format!("database {} already has {MAX_BACKENDS} sessions", self.name),
+            ));
+        }
+        let create = || Backend::new(&self.databases, Some(self.clone()), Head::default(), None, remote);
+        Ok(backends.entry(session).or_insert_with(create).clone())
+    }
+
+    pub fn close(&self, session: u64) {
+        let backend = self.backends.lock().remove(&session);
+        backend.inspect(|backend| backend.cancel());
+    }
+
+    /// Returns when the state may differ from `version`, or after the timeout.
+    pub async fn changed(&self, version: u64, timeout: Duration) {
+        let mut versions = self.versions.subscribe();
+        let changed = async { versions.wait_for(|current| *current != version).await.is_ok() };
+        let _ = tokio::time::timeout(timeout, self.stopped.run_until_cancelled(changed)).await;
+    }
+}

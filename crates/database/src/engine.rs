@@ -1,0 +1,279 @@
+//! One SQLite connection, and the rules by which its requests read, lock and commit. All methods block.
+
+use crate::backend::Options;
+use crate::primary::WriteLock;
+use crate::statement::Cursors;
+use crate::vfs::{self, File};
+use crate::view::View;
+use crate::{Context, Databases, Error, Extension, SystemTables, sandbox};
+use parking_lot::Mutex;
+use rusqlite::{Connection, OpenFlags, TransactionState};
+use std::cell::RefCell;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+use stead_module::auth::Caller;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+/// SQLite checks for a timeout after this many instructions.
+const PROGRESS_STEPS: i32 = 1000;
+/// SQLite increments this field of the file header when the schema changes.
+const SCHEMA_COOKIE: u64 = 40;
+
+/// The limits of the running request.
+#[derive(Default)]
+pub struct Control(Mutex<Option<(CancellationToken, Instant, Duration)>>);
+
+impl Control {
+    pub fn start(&self, timeout: Duration) -> CancellationToken {
+        let cancelled = CancellationToken::new();
+        *self.0.lock() = Some((cancelled.clone(), Instant::now() + timeout, timeout));
+        cancelled
+    }
+
+    pub fn cancel(&self) {
+        self.0
+            .lock()
+            .iter()
+            .for_each(|(cancelled, ..)| cancelled.cancel());
+    }
+
+    pub fn check(&self) -> Result<(), Error> {
+        match &*self.0.lock() {
+            Some((cancelled, ..)) if cancelled.is_cancelled() => {
+                Err(Error::new("57014", "the statement was cancelled"))
+            }
+            Some((_, deadline, timeout)) if Instant::now() >= *deadline => Err(Error::new(
+                "57014",
+                format!("the statement exceeded its timeout of {timeout:?}"),
+            )),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The work of a request. It stores its own output.
+pub type Work = dyn FnMut(&Context<'_>) -> Result<(), Error> + Send;
+
+/// How a request ended.
+pub struct Outcome {
+    /// `Ok(false)` means that it needs the write lock, and has changed nothing.
+    pub result: Result<bool, Error>,
+    pub committed: bool,
+    /// The version and journal position that it saw.
+    pub seen: (u64, u64),
+}
+
+pub struct Engine {
+    databases: Arc<Databases>,
+    /// Opened on demand, and dropped when its cache may be wrong.
+    connection: Option<Connection>,
+    view: Arc<Mutex<View>>,
+    control: Arc<Control>,
+    cursors: RefCell<Cursors>,
+    /// The caller, if this is the `system` database.
+    system: Option<Caller>,
+    schema_cookie: [u8; 4],
+    pub lock: Option<WriteLock>,
+}
+
+fn execute(connection: &Connection, sql: &str) -> rusqlite::Result<()> {
+    connection.prepare_cached(sql)?.execute([]).map(drop)
+}
+
+fn state(connection: &Connection) -> rusqlite::Result<TransactionState> {
+    connection.transaction_state(Some(rusqlite::MAIN_DB))
+}
+
+impl Engine {
+    pub fn new(databases: Arc<Databases>, view: View, control: Arc<Control>, system: Option<Caller>) -> Self {
+        let cursors = Cursors::new(
+            databases.storage.clone(),
+            u64::from_le_bytes(databases.host.context().rng.bytes()),
+        );
+        Self {
+            databases,
+            connection: None,
+            view: Arc::new(Mutex::new(view)),
+            control,
+            cursors: cursors.into(),
+            system,
+            schema_cookie: [0; 4],
+            lock: None,
+        }
+    }
+
+    pub fn in_transaction(&self) -> bool {
+        self.connection
+            .as_ref()
+            .is_some_and(|connection| !connection.is_autocommit())
+    }
+
+    /// Rolls back by dropping the connection, which also drops its temporary tables.
+    pub fn reset(&mut self) {
+        self.view.lock().writable = false;
+        (self.connection, self.lock) = (None, None);
+        let mut view = self.view.lock();
+        view.refresh();
+        // SQLite's own rollback was refused.
+        view.failure = None;
+    }
+
+    fn open(&self, file_system: &std::ffi::CStr) -> Result<Connection, Error> {
+        let flags = OpenFlags::SQLITE_OPEN_READ_WRITE
+            | OpenFlags::SQLITE_OPEN_CREATE
+            | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        let path = if self.system.is_some() { ":memory:" } else { "main" };
+        let (mut connection, host) = (
+            Connection::open_with_flags_and_vfs(path, flags, file_system)?,
+            &self.databases.host,
+        );
+        sandbox::configure(&connection)?;
+        for (_, Extension(install)) in host.registry().declared() {
+            install(&connection)?;
+        }
+        if let Some(caller) = &self.system {
+            for (_, SystemTables(install)) in host.registry().declared() {
+                install(&connection, host, caller)?;
+            }
+            connection.execute_batch("PRAGMA query_only = 1")?;
+        }
+        let (control, fixed) = (self.control.clone(), self.system.is_some());
+        connection.authorizer(Some(move |context: rusqlite::hooks::AuthContext<'_>| {
+            sandbox::authorize(&context, fixed)
+        }))?;
+        connection.progress_handler(PROGRESS_STEPS, Some(move || control.check().is_err()))?;
+        Ok(connection)
+    }
+
+    /// Runs a request. `atomic` work gets a transaction or savepoint of its own.
+    pub fn run(&mut self, options: Options, atomic: bool, work: &mut Work) -> Outcome {
+        let (view, mut committed) = (self.view.clone(), false);
+        let result = vfs::enter(&view, |file_system| {
+            // A panic in a procedure, or in rusqlite on a damaged schema, ends only this connection.
+            catch_unwind(AssertUnwindSafe(|| {
+                self.try_run(file_system, options, atomic, work, &mut committed)
+            }))
+        });
+        let result = result.unwrap_or_else(|_| Err(Error::internal("the request failed unexpectedly")));
+        let failure = view.lock().failure.take();
+        let result = match failure.map_or(result, Err) {
+            Ok(result) => result,
+            Err(error) => {
+                self.reset();
+                Err(error)
+            }
+        };
+        let mut view = view.lock();
+        let seen = (view.head.version, view.head.snapshot.end);
+        // An idle connection must not keep an old snapshot in memory.
+        if view.primary.is_some() && !self.in_transaction() {
+            view.head = Default::default();
+        }
+        Outcome {
+            result,
+            committed,
+            seen,
+        }
+    }
+
+    /// After the outer error, the connection must be dropped.
+    fn try_run(
+        &mut self,
+        file_system: &std::ffi::CStr,
+        options: Options,
+        atomic: bool,
+        work: &mut Work,
+        committed: &mut bool,
+    ) -> Result<Result<bool, Error>, Error> {
+        let has_snapshot = self
+            .connection
+            .as_ref()
+            .map(state)
+            .transpose()?
+            .is_some_and(|state| state != TransactionState::None);
+        let mut cookie = self.schema_cookie;
+        {
+            let mut view = self.view.lock();
+            if !has_snapshot {
+                view.refresh();
+                view.read(SCHEMA_COOKIE, &mut cookie)?;
+            }
+            (view.writable, view.wants_write) = (self.lock.is_some() && view.is_latest(), false);
+        }
+        let connection = match self.connection.take() {
+            // SQLite would notice the new schema only after it has prepared a statement with the old one.
+            Some(connection) if cookie != self.schema_cookie => {
+                connection.execute_batch("SELECT 1 FROM sqlite_schema WHERE 0")?;
+                connection
+            }
+            Some(connection) => connection,
+            None => self.open(file_system)?,
+        };
+        self.schema_cookie = cookie;
+        let (connection, now) = (
+            &*self.connection.insert(connection),
+            self.databases.host.context().now(),
+        );
+        let nested = !connection.is_autocommit();
+        if atomic {
+            execute(connection, "SAVEPOINT stead")?;
+        }
+        let mut result = work(&Context {
+            connection,
+            control: &self.control,
+            cursors: &self.cursors,
+            now,
+            may_write: options.may_write,
+        });
+        if result.as_ref().is_err_and(|error| error.is("57014")) {
+            result = self.control.check().and(result);
+        }
+        // Ending the transaction must not be interrupted.
+        self.control.0.lock().take();
+        let (wants_write, is_latest) = {
+            let view = self.view.lock();
+            (view.wants_write, view.is_latest())
+        };
+        if atomic && result.is_ok() && !wants_write {
+            result = execute(connection, "RELEASE stead").map_err(Error::from);
+        }
+        if atomic && (result.is_err() || wants_write) && !connection.is_autocommit() {
+            connection.execute_batch(if nested {
+                "ROLLBACK TO stead; RELEASE stead"
+            } else {
+                "ROLLBACK"
+            })?;
+        }
+        let result = match wants_write {
+            false => result.map(|()| true),
+            true if !options.may_write => Err(Error::new(
+                "25006",
+                "cannot write: the key or the database is read-only",
+            )),
+            true if is_latest || state(connection)? == TransactionState::None => Ok(false),
+            true => {
+                connection.execute_batch("ROLLBACK")?;
+                Err(Error::new(
+                    "40001",
+                    "another transaction committed after this one began to read; retry it, or use BEGIN IMMEDIATE",
+                ))
+            }
+        };
+        if state(connection)? != TransactionState::Write {
+            let mut view = self.view.lock();
+            if let Some(failure) = view.failure.take() {
+                return Err(failure);
+            }
+            match &result {
+                // SQLite also commits a statement whose rows were not all read.
+                Err(error) if view.is_dirty() => return Err(error.clone()),
+                _ => *committed = view.commit()?,
+            }
+
+            (view.writable, self.lock) = (false, None);
+        }
+        Ok(result)
+    }
+}

@@ -1,0 +1,106 @@
+//! Past states. Each checkpoint retains the records that led to it, so any commit can be reconstructed.
+
+use crate::service::Current;
+use crate::snapshot::{Record, Snapshot};
+use crate::state::{Checkpoint, HISTORY, Image, history_prefix};
+use crate::{Databases, Error};
+use bytes::{Buf, BufMut, Bytes};
+use std::sync::Arc;
+use stead_event::Timestamp;
+use stead_module::state::{Blob, Position, Reader, Transaction};
+
+/// Limits the space that the history of a busy database takes.
+const MAX_CHECKPOINTS: usize = 500;
+
+pub fn checkpoints(tables: &Reader, name: &str, limit: usize) -> Result<Vec<Checkpoint>, Error> {
+    let rows = tables.scan(&HISTORY, history_prefix(name).as_bytes(), None, limit)?;
+    Ok(rows.into_iter().map(|(_, checkpoint)| checkpoint).collect())
+}
+
+/// Stores records as one blob, each after its length as 32 little-endian bits.
+pub async fn store(transaction: &mut Transaction, records: &[Bytes]) -> Result<Option<Blob>, Error> {
+    let mut content = Vec::new();
+    for record in records {
+        content.put_u32_le(record.len() as u32);
+        content.extend_from_slice(record);
+    }
+    Ok(match records {
+        [] => None,
+        _ => Some(transaction.put_blob(&content[..]).await?),
+    })
+}
+
+impl Databases {
+    /// The position of the oldest checkpoint that `history_secs` of history need. The latest one always stays.
+    pub(crate) fn keep_from(&self, current: &Current, history_secs: u64) -> Result<Position, Error> {
+        let cutoff = self
+            .host
+            .context()
+            .retention_now()
+            .plus_secs(-(history_secs as i64));
+        let all = checkpoints(&current.tables, &current.name, usize::MAX)?;
+        let expired = all
+            .iter()
+            .take_while(|checkpoint| checkpoint.time <= cutoff)
+            .count();
+        let first = expired
+            .saturating_sub(1)
+            .max(all.len().saturating_sub(MAX_CHECKPOINTS - 1));
+        Ok(all.get(first).map_or(0, |checkpoint| checkpoint.position))
+    }
+
+    /// Applies `records` up to a time.
+    pub(crate) async fn replay(
+        &self,
+        (base, sequence): (Image, u64),
+        records: Vec<Bytes>,
+        until: Timestamp,
+    ) -> Result<Snapshot, Error> {
+        let (tree, mut snapshot) = (self.storage.tree.clone(), Snapshot::new(base, sequence));
+        let replay = move || {
+            for record in &records {
+                let record = Record::decode(record)?;
+                if record.time > until {
+                    break;
+                }
+                snapshot.replay(&tree, &record)?;
+            }
+            Ok(snapshot)
+        };
+        crate::backend::THREADS.run(replay).await
+    }
+
+    /// The state at a past time, or now. Also returns the read that its blocks are reachable from.
+    pub(crate) async fn snapshot(
+        self: &Arc<Self>,
+        before: Current,
+        at: Option<Timestamp>,
+    ) -> Result<(Snapshot, Current), Error> {
+        let (name, id) = (before.name.clone(), before.database.id);
+        let latest = checkpoints(&before.tables, &name, usize::MAX)?.pop();
+        drop(before);
+        if at.zip(latest).is_none_or(|(at, latest)| at >= latest.time) {
+            self.sync(&name).await?;
+        }
+        let current = self.current(&name).await?.with_id(id)?;
+        let Some(at) = at else {
+            return Ok((Snapshot::new(current.database.image, 0), current));
+        };
+        let all = checkpoints(&current.tables, &name, usize::MAX)?;
+        let next = all.iter().take_while(|checkpoint| checkpoint.time <= at).count();
+        if next == 0 {
+            let oldest = all.first().map(|first| first.time).unwrap_or_default();
+            return Err(Error::invalid(format!(
+                "the history of database {name} starts at {oldest}"
+            )));
+        }
+        let mut records = Vec::new();
+        if let Some(blob) = all.get(next).and_then(|checkpoint| checkpoint.records) {
+            let mut content = Bytes::from(self.host.state().read_blob(blob, None).await?);
+            while let Ok(length) = content.try_get_u32_le() {
+                records.push(content.split_to(content.len().min(length as usize)));
+            }
+        }
+        Ok((self.replay((all[next - 1].image, 0), records, at).await?, current))
+    }
+}

@@ -1,0 +1,71 @@
+//! Replicated SQLite databases.
+//!
+//! One node at a time is a database's *primary*. It runs SQLite on a virtual file, and appends the bytes that each
+//! transaction changed to a journal. SQL is never replayed. A checkpoint turns the journal into blocks. A [`Session`]
+//! on any node forwards its requests to the primary, which responds only when everything that a request saw is durable.
+
+mod admin;
+mod backend;
+mod checkpoint;
+mod engine;
+mod error;
+mod files;
+mod history;
+mod monitor;
+mod primary;
+mod procedure;
+mod routing;
+mod rpc;
+mod sandbox;
+mod script;
+mod service;
+mod session;
+mod snapshot;
+mod state;
+mod statement;
+mod transfer;
+mod value;
+mod vfs;
+mod view;
+mod worker;
+
+pub use admin::Info;
+pub use error::Error;
+pub use procedure::{Context, Extension, Procedure, SystemTables, procedure};
+pub use rusqlite;
+pub use script::{fuzz_script, keyword, quote, split};
+pub use service::Databases;
+pub use session::{Canceller, Session, Status};
+pub use snapshot::fuzz_record;
+pub use statement::{Column, Description, Rows};
+pub use value::Value;
+
+use stead_module::Manifest;
+
+/// The size limit of a value, a stored row and a statement.
+pub const MAX_VALUE_BYTES: usize = 16 << 20;
+/// The name of the read-only database that describes the cluster.
+pub const SYSTEM: &str = "system";
+/// The name of the database that stores the cluster's own metrics. Only the administrator may create it.
+pub const METRICS: &str = "metrics";
+
+stead_module::settings! {
+    /// Databases.
+    struct Settings in "database" {
+        /// The default time limit of a statement ([database.md](database.md#limits)).
+        shared statement_timeout_secs: u64 = 30;
+        /// An open transaction is rolled back after this long without a request.
+        shared idle_transaction_timeout_secs: u64 = 60;
+    }
+}
+
+/// Adds the state, settings and procedures that [`Databases::start`] requires to its module's manifest.
+pub fn declare(manifest: Manifest) -> Manifest {
+    let manifest = manifest
+        .state(state::schema())
+        .settings::<Settings>()
+        .declare(procedure::<statement::Execute>())
+        .declare(procedure::<statement::Fetch>())
+        .declare(procedure::<statement::Describe>());
+    error::PAGES.into_iter().fold(manifest, Manifest::error_page)
+}

@@ -1,0 +1,85 @@
+//! Metrics and the health check.
+
+use crate::Databases;
+use crate::error::DEGRADED;
+use parking_lot::Mutex;
+use stead_metrics::prometheus_client::metrics::{counter::Counter, gauge::Gauge};
+use stead_module::Host;
+use stead_module::codes::Code;
+use stead_module::health::{self, Check};
+
+#[derive(Default)]
+pub struct Monitor {
+    pub requests: Counter,
+    pub commits: Counter,
+    pub checkpoints: Counter,
+    primaries: Gauge,
+    sessions: Gauge,
+    /// The failures in the worker's last pass.
+    pub problems: Mutex<Vec<String>>,
+}
+
+impl Monitor {
+    pub fn new(host: &Host) -> Self {
+        let monitor = Self::default();
+        host.context().metrics.register(host.name(), |registry| {
+            for (name, help, counter) in [
+                (
+                    "requests",
+                    "Requests that this node ran as a primary",
+                    &monitor.requests,
+                ),
+                (
+                    "commits",
+                    "Transactions that changed a database",
+                    &monitor.commits,
+                ),
+                ("checkpoints", "Checkpoints of databases", &monitor.checkpoints),
+            ] {
+                registry.register(name, help, counter.clone());
+            }
+            registry.register(
+                "primaries",
+                "Databases whose primary is this node",
+                monitor.primaries.clone(),
+            );
+            registry.register("sessions", "Open sessions on this node", monitor.sessions.clone());
+        });
+        monitor
+    }
+}
+
+impl Databases {
+    /// Also refreshes the gauges.
+    pub(crate) fn checks(&self, max_sessions: usize) -> Vec<(Code, Check)> {
+        let primaries: Vec<_> = self.claims.lock().values().flatten().cloned().collect();
+        self.monitor.primaries.set(primaries.len() as i64);
+        self.monitor
+            .sessions
+            .set((max_sessions - self.sessions.available_permits()) as i64);
+        let mut problems = self.monitor.problems.lock().clone();
+        for primary in &primaries {
+            let failing = primary.problems.lock();
+            problems.extend(
+                failing
+                    .iter()
+                    .map(|(activity, error)| format!("cannot {activity} database {}: {error}", primary.name)),
+            );
+        }
+        let next = "bring offline nodes back, and free disk space; see docs/database.md";
+        let mut checks: Vec<_> = problems
+            .into_iter()
+            .map(|problem| health::warn("databases", problem, next))
+            .collect();
+        if checks.is_empty() && !primaries.is_empty() {
+            checks.push(health::ok(
+                "databases",
+                format!(
+                    "primary of {}",
+                    stead_module::text::count(primaries.len() as u64, "database")
+                ),
+            ));
+        }
+        checks.into_iter().map(|check| (DEGRADED, check)).collect()
+    }
+}

@@ -1,0 +1,125 @@
+//! The ways in which modules add code that runs next to the data.
+
+use crate::backend::{Backend, Options, Reply};
+use crate::engine::Control;
+use crate::statement::{Cursors, Rows};
+use crate::{Error, Value, rpc};
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use rusqlite::Connection;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::cell::RefCell;
+use std::sync::Arc;
+use stead_event::Timestamp;
+use stead_module::Host;
+use stead_module::auth::Caller;
+
+/// Code that runs on the primary, in its own transaction or in a savepoint of the session's. An error rolls it back.
+///
+/// It runs again from the start if it needs the write lock, so it must have no effect outside the database. Declare it
+/// with [`procedure`].
+pub trait Procedure: Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// Identifies it between nodes.
+    const NAME: &'static str;
+    /// Whether it needs a transaction around it.
+    #[doc(hidden)]
+    const ATOMIC: bool = true;
+    /// The result, of at most 20 MiB.
+    type Output: Serialize + DeserializeOwned + Send + 'static;
+
+    /// Whether to take the write lock first. If not, a write costs a second run.
+    fn writes(&self) -> bool;
+
+    /// Whether it may commit the session's open transaction.
+    #[doc(hidden)]
+    fn commits(&self) -> bool {
+        false
+    }
+
+    /// Does the work.
+    fn run(&self, db: &Context<'_>) -> Result<Self::Output, Error>;
+}
+
+/// A procedure that other members can call.
+pub struct Registered {
+    pub(crate) name: &'static str,
+    pub(crate) run: fn(Arc<Backend>, Options, Bytes) -> BoxFuture<'static, Reply<Bytes>>,
+}
+
+/// The declaration of a procedure, for a module's manifest.
+pub fn procedure<P: Procedure>() -> Registered {
+    let run = |backend: Arc<Backend>, options, input: Bytes| {
+        async move {
+            match rpc::decode::<P>(&input) {
+                Ok(procedure) => {
+                    backend
+                        .call(Arc::new(procedure), options, |output| rpc::encode(&output))
+                        .await
+                }
+                Err(error) => Reply::refused(error, options),
+            }
+        }
+        .boxed()
+    };
+    Registered { name: P::NAME, run }
+}
+
+/// A declaration that adds SQL functions or virtual tables to every connection.
+pub struct Extension(pub fn(&Connection) -> rusqlite::Result<()>);
+
+/// A declaration that adds tables to a caller's connection to the `system` database. It runs on a blocking thread.
+pub struct SystemTables(pub fn(&Connection, &Host, &Caller) -> rusqlite::Result<()>);
+
+/// The connection that a procedure runs on.
+pub struct Context<'a> {
+    pub(crate) connection: &'a Connection,
+    pub(crate) control: &'a Arc<Control>,
+    pub(crate) cursors: &'a RefCell<Cursors>,
+    pub(crate) now: Timestamp,
+    pub(crate) may_write: bool,
+}
+
+impl std::ops::Deref for Context<'_> {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        self.connection
+    }
+}
+
+impl Context<'_> {
+    /// The cluster time at the start of the request.
+    pub fn now(&self) -> Timestamp {
+        self.now
+    }
+
+    /// Whether the caller may change the database.
+    pub fn may_write(&self) -> bool {
+        self.may_write
+    }
+
+    /// Fails once the request was cancelled or has timed out.
+    pub fn check(&self) -> Result<(), Error> {
+        self.control.check()
+    }
+
+    /// [`Self::check`] for hooks.
+    pub fn interrupted(&self) -> impl Fn() -> bool + Send + Sync + 'static + use<> {
+        let control = self.control.clone();
+        move || control.check().is_err()
+    }
+
+    /// Runs one statement of a user, and returns up to 16 MiB of rows. It cannot end the transaction.
+    pub fn query(&self, sql: &str, parameters: &[Value]) -> Result<Rows, Error> {
+        let keyword = crate::keyword(crate::split(sql).first().unwrap_or(&""));
+        if ["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"].contains(&keyword.as_str()) {
+            return Err(Error::new(
+                "25001",
+                format!("{keyword} is not allowed here: the request is one transaction"),
+            ));
+        }
+        crate::statement::query(self, sql, parameters)
+    }
+}

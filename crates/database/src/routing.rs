@@ -1,0 +1,298 @@
+//! Finds a database's primary, or makes this node the primary after fencing the previous one.
+
+use crate::checkpoint::Then;
+use crate::primary::Primary;
+use crate::rpc::{Request, Response, Role};
+use crate::service::{Current, LEASE};
+use crate::state::{Attached, Attachment};
+use crate::{Databases, Error};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_event::{NodeId, Timestamp};
+use stead_journal::{JournalError, Takeover};
+use stead_module::state::{Position, StateError};
+use stead_runtime::TaskKind;
+
+const POLL: Duration = Duration::from_millis(50);
+const PING_TIMEOUT: Duration = Duration::from_millis(LEASE.as_millis() as u64 / 3);
+/// Time to find or become the primary.
+pub const ROUTE_TIMEOUT: Duration = Duration::from_secs(30);
+const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Clone)]
+pub enum Route {
+    Local(Arc<Primary>),
+    Remote(NodeId),
+}
+
+/// The exclusive right of a task on this node to recover, attach or serve a database.
+pub struct Claim(Arc<Databases>, Position);
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        let primary = self.0.claims.lock().remove(&self.1);
+        drop(primary);
+    }
+}
+
+impl Databases {
+    pub(crate) fn try_claim(self: &Arc<Self>, id: Position) -> Option<Claim> {
+        let mut claims = self.claims.lock();
+        (!claims.contains_key(&id)).then(|| {
+            claims.insert(id, None);
+            Claim(self.clone(), id)
+        })
+    }
+
+    pub(crate) fn primary(&self, id: Position) -> Option<Arc<Primary>> {
+        self.claims
+            .lock()
+            .get(&id)
+            .cloned()
+            .flatten()
+            .filter(|primary| !primary.stopped.is_cancelled())
+    }
+
+    pub(crate) fn role(&self, id: Position) -> Role {
+        match self.claims.lock().get(&id) {
+            None => Role::None,
+            Some(Some(primary)) if !primary.stopped.is_cancelled() => Role::Primary,
+            Some(_) => Role::Changing,
+        }
+    }
+
+    /// The role of another node, if it responds.
+    pub(crate) async fn ping(&self, node: &NodeId, id: Position) -> Option<Role> {
+        match self.request(node, &Request::Role(id), PING_TIMEOUT).await {
+            Ok(Response::Role(role)) => Some(role),
+            _ => None,
+        }
+    }
+
+    /// Makes this node the primary, unless another node is.
+    ///
+    /// The future is boxed, because it is large and would be part of every request's.
+    pub(crate) fn route<'a>(
+        self: &'a Arc<Self>,
+        name: &'a str,
+        id: Position,
+    ) -> BoxFuture<'a, Result<Route, Error>> {
+        let attempts = async move {
+            let mut unreachable = None;
+            loop {
+                if let Some(route) = self.find_primary(name, id, &mut unreachable).await? {
+                    return Ok(route);
+                }
+                if let Some(claim) = self.try_claim(id) {
+                    self.attach(claim, name, unreachable.as_ref()).await?;
+                }
+                if self.primary(id).is_none() {
+                    tokio::time::sleep(POLL).await;
+                }
+            }
+        };
+        let timed_out = move |_| {
+            Err(Error::unavailable(format!(
+                "database {name} has no reachable primary"
+            )))
+        };
+        tokio::time::timeout(ROUTE_TIMEOUT, attempts)
+            .map(move |result| result.unwrap_or_else(timed_out))
+            .boxed()
+    }
+
+    /// Returns `None` if the database has no primary, after recovering the journal of the last one.
+    async fn find_primary(
+        self: &Arc<Self>,
+        name: &str,
+        id: Position,
+        unreachable: &mut Option<NodeId>,
+    ) -> Result<Option<Route>, Error> {
+        loop {
+            if let Some(primary) = self.primary(id) {
+                return Ok(Some(Route::Local(primary)));
+            }
+            let current = self.current(name).await?.with_id(id)?;
+            let Some(writer) = current
+                .database
+                .attachment
+                .as_ref()
+                .map(|at| at.journal.writer.clone())
+            else {
+                return Ok(None);
+            };
+            let role = match writer == self.host.context().node {
+                true => Some(Role::None),
+                false if unreachable.as_ref() == Some(&writer) && self.role(id) == Role::Changing => {
+                    Some(Role::Changing)
+                }
+                false => self.ping(&writer, id).await,
+            };
+            match role {
+                Some(Role::Primary) => return Ok(Some(Route::Remote(writer))),
+                Some(Role::Changing) => {}
+                Some(Role::None) | None => {
+                    *unreachable = role.is_none().then_some(writer);
+                    let takeover = Takeover {
+                        writer_stopped: role.is_some(),
+                        accept_loss: false,
+                    };
+                    if let Some(claim) = self.try_claim(id)
+                        && self.recover(&claim, current, takeover).await?
+                    {
+                        continue;
+                    }
+                }
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Seals and replays the journal of `current`. Returns false if its writer still holds the lease.
+    pub(crate) async fn recover(
+        &self,
+        _: &Claim,
+        current: Current,
+        mut takeover: Takeover,
+    ) -> Result<bool, Error> {
+        let (name, database) = (current.name, current.database);
+        drop(current.tables);
+        let Some(Attachment {
+            journal,
+            sequence,
+            position,
+        }) = &database.attachment
+        else {
+            return Ok(true);
+        };
+        // A backup holds no journals.
+        takeover.accept_loss |= *position <= stead_module::stores::restored_at(self.host.data());
+        let deadline = tokio::time::Instant::now() + LEASE;
+        let read = loop {
+            match self.journals.seal(journal, takeover).await {
+                Ok(sealed) => break self.journals.read(&sealed, *sequence).await,
+                Err(JournalError::Leased) if tokio::time::Instant::now() < deadline => {
+                    tokio::time::sleep(POLL).await
+                }
+                Err(JournalError::Leased) => return Ok(false),
+                Err(error) => break Err(error),
+            }
+        };
+        let records = match read {
+            Ok(records) => records,
+            Err(_) if self.current(&name).await?.database.attachment != database.attachment => {
+                return Ok(true);
+            }
+            Err(error) => {
+                return Err(Error::unavailable(format!(
+                    "cannot recover database {name}: {error}; bring the nodes back, or discard the missing \
+                     transactions with `stead db recover {name} --force`"
+                )));
+            }
+        };
+        let snapshot = self
+            .replay(
+                (database.image, *sequence),
+                records.clone(),
+                Timestamp::from_micros(i64::MAX),
+            )
+            .await?;
+        if self
+            .checkpoint(&name, journal, &snapshot, &records, Then::Detach)
+            .await?
+            .is_some()
+        {
+            tracing::info!(
+                database = name,
+                records = records.len(),
+                "replayed a database's journal"
+            );
+            self.journals.remove(journal.clone());
+        }
+        Ok(true)
+    }
+
+    /// Becomes the primary, unless another node is faster.
+    async fn attach(
+        self: &Arc<Self>,
+        claim: Claim,
+        name: &str,
+        unreachable: Option<&NodeId>,
+    ) -> Result<(), Error> {
+        let Current {
+            database, revision, ..
+        } = self.current(name).await?.with_id(claim.1)?;
+        if self.host.tasks().shutdown_signal().is_set() {
+            return Err(Error::unavailable("the node is stopping"));
+        }
+        if database.attachment.is_some() {
+            return Ok(());
+        }
+        let journal = self.journals.create(&self.host, name, unreachable).await?;
+        let mut transaction = self.host.state().transaction(&self.system);
+        transaction.expect(name, revision);
+        transaction.append(
+            name,
+            &Attached {
+                journal: journal.clone(),
+                sequence: 0,
+            },
+        )?;
+        match transaction.commit().await {
+            Err(StateError::Conflict) => {
+                self.journals.remove(journal);
+                return Ok(());
+            }
+            result => result?,
+        };
+        let primary = Primary::new(self.clone(), name, database.id, database.image, journal);
+        self.claims.lock().insert(database.id, Some(primary.clone()));
+        self.host
+            .tasks()
+            .spawn(TaskKind::Background, "database", async move {
+                primary.run().await;
+                drop(claim);
+            });
+        Ok(())
+    }
+
+    /// Moves all transactions that were acknowledged so far into the database's checkpoint.
+    pub(crate) async fn sync(self: &Arc<Self>, name: &str) -> Result<(), Error> {
+        let sync = async {
+            let id = self.current(name).await?.database.id;
+            loop {
+                let result = match self.find_primary(name, id, &mut None).await? {
+                    None => Ok(()),
+                    Some(Route::Local(primary)) => primary.sync().await,
+                    Some(Route::Remote(node)) => {
+                        match self.request(&node, &Request::Sync(id), SYNC_TIMEOUT).await? {
+                            Response::Synced(result) => result,
+                            _ => continue,
+                        }
+                    }
+                };
+                if !result.as_ref().is_err_and(|error| error.is("40001")) {
+                    return result;
+                }
+            }
+        };
+        let timed_out = |_| {
+            Err(Error::unavailable(format!(
+                "the checkpoint of database {name} timed out"
+            )))
+        };
+        tokio::time::timeout(SYNC_TIMEOUT, sync)
+            .await
+            .unwrap_or_else(timed_out)
+    }
+}
+
+impl Primary {
+    /// Writes a checkpoint, and makes sure that no other node has accepted transactions that it lacks.
+    pub async fn sync(&self) -> Result<(), Error> {
+        self.confirm(0, false).await?;
+        self.checkpoint().await
+    }
+}

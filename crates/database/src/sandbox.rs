@@ -1,0 +1,102 @@
+//! Configures a connection for untrusted SQL.
+
+use crate::MAX_VALUE_BYTES;
+use rusqlite::Connection;
+use rusqlite::config::DbConfig;
+use rusqlite::functions::FunctionFlags;
+use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
+use rusqlite::limits::Limit;
+use rusqlite::types::ValueRef;
+
+/// Pragmas that may have an argument. They inspect the database, or change only the connection or user data.
+const PRAGMAS: &str = "analysis_limit application_id case_sensitive_like defer_foreign_keys foreign_key_check \
+    foreign_key_list foreign_keys incremental_vacuum index_info index_list index_xinfo integrity_check legacy_alter_table \
+    optimize query_only quick_check recursive_triggers table_info table_list table_xinfo user_version";
+/// Pragmas that may only be read.
+const READABLE_PRAGMAS: &str = "auto_vacuum collation_list compile_options data_version database_list encoding \
+    freelist_count function_list journal_mode module_list page_count page_size schema_version synchronous";
+
+type Unary = fn(f64) -> f64;
+/// The bundled SQLite has no mathematical functions.
+const MATH: [(&str, Unary); 11] = [
+    ("ceil", f64::ceil),
+    ("ceiling", f64::ceil),
+    ("floor", f64::floor),
+    ("sqrt", f64::sqrt),
+    ("exp", f64::exp),
+    ("ln", f64::ln),
+    ("log10", f64::log10),
+    ("sin", f64::sin),
+    ("cos", f64::cos),
+    ("asin", f64::asin),
+    ("acos", f64::acos),
+];
+
+fn number(value: ValueRef<'_>) -> Option<f64> {
+    match value {
+        ValueRef::Integer(number) => Some(number as f64),
+        ValueRef::Real(number) => Some(number),
+        other => other.as_str().ok()?.parse().ok(),
+    }
+}
+
+pub fn configure(connection: &Connection) -> rusqlite::Result<()> {
+    connection.busy_timeout(std::time::Duration::ZERO)?;
+    connection.set_prepared_statement_cache_capacity(128);
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FTS3_TOKENIZER, false)?;
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
+    // Otherwise a misspelled column in double quotes is a string.
+    connection.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
+    connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_VALUE_BYTES as i32 + 4096)?;
+    connection.set_limit(Limit::SQLITE_LIMIT_SQL_LENGTH, MAX_VALUE_BYTES as i32)?;
+    connection.set_limit(Limit::SQLITE_LIMIT_EXPR_DEPTH, 500)?;
+    connection.set_limit(Limit::SQLITE_LIMIT_TRIGGER_DEPTH, 100)?;
+    connection.set_limit(Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, 1000)?;
+    rusqlite::vtab::series::load_module(connection)?;
+    let flags =
+        FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC | FunctionFlags::SQLITE_INNOCUOUS;
+    for (name, function) in MATH {
+        connection.create_scalar_function(name, 1, flags, move |call| {
+            Ok(number(call.get_raw(0)).map(function))
+        })?;
+    }
+    for name in ["pow", "power"] {
+        connection.create_scalar_function(name, 2, flags, |call| {
+            Ok(number(call.get_raw(0))
+                .zip(number(call.get_raw(1)))
+                .map(|(base, exponent)| base.powf(exponent)))
+        })?;
+    }
+    Ok(())
+}
+
+/// `fixed` is for a connection that must keep `query_only`.
+pub fn authorize(context: &AuthContext<'_>, fixed: bool) -> Authorization {
+    let allowed = match context.action {
+        // VACUUM attaches a temporary database.
+        AuthAction::Attach { filename } => filename.is_empty(),
+        AuthAction::Unknown { code, .. } => code != rusqlite::ffi::SQLITE_ATTACH,
+        AuthAction::Function { function_name } => function_name != "load_extension",
+        AuthAction::Pragma { pragma_name, .. } if fixed && pragma_name.eq_ignore_ascii_case("query_only") => {
+            false
+        }
+        AuthAction::Pragma {
+            pragma_name,
+            pragma_value,
+        } => {
+            let listed = |names: &str| {
+                names
+                    .split(' ')
+                    .any(|name| name.eq_ignore_ascii_case(pragma_name))
+            };
+            listed(PRAGMAS) || (pragma_value.is_none() && listed(READABLE_PRAGMAS))
+        }
+        _ => true,
+    };
+    if allowed {
+        Authorization::Allow
+    } else {
+        Authorization::Deny
+    }
+}

@@ -1,0 +1,189 @@
+//! The database service: shared state, authorization, and the opening of sessions.
+
+use crate::backend::Backend;
+use crate::files::Storage;
+use crate::monitor::Monitor;
+use crate::primary::{Head, Primary};
+use crate::state::{DATABASES, Database};
+use crate::{Error, SYSTEM, Session, Settings, worker};
+use futures::FutureExt;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_event::Timestamp;
+use stead_journal::Journals;
+use stead_module::auth::access::Operation;
+use stead_module::auth::{Caller, Identity};
+use stead_module::backup::BeforeBackup;
+use stead_module::state::{Position, Reader};
+use stead_module::{Failure, Host};
+use tokio::sync::Semaphore;
+
+/// After a primary fails, another node can take over once this has passed.
+pub const LEASE: Duration = Duration::from_millis(1800);
+const MAX_SESSIONS: usize = 512;
+
+/// All databases. Modules get it with [`Host::require`].
+pub struct Databases {
+    pub(crate) host: Host,
+    pub(crate) journals: Arc<Journals>,
+    pub(crate) storage: Arc<Storage>,
+    /// The databases that this node is working on, by id.
+    pub(crate) claims: Mutex<HashMap<Position, Option<Arc<Primary>>>>,
+    pub(crate) sessions: Arc<Semaphore>,
+    pub(crate) monitor: Monitor,
+    /// The caller of background work.
+    pub(crate) system: Caller,
+}
+
+/// A database as of one linearizable read.
+pub struct Current {
+    pub name: String,
+    pub database: Database,
+    pub revision: Position,
+    pub tables: Reader,
+}
+
+impl Current {
+    /// Fails if this is a later database of the same name.
+    pub fn with_id(self, id: Position) -> Result<Self, Error> {
+        match self.database.id == id {
+            true => Ok(self),
+            false => Err(Error::new(
+                "3D000",
+                format!("database {:?} was deleted", self.name),
+            )),
+        }
+    }
+}
+
+impl Databases {
+    /// Starts the service. It must run on every member, since any may store a journal replica.
+    pub fn start(host: &Host) {
+        let databases = Arc::new(Self {
+            host: host.clone(),
+            journals: Journals::start(host, LEASE),
+            storage: Storage::new(host),
+            claims: Mutex::default(),
+            sessions: Arc::new(Semaphore::new(MAX_SESSIONS)),
+            monitor: Monitor::new(host),
+            system: Caller::new(Identity::local(host.name()), Default::default()),
+        });
+        databases.serve_members();
+        let this = databases.clone();
+        host.health_check(move || this.checks(MAX_SESSIONS));
+        let this = databases.clone();
+        host.provide(Arc::new(BeforeBackup(Box::new(move || {
+            worker::prepare_backup(this.clone()).boxed()
+        }))));
+        host.spawn("databases", worker::run(databases.clone()));
+        host.provide(databases);
+    }
+
+    pub(crate) fn settings(&self) -> Settings {
+        self.host.settings().unwrap_or_default()
+    }
+
+    pub(crate) async fn current(&self, name: &str) -> Result<Current, Error> {
+        let tables = self.host.state().read(&self.system).await?;
+        let missing = || Error::new("3D000", format!("database {name:?} does not exist"));
+        Ok(Current {
+            name: name.to_owned(),
+            database: tables.get(&DATABASES, name)?.ok_or_else(missing)?,
+            revision: tables.revision(name)?,
+            tables,
+        })
+    }
+
+    /// All databases as this node knows them. After a read barrier, the list is current.
+    pub(crate) fn all(&self) -> Result<Vec<(String, Database)>, Error> {
+        let rows = self
+            .host
+            .state()
+            .read_local(&self.system)?
+            .scan(&DATABASES, &[], None, usize::MAX)?;
+        Ok(rows
+            .into_iter()
+            .map(|(name, database)| (String::from_utf8_lossy(&name).into_owned(), database))
+            .collect())
+    }
+
+    /// Checks the key's tenant, validity and scope.
+    pub(crate) fn authorize(&self, caller: &Caller, name: &str, write: bool) -> Result<(), Error> {
+        // Any key may open `system`, whose tables show only what the key may see.
+        let name = caller
+            .identity
+            .scope
+            .buckets
+            .first()
+            .filter(|_| name == SYSTEM)
+            .map_or(name, String::as_str);
+        let operation = if write {
+            Operation::write("change database", name)
+        } else {
+            Operation::read("read database", name)
+        };
+        Ok(self
+            .host
+            .context()
+            .authorize(caller, operation)
+            .map_err(Failure::from)?)
+    }
+
+    /// A database is open to the administrator, to its owner, and to keys that the administrator has scoped to it.
+    pub(crate) fn admit(&self, caller: &Caller, name: &str, database: &Database) -> Result<(), Error> {
+        self.authorize(caller, name, false)?;
+        let who = &caller.identity;
+        let owns = !database.owner.is_empty() && database.owner == who.canonical_id;
+        if who.is_administrator()
+            || owns
+            || self
+                .host
+                .context()
+                .access()
+                .is_scoped(who)
+                .map_err(Failure::from)?
+        {
+            return Ok(());
+        }
+        Err(Error::new(
+            "42501",
+            format!("database {name} belongs to another user"),
+        ))
+    }
+
+    /// The current state of a database that the caller may read.
+    pub(crate) async fn open(&self, caller: &Caller, name: &str) -> Result<Current, Error> {
+        self.authorize(caller, name, false)?;
+        let current = self.current(name).await?;
+        self.admit(caller, name, &current.database)?;
+        Ok(current)
+    }
+
+    /// Opens a session. Its first request finds the primary.
+    pub async fn connect(self: &Arc<Self>, caller: Caller, name: &str) -> Result<Session, Error> {
+        if name == SYSTEM {
+            self.authorize(&caller, name, false)?;
+            let backend = Backend::new(self, None, Head::default(), Some(caller.clone()), false);
+            return Session::new(self, caller, (name, 0), Some(backend));
+        }
+        let id = self.open(&caller, name).await?.database.id;
+        Session::new(self, caller, (name, id), None)
+    }
+
+    /// Opens a read-only session on the state after the last transaction at or before a time.
+    pub async fn connect_at(
+        self: &Arc<Self>,
+        caller: Caller,
+        name: &str,
+        at: Timestamp,
+    ) -> Result<Session, Error> {
+        if name == SYSTEM {
+            return Err(Error::invalid("the system database has no history"));
+        }
+        let (snapshot, current) = self.snapshot(self.open(&caller, name).await?, Some(at)).await?;
+        let backend = Backend::new(self, None, Head { snapshot, version: 0 }, None, false);
+        Session::new(self, caller, (name, current.database.id), Some(backend))
+    }
+}

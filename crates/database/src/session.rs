@@ -1,0 +1,459 @@
+//! A client's connection to a database, from any node. It follows the primary across failovers.
+
+use crate::backend::{Backend, Options, Reply};
+use crate::primary::Primary;
+use crate::routing::{ROUTE_TIMEOUT, Route};
+use crate::rpc::{self, Request, Response, Role};
+use crate::statement::{Describe, Execute, Fetch};
+use crate::{Databases, Description, Error, Procedure, Rows, Value, keyword};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_event::NodeId;
+use stead_module::auth::Caller;
+use stead_module::state::Position;
+use stead_runtime::TaskKind;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
+const MAX_WAIT: Duration = Duration::from_secs(5);
+/// While a forwarded request is pending, the primary is checked this often.
+const WATCH_INTERVAL: Duration = Duration::from_millis(400);
+/// Time for a commit after its statement has ended.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Whether a session is in a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Status {
+    /// Each request is its own transaction.
+    Idle,
+    /// In a transaction.
+    Open,
+    /// The transaction was rolled back. Requests fail until ROLLBACK or COMMIT, so that none commits by itself.
+    Failed,
+}
+
+/// Where a session's requests run.
+#[derive(Clone)]
+pub(crate) enum Link {
+    Local(Arc<Backend>, u64),
+    Remote(NodeId, u64),
+}
+
+/// Interrupts the running request of a session.
+#[derive(Clone)]
+pub struct Canceller {
+    databases: Arc<Databases>,
+    database: Position,
+    link: Arc<Mutex<Option<Link>>>,
+}
+
+impl Canceller {
+    /// Does nothing if no request is running.
+    pub async fn cancel(&self) {
+        let link = self.link.lock().clone();
+        match link {
+            Some(Link::Local(backend, _)) => backend.cancel(),
+            Some(Link::Remote(node, session)) => drop(
+                self.databases
+                    .request(
+                        &node,
+                        &Request::Cancel {
+                            database: self.database,
+                            session,
+                        },
+                        MAX_WAIT,
+                    )
+                    .await,
+            ),
+            None => {}
+        }
+    }
+}
+
+/// One SQLite connection. Dropping it rolls its transaction back. Don't use it after dropping a pending request.
+pub struct Session {
+    shared: Canceller,
+    caller: Caller,
+    name: String,
+    /// A past state or the `system` database, which is read-only and has no primary.
+    pub(crate) fixed: bool,
+    status: Status,
+    timeout: Duration,
+    version: u64,
+    requests: u64,
+    contacted: Instant,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Session {
+    pub(crate) fn new(
+        databases: &Arc<Databases>,
+        caller: Caller,
+        (name, database): (&str, Position),
+        fixed: Option<Arc<Backend>>,
+    ) -> Result<Self, Error> {
+        let permit = databases.sessions.clone().try_acquire_owned();
+        let mut session = Self {
+            _permit: permit.map_err(|_| Error::new("53300", "this node has too many database sessions"))?,
+            caller,
+            name: name.to_owned(),
+            fixed: fixed.is_some(),
+            shared: Canceller {
+                databases: databases.clone(),
+                database,
+                link: Arc::new(Mutex::new(fixed.map(|backend| Link::Local(backend, 0)))),
+            },
+            status: Status::Idle,
+            timeout: Duration::ZERO,
+            version: 0,
+            requests: 0,
+            contacted: Instant::now(),
+        };
+        session.set_timeout(Duration::ZERO);
+        Ok(session)
+    }
+
+    /// The database's name.
+    pub fn database(&self) -> &str {
+        &self.name
+    }
+
+    /// Differs from the id of any earlier or later database of the same name.
+    pub fn id(&self) -> u64 {
+        self.shared.database
+    }
+
+    /// Whether a transaction is open.
+    pub fn status(&self) -> Status {
+        self.status
+    }
+
+    /// Identifies the committed state that the last request saw.
+    pub fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// A handle for other tasks.
+    pub fn canceller(&self) -> Canceller {
+        self.shared.clone()
+    }
+
+    /// Sets the time limit of each request, up to one hour. It includes the wait for the write lock. Zero restores the default.
+    pub fn set_timeout(&mut self, timeout: Duration) {
+        let default = Duration::from_secs(self.shared.databases.settings().statement_timeout_secs);
+        self.timeout = [timeout, default, MAX_TIMEOUT]
+            .into_iter()
+            .find(|timeout| !timeout.is_zero())
+            .unwrap_or_default()
+            .min(MAX_TIMEOUT);
+    }
+
+    /// Fails unless the caller may still read, or also write. Every request checks this.
+    pub fn authorize(&self, write: bool) -> Result<(), Error> {
+        let databases = &self.shared.databases;
+        if write && !self.fixed && databases.authorize(&self.caller, &self.name, true).is_ok() {
+            return Ok(());
+        }
+        let revoked = |error: Error| {
+            if error.is("57P03") {
+                error
+            } else {
+                Error::new("28000", error.message)
+            }
+        };
+        databases
+            .authorize(&self.caller, &self.name, false)
+            .map_err(revoked)?;
+        match write {
+            true => Err(Error::new(
+                "25006",
+                "cannot write: the key or the database is read-only",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Runs one statement. `$N` and `?N` take the Nth value, and other parameters take them in order.
+    pub async fn execute(&mut self, sql: &str, parameters: Vec<Value>) -> Result<Rows, Error> {
+        let (keyword, words) = match self.status {
+            Status::Idle => (String::new(), String::new()),
+            _ => (
+                keyword(sql),
+                sql.chars().take(100).collect::<String>().to_ascii_uppercase(),
+            ),
+        };
+        let rollback = keyword == "ROLLBACK" && !words.split_whitespace().any(|word| word == "TO");
+        let result = self
+            .call(Execute {
+                sql: sql.to_owned(),
+                parameters,
+            })
+            .await;
+        if self.status == Status::Failed && (rollback || keyword == "COMMIT" || keyword == "END") {
+            self.status = Status::Idle;
+            if rollback {
+                return Ok(Rows::default());
+            }
+        }
+        result
+    }
+
+    /// Replaces the rows of a result that has more with the next chunk.
+    pub async fn fetch(&mut self, rows: &mut Rows) -> Result<(), Error> {
+        (rows.rows, rows.more) = self.call(Fetch(rows.cursor)).await?;
+        Ok(())
+    }
+
+    /// Prepares a statement without running it.
+    pub async fn describe(&mut self, sql: &str) -> Result<Description, Error> {
+        self.call(Describe(sql.to_owned())).await
+    }
+
+    /// Rolls an open transaction back, and leaves the session [failed](Status::Failed).
+    pub async fn abort(&mut self) {
+        if self.status == Status::Open {
+            let _ = self.execute("ROLLBACK", Vec::new()).await;
+            self.status = Status::Failed;
+        }
+    }
+
+    /// Returns when the state may differ from `version`, or after the timeout or five seconds. It is cancel-safe.
+    pub async fn changed(&mut self, version: u64, timeout: Duration) -> Result<(), Error> {
+        self.authorize(false)?;
+        let (timeout, database) = (timeout.min(MAX_WAIT), self.id());
+        match self.link().await? {
+            Link::Local(backend, _) => match &backend.primary {
+                Some(primary) => primary.changed(version, timeout).await,
+                None => tokio::time::sleep(timeout).await,
+            },
+            Link::Remote(node, _) => {
+                let response = self
+                    .forward(
+                        &node,
+                        &Request::Changed {
+                            database,
+                            version,
+                            timeout,
+                        },
+                        2 * MAX_WAIT,
+                    )
+                    .await;
+                if !matches!(response, Ok(Response::Done)) {
+                    self.unlink();
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a procedure.
+    pub async fn call<P: Procedure>(&mut self, procedure: P) -> Result<P::Output, Error> {
+        if self.status == Status::Failed {
+            return Err(Error::new(
+                "25P02",
+                "the transaction was rolled back; end it with ROLLBACK",
+            ));
+        }
+        let (procedure, deadline) = (Arc::new(procedure), Instant::now() + ROUTE_TIMEOUT);
+        let mut lock = procedure.writes();
+        loop {
+            let options = self.options(lock)?;
+            let reply = match self.link().await {
+                Ok(Link::Local(backend, _)) => backend.call(procedure.clone(), options, Ok).await,
+                Ok(Link::Remote(node, session)) => {
+                    let call = Request::Call {
+                        database: self.id(),
+                        session,
+                        options,
+                        procedure: P::NAME.to_owned(),
+                        input: rpc::encode(&*procedure)?,
+                    };
+                    let may_commit = if options.in_transaction {
+                        procedure.commits()
+                    } else {
+                        lock && options.may_write
+                    };
+                    let Reply {
+                        result,
+                        in_transaction,
+                        version,
+                        moved,
+                    } = Box::pin(self.call_remote(&node, &call, options, may_commit)).await;
+                    let result =
+                        result.and_then(|output| output.map(|output| rpc::decode(&output)).transpose());
+                    Reply {
+                        result,
+                        in_transaction,
+                        version,
+                        moved,
+                    }
+                }
+                Err(error) => Reply {
+                    in_transaction: false,
+                    ..Reply::refused(error, options)
+                },
+            };
+            if reply.moved {
+                self.unlink();
+            }
+            self.status = match reply.in_transaction && !reply.moved {
+                true => Status::Open,
+                false if options.in_transaction && reply.result.is_err() => Status::Failed,
+                false => Status::Idle,
+            };
+            match reply.result {
+                Ok(Some(output)) => {
+                    self.version = reply.version;
+                    return Ok(output);
+                }
+                Ok(None) if !lock => lock = true,
+                Ok(None) => return Err(Error::new("25006", "cannot write: the database is read-only")),
+                Err(error)
+                    if reply.moved
+                        && !options.in_transaction
+                        && !error.is("08007")
+                        && Instant::now() < deadline => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    fn options(&mut self, lock: bool) -> Result<Options, Error> {
+        let may_write = match self.authorize(true) {
+            Err(error) if !error.is("25006") => {
+                self.unlink();
+                if self.status == Status::Open {
+                    self.status = Status::Failed;
+                }
+                return Err(error);
+            }
+            allowed => allowed.is_ok(),
+        };
+        self.requests += 1;
+        Ok(Options {
+            number: self.requests,
+            may_write,
+            lock,
+            in_transaction: self.status == Status::Open,
+            timeout: self.timeout,
+        })
+    }
+
+    async fn link(&mut self) -> Result<Link, Error> {
+        let (databases, link) = (self.shared.databases.clone(), self.shared.link.lock().clone());
+        let route = match link {
+            Some(Link::Local(backend, _))
+                if backend
+                    .primary
+                    .as_ref()
+                    .is_some_and(|primary| primary.stopped.is_cancelled()) =>
+            {
+                databases.route(&self.name, self.id()).await?
+            }
+            // A write to a primary that failed while the session was idle would have an unknown outcome.
+            Some(Link::Remote(node, session)) if self.contacted.elapsed() > 3 * WATCH_INTERVAL => {
+                match databases.route(&self.name, self.id()).await? {
+                    Route::Remote(primary) if primary == node => return Ok(Link::Remote(node, session)),
+                    route => route,
+                }
+            }
+            Some(link) => return Ok(link),
+            None => databases.route(&self.name, self.id()).await?,
+        };
+        self.unlink();
+        let session = u64::from_le_bytes(databases.host.context().rng.bytes());
+        let link = match route {
+            Route::Local(primary) => Link::Local(Primary::backend(&primary, session, false)?, session),
+            Route::Remote(node) => Link::Remote(node, session),
+        };
+        *self.shared.link.lock() = Some(link.clone());
+        Ok(link)
+    }
+
+    fn unlink(&mut self) {
+        let (databases, database) = (self.shared.databases.clone(), self.id());
+        let link = self.shared.link.lock().take_if(|_| !self.fixed);
+        match link {
+            Some(Link::Local(backend, session)) => {
+                backend.primary.iter().for_each(|primary| primary.close(session))
+            }
+            Some(Link::Remote(node, session)) => {
+                let close = async move {
+                    drop(
+                        databases
+                            .request(&node, &Request::Close { database, session }, MAX_WAIT)
+                            .await,
+                    )
+                };
+                self.shared
+                    .databases
+                    .host
+                    .tasks()
+                    .spawn(TaskKind::Connection, "database-close", close);
+            }
+            None => {}
+        }
+    }
+
+    /// Waits for a response for as long as `node` is the primary.
+    async fn forward(
+        &mut self,
+        node: &NodeId,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Response, Error> {
+        let (databases, id) = (&self.shared.databases, self.id());
+        let watch = async {
+            loop {
+                tokio::time::sleep(WATCH_INTERVAL).await;
+                if !matches!(
+                    databases.ping(node, id).await,
+                    Some(Role::Primary | Role::Changing)
+                ) {
+                    match databases.route(&self.name, id).await {
+                        Ok(Route::Remote(primary)) if primary == *node => {}
+                        Ok(_) => return Error::unavailable("the database's primary has changed"),
+                        Err(error) => return error,
+                    }
+                }
+            }
+        };
+        let response = tokio::select! {
+            biased;
+            response = databases.request(node, request, timeout) => response?,
+            error = watch => return Err(error),
+        };
+        self.contacted = Instant::now();
+        Ok(response)
+    }
+
+    async fn call_remote(
+        &mut self,
+        node: &NodeId,
+        call: &Request,
+        options: Options,
+        may_commit: bool,
+    ) -> Reply<bytes::Bytes> {
+        let error = match self.forward(node, call, options.timeout + COMMIT_TIMEOUT).await {
+            Ok(Response::Called(reply)) => return reply,
+            Err(error) if may_commit => Error::unknown_outcome(error),
+            _ => Error::new(
+                "40001",
+                format!("the primary of database {} has changed", self.name),
+            ),
+        };
+        Reply {
+            moved: true,
+            ..Reply::refused(error, options)
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.fixed = false;
+        self.unlink();
+    }
+}

@@ -1,0 +1,261 @@
+//! An immutable state of a database file, and the journal records that lead from one to the next.
+//!
+//! A record is one transaction: the format byte, the time in microseconds, the new file size, and changed ranges. A
+//! range is an offset, a 16-bit length and the bytes, and lies within one page. Integers are little-endian. Pages beyond
+//! the previous size start as zeros.
+
+use crate::Error;
+use crate::state::Image;
+use bytes::{Buf, BufMut, Bytes};
+use rpds::RedBlackTreeMapSync;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use stead_event::Timestamp;
+use stead_image::overlay::{Extent, Overlay};
+use stead_image::tree::{MAX_SIZE, PAGE_BYTES, Tree};
+
+pub const PAGE: u64 = PAGE_BYTES as u64;
+const FORMAT: u8 = 1;
+/// Pages are compared in units of this many bytes.
+const UNIT: usize = 32;
+
+/// Whole pages by index.
+pub type Pages = BTreeMap<u64, Vec<u8>>;
+
+/// Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Snapshot {
+    /// The checkpoint below `pages`.
+    pub base: Image,
+    pub size: u64,
+    /// The number of the next journal record.
+    pub end: u64,
+    /// The pages that changed since the checkpoint, each with the number of its last record.
+    pages: RedBlackTreeMapSync<u64, (u64, Bytes)>,
+}
+
+pub struct Record {
+    pub time: Timestamp,
+    size: u64,
+    ranges: Vec<(u64, Bytes)>,
+}
+
+impl Record {
+    pub fn decode(record: &Bytes) -> Result<Self, Error> {
+        let decode = |mut input: Bytes| {
+            input.try_get_u8().ok().filter(|format| *format == FORMAT)?;
+            let time = Timestamp::from_micros(input.try_get_i64_le().ok()?);
+            let (size, mut ranges) = (
+                input.try_get_u64_le().ok().filter(|size| *size < MAX_SIZE)?,
+                Vec::new(),
+            );
+            while !input.is_empty() {
+                let (offset, length) = (
+                    input.try_get_u64_le().ok()?,
+                    usize::from(input.try_get_u16_le().ok()?),
+                );
+                let valid =
+                    offset / PAGE < size.div_ceil(PAGE) && (offset % PAGE) as usize + length <= PAGE_BYTES;
+                ranges.push((
+                    offset,
+                    (valid && length <= input.len()).then(|| input.split_to(length))?,
+                ));
+            }
+            Some(Self { time, size, ranges })
+        };
+        decode(record.clone())
+            .ok_or_else(|| Error::new("XX001", "the database has a journal record of an unknown format"))
+    }
+}
+
+impl Snapshot {
+    pub fn new(base: Image, end: u64) -> Self {
+        Self {
+            base,
+            size: base.size,
+            end,
+            pages: Default::default(),
+        }
+    }
+
+    pub fn changed_pages(&self) -> usize {
+        self.pages.size()
+    }
+
+    /// Fills `buffer`, which must lie within one page. May block.
+    pub fn read(&self, tree: &Tree, offset: u64, buffer: &mut [u8]) -> Result<(), Error> {
+        let (index, start) = (offset / PAGE, (offset % PAGE) as usize);
+        match self.pages.get(&index) {
+            _ if index * PAGE >= self.size => buffer.fill(0),
+            Some((_, page)) => buffer.copy_from_slice(&page[start..start + buffer.len()]),
+            None => {
+                buffer.fill(0);
+                tree.read(self.base.root, offset, buffer)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies `data`, which must lie within one page, into that page of `pages`. May block.
+    pub fn write(&self, tree: &Tree, pages: &mut Pages, offset: u64, data: &[u8]) -> Result<(), Error> {
+        let page = match pages.entry(offset / PAGE) {
+            Entry::Occupied(page) => page.into_mut(),
+            Entry::Vacant(entry) => {
+                let mut page = vec![0; PAGE_BYTES];
+                if data.len() < PAGE_BYTES {
+                    self.read(tree, entry.key() * PAGE, &mut page)?;
+                }
+                entry.insert(page)
+            }
+        };
+        page[(offset % PAGE) as usize..][..data.len()].copy_from_slice(data);
+        Ok(())
+    }
+
+    /// The record of a transaction that wrote `pages`. May block.
+    pub fn encode(&self, tree: &Tree, time: Timestamp, size: u64, pages: &Pages) -> Result<Vec<u8>, Error> {
+        let (mut record, mut old) = (vec![FORMAT], [0; PAGE_BYTES]);
+        record.put_i64_le(time.as_micros());
+        record.put_u64_le(size);
+        for (index, page) in pages.range(..size.div_ceil(PAGE)) {
+            self.read(tree, index * PAGE, &mut old)?;
+            let differs = |at: usize| at < PAGE_BYTES && old[at..at + UNIT] != page[at..at + UNIT];
+            let mut start = 0;
+            while start < PAGE_BYTES {
+                let length = (start..).step_by(UNIT).take_while(|at| differs(*at)).count() * UNIT;
+                if length > 0 {
+                    record.put_u64_le(index * PAGE + start as u64);
+                    record.put_u16_le(length as u16);
+                    record.extend_from_slice(&page[start..start + length]);
+                }
+                start += length + UNIT;
+            }
+        }
+        Ok(record)
+    }
+
+    /// Applies the next transaction.
+    pub fn advance(&mut self, size: u64, pages: Pages) {
+        // The checkpoint may still have old content beyond the previous size.
+        for index in self.size.div_ceil(PAGE)..size.div_ceil(PAGE) {
+            self.pages
+                .insert_mut(index, (self.end, Bytes::from_static(&[0; PAGE_BYTES])));
+        }
+        for (index, page) in pages {
+            self.pages.insert_mut(index, (self.end, page.into()));
+        }
+        (self.size, self.end) = (size, self.end + 1);
+    }
+
+    /// Applies the next record. May block.
+    pub fn replay(&mut self, tree: &Tree, record: &Record) -> Result<(), Error> {
+        let mut pages = Pages::new();
+        for (offset, data) in &record.ranges {
+            self.write(tree, &mut pages, *offset, data)?;
+        }
+        self.advance(record.size, pages);
+        Ok(())
+    }
+
+    /// The changes that turn the checkpoint into this state.
+    pub fn overlay(&self) -> Overlay {
+        let mut overlay = Overlay::default();
+        for (index, (_, page)) in &self.pages {
+            overlay.insert(Extent::new(index * PAGE..(index + 1) * PAGE, Some(page.clone())));
+        }
+        overlay.insert(Extent::new(self.size.next_multiple_of(PAGE)..MAX_SIZE, None));
+        overlay
+    }
+
+    /// Moves to a checkpoint of the records before `end`.
+    pub fn rebase(&mut self, base: Image, end: u64) {
+        let later = self.pages.iter().filter(|(_, (record, _))| *record >= end);
+        self.pages = later.map(|(index, page)| (*index, page.clone())).collect();
+        self.base = base;
+    }
+}
+
+/// Panics unless the ranges of an accepted record lie within its pages.
+#[doc(hidden)]
+pub fn fuzz_record(input: &[u8]) {
+    if let Ok(record) = Record::decode(&Bytes::copy_from_slice(input)) {
+        let end = record.size.next_multiple_of(PAGE);
+        assert!(
+            record
+                .ranges
+                .iter()
+                .all(|(offset, data)| offset + data.len() as u64 <= end)
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+    use stead_block::{BlockStore, MemoryBackend};
+    use stead_runtime::{Clock, Rng};
+
+    fn content(tree: &Tree, snapshot: &Snapshot) -> Vec<u8> {
+        let mut content = vec![1; snapshot.size.next_multiple_of(PAGE) as usize];
+        for (page, offset) in content.chunks_mut(PAGE_BYTES).zip((0..).step_by(PAGE_BYTES)) {
+            snapshot.read(tree, offset, page).unwrap();
+        }
+        content
+    }
+
+    #[test]
+    fn replay_from_any_checkpoint_matches_the_primary_as_the_file_grows_and_shrinks() {
+        let store = BlockStore::new(Arc::new(MemoryBackend::new(1 << 30)), Clock::system());
+        let (tree, rng) = (Tree::new(store.clone()), Rng::seeded(22));
+        let (mut primary, mut replica, mut checkpointed) = (Snapshot::default(), Snapshot::default(), None);
+        let mut records = Vec::new();
+        for _ in 0..200 {
+            let ([size, page, start, step], mut pages) = (rng.bytes::<4>().map(u64::from), Pages::new());
+            let size = (size % 24 + 1) * 1024;
+            primary
+                .write(
+                    &tree,
+                    &mut pages,
+                    page % size.div_ceil(PAGE) * PAGE + start * 15,
+                    &rng.bytes::<70>(),
+                )
+                .unwrap();
+            let record = primary.encode(&tree, Timestamp::default(), size, &pages).unwrap();
+            (0..record.len()).for_each(|length| fuzz_record(&record[..length]));
+            records.push(Record::decode(&record.into()).unwrap());
+            primary.advance(size, pages);
+            // A checkpoint commits some transactions after it has started.
+            match checkpointed.take_if(|_| step % 3 == 0) {
+                None => _ = checkpointed.get_or_insert_with(|| primary.clone()),
+                Some(Snapshot {
+                    base,
+                    size,
+                    end,
+                    pages,
+                }) => {
+                    let overlay = Snapshot {
+                        base,
+                        size,
+                        end,
+                        pages,
+                    }
+                    .overlay();
+                    let sink = &mut |block: stead_block::Block| {
+                        store.append_unsynced(&[(block.cid, block.bytes)]).map(drop)
+                    };
+                    let image = Image {
+                        size,
+                        root: tree.update(base.root, &overlay, sink).unwrap(),
+                    };
+                    primary.rebase(image, end);
+                    replica = Snapshot::new(image, end);
+                }
+            }
+            while replica.end < primary.end {
+                replica.replay(&tree, &records[replica.end as usize]).unwrap();
+            }
+            assert_eq!(content(&tree, &replica), content(&tree, &primary));
+        }
+    }
+}

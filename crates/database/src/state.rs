@@ -1,0 +1,221 @@
+//! Events and tables. The subject of every event is a database's name.
+
+use serde::{Deserialize, Serialize};
+use stead_event::Timestamp;
+use stead_image::tree::Link;
+use stead_journal::Descriptor;
+use stead_module::state::{Blob, EventKind, Position, Recorded, Schema, StateError, Table, Writer};
+
+pub const DATABASES: Table<Database> = Table::new("databases");
+/// Keyed by [`history_prefix`] and position.
+pub const HISTORY: Table<Checkpoint> = Table::new("history");
+
+pub fn history_prefix(name: &str) -> String {
+    format!("{name}@")
+}
+
+/// The content of a SQLite file.
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub struct Image {
+    pub size: u64,
+    pub root: Option<Link>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Database {
+    /// The position of the event that created it. A new database of the same name has another.
+    pub id: Position,
+    pub created: Timestamp,
+    /// The canonical id of the user who created it. Empty for the control socket.
+    pub owner: String,
+    pub history_secs: u64,
+    /// The last checkpoint.
+    pub image: Image,
+    pub attachment: Option<Attachment>,
+}
+
+/// Exists from the moment a node may write until its last record is in the image.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Attachment {
+    pub journal: Descriptor,
+    /// The first record that the image lacks.
+    pub sequence: u64,
+    pub position: Position,
+}
+
+/// A retained state.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Checkpoint {
+    pub position: Position,
+    /// The time of its last transaction.
+    pub time: Timestamp,
+    pub image: Image,
+    /// The records that lead to it from the previous checkpoint. A large transaction has none.
+    pub records: Option<Blob>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Created {
+    pub owner: String,
+    pub history_secs: u64,
+    pub image: Image,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Configured {
+    pub history_secs: u64,
+    /// Checkpoints before this position are dropped.
+    pub keep_from: Position,
+}
+
+/// Starts an attachment, or moves it to another journal.
+#[derive(Serialize, Deserialize)]
+pub struct Attached {
+    pub journal: Descriptor,
+    pub sequence: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Checkpointed {
+    pub image: Image,
+    pub sequence: u64,
+    pub time: Timestamp,
+    pub records: Option<Blob>,
+    pub keep_from: Position,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Detached {}
+
+#[derive(Serialize, Deserialize)]
+pub struct Deleted {}
+
+macro_rules! kinds {
+    ($($name:ident = $kind:literal,)*) => {$(
+        impl EventKind for $name {
+            const KIND: &'static str = $kind;
+        }
+    )*};
+}
+
+kinds! {
+    Created = "created",
+    Configured = "configured",
+    Attached = "attached",
+    Checkpointed = "checkpointed",
+    Detached = "detached",
+}
+
+impl EventKind for Deleted {
+    const KIND: &'static str = "deleted";
+    const DELETES: bool = true;
+}
+
+fn change<E>(
+    tables: &mut Writer<'_, '_>,
+    event: &Recorded<E>,
+    change: impl FnOnce(&mut Database),
+) -> Result<(), StateError> {
+    let database = tables.get(&DATABASES, &event.subject)?;
+    let mut database = database.ok_or_else(|| StateError::invalid("the database does not exist"))?;
+    change(&mut database);
+    tables.put(&DATABASES, &event.subject, &database)
+}
+
+fn retain(tables: &mut Writer<'_, '_>, name: &str, checkpoint: Checkpoint) -> Result<(), StateError> {
+    tables.put(
+        &HISTORY,
+        format!("{}{:020}", history_prefix(name), checkpoint.position),
+        &checkpoint,
+    )
+}
+
+fn prune(tables: &mut Writer<'_, '_>, name: &str, keep_from: Position) -> Result<(), StateError> {
+    let rows = tables.scan(&HISTORY, history_prefix(name).as_bytes(), None, usize::MAX)?;
+    let mut dropped = rows
+        .into_iter()
+        .take_while(|(_, checkpoint)| checkpoint.position < keep_from);
+    dropped.try_for_each(|(key, _)| tables.remove(&HISTORY, key))
+}
+
+pub fn schema() -> Schema {
+    Schema::new(1)
+        .on::<Created>(|tables, event| {
+            let (
+                Created {
+                    owner,
+                    history_secs,
+                    image,
+                },
+                position,
+                time,
+            ) = (event.data, event.position, event.at);
+            retain(
+                tables,
+                &event.subject,
+                Checkpoint {
+                    position,
+                    time,
+                    image,
+                    records: None,
+                },
+            )?;
+            let database = Database {
+                id: position,
+                created: time,
+                owner,
+                history_secs,
+                image,
+                attachment: None,
+            };
+            tables.put(&DATABASES, event.subject, &database)
+        })
+        .on::<Configured>(|tables, event| {
+            prune(tables, &event.subject, event.data.keep_from)?;
+            change(tables, &event, |database| {
+                database.history_secs = event.data.history_secs
+            })
+        })
+        .on::<Attached>(|tables, event| {
+            let attachment = Attachment {
+                journal: event.data.journal.clone(),
+                sequence: event.data.sequence,
+                position: event.position,
+            };
+            change(tables, &event, |database| database.attachment = Some(attachment))
+        })
+        .on::<Checkpointed>(|tables, event| {
+            let (
+                Checkpointed {
+                    image,
+                    sequence,
+                    time,
+                    records,
+                    keep_from,
+                },
+                position,
+            ) = (&event.data, event.position);
+            prune(tables, &event.subject, *keep_from)?;
+            retain(
+                tables,
+                &event.subject,
+                Checkpoint {
+                    position,
+                    time: *time,
+                    image: *image,
+                    records: *records,
+                },
+            )?;
+            change(tables, &event, |database| {
+                database.image = *image;
+                if let Some(attachment) = &mut database.attachment {
+                    attachment.sequence = *sequence;
+                }
+            })
+        })
+        .on::<Detached>(|tables, event| change(tables, &event, |database| database.attachment = None))
+        .on::<Deleted>(|tables, event| {
+            prune(tables, &event.subject, Position::MAX)?;
+            tables.remove(&DATABASES, event.subject)
+        })
+}

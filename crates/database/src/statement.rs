@@ -1,0 +1,304 @@
+//! Runs SQL statements. A statement always runs to its end, and a large result waits in a temporary file, so a slow
+//! client holds neither a thread nor a snapshot.
+
+use crate::files::{Spool, Storage};
+use crate::vfs::File;
+use crate::{Context, Error, MAX_VALUE_BYTES, Procedure, Value, keyword, rpc, split};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+const CHUNK_BYTES: usize = 1 << 20;
+const MAX_ROW_BYTES: usize = MAX_VALUE_BYTES + (1 << 20);
+const MAX_CURSORS: usize = 16;
+
+/// A column of a result.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Column {
+    /// The name or alias.
+    pub name: String,
+    /// The type in the table's definition. An expression has none.
+    pub declared_type: Option<String>,
+    /// The storage classes of the values in the whole result, as a set of bits.
+    pub kinds: u8,
+}
+
+#[allow(missing_docs)]
+impl Column {
+    pub const INTEGER: u8 = 1;
+    pub const REAL: u8 = 2;
+    pub const TEXT: u8 = 4;
+    pub const BLOB: u8 = 8;
+}
+
+/// The result of a statement.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Rows {
+    /// Empty unless the statement can return rows.
+    pub columns: Vec<Column>,
+    /// The current chunk.
+    pub rows: Vec<Vec<Value>>,
+    /// Whether [`Session::fetch`](crate::Session::fetch) has another chunk.
+    pub more: bool,
+    /// The rows that the statement itself inserted, updated or deleted.
+    pub changes: u64,
+    /// The rowid of the session's last insert.
+    pub last_insert_id: i64,
+    pub(crate) cursor: u64,
+}
+
+/// What is known about a statement before it runs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Description {
+    /// The columns of its result.
+    pub columns: Vec<Column>,
+    /// The number of values that it takes.
+    pub parameters: usize,
+    /// Whether it changes nothing.
+    pub read_only: bool,
+}
+
+/// The unfetched chunks of a session's results.
+pub struct Cursors {
+    storage: Arc<Storage>,
+    next: u64,
+    open: BTreeMap<u64, (Spool, VecDeque<(u64, usize)>)>,
+}
+
+impl Cursors {
+    /// `first` must be random, so that the cursor of a lost connection does not match one of the next.
+    pub fn new(storage: Arc<Storage>, first: u64) -> Self {
+        Self {
+            storage,
+            next: first >> 1,
+            open: BTreeMap::new(),
+        }
+    }
+}
+
+/// Returns `None` for a text without a statement.
+fn single(sql: &str) -> Result<Option<&str>, Error> {
+    match split(sql)[..] {
+        _ if sql.contains('\0') => Err(Error::new("22021", "the statement contains a NUL character")),
+        [] => Ok(None),
+        [statement] => Ok(Some(statement)),
+        _ => Err(Error::new("42601", "expected one statement, but found several")),
+    }
+}
+
+fn columns(statement: &rusqlite::Statement<'_>) -> Vec<Column> {
+    let column = |column: rusqlite::Column<'_>| Column {
+        name: column.name().to_owned(),
+        declared_type: column.decl_type().map(str::to_owned),
+        kinds: 0,
+    };
+    statement.columns().map(column).collect()
+}
+
+/// For each of SQLite's parameters that the text uses, its index and the number of the value that it takes.
+fn parameters(statement: &rusqlite::Statement<'_>) -> impl Iterator<Item = (usize, usize)> {
+    (1..=statement.parameter_count()).map(|index| {
+        let number = statement
+            .parameter_name(index)
+            .and_then(|name| name.strip_prefix('$')?.split("::").next()?.parse().ok());
+        (index, number.filter(|number| *number > 0).unwrap_or(index))
+    })
+}
+
+/// Passes each full chunk to `emit`, and returns the rest.
+fn run(
+    db: &Context<'_>,
+    sql: &str,
+    values: &[Value],
+    limit: usize,
+    emit: &mut dyn FnMut(Vec<Vec<Value>>) -> Result<(), Error>,
+) -> Result<Rows, Error> {
+    let Some(sql) = single(sql)? else {
+        return Ok(Rows::default());
+    };
+    let (mut statement, changes) = (db.prepare_cached(sql)?, db.total_changes());
+    // A pragma may take effect when it is prepared.
+    let reusable = keyword(sql) != "PRAGMA";
+    let wanted: Vec<_> = parameters(&statement).collect();
+    let count = wanted.iter().map(|(_, number)| *number).max().unwrap_or(0);
+    if count != values.len() {
+        return Err(Error::new(
+            "08P01",
+            format!("the statement takes {count} parameters, but got {}", values.len()),
+        ));
+    }
+    for (index, number) in wanted {
+        statement.raw_bind_parameter(index, &values[number - 1])?;
+    }
+    let (mut result, mut kinds, mut bytes) = (Rows::default(), Vec::new(), 0);
+    let mut rows = statement.raw_query();
+    while let Some(row) = rows.next()? {
+        if bytes >= limit {
+            emit(std::mem::take(&mut result.rows))?;
+            bytes = 0;
+        }
+        kinds.resize(row.as_ref().column_count(), 0);
+        let (mut values, start) = (Vec::with_capacity(kinds.len()), bytes);
+        for (index, kind) in kinds.iter_mut().enumerate() {
+            let value: Value = row.get(index)?;
+            *kind |= match value {
+                Value::Null => 0,
+                Value::Integer(_) => Column::INTEGER,
+                Value::Real(_) => Column::REAL,
+                Value::Text(_) => Column::TEXT,
+                Value::Blob(_) => Column::BLOB,
+            };
+            bytes += value.size();
+            if bytes - start > MAX_ROW_BYTES {
+                return Err(Error::new("54000", "a row of the result exceeds 17 MiB"));
+            }
+            values.push(value);
+        }
+        result.rows.push(values);
+    }
+    drop(rows);
+    // Only now, because a schema change makes SQLite prepare the statement again when it starts.
+    result.columns = columns(&statement);
+    result
+        .columns
+        .iter_mut()
+        .zip(kinds)
+        .for_each(|(column, kinds)| column.kinds = kinds);
+    result.changes = if db.total_changes() == changes
+        || matches!(keyword(sql).as_str(), "CREATE" | "DROP" | "ALTER" | "COMMIT")
+    {
+        0
+    } else {
+        db.changes()
+    };
+    result.last_insert_id = db.last_insert_rowid();
+    if !reusable {
+        statement.discard();
+    }
+    Ok(result)
+}
+
+pub fn query(db: &Context<'_>, sql: &str, parameters: &[Value]) -> Result<Rows, Error> {
+    run(db, sql, parameters, MAX_VALUE_BYTES, &mut |_| {
+        Err(Error::new("54000", "the result exceeds 16 MiB; add a LIMIT"))
+    })
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Execute {
+    pub sql: String,
+    pub parameters: Vec<Value>,
+}
+
+impl Procedure for Execute {
+    const NAME: &'static str = "execute";
+    const ATOMIC: bool = false;
+    type Output = Rows;
+
+    fn writes(&self) -> bool {
+        ["INSERT", "UPDATE", "DELETE", "REPLACE"].contains(&keyword(&self.sql).as_str())
+    }
+
+    fn commits(&self) -> bool {
+        ["COMMIT", "END", "RELEASE", ";"].contains(&keyword(&self.sql).as_str())
+    }
+
+    fn run(&self, db: &Context<'_>) -> Result<Rows, Error> {
+        let mut cursors = db.cursors.borrow_mut();
+        let (mut first, mut spool, mut chunks) = (None, cursors.storage.spool(), VecDeque::new());
+        let mut emit = |rows| {
+            if first.is_none() {
+                first = Some(rows);
+                return Ok(());
+            }
+            let chunk = rpc::encode(&rows)?;
+            chunks.push_back((spool.size(), chunk.len()));
+            spool.write(spool.size(), &chunk)
+        };
+        let changes = db.total_changes();
+        let result = run(db, &self.sql, &self.parameters, CHUNK_BYTES, &mut emit);
+        let result = result.and_then(|mut result| emit(std::mem::take(&mut result.rows)).map(|()| result));
+        // A statement whose result cannot be returned has made its changes all the same.
+        if result
+            .as_ref()
+            .is_err_and(|error| error.sqlstate.starts_with('5'))
+            && db.total_changes() != changes
+            && !db.is_autocommit()
+        {
+            db.execute_batch("ROLLBACK")?;
+        }
+        let mut result = result?;
+
+        (result.rows, result.more) = (first.unwrap_or_default(), !chunks.is_empty());
+        if result.more {
+            cursors.next += 1;
+            result.cursor = cursors.next;
+            cursors.open.insert(result.cursor, (spool, chunks));
+            if cursors.open.len() > MAX_CURSORS {
+                cursors.open.pop_first();
+            }
+        }
+        Ok(result)
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Fetch(pub u64);
+
+impl Procedure for Fetch {
+    const NAME: &'static str = "fetch";
+    const ATOMIC: bool = false;
+    /// The rows, and whether there are more.
+    type Output = (Vec<Vec<Value>>, bool);
+
+    fn writes(&self) -> bool {
+        false
+    }
+
+    fn run(&self, db: &Context<'_>) -> Result<Self::Output, Error> {
+        let gone = || {
+            Error::new(
+                "34000",
+                "the rest of the result is no longer available; repeat the query",
+            )
+        };
+        let mut cursors = db.cursors.borrow_mut();
+        let (mut spool, mut chunks) = cursors.open.remove(&self.0).ok_or_else(gone)?;
+        let (offset, length) = chunks.pop_front().ok_or_else(gone)?;
+        let (mut chunk, more) = (vec![0; length], !chunks.is_empty());
+        spool.read(offset, &mut chunk)?;
+        if more {
+            cursors.open.insert(self.0, (spool, chunks));
+        }
+        Ok((rpc::decode(&chunk)?, more))
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Describe(pub String);
+
+impl Procedure for Describe {
+    const NAME: &'static str = "describe";
+    const ATOMIC: bool = false;
+    type Output = Description;
+
+    fn writes(&self) -> bool {
+        false
+    }
+
+    fn run(&self, db: &Context<'_>) -> Result<Description, Error> {
+        let Some(sql) = single(&self.0)? else {
+            return Ok(Description::default());
+        };
+        let statement = db.prepare(sql)?;
+        let parameters = parameters(&statement)
+            .map(|(_, number)| number)
+            .max()
+            .unwrap_or(0);
+        Ok(Description {
+            columns: columns(&statement),
+            parameters,
+            read_only: statement.readonly(),
+        })
+    }
+}

@@ -1,0 +1,203 @@
+//! The database file as one connection sees it: a snapshot, and the pages that its transaction has written.
+//!
+//! A small transaction commits as one journal record. A large one moves its pages into blocks as it runs, and commits as
+//! a checkpoint, so its size is not limited by memory.
+
+use crate::Error;
+use crate::files::Storage;
+use crate::primary::{Head, Primary};
+use crate::snapshot::{PAGE, Pages, Snapshot};
+use crate::state::Image;
+use crate::vfs::File;
+use std::ops::Range;
+use std::sync::Arc;
+use stead_block::Written;
+use stead_journal::MAX_RECORD_BYTES;
+use tokio::runtime::Handle;
+
+const SPILL_PAGES: usize = 2048;
+/// SQLite increments this field of the file header in each commit, and restores it in a rollback.
+const CHANGE_COUNTER: u64 = 24;
+
+pub struct View {
+    pub storage: Arc<Storage>,
+    /// `None` for a past state, which is read-only.
+    pub primary: Option<Arc<Primary>>,
+    pub head: Head,
+    /// Whether the connection holds the write lock, and `head` is the latest state.
+    pub writable: bool,
+    /// Set when SQLite has asked to write in vain.
+    pub wants_write: bool,
+    /// The first I/O error. The connection must not be used after one.
+    pub failure: Option<Error>,
+    size: u64,
+    dirty: Pages,
+    spilled: Option<Spilled>,
+}
+
+struct Spilled {
+    snapshot: Snapshot,
+    /// Protects the new blocks from GC.
+    pins: Vec<Written>,
+}
+
+/// Splits `length` bytes at `offset` at page boundaries, into offsets and buffer ranges.
+fn parts(offset: u64, length: usize) -> impl Iterator<Item = (u64, Range<usize>)> {
+    let end = offset + length as u64;
+    let pages = (offset / PAGE..end.div_ceil(PAGE))
+        .map(move |index| ((index * PAGE).max(offset), ((index + 1) * PAGE).min(end)));
+    pages.map(move |(start, end)| (start, (start - offset) as usize..(end - offset) as usize))
+}
+
+impl View {
+    pub fn new(storage: Arc<Storage>, primary: Option<Arc<Primary>>, head: Head) -> Self {
+        let size = head.snapshot.size;
+        Self {
+            storage,
+            primary,
+            head,
+            writable: false,
+            wants_write: false,
+            failure: None,
+            size,
+            dirty: Pages::new(),
+            spilled: None,
+        }
+    }
+
+    /// Moves to the latest state, and drops uncommitted pages. SQLite must have no transaction open.
+    pub fn refresh(&mut self) {
+        if let Some(primary) = &self.primary {
+            self.head = primary.head();
+        }
+        (self.size, self.dirty, self.spilled) = (self.head.snapshot.size, Pages::new(), None);
+    }
+
+    pub fn is_latest(&self) -> bool {
+        self.primary
+            .as_ref()
+            .is_some_and(|primary| primary.version() == self.head.version)
+    }
+
+    pub fn is_dirty(&self) -> bool {
+        !self.dirty.is_empty() || self.spilled.is_some()
+    }
+
+    pub fn begin_write(&mut self) -> bool {
+        self.wants_write |= !self.writable;
+        self.writable
+    }
+
+    fn writer(&self) -> Result<Arc<Primary>, Error> {
+        let primary = self.primary.clone().filter(|_| self.writable);
+        primary.ok_or_else(|| Error::internal("SQLite wrote without the write lock"))
+    }
+
+    /// Moves the dirty pages into blocks, and returns the image that results.
+    fn spill(&mut self) -> Result<Image, Error> {
+        let (primary, runtime) = (self.writer()?, Handle::current());
+        let mut spilled = match self.spilled.take() {
+            Some(spilled) => spilled,
+            None => {
+                runtime.block_on(primary.checkpoint())?;
+                Spilled {
+                    snapshot: primary.head().snapshot,
+                    pins: Vec::new(),
+                }
+            }
+        };
+        self.storage.require_space(self.dirty.len() * PAGE as usize)?;
+        spilled
+            .snapshot
+            .advance(self.size, std::mem::take(&mut self.dirty));
+        let store = self
+            .storage
+            .tree
+            .clone()
+            .store(spilled.snapshot.base.root, spilled.snapshot.overlay());
+        let (root, pins) = runtime.block_on(store)?;
+        let image = Image {
+            size: self.size,
+            root,
+        };
+        spilled.snapshot = Snapshot::new(image, 0);
+        spilled.pins.push(pins);
+        self.spilled = Some(spilled);
+        Ok(image)
+    }
+
+    /// Publishes the transaction that SQLite has just ended, unless it was rolled back. Returns whether it did.
+    pub fn commit(&mut self) -> Result<bool, Error> {
+        if !self.is_dirty() {
+            return Ok(false);
+        }
+        let (primary, tree) = (self.writer()?, self.storage.tree.clone());
+        let (mut before, mut after) = ([0; 4], [0; 4]);
+        self.head.snapshot.read(&tree, CHANGE_COUNTER, &mut before)?;
+        if self.size > 0 {
+            self.read(CHANGE_COUNTER, &mut after)?;
+        }
+        if before == after {
+            self.refresh();
+            return Ok(false);
+        }
+        let record = match self.spilled {
+            None => Some(
+                self.head
+                    .snapshot
+                    .encode(&tree, primary.now(), self.size, &self.dirty)?,
+            ),
+            Some(_) => None,
+        };
+        match record.filter(|record| record.len() <= MAX_RECORD_BYTES) {
+            Some(record) => primary.append(&record, self.size, std::mem::take(&mut self.dirty))?,
+            None => Handle::current().block_on(primary.commit_image(self.spill()?))?,
+        }
+        self.refresh();
+        Ok(true)
+    }
+}
+
+impl File for View {
+    fn size(&self) -> u64 {
+        self.size
+    }
+
+    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), Error> {
+        let below = self
+            .spilled
+            .as_ref()
+            .map_or(&self.head.snapshot, |spilled| &spilled.snapshot);
+        for (offset, range) in parts(offset, buffer.len()) {
+            match self.dirty.get(&(offset / PAGE)) {
+                Some(page) => {
+                    buffer[range.clone()].copy_from_slice(&page[(offset % PAGE) as usize..][..range.len()])
+                }
+                None => below.read(&self.storage.tree, offset, &mut buffer[range])?,
+            }
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, offset: u64, data: &[u8]) -> Result<(), Error> {
+        self.writer()?;
+        let below = self
+            .spilled
+            .as_ref()
+            .map_or(&self.head.snapshot, |spilled| &spilled.snapshot);
+        for (offset, range) in parts(offset, data.len()) {
+            below.write(&self.storage.tree, &mut self.dirty, offset, &data[range])?;
+        }
+        self.size = self.size.max(offset + data.len() as u64);
+        if self.dirty.len() >= SPILL_PAGES {
+            self.spill()?;
+        }
+        Ok(())
+    }
+
+    fn truncate(&mut self, size: u64) -> Result<(), Error> {
+        self.writer()?;
+        self.size = size;
+        Ok(())
+    }
+}

@@ -1,0 +1,77 @@
+//! Background work: recovers the journals of primaries that have stopped, and deletes obsolete ones.
+//!
+//! With nothing to do, the worker waits for the next event instead of a timer.
+
+use crate::rpc::Role;
+use crate::{Databases, Error};
+use futures::{StreamExt, stream};
+use std::sync::Arc;
+use std::time::Duration;
+use stead_runtime::scaled;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+
+pub async fn run(databases: Arc<Databases>) {
+    let context = databases.host.context();
+    loop {
+        let (position, mut problems, mut attached) =
+            (context.views.position(&context.tenant), Vec::new(), false);
+        for (name, database) in databases.all().unwrap_or_default() {
+            let Some(writer) = database.attachment.map(|attachment| attachment.journal.writer) else {
+                continue;
+            };
+            attached = true;
+            // Each node recovers its own journals, and the leader those of offline nodes.
+            let abandoned = match writer == context.node {
+                true => databases.role(database.id) == Role::None,
+                false => context.leads() && databases.ping(&writer, database.id).await.is_none(),
+            };
+            if abandoned && let Err(error) = databases.sync(&name).await {
+                problems.push(error.message);
+            }
+        }
+        *databases.monitor.problems.lock() = problems;
+        let current = async {
+            databases.host.state().read(&databases.system).await?;
+            let attachments = databases
+                .all()?
+                .into_iter()
+                .filter_map(|(_, database)| database.attachment);
+            Ok::<_, Error>(attachments.map(|attachment| attachment.journal.id).collect())
+        };
+        if matches!(databases.journals.sweep(current).await, Ok(0)) && !attached {
+            context.views.at(&context.tenant, position + 1).await;
+        }
+        tokio::time::sleep(scaled(INTERVAL)).await;
+    }
+}
+
+/// Writes a checkpoint of each attached database, and names the transactions that a backup will lack.
+pub async fn prepare_backup(databases: Arc<Databases>) -> Vec<String> {
+    let Ok(all) = databases.all() else {
+        return vec!["recent transactions of databases".to_owned()];
+    };
+    let attached = all
+        .into_iter()
+        .filter(|(_, database)| database.attachment.is_some());
+    let syncs = attached.map(|(name, _)| {
+        let databases = databases.clone();
+        async move {
+            let error = databases
+                .sync(&name)
+                .await
+                .err()
+                .filter(|error| !error.is("3D000"))?;
+            tracing::warn!(database = name, %error, "backing up the database's previous checkpoint");
+            Some(format!("recent transactions of database {name}"))
+        }
+    });
+    let syncs: Vec<_> = syncs.collect();
+    stream::iter(syncs)
+        .buffered(4)
+        .collect::<Vec<_>>()
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}

@@ -1,0 +1,142 @@
+//! The arguments of `stead db`.
+
+use clap::{Args, Subcommand, ValueEnum};
+use std::path::PathBuf;
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Manage and query SQL databases
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  stead db create shop
+  stead db sql shop 'create table items (id integer primary key, name text)'
+  stead db sql system 'select bucket, sum(size) from objects group by 1'
+
+The SQL dialect is SQLite's. For other clients, start nodes with `--enable postgres,redis,rest,timeseries`."
+    )]
+    Db(Action),
+}
+
+#[derive(Args)]
+pub struct At {
+    /// Use the state at a past time: 2026-11-20T09:00:00Z, or an age such as 90m
+    #[arg(long, value_name = "TIME")]
+    pub at: Option<String>,
+}
+
+#[derive(Args)]
+pub struct Query {
+    /// The database, or `system`
+    pub name: String,
+    /// The statements [default: standard input, or a shell on a terminal]
+    pub query: Option<String>,
+    #[command(flatten)]
+    pub at: At,
+    /// The value of the next `$N`; a number, or else text
+    #[arg(long = "param", value_name = "VALUE", allow_hyphen_values = true)]
+    pub parameters: Vec<String>,
+    /// The time limit of each statement, up to 1h
+    #[arg(long, value_name = "DURATION")]
+    pub timeout: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+pub enum FileFormat {
+    Sqlite,
+    Csv,
+    Jsonl,
+}
+
+#[derive(Args)]
+pub struct Transfer {
+    /// The database
+    pub name: String,
+    /// A SQLite, CSV or JSON Lines file
+    pub file: PathBuf,
+    /// The table of a CSV or JSON Lines file [default: the file's name]
+    #[arg(long)]
+    pub table: Option<String>,
+    /// The file's format [default: from its extension]
+    #[arg(long)]
+    pub format: Option<FileFormat>,
+}
+
+#[derive(Subcommand)]
+pub enum Action {
+    /// Create an empty database
+    #[command(after_help = "Example:\n  stead db create shop")]
+    Create {
+        /// The name
+        name: String,
+    },
+    /// List the databases
+    #[command(visible_alias = "ls", after_help = "Example:\n  stead db list")]
+    List,
+    /// Show a database's size, history and primary
+    #[command(after_help = "Example:\n  stead db show shop")]
+    Show {
+        /// The database
+        name: String,
+    },
+    /// Run SQL statements as one transaction, or start a shell
+    #[command(
+        visible_alias = "shell",
+        after_help = "Examples:
+  stead db sql shop 'select * from items where id = $1' --param 7
+  stead db sql shop 'select count(*) from items' --at 90m
+  stead db sql shop < schema.sql
+  stead db shell shop"
+    )]
+    Sql(Query),
+    /// Create a writable copy that shares its data with the original
+    #[command(after_help = "Example:\n  stead db branch shop shop-test --at 1h")]
+    Branch {
+        /// The original
+        source: String,
+        /// The new database
+        name: String,
+        #[command(flatten)]
+        at: At,
+    },
+    /// Create a database from a SQLite file, or add rows from CSV or JSON Lines
+    #[command(
+        after_help = "Examples:\n  stead db import shop shop.sqlite\n  stead db import shop prices.csv --table items"
+    )]
+    Import(Transfer),
+    /// Write a database as a SQLite file, or a table as CSV or JSON Lines
+    #[command(after_help = "Examples:\n  stead db export shop shop.sqlite\n  stead db export shop items.csv")]
+    Export {
+        #[command(flatten)]
+        transfer: Transfer,
+        #[command(flatten)]
+        at: At,
+        /// Don't put an apostrophe before CSV text that a spreadsheet would run as a formula
+        #[arg(long)]
+        raw: bool,
+    },
+    /// Set how long past states are kept
+    #[command(after_help = "Example:\n  stead db set shop --history 7d")]
+    Set {
+        /// The database
+        name: String,
+        /// A duration such as 12h or 7d
+        #[arg(long, value_name = "DURATION")]
+        history: String,
+    },
+    /// Move a database's journal into a checkpoint
+    #[command(after_help = "Example:\n  stead db recover shop --force")]
+    Recover {
+        /// The database
+        name: String,
+        /// Discard the transactions whose journal replicas are lost
+        #[arg(long)]
+        force: bool,
+    },
+    /// Delete a database and its history
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead db delete shop-test")]
+    Delete {
+        /// The database
+        name: String,
+    },
+}

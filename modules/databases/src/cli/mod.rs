@@ -1,0 +1,129 @@
+//! `stead db`.
+
+mod args;
+mod files;
+mod sql;
+
+use crate::api::{ConfigureDatabase, CreateDatabase, RecoverDatabase};
+use args::{Action, At, Command};
+use http::Method;
+use serde::Serialize;
+use stead_cli::client::{self, Needs, Url, find};
+use stead_cli::output::{self, Align, Table, duration, moment, size};
+use stead_cli::{Global, when};
+use stead_database::Info;
+use stead_module::failure::{self, Failure};
+
+fn url(name: &str) -> Url {
+    Url::new("/api/v1/databases").segment(name)
+}
+
+impl At {
+    fn parse(&self) -> Result<Option<String>, Failure> {
+        when::at(self.at.as_deref())
+    }
+}
+
+fn print<T: Serialize>(global: &Global, value: T, text: impl FnOnce(T)) {
+    match global.json {
+        true => output::json(&value),
+        false => text(value),
+    }
+}
+
+fn confirm(global: &Global, action: &str, info: Info) {
+    print(global, info, |info| {
+        output::line(format_args!("{action} database {}", info.name))
+    });
+}
+
+fn list(databases: Vec<Info>) {
+    let columns = [
+        ("Name", Align::Left),
+        ("Size", Align::Right),
+        ("Primary", Align::Left),
+        ("Created", Align::Left),
+    ];
+    let mut table = Table::new(&columns).or("No databases. Create one with `stead db create NAME`.");
+    for info in databases {
+        table.row([
+            info.name,
+            size(info.size_bytes),
+            info.node.unwrap_or_else(|| "idle".to_owned()),
+            moment(info.created),
+        ]);
+    }
+    table.print();
+}
+
+fn show(info: Info) {
+    let mut table = Table::new(&[("", Align::Left), ("", Align::Left)]);
+    for (label, value) in [
+        ("Name", info.name),
+        ("Size", size(info.size_bytes)),
+        ("Created", moment(info.created)),
+        (
+            "History",
+            format!("{}, back to {}", duration(info.history_secs), info.oldest),
+        ),
+        (
+            "Primary",
+            info.node
+                .unwrap_or_else(|| "none while the database is idle".to_owned()),
+        ),
+        ("Journal", info.journal_replicas.join(", ")),
+    ] {
+        table.row([label.to_owned(), value]);
+    }
+    table.print();
+}
+
+pub async fn run(global: &Global, Command::Db(action): Command) -> Result<u8, Failure> {
+    let client = find(global, Needs::Node).await?;
+    match action {
+        Action::Create { name } => confirm(
+            global,
+            "created",
+            client.post(url(&name), &CreateDatabase::default()).await?,
+        ),
+        Action::List => print(global, client.get(Url::new("/api/v1/databases")).await?, list),
+        Action::Show { name } => print(global, client.get(url(&name)).await?, show),
+        Action::Sql(query) => sql::run(global, &client, query).await?,
+        Action::Branch { source, name, at } => {
+            let request = CreateDatabase {
+                from: Some(source),
+                at: at.parse()?,
+            };
+            confirm(global, "created", client.post(url(&name), &request).await?);
+        }
+        Action::Import(transfer) => files::import(global, &client, transfer).await?,
+        Action::Export { transfer, at, raw } => {
+            files::export(global, &client, transfer, at.parse()?, raw).await?
+        }
+        Action::Set { name, history } => {
+            let request = ConfigureDatabase {
+                history_secs: when::duration(&history)?.as_secs(),
+            };
+            let response = client
+                .send(client::json_request(Method::PUT, url(&name), &request)?)
+                .await?;
+            confirm(global, "changed", client::read(response).await?);
+        }
+        Action::Recover { name, force } => {
+            confirm(
+                global,
+                "recovered",
+                client
+                    .post(url(&name).segment("recover"), &RecoverDatabase { force })
+                    .await?,
+            );
+        }
+        Action::Delete { name } => {
+            client.call(Method::DELETE, url(&name)).await?;
+            print(global, serde_json::json!({ "deleted": name }), |_| {
+                output::line(format_args!("deleted database {name}"))
+            });
+        }
+    }
+    Ok(failure::OK)
+}

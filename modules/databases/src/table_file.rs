@@ -1,0 +1,265 @@
+//! Reads rows from CSV, as spreadsheets save it, and from JSON Lines. All functions block.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io::{BufRead, BufReader, Read, Seek};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use stead_database::{Error, MAX_VALUE_BYTES, Value};
+
+const MAX_COLUMNS: usize = 2000;
+/// Detection looks at this much of the file.
+const SAMPLE_BYTES: usize = 64 << 10;
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[schemars(rename = "TableFormat")]
+pub enum Format {
+    Csv,
+    Jsonl,
+}
+
+/// The line on which a row starts, and its values by column. A JSON row may omit columns.
+pub type Row = (u64, Vec<(usize, Value)>);
+
+/// Fails when more than one row's limit is read without a reset, so that an unclosed quote cannot exhaust memory.
+struct Limited(Box<dyn Read + Send>, Arc<AtomicUsize>);
+
+impl Read for Limited {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let length = self.0.read(buffer)?;
+        match self.1.fetch_add(length, Ordering::Relaxed) <= MAX_VALUE_BYTES {
+            true => Ok(length),
+            false => Err(std::io::Error::other("the row exceeds 16 MiB")),
+        }
+    }
+}
+
+enum Source {
+    Csv(csv::Reader<BufReader<Limited>>),
+    Jsonl(BufReader<Limited>),
+}
+
+pub struct TableFile {
+    source: Source,
+    row_bytes: Arc<AtomicUsize>,
+    /// The JSON lines that were read.
+    line: u64,
+    crlf: bool,
+
+    /// Grows as a JSON file is read.
+    pub columns: Vec<String>,
+    /// Spreadsheets that separate with semicolons write `1,5`.
+    pub decimal_comma: bool,
+    pub format: Format,
+}
+
+pub fn at_line(line: u64, message: impl std::fmt::Display) -> Error {
+    Error::new("22P04", format!("line {line}: {message}"))
+}
+
+/// A CSV file may be in UTF-8, in UTF-16 with a byte order mark, or in Windows-1252.
+fn decode(mut file: File, format: Format) -> std::io::Result<Box<dyn Read + Send>> {
+    file.rewind()?;
+    let (mut buffer, mut valid, mut decoder) = (
+        vec![0; SAMPLE_BYTES],
+        format == Format::Jsonl,
+        encoding_rs::UTF_8.new_decoder(),
+    );
+    let mut text = vec![0; 4 * SAMPLE_BYTES];
+    while !valid {
+        let length = file.read(&mut buffer)?;
+        let (result, ..) =
+            decoder.decode_to_utf8_without_replacement(&buffer[..length], &mut text, length == 0);
+        if result != encoding_rs::DecoderResult::InputEmpty {
+            break;
+        }
+        valid = length == 0;
+    }
+    file.rewind()?;
+    let encoding = Some(encoding_rs::WINDOWS_1252).filter(|_| !valid);
+    let mut builder = encoding_rs_io::DecodeReaderBytesBuilder::new();
+    Ok(Box::new(
+        builder
+            .encoding(encoding)
+            .bom_override(true)
+            .utf8_passthru(true)
+            .strip_bom(true)
+            .build(file),
+    ))
+}
+
+/// The separator that occurs most often outside quotes in the first line.
+fn separator(sample: &[u8]) -> u8 {
+    let (mut quoted, mut counts) = (false, [(0, b'|'), (0, b'\t'), (0, b';'), (0, b',')]);
+    for byte in sample.trim_ascii_start() {
+        quoted ^= *byte == b'"';
+        match counts.iter_mut().find(|(_, separator)| separator == byte) {
+            _ if quoted => {}
+            Some((count, _)) => *count += 1,
+            None if b"\r\n".contains(byte) => break,
+            None => {}
+        }
+    }
+    counts
+        .into_iter()
+        .max_by_key(|(count, _)| *count)
+        .map_or(b',', |(_, separator)| separator)
+}
+
+impl TableFile {
+    pub fn open(file: File, format: Format) -> Result<Self, Error> {
+        let (row_bytes, mut text, mut sample) =
+            (Arc::<AtomicUsize>::default(), decode(file, format)?, Vec::new());
+        text.by_ref().take(SAMPLE_BYTES as u64).read_to_end(&mut sample)?;
+        if sample.contains(&0) {
+            return Err(Error::invalid(
+                "the file is not text; save it as CSV or JSON Lines in UTF-8",
+            ));
+        }
+        let (delimiter, skipped) = match sample[..] {
+            [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] => (delimiter, 5),
+            _ => (separator(&sample), 0),
+        };
+        let crlf = sample.iter().find(|byte| b"\r\n".contains(byte)) == Some(&b'\r');
+        let text = std::io::Cursor::new(sample.split_off(skipped)).chain(text);
+        // A field that is still open at the end swallows this line, which reveals a missing quote.
+        let text = text.chain(if format == Format::Csv {
+            &b"\r\n\0"[usize::from(!crlf)..]
+        } else {
+            b""
+        });
+        let text = BufReader::new(Limited(Box::new(text), row_bytes.clone()));
+        let source = match format {
+            Format::Csv => Source::Csv(
+                csv::ReaderBuilder::new()
+                    .delimiter(delimiter)
+                    .has_headers(false)
+                    .flexible(true)
+                    .from_reader(text),
+            ),
+            Format::Jsonl => Source::Jsonl(text),
+        };
+        let mut file = Self {
+            source,
+            row_bytes,
+            line: 0,
+            crlf,
+            columns: Vec::new(),
+            decimal_comma: format == Format::Csv && delimiter == b';',
+            format,
+        };
+        if format == Format::Csv {
+            let (line, mut header) = file
+                .next_record()?
+                .ok_or_else(|| Error::invalid("the file is empty"))?;
+            while header.last().is_some_and(|name| name.trim().is_empty()) {
+                header.pop();
+            }
+            for (index, name) in header.iter().enumerate() {
+                if file.column(line, name.trim())? != index {
+                    return Err(at_line(line, format_args!("two columns are named {name:?}")));
+                }
+            }
+        }
+        Ok(file)
+    }
+
+    fn column(&mut self, line: u64, name: &str) -> Result<usize, Error> {
+        match self
+            .columns
+            .iter()
+            .position(|known| known.eq_ignore_ascii_case(name))
+        {
+            Some(index) => Ok(index),
+            None if name.is_empty() => Err(at_line(line, "a column has no name")),
+            None if self.columns.len() == MAX_COLUMNS => {
+                Err(at_line(line, format_args!("more than {MAX_COLUMNS} columns")))
+            }
+            None => {
+                self.columns.push(name.to_owned());
+                Ok(self.columns.len() - 1)
+            }
+        }
+    }
+
+    /// Skips records without content, which spreadsheets write for formatted cells.
+    fn next_record(&mut self) -> Result<Option<(u64, Vec<String>)>, Error> {
+        let (Source::Csv(reader), mut record) = (&mut self.source, csv::StringRecord::new()) else {
+            return Ok(None);
+        };
+        loop {
+            self.row_bytes.store(0, Ordering::Relaxed);
+            let after = reader.position().line();
+            let found = reader
+                .read_record(&mut record)
+                .map_err(|error| at_line(after, error))?;
+            // The reader stops after the LF that ends a record, but before the LF of a CRLF.
+            let newlines = record.as_slice().matches('\n').count() as u64 + u64::from(!self.crlf);
+            let line = reader.position().line().saturating_sub(newlines).max(after);
+
+            match record.as_slice() {
+                text if !found || text == "\0" && record.len() == 1 => return Ok(None),
+                text if text.ends_with("\n\0") => return Err(at_line(after, "a quote is not closed")),
+                "" if record.len() > 1 => {}
+                _ => return Ok(Some((line, record.iter().map(str::to_owned).collect()))),
+            }
+        }
+    }
+
+    /// An empty CSV field is NULL.
+    pub fn next_row(&mut self) -> Result<Option<Row>, Error> {
+        let Source::Jsonl(reader) = &mut self.source else {
+            let Some((line, mut fields)) = self.next_record()? else {
+                return Ok(None);
+            };
+            let wanted = self.columns.len();
+            if fields.len() < wanted || fields[wanted..].iter().any(|field| !field.is_empty()) {
+                return Err(at_line(
+                    line,
+                    format_args!("expected {wanted} fields, found {}", fields.len()),
+                ));
+            }
+            fields.truncate(wanted);
+            let value = |field: String| {
+                if field.is_empty() {
+                    Value::Null
+                } else {
+                    Value::Text(field)
+                }
+            };
+            return Ok(Some((line, fields.into_iter().map(value).enumerate().collect())));
+        };
+        let mut text = String::new();
+        while text.trim().is_empty() {
+            self.row_bytes.store(0, Ordering::Relaxed);
+            self.line += 1;
+            text.clear();
+            if reader
+                .read_line(&mut text)
+                .map_err(|error| at_line(self.line, error))?
+                == 0
+            {
+                return Ok(None);
+            }
+        }
+        let line = self.line;
+        let invalid = |error: serde_json::Error| {
+            let cause = error.to_string();
+            at_line(
+                line,
+                format_args!(
+                    "expected one JSON object per line: {}",
+                    cause.split(" at line").next().unwrap_or_default()
+                ),
+            )
+        };
+        let object: serde_json::Map<_, _> = serde_json::from_str(&text).map_err(invalid)?;
+        let field = |(name, value): (&String, _)| Ok((self.column(line, name)?, Value::from_json(value)));
+        Ok(Some((
+            line,
+            object.iter().map(field).collect::<Result<_, Error>>()?,
+        )))
+    }
+}

@@ -1,0 +1,88 @@
+"""Databases on three nodes: forwarding, failover, fencing, and lost journals."""
+
+import shutil
+
+import pytest
+from databases import Refused, Transaction, request, sql
+from nodes import start_all, wait_for
+from storage import refused, wait_check
+
+COUNT = "select count(*) from t"
+
+
+def create(node):
+    """Makes `node` the primary."""
+    node.run("db", "create", "db")
+    sql(node, "db", "create table t (v)")
+
+
+def replicas(node):
+    return len(node.json("db", "show", "db")["journal_replicas"])
+
+
+def test_any_node_serves_and_a_killed_primary_loses_nothing(three):
+    primary = three.leader()
+    a, b = (node for node in three.nodes if node is not primary)
+    create(primary)
+    for count, node in enumerate(three.nodes * 2, 1):
+        request(node, "db", "insert into t values (1)")
+        assert [request(other, "db", COUNT)["results"][0]["rows"] for other in three.nodes] == [[[count]]] * 3
+    request(a, "db", "insert into t values (randomblob(3000000))")
+    request(a, "db", "insert into t values (1)")
+    unfinished = Transaction(a, "db")
+    unfinished("begin; delete from t")
+    primary.kill()
+    assert sql(b, "db", COUNT) == [[8]]
+    with pytest.raises(Refused, match="rolled back|has changed|may or may not"):
+        unfinished("commit")
+    sql(a, "db", "insert into t values (1)")
+    primary.start()
+    wait_for(lambda: sql(a, "db", COUNT) and replicas(a) == 3, otherwise="the journal lacks the restarted node")
+    sql(primary, "db", "insert into t values (1)")
+    for node in three.nodes:
+        node.kill()
+    start_all(three.nodes)
+    three.settle()
+    for node in three.nodes:
+        assert sql(node, "db", f"select ({COUNT}), * from pragma_integrity_check") == [[10, "ok"]]
+
+
+def test_a_paused_primary_serves_nothing_stale_and_a_minority_acknowledges_nothing(three):
+    leader = three.leader()
+    old, other = (node for node in three.nodes if node is not leader)
+    create(old)
+    stale = Transaction(old, "db")
+    stale("begin; insert into t values ('stale')")
+    old.pause()
+    sql(other, "db", "insert into t values ('new')")
+    old.go_on()
+    with pytest.raises(Refused):
+        stale("commit")
+    assert sql(old, "db", "select v from t") == [["new"]]
+    transaction = Transaction(other, "db")
+    transaction("begin; insert into t values ('unknown')")
+    leader.pause()
+    old.pause()
+    with pytest.raises(Refused):
+        transaction("commit")
+    leader.go_on()
+    old.go_on()
+    three.settle()
+    assert sql(old, "db", "select v from t") in ([["new"]], [["new"], ["unknown"]])
+    leader.run("db", "delete", "db")
+    leader.run("db", "create", "db")
+    assert sql(other, "db", "select count(*) from sqlite_schema") == [[0]]
+
+
+def test_a_lost_journal_is_reported_and_needs_force(cluster, tmp_path):
+    node = cluster.found()
+    create(node)
+    node.run("db", "recover", "db")
+    sql(node, "db", "insert into t values (1)")
+    node.kill()
+    shutil.rmtree(f"{node.data}/journal")
+    wait_check(node.start(), "databases", "cannot recover database db")
+    assert "--force" in refused(node, "db", "sql", "db", COUNT)
+    assert "recent transactions of database db" in refused(node, "backup", "create", tmp_path)
+    node.run("db", "recover", "db", "--force")
+    assert sql(node, "db", COUNT) == [[0]]
