@@ -189,6 +189,7 @@ def test_bad_requests_change_nothing(api):
         (("DELETE", "authors?select=id,books(id)&books.id=eq.1"), (400, "21000")),
         (("DELETE", "authors?id=gt.2&limit=1"), (400, "0A000")),
         (("DELETE", "authors?idd=eq.3"), (400, "42703")),
+        (("DELETE", "notes?rank=fts.cat"), (400, "22023")),
         (("DELETE", "authors?id=3"), (400, "PGRST100")),
         (("DELETE", "authors?or=" + "(or" * 5000), (400, "54001")),
         (("GET", "authors?select=" + "authors(" * 3000), (400, "54001")),

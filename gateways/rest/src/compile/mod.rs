@@ -295,6 +295,10 @@ impl Builder {
                 );
                 return Err(Error::new("0A000", message));
             }
+            // To FTS5, `rank MATCH` chooses a ranking function and accepts every row.
+            Test::Match(_) if operand.column.name == "rank" => {
+                return Err(Error::invalid("The rank column cannot be searched"));
+            }
             Test::Match(search) => {
                 let (search, name) = (self.bind(&Value::Text(search.clone())), quote(&table.name));
                 // FTS5 cannot evaluate MATCH under OR or NOT, and a subquery loses the rank.
