@@ -11,6 +11,7 @@ import { DESK, launch, open, until } from './browser.mjs';
 import { aws, equal, finish, holds, link, stead, steadJson, step } from './harness.mjs';
 import { everyPage, look } from './pages.mjs';
 import { bucketTools } from './buckets.mjs';
+import { databases } from './databases.mjs';
 import { keySignIn } from './signin.mjs';
 import { hostile } from './hostile.mjs';
 import { mirrors } from './mirrors.mjs';
@@ -341,6 +342,7 @@ await step('guides are listed and read, and the one about outages says how the n
 
 await hostile({ page, origin, wrong, step });
 await bucketTools(browser, origin);
+await databases(browser, origin);
 await keySignIn(browser);
 await everyPage({ browser, context, origin, step, shots: SHOTS });
 await power({ browser, step });

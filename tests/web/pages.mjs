@@ -21,6 +21,7 @@ const PAGES = {
   snapshots: '/snapshots',
   cluster: '/cluster',
   volumes: '/volumes',
+  databases: '/databases',
   plan: '/plan',
   health: '/health',
   guides: '/guides',
