@@ -49,8 +49,9 @@ Checks and tests:
   torture [NAME]...
       Test bit rot, a full disk, slow or idle clients, and error handling
   chaos [--minutes N] [--seed N] [--nodes 3|5] [--witness] [--power-cut]
-        [--fault NAME]... [--no-guest] [--keep] [--json]
-      Inject faults into a cluster under load and check linearizability
+        [--fault NAME]... [--no-guest] [--no-redis] [--keep] [--json]
+      Inject faults into a cluster under S3, lock, SQL and Redis load, and
+      check linearizability
   chaos --check FILE...
       Check saved histories
   sim [--seed N] [--schedules N] [--minutes M] [--labs N] [--trace]
@@ -93,6 +94,9 @@ Benchmarks (complete runs update docs/benchmarks.md):
       Erasure coding, node repair (needs 31 GiB of disk) and a 44-node cluster
   bench nbd [--rounds N] [--smoke]
       Volumes against nbdkit and Ceph RBD, and snapshot time
+  bench database [--part sql|cluster|redis|series|failover|memory|log]...
+                 [--rounds N] [--gib N] [--updates N] [--smoke]
+      Databases against PostgreSQL and Valkey; failover, memory and log growth
   bench console [--rounds N]
       First paint and transfer size of the overview page in Chromium
   bench mirror [--part NAME]...

@@ -17,14 +17,14 @@ const LARGE: u64 = 64 << 20;
 const IDLE: Duration = Duration::from_secs(20);
 
 /// Three nodes; the last one is asked, and does not lead unless it was made to.
-struct Cluster {
-    settings: Vec<Settings>,
-    servers: Vec<Option<Server>>,
+pub(super) struct Cluster {
+    pub(super) settings: Vec<Settings>,
+    pub(super) servers: Vec<Option<Server>>,
     formed: Duration,
 }
 
 impl Cluster {
-    fn start(binary: &Path, dir: &Path) -> Outcome<Self> {
+    pub(super) fn start(binary: &Path, dir: &Path) -> Outcome<Self> {
         let begin = Instant::now();
         let settings: Vec<Settings> = (1..=NODES)
             .map(|number| {
@@ -46,13 +46,13 @@ impl Cluster {
         Ok(cluster)
     }
 
-    fn status(&self, at: usize) -> Outcome<serde_json::Value> {
+    pub(super) fn status(&self, at: usize) -> Outcome<serde_json::Value> {
         let said = process::output(&mut self.settings[at].stead(&["status", "--json"]))?;
         Ok(serde_json::from_str(&said)?)
     }
 
     /// Waits until every node votes and may be lost.
-    fn settle(&self) -> Outcome {
+    pub(super) fn settle(&self) -> Outcome {
         let until = Instant::now() + Duration::from_secs(60);
         while self.status(0)?["can_lose"] != 1 {
             if Instant::now() > until {
@@ -63,14 +63,14 @@ impl Cluster {
         Ok(())
     }
 
-    fn server(&self, at: usize) -> Outcome<&Server> {
+    pub(super) fn server(&self, at: usize) -> Outcome<&Server> {
         self.servers[at]
             .as_ref()
             .ok_or_else(|| "that node does not run".into())
     }
 
     /// Which of them leads.
-    fn leader(&self) -> Outcome<usize> {
+    pub(super) fn leader(&self) -> Outcome<usize> {
         for at in 0..NODES {
             let status = self.status(at)?;
             if status["leader"] == status["node"] {

@@ -6,6 +6,7 @@ mod cluster;
 mod console;
 mod content;
 mod copies;
+mod database;
 mod files;
 mod https;
 mod ipfs;
@@ -56,6 +57,7 @@ pub fn run(mut args: Args) -> Outcome {
         Some("console") => return console::run(args),
         Some("cluster") => return cluster::run(args),
         Some("copies") => return copies::run(args),
+        Some("database") => return database::run(args),
         Some("https") => return https::run(args),
         Some("ipfs") => return ipfs::run(args),
         Some("mirror") => return mirror::run(args),

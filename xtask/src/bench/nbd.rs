@@ -82,7 +82,7 @@ fn stead(node: &Settings, words: &str) -> Outcome<Value> {
     Ok(serde_json::from_str(&process::output(&mut node.stead(&words))?)?)
 }
 
-fn wait_for(what: &str, mut condition: impl FnMut() -> Outcome<bool>) -> Outcome {
+pub(super) fn wait_for(what: &str, mut condition: impl FnMut() -> Outcome<bool>) -> Outcome {
     let deadline = Instant::now() + Duration::from_secs(120);
     while !condition()? {
         if Instant::now() > deadline {
@@ -93,7 +93,7 @@ fn wait_for(what: &str, mut condition: impl FnMut() -> Outcome<bool>) -> Outcome
     Ok(())
 }
 
-fn free_port() -> Outcome<u16> {
+pub(super) fn free_port() -> Outcome<u16> {
     Ok(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 

@@ -43,6 +43,7 @@ impl Guest {
     pub fn new(plan: &Plan<'_>, nodes: &Nodes, network: &mut Network, seed: u64) -> Outcome<Self> {
         let own = Plan {
             power_cut: false,
+            redis: false,
             ..*plan
         };
         Ok(Self {

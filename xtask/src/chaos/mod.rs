@@ -3,13 +3,14 @@
 //! Owns: the command. Faults come one or two at a time, with calm between them (`faults`, `hand`); meanwhile clients
 //! read and write through every node (`workload`), and one more member comes and goes (`guest`). At the end all is healed,
 //! every node reads every key, and each key's history must be linearizable (`register`, `checker`), every list right, every
-//! chain whole, all heads equal.
+//! chain whole, all heads equal. `databases` has the SQL and Redis workloads and their checks.
 //! Promises: the seed gives the same faults in the same order (the machine's timing is its own); what a machine
 //! cannot do is left out and said. A finding is an error, with the history in a file.
 //! Never: leaves processes, mounts or networks behind, or looks into what nodes store.
 
 mod boot_clock;
 mod checker;
+mod databases;
 mod faults;
 mod finish;
 mod guest;
@@ -50,6 +51,8 @@ struct Wanted {
     power_cut: bool,
     /// No further member comes and goes.
     no_guest: bool,
+    /// The nodes do not enable Redis.
+    no_redis: bool,
     json: bool,
     /// Leaves the directory, with the longest history in it, also where nothing is wrong.
     keep: bool,
@@ -68,6 +71,7 @@ impl Wanted {
             witness: args.flag("--witness"),
             power_cut: args.flag("--power-cut"),
             no_guest: args.flag("--no-guest"),
+            no_redis: args.flag("--no-redis"),
             json: args.flag("--json"),
             keep: args.flag("--keep"),
             only: args
@@ -95,6 +99,7 @@ impl Wanted {
             ("witness", self.witness),
             ("power-cut", self.power_cut),
             ("no-guest", self.no_guest),
+            ("no-redis", self.no_redis),
             ("json", self.json),
             ("keep", self.keep),
         ];
@@ -152,7 +157,7 @@ impl Wanted {
     }
 }
 
-/// `cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--witness] [--power-cut] [--no-guest] [--fault NAME]... [--keep] [--json]`,
+/// `cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--witness] [--power-cut] [--no-guest] [--no-redis] [--fault NAME]... [--keep] [--json]`,
 /// or `--check FILE`: judges a history that an earlier run wrote down.
 pub fn run(mut args: Args) -> Outcome<ExitCode> {
     let saved = args.values("--check")?;
@@ -187,6 +192,7 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
         witness: wanted.witness,
         power_cut: wanted.power_cut,
         guest: !wanted.no_guest,
+        redis: !wanted.no_redis,
     };
     let required: Vec<Fault> = wanted
         .only

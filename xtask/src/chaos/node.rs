@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 
 /// Small segments, so that rotation and sealing happen under the load too.
 const SETTINGS: &str = "[storage]\nsegment_mib = 1\n";
+const REDIS_PORT: u16 = 6379;
 /// How long one question may take.
 const ANSWER: Duration = Duration::from_secs(4);
 /// How long a start, a joining or a stop may take.
@@ -34,6 +35,8 @@ pub struct Node {
     pub address: SocketAddr,
     /// Where it answers the HTTP API, once it is ready.
     pub api: Option<SocketAddr>,
+    /// Its Redis address, if it runs that module.
+    pub redis: Option<SocketAddr>,
     /// It votes and holds no data.
     pub witness: bool,
     /// Its key.
@@ -85,11 +88,13 @@ impl Node {
                 set("NO_FAKE_STAT", "1"),
             ]);
         }
+        let witness = plan.witness && number == plan.count;
         Ok(Self {
             number,
             address,
             api: None,
-            witness: plan.witness && number == plan.count,
+            redis: (plan.redis && !witness).then(|| SocketAddr::new(address.ip(), REDIS_PORT)),
+            witness,
             id: String::new(),
             settings,
             child: None,
@@ -111,6 +116,7 @@ impl Node {
         let mut command = self.settings.up();
         command
             .args(more)
+            .args(self.redis.map(|_| "--enable=redis"))
             .stdin(Stdio::null())
             .stdout(File::create(&self.said)?)
             .stderr(log);

@@ -24,6 +24,8 @@ pub struct Plan<'a> {
     pub power_cut: bool,
     /// Whether another member comes and goes meanwhile.
     pub guest: bool,
+    /// Whether the nodes that have data serve the Redis protocol.
+    pub redis: bool,
 }
 
 /// Where a node that says that it is ready answers the API.

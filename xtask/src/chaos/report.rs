@@ -44,6 +44,8 @@ pub struct Report {
     pub locks: Option<Locks>,
     /// After all healed, how long a new client waited for a lock at most.
     pub fresh_lock: Option<Duration>,
+    /// The counts of each database check, by its name.
+    pub databases: Vec<(&'static str, Value)>,
     /// Everything that must not be, in words.
     pub wrong: Vec<String>,
 }
@@ -52,6 +54,16 @@ pub struct Report {
 fn said(tally: &Tally) -> String {
     let said = tally.said.iter().map(|(what, count)| format!("{count} × {what}"));
     said.collect::<Vec<String>>().join(", ")
+}
+
+/// A JSON object of counts, as text.
+fn describe(counts: &Value) -> String {
+    let entry = |(name, count): (&String, &Value)| match count {
+        Value::Object(_) => format!("{name} ({})", describe(count)),
+        _ => format!("{} {count}", name.replace('_', " ")),
+    };
+    let entries = counts.as_object().into_iter().flatten().map(entry);
+    entries.collect::<Vec<_>>().join(", ")
 }
 
 impl Report {
@@ -111,6 +123,11 @@ impl Report {
                 self.recoveries.len()
             ),
         ];
+        lines.extend(
+            self.databases
+                .iter()
+                .map(|(name, counts)| format!("{name:<16}{}", describe(counts))),
+        );
         if let Some(most) = self.borne.iter().max() {
             lines.push(format!(
                 "can lose        {} kills were borne as nodes had said, the others went on within {:.1} s",
@@ -205,6 +222,7 @@ impl Report {
             "longest_history": self.judged.longest,
             "spoiled_refused": self.judged.spoiled,
             "locks": self.locks_json(),
+            "databases": BTreeMap::from_iter(self.databases.clone()),
             "wrong": self.wrong,
         })
     }

@@ -2,6 +2,7 @@
 //!
 //! Promises: however it goes, the clients come to an end and what they saw so far is judged.
 
+use super::databases::Workloads;
 use super::finish;
 use super::guest::Guest;
 use super::hand::{Hand, PROBES};
@@ -50,12 +51,13 @@ pub fn trial(
         over: AtomicBool::new(false),
         findings: Mutex::new(Vec::new()),
     };
+    let databases = Workloads::prepare(&field, &nodes)?;
     let mut guest = match plan.guest {
         true => Some(Guest::new(plan, &nodes, &mut network, seed)?),
         false => None,
     };
     let mut hand = Hand::new(&mut nodes, &network, seed);
-    let seen = load(&field, &mut hand, guest.as_mut(), report, meanwhile);
+    let seen = load(&field, &mut hand, guest.as_mut(), databases, report, meanwhile);
     drop(guest);
     judge(&field, &mut nodes, seen, plan, report)
 }
@@ -65,6 +67,7 @@ struct Seen<'a> {
     operations: Vec<Operation>,
     listings: Vec<Listing<'a>>,
     calls: Vec<lock::history::Call>,
+    databases: Option<Workloads<'a>>,
 }
 
 /// The clients at work, and the hand among the nodes. What went wrong for the hand is in the report.
@@ -72,6 +75,7 @@ fn load<'a>(
     field: &'a Field,
     hand: &mut Hand<'_>,
     mut guest: Option<&mut Guest>,
+    mut databases: Option<Workloads<'a>>,
     report: &mut Report,
     meanwhile: impl FnOnce(&mut Hand<'_>) -> Outcome,
 ) -> Seen<'a> {
@@ -91,6 +95,9 @@ fn load<'a>(
         }
         for locks in &mut locking {
             scope.spawn(|| locks.work());
+        }
+        if let Some(databases) = &mut databases {
+            databases.spawn(scope);
         }
         if let Some(guest) = &mut guest {
             scope.spawn(|| guest.work(field));
@@ -129,6 +136,7 @@ fn load<'a>(
         operations,
         listings,
         calls,
+        databases,
     }
 }
 
@@ -138,6 +146,7 @@ fn judge(field: &Field, nodes: &mut Nodes, seen: Seen<'_>, plan: &Plan<'_>, repo
         mut operations,
         listings,
         mut calls,
+        databases,
     } = seen;
     if !field.apis.is_empty() {
         let (afresh, took) = finish::locks_afresh(field);
@@ -158,7 +167,7 @@ fn judge(field: &Field, nodes: &mut Nodes, seen: Seen<'_>, plan: &Plan<'_>, repo
     }
     report.listing = listed;
     report.recorded = operations.len();
-    report.judged = verdict::judge(&operations, plan.work)?;
+    report.judged = verdict::judge(&operations, plan.work, registers::name)?;
     report.wrong.extend(report.judged.violations.iter().cloned());
     let undecided = report.judged.undecided.iter();
     report
@@ -169,6 +178,12 @@ fn judge(field: &Field, nodes: &mut Nodes, seen: Seen<'_>, plan: &Plan<'_>, repo
         let judged = lock::verdict::verdict(&calls, plan.work)?;
         report.wrong.extend(judged.violations.iter().cloned());
         report.locks = Some(judged);
+    }
+    match databases {
+        Some(databases) => databases.check(plan.work, report),
+        None => report
+            .left_out
+            .push("the database workloads: the first binary has no databases".to_owned()),
     }
     report.wrong.extend(finish::examine(nodes));
     if let Ok(mut findings) = field.findings.lock() {

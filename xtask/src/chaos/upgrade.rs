@@ -54,6 +54,7 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
         witness: false,
         power_cut: false,
         guest: false,
+        redis: false,
     };
     let stay = Duration::from_secs(seconds);
     trial(&plan, Network::new()?, seed, &mut report, |hand| {

@@ -2,7 +2,6 @@
 
 use super::checker::Verdict;
 use super::history::Operation;
-use super::workload::registers::name;
 use super::{lock, register};
 use crate::Outcome;
 use std::collections::BTreeMap;
@@ -29,7 +28,7 @@ pub struct Judged {
 }
 
 /// Judges all keys. The histories of those that are wrong go to files in `dir`.
-pub fn judge(operations: &[Operation], dir: &Path) -> Outcome<Judged> {
+pub fn judge(operations: &[Operation], dir: &Path, name: fn(u32) -> String) -> Outcome<Judged> {
     let mut keys: BTreeMap<u32, Vec<Operation>> = BTreeMap::new();
     for operation in operations {
         keys.entry(operation.key).or_default().push(*operation);
