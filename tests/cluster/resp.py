@@ -78,12 +78,13 @@ def connect(node, key=None, database=None):
     return client
 
 
-def library(node, **options):
+def library(node, key=None, **options):
+    key = key or node.ready
     return redis.Redis(
         "127.0.0.1",
         port(node),
-        username=node.ready["access_key"],
-        password=node.ready["secret_key"],
+        username=key["access_key"],
+        password=key["secret_key"],
         **options,
     )
 

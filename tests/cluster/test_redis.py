@@ -324,7 +324,7 @@ def test_script_sandbox(client):
     ) == [None, 2]
 
 
-def test_script_timeout_and_tls(cluster, tmp_path):
+def test_script_timeout_tls_and_restart(cluster, tmp_path):
     cluster.settings = SETTINGS + "[redis]\nscript_timeout_ms = 100\n"
     node = cluster.found("--tls", "auto")
     (tmp_path / "ca").write_text(node.run("tls", "ca").stdout)
@@ -337,7 +337,15 @@ def test_script_timeout_and_tls(cluster, tmp_path):
     ]:
         with pytest.raises(Exception, match="time limit"):
             server.eval(f"redis.call('set', 'k', 1) {script}", 0)
-    assert server.get("k") is None
+    assert server.get("k") is None and server.set("k", "kept")
+    key = node.ready
+    assert node.stop() == 0
+    assert (
+        library(
+            node.start("--tls", "auto"), key, ssl=True, ssl_ca_certs=tmp_path / "ca"
+        ).get("k")
+        == b"kept"
+    )
 
 
 def test_size_limits(node, client):
@@ -369,6 +377,16 @@ def test_size_limits(node, client):
     anonymous = Client(port(node))
     anonymous.socket.sendall(b"*1\r\n$99999\r\n")
     assert "too large" in anonymous.read()
+
+
+def test_a_slow_subscriber_is_disconnected(node, client):
+    subscriber = connect(node)
+    subscriber("SUBSCRIBE", "c")
+    # Up to 32 MiB may already be on their way when the backlog starts to grow.
+    assert client.pipeline([["PUBLISH", "c", bytes(MIB)]] * 80)[0] == 1
+    while not isinstance(reply := subscriber.read(), Error):
+        assert reply == [b"message", b"c", bytes(MIB)]
+    assert "32 MiB behind" in reply and subscriber.stream.read() == b""
 
 
 def test_more_connections_than_database_sessions(node, client):

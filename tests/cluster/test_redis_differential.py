@@ -46,7 +46,7 @@ TEMPLATES = [
 KEYS = {kind: [f"{kind}1", f"{kind}2"] for kind in "shlezx"}
 ALL_KEYS = list(itertools.chain(*KEYS.values()))
 VALUES = {
-    **{kind: keys * 12 + ALL_KEYS[::4] for kind, keys in KEYS.items()},
+    **{kind: keys * 25 + ALL_KEYS[::4] for kind, keys in KEYS.items()},
     "k": ALL_KEYS,
     "v": ["", "1", "-7", "007", "text", "a\r\n\0é", str(2**63 - 1)],
     "m": ["", "a", "b", "c", "d", "aa", "é", "1"],
@@ -54,7 +54,7 @@ VALUES = {
     "n": [0, 1, 1, 2, 3, 5],
     "t": [1, 4_000_000_000, 4_000_000_001, 4_100_000_000],
     "f": [0, 1, 1, 2, -3, 1.5, 0.1, 1e30, "inf", "-inf"] * 2 + ["nan"],
-    "b": ["-inf", "+inf"] * 3 + [0, 1, 2, "(1", "(2", "(inf", "(-inf"],
+    "b": ["-inf", "+inf"] * 4 + [0, 1, 2, "(1", "(2", "(inf", "(-inf"],
     "a": ["-", "+", "[a", "(a", "[c", "(c", "[", "a"],
     "g": ["*", "?1", "[a-h]*", "[^s]2", "*a", "\\a"],
     "c": ["one", "one", "two"],
@@ -62,13 +62,24 @@ VALUES = {
 UNORDERED = {"keys", "smembers", "sunion", "sinter", "sdiff", "spop", "srandmember"}
 
 
+# Each round starts with these, so that most of its commands find data.
+SETUP = {
+    "s": "set <s> <v>",
+    "h": "hset <h> <m> <v>",
+    "l": "rpush <l> {<m>} {<m>}",
+    "e": "sadd <e> {<m>}",
+    "z": "zadd <z> {<f> <m>}; zadd lex {0 <m>}; sadd <e> <m>",
+    "x": "xadd <x> <next> <m> <v>; xgroup create <x> <c> 0; xreadgroup group <c> <c> count 2 streams <x> >",
+}
+
+
 def generate(seed):
-    """Yields pipelines: single commands, transactions and scripts."""
+    """Yields rounds of commands, transactions and scripts. A round concentrates on one type."""
     rng, clock = random.Random(seed), [1]
 
     def value(word):
         clock[0] += word == "<next>"
-        recent = f"{max(clock[0] - rng.randrange(12), 1)}{rng.choice(['', '-0', '-1'])}"
+        recent = f"{max(clock[0] - rng.randrange(12), 1)}{rng.choice(['', '-0', '-0', '-1'])}"
         special = {
             "<next>": [f"{clock[0]}-0", f"{clock[0]}-*"],
             "<d>": [recent],
@@ -79,35 +90,48 @@ def generate(seed):
             or (VALUES[word[1:-1]] if word[0] == "<" else word.split("|"))
         )
 
-    def command():
-        text = re.sub(
-            r"\[(.*?)\]",
-            lambda found: rng.choice(["", found[1]]),
-            rng.choice(TEMPLATES),
-        )
+    def command(template):
+        text = re.sub(r"\[(.*?)\]", lambda found: rng.choice(["", found[1]]), template)
         text = re.sub(
             r"\{(.*?)\}", lambda found: f" {found[1]}" * rng.randint(1, 3), text
         )
         return [value(word) for word in text.split()]
 
-    while True:
-        commands = [command() for _ in range(3)]
-        plain = any(
-            words[0] in {*UNORDERED, "xpending", "xinfo", "echo"} for words in commands
-        )
-        if plain or rng.random() < 0.9:
-            yield commands
-        elif rng.random() < 0.8:
-            yield [["multi"], *commands, ["exec"]]
-        else:
-            yield [
-                ["eval", "return redis.pcall(unpack(ARGV))", 0, *words]
-                for words in commands
+    for kind, setup in itertools.cycle(SETUP.items()):
+        related = [
+            template
+            for template in TEMPLATES
+            if f"<{kind}>" in template or (kind == "z" and " lex " in template)
+        ]
+        pipeline = [["del", *KEYS[kind]], *map(command, setup.split(";") * 6)]
+        for _ in range(20):
+            templates = [
+                rng.choice(choices)
+                for choices in [setup.split(";"), related, related, related, TEMPLATES]
             ]
+            commands = list(map(command, templates))
+            if rng.random() < 0.8 or any(
+                words[0] in {*UNORDERED, "xpending", "xinfo", "echo"}
+                for words in commands
+            ):
+                pipeline += commands
+            elif rng.random() < 0.8:
+                pipeline += [["multi"], *commands, ["exec"]]
+            else:
+                pipeline += [
+                    ["eval", "return redis.pcall(unpack(ARGV))", 0, *words]
+                    for words in commands
+                ]
+        yield pipeline
 
 
 def normalize(reply, name=None):
-    """Drops what may differ: error texts, the order of sets, idle times and estimated lags."""
+    """Drops what may differ: error texts, the order of sets, idle times, estimated lags and the sign of zero."""
+    if reply in [b"-0", (",", "-0")]:
+        return b"0" if reply == b"-0" else (",", "0")
+    # Valkey's conversion of 2^63 from Lua depends on the processor.
+    if reply == -(2**63):
+        return 2**63 - 1
     if isinstance(reply, Error):
         return Error(reply.split()[0])
     if isinstance(reply, tuple) and isinstance(reply[1], list):
@@ -162,9 +186,8 @@ def test_random_commands(client, valkey, seed):  # noqa: F811
     assert not any(
         isinstance(server("HELLO", 2 + seed % 2), Error) for server in [client, valkey]
     )
-    pipelines = generate(seed)
-    for _ in range(40):
-        compare(client, valkey, list(itertools.chain(*itertools.islice(pipelines, 40))))
+    for commands in itertools.islice(generate(seed), 30):
+        compare(client, valkey, commands)
 
 
 SCRIPTS = r"""

@@ -22,6 +22,8 @@ const MAX_SCRIPT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// By database id.
 pub type Dispatchers = Arc<Mutex<HashMap<u64, Weak<Dispatcher>>>>;
+/// An access key and a client address.
+type Origin = (String, Option<IpAddr>);
 type Responder = oneshot::Sender<Result<Outcome, Error>>;
 /// Each connection queues at most one job, which bounds the queue.
 type Queue = mpsc::UnboundedSender<(Job, Responder)>;
@@ -33,7 +35,7 @@ pub struct Dispatcher {
     watched: Notify,
     /// Authorization depends on the access key and the address. Connections that have both in common share a session
     /// for it, because a node has far fewer sessions than connections.
-    authorizers: Mutex<HashMap<(String, Option<IpAddr>), Weak<Session>>>,
+    authorizers: Mutex<HashMap<Origin, Weak<Session>>>,
 }
 
 impl Dispatcher {
@@ -87,7 +89,7 @@ impl Dispatcher {
     }
 
     /// Exchanges a connection's session for a shared one with the same rights.
-    pub fn share(&self, client: (String, Option<IpAddr>), session: Session) -> Arc<Session> {
+    pub fn share(&self, client: Origin, session: Session) -> Arc<Session> {
         let rights = |session: &Session| [false, true].map(|write| session.authorize(write).is_ok());
         let mut authorizers = self.authorizers.lock();
         authorizers.retain(|_, shared| shared.strong_count() > 0);

@@ -20,7 +20,7 @@ use std::rc::Rc;
 const MAX_MEMORY_BYTES: usize = 64 << 20;
 /// The nesting limit of replies, JSON and MessagePack.
 const MAX_DEPTH: usize = 64;
-/// Low, because one instruction can call a library function that takes milliseconds.
+/// The time is also checked at each call, because a library function can take milliseconds.
 const INSTRUCTIONS_PER_CHECK: u32 = 200;
 
 /// The client's node resolves the digests that it knows.
@@ -111,7 +111,9 @@ fn run(store: &Store, source: &[u8], keys: &[Bytes], arguments: &[Bytes]) -> Res
             .ok_or_else(|| mlua::Error::runtime("the script was stopped"))
     };
     let (hook, running) = (check.clone(), may_continue.clone());
-    let triggers = HookTriggers::new().every_nth_instruction(INSTRUCTIONS_PER_CHECK);
+    let triggers = HookTriggers::new()
+        .on_calls()
+        .every_nth_instruction(INSTRUCTIONS_PER_CHECK);
     lua.set_hook(triggers, move |_, _| hook().map(|()| VmState::Continue))?;
 
     let host = codecs::library(&lua)?;
