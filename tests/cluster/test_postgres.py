@@ -7,6 +7,7 @@ import os
 import socket
 import struct
 import subprocess
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
@@ -391,6 +392,11 @@ def test_asyncpg_infers_types(db, url):
             ),
             ("select value from json_each('[4]')", (), 4),
             (
+                "with n(i) as (select value from generate_series(1, 9)) select max(i) from n where i < $1",
+                (5,),
+                4,
+            ),
+            (
                 "update t set id = id + $1, name = $2 where id = $3 returning id * 2",
                 (10, "z", 3),
                 26,
@@ -498,6 +504,31 @@ def test_pgbench(db, url, tmp_path, mode):
         timeout=PATIENCE,
     )
     assert len(ids(db)) == 20
+
+
+def test_a_prepared_statement_is_one_database_request(node, db):
+    def requests():
+        with urllib.request.urlopen(
+            f"{node.ready['endpoints']['api']}/metrics", timeout=PATIENCE
+        ) as response:
+            return next(
+                int(line.split()[1])
+                for line in response
+                if line.startswith(b"stead_databases_requests_total")
+            )
+
+    def cost():
+        before = requests()
+        for sql in (
+            "insert into t (name) values (%s)",
+            "update t set name = %s returning id",
+            "select max(id) from t where name = %s",
+        ):
+            db.execute(sql, ("a",), prepare=True)
+        return requests() - before
+
+    # The first round prepares, and background work can add requests to any round.
+    assert min(cost() for _ in range(10)) == 3
 
 
 def test_keys(node, db):

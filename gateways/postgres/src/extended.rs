@@ -40,7 +40,10 @@ pub struct Prepared {
 }
 
 fn size(name: &str, statement: &Statement) -> usize {
-    name.len() + statement.sql.len() + statement.parameters.len() * size_of::<Parameter>()
+    name.len()
+        + statement.sql.len()
+        + statement.hints.bytes()
+        + statement.parameters.len() * size_of::<Parameter>()
 }
 
 impl Prepared {

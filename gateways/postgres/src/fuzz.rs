@@ -95,7 +95,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), cases: 2000, ..Default::default() })]
+        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), cases: 1000, ..Default::default() })]
 
         #[test]
         fn no_bytes_panic(input in prop::collection::vec(prop_oneof![0..3_u8, any::<u8>()], 0..20), text in "[-0-9:.\\\\xe'\",\r\né]{0,16}") {

@@ -169,7 +169,7 @@ impl Connection {
                 .iter()
                 .enumerate()
                 .all(|(index, column)| is_declared(column) || inferred(index));
-            if !known && matches!(verb, Verb::Select | Verb::Inspect(_)) && !statement.is_catalog {
+            if !known && matches!(verb, Verb::Select) && !statement.is_catalog {
                 self.sample(statement, &mut columns).await?;
             }
         }

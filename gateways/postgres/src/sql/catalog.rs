@@ -88,7 +88,7 @@ const SOURCES: [(&str, &str, &str); 15] = [
     ),
     ("SELECT pg_catalog.pg_get_viewdef('", "pg_get_viewdef", "select sql from target"),
     (
-        "SELECT d.datname as \"Name\"",
+        "d.datname as \"Name\"",
         "Name Encoding Collate Ctype",
         "select value, 'UTF8', 'C', 'C' from json_each(?1, '$.databases') where value like :name escape '\\' order by 1",
     ),
@@ -196,7 +196,8 @@ fn pattern(tokens: &Tokens<'_>, columns: &str) -> String {
 fn session_function(tokens: &Tokens<'_>) -> Option<String> {
     let at = if tokens.matches(1, "pg_catalog .") { 3 } else { 1 };
     let call = tokens.len() == at + 3 && tokens.matches(at + 1, "( )");
-    let name = (call || tokens.len() == at + 1).then(|| tokens.at(at).text.to_ascii_lowercase())?;
+    let keyword = tokens.len() == at + 1 && tokens.at(at).is_any("current_schema current_user session_user");
+    let name = (call || keyword).then(|| tokens.at(at).text.to_ascii_lowercase())?;
     let value = match name.as_str() {
         "version" => literal(&format!("PostgreSQL {SERVER_VERSION}")),
         "current_schema" => "'public'".into(),

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 const MAX_DEPTH: usize = 40;
 const MAX_TABLES: usize = 64;
 /// The number of tokens that inference may visit. Types stay unknown after that.
-const BUDGET: usize = 4_000_000;
+const BUDGET: usize = 2_000_000;
 
 const COMPARISONS: &str = "= == <> != < <= > >= is";
 const ARITHMETIC: &str = "+ - * / %";
@@ -64,6 +64,11 @@ pub struct Hint {
 pub struct Hints(Vec<Option<Hint>>);
 
 impl Hints {
+    /// The approximate size in memory.
+    pub fn bytes(&self) -> usize {
+        self.0.len() * 2 * size_of::<Hint>()
+    }
+
     /// Items before the first `*` count from the start, and items after the last one from the end.
     pub fn get(&self, index: usize, columns: usize) -> Option<&Hint> {
         let leading = self.0.iter().map_while(Option::as_ref).nth(index);
@@ -191,6 +196,14 @@ impl<'a> Inference<'a> {
             } else if token.is("select") && self.budget.get() > 0 {
                 let items = tokens.select_list(at, ends.last().copied().unwrap_or(tokens.len()));
                 self.spend(items.last().map_or(0, |item| item.end.saturating_sub(at)));
+                if tokens.before(at, 2).is("as") && tokens.before(at, 3).is(")") {
+                    // The column list of a common table expression.
+                    let names = tokens.items(tokens.inside(tokens.before(at, 3).partner));
+                    for (name, item) in names.into_iter().zip(items.clone()) {
+                        self.aliases
+                            .insert(tokens.at(name.start).lowercase(), self.without_alias(item));
+                    }
+                }
                 for item in items {
                     let expression = self.without_alias(item.clone());
                     if expression != item {
@@ -246,18 +259,26 @@ impl<'a> Inference<'a> {
         let mut columns = tables
             .flat_map(|(_, table)| self.columns(table))
             .take_while(|_| self.spend(1));
-        match columns.find(|column| column.name.eq_ignore_ascii_case(&name)) {
-            Some(column) => column.declared,
-            None if name == "rowid" => Some(Type::Int8),
+        match columns
+            .find(|column| column.name.eq_ignore_ascii_case(&name))
+            .and_then(|column| column.declared)
+        {
+            Some(declared) => Some(declared),
+            None if name == "rowid"
+                || name == "value" && self.tables.iter().any(|(_, table)| table == "generate_series") =>
+            {
+                Some(Type::Int8)
+            }
             None => self.expression(self.aliases.get(&name)?.clone(), depth + 1),
         }
     }
 
     fn expression(&self, range: Range, depth: usize) -> Option<Type> {
-        if range.is_empty() || depth > MAX_DEPTH || !self.spend(range.len()) {
+        let tokens = self.tokens;
+        let cost = range.len() + tokens.text(range.clone()).len() / 64;
+        if range.is_empty() || depth > MAX_DEPTH || !self.spend(cost) {
             return None;
         }
-        let tokens = self.tokens;
         if tokens.at(range.start).is("select") {
             let first = tokens.select_list(range.start, range.end).into_iter().next()?;
             return self.expression(self.without_alias(first), depth + 1);
@@ -294,7 +315,7 @@ impl<'a> Inference<'a> {
         match token.kind {
             Kind::String => Some(Type::Text),
             Kind::Blob => Some(Type::Bytea),
-            Kind::Number if token.text.parse::<i64>().is_ok() || token.text.contains(['x', 'X']) => {
+            Kind::Number if !token.text.contains(['.', 'e', 'E']) || token.text.contains(['x', 'X']) => {
                 Some(Type::Int8)
             }
             Kind::Number => Some(Type::Float8),

@@ -31,6 +31,8 @@ pub enum Type {
     Timestamptz,
 }
 
+const MAX_NAME_BYTES: usize = 64;
+
 /// Each type, its identity on the wire, and its names in SQL.
 static TYPES: [(Type, Postgres, &str); 14] = [
     (Type::Int8, Postgres::INT8, "int8 bigint"),
@@ -56,7 +58,7 @@ static TYPES: [(Type, Postgres, &str); 14] = [
 impl Type {
     /// The type that a cast names, such as `numeric(10, 2)`.
     pub fn of_cast(name: &str) -> Option<Self> {
-        let name = name.to_ascii_lowercase();
+        let name = (name.len() <= MAX_NAME_BYTES).then(|| name.to_ascii_lowercase())?;
         let first = name.split([' ', '(']).next().filter(|_| !name.ends_with(']'))?;
         let (found, ..) = TYPES
             .iter()

@@ -18,8 +18,7 @@ pub fn parse(text: &str) -> Result<Value, Error> {
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
     let number = number.ok_or_else(|| Type::Numeric(0).invalid(text))?;
     if significant_digits(text) != significant_digits(&number.to_string()) {
-        let message =
-            format!("the number {text:.60} cannot be stored exactly: round it to 15 digits, or use text");
+        let message = "the number cannot be stored exactly: round it to 15 digits, or use text";
         return Err(Error::new("22003", message));
     }
     Ok(Value::Real(number))
