@@ -19,7 +19,7 @@ export default async function snapshots(context) {
       await remove(path('snapshots', bucket, name));
       await snapshots(context);
     }, true);
-  const rows = list.snapshots.toReversed().map((snapshot) =>
+  const rows = [...list.snapshots].reverse().map((snapshot) =>
     [snapshot.bucket, snapshot.name, moment(snapshot.created), me.administrator && h('button', { onclick: () => confirm(snapshot) }, 'Delete')]);
   const schedules = Object.entries(list.schedules).map(([bucket, schedule]) => [bucket, span(schedule.every_secs), schedule.keep]);
   put(

@@ -13,7 +13,6 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 
-
 def sql(node, database, query, *more):
     """The rows of the last statement."""
     return node.json("db", "sql", database, query, *more)["results"][-1]["rows"]
@@ -35,8 +34,11 @@ class Refused(Exception):
 
 def request(node, database, query, key=None, **more):
     """Runs SQL through the HTTP API."""
-    key, body = key or node.ready, json.dumps({"sql": query, **more}).encode()
-    url = f"{node.ready['endpoints']['api']}/api/v1/databases/{database}/sql"
+    return call(node, f"{database}/sql", {"sql": query, **more}, key or node.ready)
+
+
+def call(node, path, document, key):
+    url, body = f"{node.ready['endpoints']['api']}/api/v1/databases/{path}", json.dumps(document).encode()
     signed = AWSRequest("POST", url, data=body)
     S3SigV4Auth(Credentials(key["access_key"], key["secret_key"]), "stead", "us-east-1").add_auth(signed)
     try:

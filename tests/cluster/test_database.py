@@ -12,7 +12,7 @@ from contextlib import closing
 
 import pytest
 from conftest import made
-from databases import Refused, Transaction, now, request, sql
+from databases import Refused, Transaction, call, now, request, sql
 from nodes import BINARY, PATIENCE, wait_for
 from storage import local_bytes, refused
 from test_backup import restored
@@ -46,6 +46,7 @@ def test_a_script_is_one_transaction_and_values_keep_their_types(node, db):
     assert "statement 2: UNIQUE" in refused(node, "db", "sql", db, "insert into t values (1, 1); insert into t values (1, 2)")
     assert "no COMMIT" in refused(node, "db", "sql", db, "begin; insert into t values (1, 1)")
     assert "require a BEGIN" in refused(node, "db", "sql", db, "insert into t values (1, 1); commit")
+    assert "has no effect" in refused(node, "db", "sql", db, "pragma foreign_keys = off; drop table t")
     assert sql(node, db, "select * from t") == []
     values = sql(node, db, "select $2, $1, x'00ff', null, 1.5, floor(2.5)", "--param", "7", "--param", "007")
     assert values == [["007", 7, "\\x00ff", None, 1.5, 2.0]]
@@ -100,14 +101,8 @@ def test_sql_reaches_no_file_and_stays_within_limits(node, db, tmp_path):
     assert state(node, db, RUNAWAY, timeout_secs=1) == "57014"
     assert state(node, db, "insert into t values (1, zeroblob(20000000))") == "54000"
     assert state(node, db, "insert into t select value, zeroblob(1000000) from generate_series(1, 18) returning v") == "54000"
-    wide = "insert into t values (1, 1) returning zeroblob(9000000), zeroblob(9000000)"
-    for script in [wide, f"begin; {wide}"]:
-        transaction = Transaction(node, db)
-        with pytest.raises(Refused, match="exceeds 17 MiB"):
-            transaction(script)
-        with pytest.raises(Refused):
-            transaction("commit")
-    assert state(node, db, "select " + "(" * 100_000).startswith("42")
+    assert state(node, db, "select zeroblob(9000000), zeroblob(9000000)") == "54000"
+    assert state(node, db, "select " + "(" * 100_000) == "54001"
     assert sql(node, db, "select count(*) from t") == [[0]]
 
 
@@ -142,6 +137,11 @@ def test_keys_reach_only_their_databases(node, db):
     for query in ["delete from t", "with a as (select 1) delete from t", "pragma user_version = 1", "vacuum"]:
         assert state(node, db, query, key=reader) == "25006"
     assert state(node, db, "select 1", key=other) == state(node, db, "select 1", key=user) == "42501"
+    call(node, f"{db}-own", {}, user)
+    assert state(node, f"{db}-own", "select 1", key=key("--bucket", f"{db}-own")) == "42501"
+    assert request(node, f"{db}-own", "create table t (v)", key=user) and sql(node, f"{db}-own", "select * from t") == []
+    with pytest.raises(Refused, match="only the administrator"):
+        call(node, "redis", {}, user)
     transaction = Transaction(node, db, key=writer)
     transaction("begin; delete from t")
     node.run("key", "revoke", writer["access_key"])

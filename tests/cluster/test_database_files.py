@@ -64,6 +64,8 @@ def test_csv_as_spreadsheets_save_it(node, tmp_path, content):
         ("a.csv", "k,K\n1,2\n", "two columns"),
         ("a.csv", "k,w\n1,2\n", 'no column "w"'),
         ("a.csv", "PK\3\4\0\0", "not text"),
+        ("a.csv", "k;v\n12.500;a\n", 'line 2: column k: "12.500" is ambiguous'),
+        ("a.jsonl", '{"k": 1, "K": 2}', "line 1: two members"),
         ("a.jsonl", '{"k": 1}\n\n[2]\n', "line 3: expected one JSON object"),
     ],
 )
@@ -82,6 +84,17 @@ def test_random_text_survives_a_round_trip_in_both_formats(node, tmp_path):
     table = load(node, tmp_path / "in.csv", (tmp_path / "out.csv").read_bytes())
     node.run("db", "export", "db", tmp_path / "out.jsonl", "--table", table)
     assert [json.loads(line) for line in (tmp_path / "out.jsonl").read_bytes().splitlines()] == rows
+
+
+def test_empty_text_formulas_large_numbers_and_generated_columns_survive(node, tmp_path):
+    columns = "(t text not null, n integer, g as (n - 1))"
+    sql(node, "db", f"create table a {columns}; create table b {columns}")
+    sql(node, "db", "insert into a values ('', -1), ('+47', 9007199254740993), (char(39) || '=x', null)")
+    node.run("db", "export", "db", tmp_path / "b.csv", "--table", "a")
+    node.run("db", "import", "db", tmp_path / "b.csv")
+    assert sql(node, "db", "select * from b") == sql(node, "db", "select * from a")
+    table = load(node, tmp_path / "a.jsonl", b'{"z": 12345678901234567890, "a": 9007199254740993}\n{"a": 1.5}')
+    assert sql(node, "db", f"select * from {table}") == [["12345678901234567890", "9007199254740993"], [None, "1.5"]]
 
 
 def test_exported_text_is_no_formula(node, tmp_path):

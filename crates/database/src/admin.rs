@@ -141,7 +141,12 @@ impl Databases {
     ) -> Result<bool, Error> {
         self.check_new(caller, name).await?;
         transaction.expect(name, 0);
-        let owner = caller.identity.canonical_id.clone();
+        let who = &caller.identity;
+        let owner = if who.is_administrator() {
+            String::new()
+        } else {
+            who.canonical_id.clone()
+        };
         transaction.append(
             name,
             &Created {
@@ -248,7 +253,7 @@ impl Databases {
         if let Some(journal) = database.attachment.map(|attachment| attachment.journal) {
             let takeover = Takeover {
                 writer_stopped: true,
-                accept_loss: false,
+                ..Takeover::default()
             };
             if matches!(
                 self.journals.seal(&journal, takeover).await,
@@ -281,8 +286,8 @@ impl Databases {
                 &claim,
                 current,
                 Takeover {
-                    writer_stopped: false,
                     accept_loss: true,
+                    ..Takeover::default()
                 },
             )
             .await?

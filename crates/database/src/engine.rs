@@ -135,7 +135,13 @@ impl Engine {
         }
         if let Some(caller) = &self.system {
             for (_, SystemTables(install)) in host.registry().declared() {
-                install(&connection, host, caller)?;
+                let control = self.control.clone();
+                install(
+                    &connection,
+                    host,
+                    caller,
+                    Box::new(move || control.check().is_err()),
+                )?;
             }
             connection.execute_batch("PRAGMA query_only = 1")?;
         }
@@ -250,7 +256,7 @@ impl Engine {
             false => result.map(|()| true),
             true if !options.may_write => Err(Error::new(
                 "25006",
-                "cannot write: the key or the database is read-only",
+                "cannot write: the key, past state or system database is read-only",
             )),
             true if is_latest || state(connection)? == TransactionState::None => Ok(false),
             true => {

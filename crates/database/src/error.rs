@@ -25,7 +25,7 @@ pub(crate) const PAGES: [Page; 5] = [
         code: STATEMENT,
         title: "The database refused a request",
         meaning: "The request is invalid, violates a constraint, or exceeds a limit. The SQL dialect is SQLite's.",
-        next: "correct the request; docs/database.md lists the limits",
+        next: "correct the request; see docs/database.md",
     },
     Page {
         code: RETRY,
@@ -193,6 +193,7 @@ impl From<rusqlite::Error> for Error {
                 "ATTACH, VACUUM INTO and pragmas that change storage are not allowed",
             ),
             "54000" => Self::new(sqlstate, format!("{message}: the limit is 16 MiB")),
+            _ if message == "Recursion limit" => Self::new("54001", "the statement is nested too deeply"),
             _ => Self::new(sqlstate, message),
         }
     }
@@ -243,14 +244,18 @@ impl From<std::io::Error> for Error {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self::new(error.classify().0, error.message)
+        ApiError::from(error).into()
     }
 }
 
 impl From<Error> for ApiError {
     fn from(error: Error) -> Self {
         let (code, status) = error.classify();
-        Self::new(status, code, error.message)
+        let error = Self::new(status, code, error.message);
+        match code {
+            codes::ACCESS_DENIED => error.next("use a key that may do this; see docs/database.md"),
+            _ => error,
+        }
     }
 }
 

@@ -70,7 +70,12 @@ pub fn procedure<P: Procedure>() -> Registered {
 pub struct Extension(pub fn(&Connection) -> rusqlite::Result<()>);
 
 /// A declaration that adds tables to a caller's connection to the `system` database. It runs on a blocking thread.
-pub struct SystemTables(pub fn(&Connection, &Host, &Caller) -> rusqlite::Result<()>);
+///
+/// The last argument tells whether the running request was cancelled or has timed out.
+#[allow(clippy::type_complexity)]
+pub struct SystemTables(
+    pub fn(&Connection, &Host, &Caller, Box<dyn Fn() -> bool + Send + Sync>) -> rusqlite::Result<()>,
+);
 
 /// The connection that a procedure runs on.
 pub struct Context<'a> {

@@ -71,16 +71,17 @@ impl Databases {
         }
     }
 
-    /// Makes this node the primary, unless another node is.
+    /// Makes this node the primary, unless another node is. `unreachable` has just failed to respond.
+
     ///
     /// The future is boxed, because it is large and would be part of every request's.
     pub(crate) fn route<'a>(
         self: &'a Arc<Self>,
         name: &'a str,
         id: Position,
+        mut unreachable: Option<NodeId>,
     ) -> BoxFuture<'a, Result<Route, Error>> {
         let attempts = async move {
-            let mut unreachable = None;
             loop {
                 if let Some(route) = self.find_primary(name, id, &mut unreachable).await? {
                     return Ok(route);
@@ -110,6 +111,7 @@ impl Databases {
         id: Position,
         unreachable: &mut Option<NodeId>,
     ) -> Result<Option<Route>, Error> {
+        let mut first = true;
         loop {
             if let Some(primary) = self.primary(id) {
                 return Ok(Some(Route::Local(primary)));
@@ -125,11 +127,16 @@ impl Databases {
             };
             let role = match writer == self.host.context().node {
                 true => Some(Role::None),
-                false if unreachable.as_ref() == Some(&writer) && self.role(id) == Role::Changing => {
-                    Some(Role::Changing)
+                // A writer that is alive keeps its lease, so it need not be asked again at first.
+                false
+                    if unreachable.as_ref() == Some(&writer)
+                        && (first || self.role(id) == Role::Changing) =>
+                {
+                    None
                 }
                 false => self.ping(&writer, id).await,
             };
+            first = false;
             match role {
                 Some(Role::Primary) => return Ok(Some(Route::Remote(writer))),
                 Some(Role::Changing) => {}
@@ -137,6 +144,7 @@ impl Databases {
                     *unreachable = role.is_none().then_some(writer);
                     let takeover = Takeover {
                         writer_stopped: role.is_some(),
+                        writer_unreachable: role.is_none(),
                         accept_loss: false,
                     };
                     if let Some(claim) = self.try_claim(id)

@@ -131,20 +131,21 @@ impl Databases {
             .map_err(Failure::from)?)
     }
 
-    /// A database is open to the administrator, to its owner, and to keys that the administrator has scoped to it.
+    /// A database is open to the administrator and to its owner. The administrator's own are also open to scoped keys.
+    /// Other users' are not, because a key may have been scoped to a bucket of the same name.
     pub(crate) fn admit(&self, caller: &Caller, name: &str, database: &Database) -> Result<(), Error> {
         self.authorize(caller, name, false)?;
         let who = &caller.identity;
-        let owns = !database.owner.is_empty() && database.owner == who.canonical_id;
-        if who.is_administrator()
-            || owns
-            || self
+        let granted = match database.owner.as_str() {
+            "" => self
                 .host
                 .context()
                 .access()
                 .is_scoped(who)
-                .map_err(Failure::from)?
-        {
+                .map_err(Failure::from)?,
+            owner => owner == who.canonical_id,
+        };
+        if granted || who.may_oversee() {
             return Ok(());
         }
         Err(Error::new(

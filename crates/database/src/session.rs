@@ -169,7 +169,7 @@ impl Session {
         match write {
             true => Err(Error::new(
                 "25006",
-                "cannot write: the key or the database is read-only",
+                "cannot write: the key, past state or system database is read-only",
             )),
             false => Ok(()),
         }
@@ -350,17 +350,17 @@ impl Session {
                     .as_ref()
                     .is_some_and(|primary| primary.stopped.is_cancelled()) =>
             {
-                databases.route(&self.name, self.id()).await?
+                databases.route(&self.name, self.id(), None).await?
             }
             // A write to a primary that failed while the session was idle would have an unknown outcome.
             Some(Link::Remote(node, session)) if self.contacted.elapsed() > 3 * WATCH_INTERVAL => {
-                match databases.route(&self.name, self.id()).await? {
+                match databases.route(&self.name, self.id(), None).await? {
                     Route::Remote(primary) if primary == node => return Ok(Link::Remote(node, session)),
                     route => route,
                 }
             }
             Some(link) => return Ok(link),
-            None => databases.route(&self.name, self.id()).await?,
+            None => databases.route(&self.name, self.id(), None).await?,
         };
         self.unlink();
         let session = u64::from_le_bytes(databases.host.context().rng.bytes());
@@ -408,11 +408,12 @@ impl Session {
         let watch = async {
             loop {
                 tokio::time::sleep(WATCH_INTERVAL).await;
-                if !matches!(
-                    databases.ping(node, id).await,
-                    Some(Role::Primary | Role::Changing)
-                ) {
-                    match databases.route(&self.name, id).await {
+                let role = databases.ping(node, id).await;
+                if !matches!(role, Some(Role::Primary | Role::Changing)) {
+                    match databases
+                        .route(&self.name, id, role.is_none().then(|| node.clone()))
+                        .await
+                    {
                         Ok(Route::Remote(primary)) if primary == *node => {}
                         Ok(_) => return Error::unavailable("the database's primary has changed"),
                         Err(error) => return error,

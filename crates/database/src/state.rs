@@ -26,7 +26,7 @@ pub struct Database {
     /// The position of the event that created it. A new database of the same name has another.
     pub id: Position,
     pub created: Timestamp,
-    /// The canonical id of the user who created it. Empty for the control socket.
+    /// The canonical id of the user who created it. Empty for the administrator.
     pub owner: String,
     pub history_secs: u64,
     /// The last checkpoint.

@@ -105,6 +105,12 @@ fn parameters(statement: &rusqlite::Statement<'_>) -> impl Iterator<Item = (usiz
     })
 }
 
+fn sets_foreign_keys(pragma: &str) -> bool {
+    let name = pragma.split_once(['=', '(']).map_or("", |(name, _)| name);
+    name.split([' ', '.', '\t', '\n'])
+        .any(|word| word.eq_ignore_ascii_case("foreign_keys"))
+}
+
 /// Passes each full chunk to `emit`, and returns the rest.
 fn run(
     db: &Context<'_>,
@@ -116,9 +122,15 @@ fn run(
     let Some(sql) = single(sql)? else {
         return Ok(Rows::default());
     };
-    let (mut statement, changes) = (db.prepare_cached(sql)?, db.total_changes());
     // A pragma may take effect when it is prepared.
     let reusable = keyword(sql) != "PRAGMA";
+    if !reusable && !db.is_autocommit() && sets_foreign_keys(sql) {
+        return Err(Error::new(
+            "25001",
+            "PRAGMA foreign_keys has no effect inside a transaction; put a BEGIN after it",
+        ));
+    }
+    let (mut statement, changes) = (db.prepare_cached(sql)?, db.total_changes());
     let wanted: Vec<_> = parameters(&statement).collect();
     let count = wanted.iter().map(|(_, number)| *number).max().unwrap_or(0);
     if count != values.len() {

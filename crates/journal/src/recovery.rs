@@ -13,6 +13,8 @@ use stead_event::NodeId;
 pub struct Takeover {
     /// The writer is known to have stopped, so its lease does not matter.
     pub writer_stopped: bool,
+    /// The writer has just failed to respond, so its replica is not awaited beyond the quorum.
+    pub writer_unreachable: bool,
     /// Proceed without a quorum, which can lose flushed records.
     pub accept_loss: bool,
 }
@@ -43,16 +45,20 @@ impl Journals {
             )
         };
         let mut requests: FuturesUnordered<_> = journal.replicas.iter().map(seal).collect();
-        let (mut ends, mut errors) = (Vec::new(), Vec::new());
+        let (mut ends, mut errors, mut skip) =
+            (Vec::new(), Vec::new(), usize::from(takeover.writer_unreachable));
         loop {
             let next = match ends.len() < journal.read_quorum() {
                 true => requests.next().await,
+                false if requests.len() <= skip && ends.len() >= journal.write_quorum() => None,
+
                 // Replicas beyond the quorum may have records that a damaged disk has lost.
                 false => tokio::time::timeout(self.lease / 3, requests.next())
                     .await
                     .unwrap_or_default(),
             };
             let Some((node, outcome)) = next else { break };
+            skip *= usize::from(*node != journal.writer);
             match outcome {
                 Ok(response) => ends.push((response.end, node.clone())),
                 Err(JournalError::Leased) => return Err(JournalError::Leased),

@@ -13,6 +13,7 @@ use stead_runtime::{Clock, ManualTime, Rng, Space, Tasks};
 
 const STOPPED: Takeover = Takeover {
     writer_stopped: true,
+    writer_unreachable: false,
     accept_loss: false,
 };
 

@@ -84,7 +84,11 @@ pub(crate) fn url(scheme: &str, mut address: SocketAddr, tls: Option<&ServerTls>
     };
     let scheme = match scheme {
         "http" => "https",
-        "tcp" => "tls",
+                "tcp" => "tls",
+        "redis" => "rediss",
+        // Its clients negotiate TLS.
+        "postgres" => "postgres",
+
         other => &format!("{other}+tls"),
     };
     let url = match tls.certificate().as_ref().and_then(required_name) {

@@ -1,7 +1,7 @@
 //! Exports a database as a SQLite file, or a table as CSV or JSON Lines.
 
 use crate::api::{Name, connect, time};
-use crate::table_file::Format;
+use crate::table_file::{Format, is_formula};
 use futures::stream;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -50,9 +50,7 @@ fn csv_line(output: &mut String, values: &[Value], raw: bool) {
             JsonValue::Null if values.len() > 1 => {}
             JsonValue::Null => output.push_str("\"\""),
             JsonValue::String(text) => {
-                let formula = !raw
-                    && matches!(value, Value::Text(_))
-                    && text.starts_with(['=', '+', '-', '@', '\t', '\r']);
+                let formula = !raw && matches!(value, Value::Text(_)) && is_formula(&text);
                 let text = if formula { format!("'{text}") } else { text };
                 match text.is_empty() || text.contains([',', ';', '|', '\t', '"', '\r', '\n']) {
                     true => output.push_str(&quote(&text)),

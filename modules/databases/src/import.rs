@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::fs::File;
 use std::time::Duration;
-use stead_database::rusqlite::params_from_iter;
-use stead_database::{Context, Databases, Error, Info, Procedure, Session, Value, quote};
+use stead_database::rusqlite::{self, OptionalExtension, params_from_iter};
+use stead_database::{Column, Context, Databases, Error, Info, Procedure, Session, Value, quote};
 use stead_module::Failure;
 use stead_module::api::{Body, HeaderMap, Json, Path, Query, Service, body};
 use stead_module::auth::Caller;
@@ -17,10 +17,15 @@ use stead_runtime::blocking;
 use tokio::io::AsyncWriteExt;
 
 const BATCH_BYTES: usize = 1 << 20;
+/// Beside the kinds of a [`Column`]: an integer that a float would round.
+const LARGE_INTEGER: u8 = 16;
 
 #[derive(Deserialize, JsonSchema)]
 pub struct RowsQuery {
     format: Format,
+    /// Keeps the apostrophe before CSV text that a spreadsheet would run as a formula.
+    #[serde(default)]
+    raw: bool,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -79,8 +84,17 @@ pub async fn file(
     databases.show(&caller, &name).await.map(Json)
 }
 
+/// In a file with decimal commas, `12.500` may mean 12500.
+fn is_ambiguous(text: &str, decimal_comma: bool) -> bool {
+    decimal_comma
+        && text
+            .split_once('.')
+            .is_some_and(|(whole, rest)| (1..=4).contains(&whole.len()) && whole != "0" && rest.len() == 3)
+}
+
 /// Parses only text that the number would reproduce, so `007`, `+49` and long card numbers stay text.
 fn number(text: &str, decimal_comma: bool) -> Option<Value> {
+    let ambiguous = is_ambiguous(text, decimal_comma);
     let text = match decimal_comma && !text.contains('.') {
         true => text.replacen(',', ".", 1),
         false => text.to_owned(),
@@ -91,7 +105,7 @@ fn number(text: &str, decimal_comma: bool) -> Option<Value> {
         .split_once('.')
         .unwrap_or((text.trim_start_matches('-'), "0"));
     let digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    if !digits(whole) || !digits(fraction) || (whole.len() > 1 && whole.starts_with('0')) {
+    if ambiguous || !digits(whole) || !digits(fraction) || (whole.len() > 1 && whole.starts_with('0')) {
         return None;
     }
     match text.contains('.') {
@@ -106,32 +120,41 @@ fn number(text: &str, decimal_comma: bool) -> Option<Value> {
 
 /// Reads the whole file, and returns its columns with the narrowest types that fit.
 fn infer(mut file: TableFile) -> Result<Vec<(String, &'static str)>, Error> {
-    let mut ranks = Vec::new();
+    let mut kinds = Vec::new();
     while let Some((_, values)) = file.next_row()? {
-        ranks.resize(file.columns.len(), 0);
+        kinds.resize(file.columns.len(), 0);
         for (column, value) in values {
             let parsed = match &value {
                 Value::Text(text) if file.format == Format::Csv => number(text, file.decimal_comma),
                 _ => None,
             };
-            ranks[column] = ranks[column].max(match parsed.unwrap_or(value) {
+            kinds[column] |= match parsed.unwrap_or(value) {
                 Value::Null => 0,
-                Value::Integer(_) => 1,
-                Value::Real(_) => 2,
-                _ => 3,
-            });
+                Value::Integer(number) if number.unsigned_abs() > 1 << 53 => LARGE_INTEGER,
+                Value::Integer(_) => Column::INTEGER,
+                Value::Real(_) => Column::REAL,
+                _ => Column::TEXT,
+            };
         }
     }
-    ranks.resize(file.columns.len(), 0);
+    kinds.resize(file.columns.len(), 0);
+    let narrowest = |kinds: u8| match kinds & !Column::INTEGER {
+        0 | LARGE_INTEGER if kinds != 0 => "INTEGER",
+        Column::REAL => "REAL",
+        _ => "TEXT",
+    };
     Ok(file
         .columns
         .into_iter()
-        .zip(
-            ranks
-                .into_iter()
-                .map(|rank| ["TEXT", "INTEGER", "REAL", "TEXT"][rank]),
-        )
+        .zip(kinds.into_iter().map(narrowest))
         .collect())
+}
+
+/// A column of the table.
+struct Target {
+    declared: String,
+    not_null: bool,
+    generated: bool,
 }
 
 /// Inserts one batch.
@@ -139,17 +162,22 @@ fn infer(mut file: TableFile) -> Result<Vec<(String, &'static str)>, Error> {
 pub struct Insert {
     table: String,
     columns: Vec<String>,
+    format: Format,
     decimal_comma: bool,
     rows: Vec<Row>,
 }
 
 impl Insert {
     /// Converts text as the column's declared type requires. SQLite would silently store any text in a numeric column.
-    fn convert(&self, value: &Value, declared: &str) -> Result<Value, String> {
-        let Value::Text(text) = value else {
-            return Ok(value.clone());
+    fn convert(&self, value: &Value, target: &Target) -> Result<Value, String> {
+        let is = |parts: &[&str]| parts.iter().any(|part| target.declared.contains(part));
+        let text = match value {
+            Value::Text(text) => text,
+            Value::Null if self.format == Format::Csv && target.not_null && is(&["CHAR", "TEXT"]) => {
+                return Ok(Value::Text(String::new()));
+            }
+            _ => return Ok(value.clone()),
         };
-        let is = |parts: &[&str]| parts.iter().any(|part| declared.contains(part));
         if is(&["BLOB", "BYTEA"])
             && let Some(bytes) = text
                 .strip_prefix("\\x")
@@ -161,6 +189,11 @@ impl Insert {
             return Ok(value.clone());
         }
         let text = text.trim();
+        if is_ambiguous(text, self.decimal_comma) {
+            return Err(format!(
+                "{text:?} is ambiguous in a file with semicolons; write it without a dot"
+            ));
+        }
         let boolean = ["false", "true"]
             .iter()
             .position(|word| text.eq_ignore_ascii_case(word))
@@ -188,15 +221,25 @@ impl Procedure for Insert {
     }
 
     fn run(&self, db: &Context<'_>) -> Result<(), Error> {
-        let mut lookup = db
-            .prepare_cached("SELECT upper(type) FROM pragma_table_info(?1) WHERE name = ?2 COLLATE NOCASE")?;
-        let missing = |name| Error::new("42703", format!("table {} has no column {name:?}", self.table));
-        let declared = self.columns.iter().map(|name| {
-            lookup
-                .query_row([&self.table, name], |row| row.get(0))
-                .map_err(|_| missing(name))
-        });
-        let declared: Vec<String> = declared.collect::<Result<_, _>>()?;
+        let mut lookup = db.prepare_cached("SELECT upper(type), [notnull], hidden > 1 FROM pragma_table_xinfo(?1) WHERE name = ?2 COLLATE NOCASE")?;
+        let mut targets = Vec::new();
+        for name in &self.columns {
+            let target = |row: &rusqlite::Row<'_>| {
+                Ok(Target {
+                    declared: row.get(0)?,
+                    not_null: row.get(1)?,
+                    generated: row.get(2)?,
+                })
+            };
+            let missing = || Error::new("42703", format!("table {} has no column {name:?}", self.table));
+            targets.push(
+                lookup
+                    .query_row([&self.table, name], target)
+                    .optional()?
+                    .ok_or_else(missing)?,
+            );
+        }
+        let is_stored = |(column, _): &&(usize, Value)| !targets[*column].generated;
         // Consecutive rows with the same columns share a statement.
         for rows in self.rows.chunk_by(|(_, a), (_, b)| {
             a.iter()
@@ -206,6 +249,7 @@ impl Procedure for Insert {
             let names: Vec<_> = rows[0]
                 .1
                 .iter()
+                .filter(is_stored)
                 .map(|(column, _)| quote(&self.columns[*column]))
                 .collect();
             let values = match names.len() {
@@ -217,9 +261,13 @@ impl Procedure for Insert {
                 let convert = |(column, value): &(usize, Value)| {
                     let invalid =
                         |cause| at_line(*line, format_args!("column {}: {cause}", self.columns[*column]));
-                    self.convert(value, &declared[*column]).map_err(invalid)
+                    self.convert(value, &targets[*column]).map_err(invalid)
                 };
-                let values: Vec<_> = values.iter().map(convert).collect::<Result<_, _>>()?;
+                let values: Vec<_> = values
+                    .iter()
+                    .filter(is_stored)
+                    .map(convert)
+                    .collect::<Result<_, _>>()?;
                 let error = insert.execute(params_from_iter(values)).err().map(Error::from);
                 if let Some(error) = error {
                     return Err(Error {
@@ -248,11 +296,11 @@ async fn load(
     mut session: Session,
     table: String,
     upload: File,
-    format: Format,
+    RowsQuery { format, raw }: RowsQuery,
 ) -> Result<ImportedRows, Error> {
     let copy = upload.try_clone()?;
-    let columns = blocking(move || infer(TableFile::open(copy, format)?)).await?;
-    let mut file = blocking(move || TableFile::open(upload, format)).await?;
+    let columns = blocking(move || infer(TableFile::open(copy, format, raw)?)).await?;
+    let mut file = blocking(move || TableFile::open(upload, format, raw)).await?;
     session.set_timeout(Duration::from_secs(600));
     session.execute("BEGIN IMMEDIATE", Vec::new()).await?;
     let existing = session
@@ -286,6 +334,7 @@ async fn load(
         let batch = Insert {
             table: table.clone(),
             columns: file.columns.clone(),
+            format,
             decimal_comma: file.decimal_comma,
             rows: rows?,
         };
@@ -311,5 +360,5 @@ pub async fn rows(
         .await
         .and_then(|session| session.authorize(true).map(|()| session));
     let (session, upload) = receive(&databases, session, &headers, content).await?;
-    load(session, table, upload, query.format).await.map(Json)
+    load(session, table, upload, query).await.map(Json)
 }

@@ -1,7 +1,9 @@
 //! Reads rows from CSV, as spreadsheets save it, and from JSON Lines. All functions block.
 
 use schemars::JsonSchema;
+use serde::de::{Deserializer, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Seek};
 use std::sync::Arc;
@@ -47,12 +49,49 @@ pub struct TableFile {
     /// The JSON lines that were read.
     line: u64,
     crlf: bool,
+    raw: bool,
 
     /// Grows as a JSON file is read.
     pub columns: Vec<String>,
     /// Spreadsheets that separate with semicolons write `1,5`.
     pub decimal_comma: bool,
     pub format: Format,
+}
+
+/// Whether a spreadsheet would run the text as a formula, after dropping its leading apostrophes. An export adds one
+/// apostrophe to such text, and an import removes one.
+pub fn is_formula(text: &str) -> bool {
+    text.trim_start_matches('\'')
+        .starts_with(['=', '+', '-', '@', '\t', '\r'])
+}
+
+/// The members of a JSON object, in order.
+struct Members(Vec<(String, Box<RawValue>)>);
+
+impl<'de> Visitor<'de> for Members {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(member) = map.next_entry()? {
+            self.0.push(member);
+        }
+        Ok(self)
+    }
+}
+
+/// Arrays, objects, and integers beyond 64 bits stay text, so that no digit is lost.
+fn json_value(json: &str) -> serde_json::Result<Value> {
+    let is_integer = json.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
+    Ok(
+        match json.starts_with(['[', '{']) || is_integer && json.parse::<i64>().is_err() {
+            true => Value::Text(json.to_owned()),
+            false => Value::from_json(&serde_json::from_str(json)?),
+        },
+    )
 }
 
 pub fn at_line(line: u64, message: impl std::fmt::Display) -> Error {
@@ -109,7 +148,8 @@ fn separator(sample: &[u8]) -> u8 {
 }
 
 impl TableFile {
-    pub fn open(file: File, format: Format) -> Result<Self, Error> {
+    /// `raw` keeps the apostrophe before a formula.
+    pub fn open(file: File, format: Format, raw: bool) -> Result<Self, Error> {
         let (row_bytes, mut text, mut sample) =
             (Arc::<AtomicUsize>::default(), decode(file, format)?, Vec::new());
         text.by_ref().take(SAMPLE_BYTES as u64).read_to_end(&mut sample)?;
@@ -146,6 +186,7 @@ impl TableFile {
             row_bytes,
             line: 0,
             crlf,
+            raw,
             columns: Vec::new(),
             decimal_comma: format == Format::Csv && delimiter == b';',
             format,
@@ -222,12 +263,10 @@ impl TableFile {
                 ));
             }
             fields.truncate(wanted);
-            let value = |field: String| {
-                if field.is_empty() {
-                    Value::Null
-                } else {
-                    Value::Text(field)
-                }
+            let value = |field: String| match field.strip_prefix('\'') {
+                Some(text) if !self.raw && is_formula(text) => Value::Text(text.to_owned()),
+                _ if field.is_empty() => Value::Null,
+                _ => Value::Text(field),
             };
             return Ok(Some((line, fields.into_iter().map(value).enumerate().collect())));
         };
@@ -255,11 +294,18 @@ impl TableFile {
                 ),
             )
         };
-        let object: serde_json::Map<_, _> = serde_json::from_str(&text).map_err(invalid)?;
-        let field = |(name, value): (&String, _)| Ok((self.column(line, name)?, Value::from_json(value)));
-        Ok(Some((
-            line,
-            object.iter().map(field).collect::<Result<_, Error>>()?,
-        )))
+        let mut parser = serde_json::Deserializer::from_str(&text);
+        let members = parser
+            .deserialize_map(Members(Vec::new()))
+            .and_then(|members| parser.end().map(|()| members));
+        let mut values = Vec::new();
+        for (name, json) in members.map_err(invalid)?.0 {
+            let column = self.column(line, &name)?;
+            if values.iter().any(|(known, _)| *known == column) {
+                return Err(at_line(line, format_args!("two members are named {name:?}")));
+            }
+            values.push((column, json_value(json.get()).map_err(invalid)?));
+        }
+        Ok(Some((line, values)))
     }
 }

@@ -20,8 +20,8 @@ impl Module for SystemDbModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("system-db", "Cluster state as SQL tables")
             .always_on()
-            .declare(SystemTables(|connection, host, caller| {
-                vtab::create_tables(connection, client::Client::new(host, caller, Box::new(|| false))?)
+            .declare(SystemTables(|connection, host, caller, interrupted| {
+                vtab::create_tables(connection, client::Client::new(host, caller, interrupted)?)
             }))
     }
 }

@@ -183,6 +183,7 @@ impl Volumes {
             }
             let takeover = Takeover {
                 writer_stopped: status.is_some(),
+                writer_unreachable: false,
                 // A backup holds no journals.
                 accept_loss: force || *position <= stead_module::stores::restored_at(self.host.data()),
             };

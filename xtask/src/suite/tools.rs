@@ -21,8 +21,18 @@ pub fn install_all() -> Outcome {
     programs(&CONDA.iter().map(|(program, _)| *program).collect::<Vec<_>>())?;
     clients::python()?;
     console::scripts()?;
-    helia::scripts()?;
+        helia::scripts()?;
+    database_clients()?;
+
     npm(&paths::root().join("xtask/js")).map(drop)
+}
+
+/// The directory below the target directory that [`database_clients`] installs into.
+pub const DATABASE_CLIENTS: &str = "database-js";
+
+/// Installs the JavaScript programs that test the database gateways.
+pub fn database_clients() -> Outcome<PathBuf> {
+    npm_below(DATABASE_CLIENTS, &paths::root().join("tests/database"))
 }
 
 /// Programs, and Debian's packages that bring them.
@@ -49,7 +59,11 @@ const PACKAGES: &[(&str, &str)] = &[
     ("pgrep", "procps"),
     ("flock", "util-linux"),
     ("git", "git"),
-    ("litmus", "litmus"),
+        ("litmus", "litmus"),
+        ("psql", "postgresql-client"),
+    ("/usr/lib/postgresql/15/bin/pgbench", "postgresql-15"),
+
+
     ("nfs-cp", "libnfs-utils"),
     ("rclone", "rclone"),
     ("restic", "restic"),
@@ -107,7 +121,9 @@ pub const GUEST: [(&str, &str); 6] = [
 const CONDA: &[(&str, &str)] = &[
     ("minio", "minio-server=2025.01.20.14.49.07"),
     ("ntfy", "ntfy=2.21.0"),
-    ("ipfs", "kubo=0.40"),
+        ("ipfs", "kubo=0.40"),
+    ("valkey-server", "valkey-server=9.1.0"),
+
 ];
 
 fn conda_prefix(package: &str) -> PathBuf {

@@ -60,6 +60,9 @@ pub struct Transfer {
     /// The file's format [default: from its extension]
     #[arg(long)]
     pub format: Option<FileFormat>,
+    /// Don't add or remove the apostrophe before CSV text that a spreadsheet would run as a formula
+    #[arg(long)]
+    pub raw: bool,
 }
 
 #[derive(Subcommand)]
@@ -111,9 +114,6 @@ pub enum Action {
         transfer: Transfer,
         #[command(flatten)]
         at: At,
-        /// Don't put an apostrophe before CSV text that a spreadsheet would run as a formula
-        #[arg(long)]
-        raw: bool,
     },
     /// Set how long past states are kept
     #[command(after_help = "Example:\n  stead db set shop --history 7d")]

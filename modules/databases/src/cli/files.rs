@@ -50,7 +50,8 @@ impl Transfer {
             url(&self.name)
                 .segment("tables")
                 .segment(&table)
-                .with("format", format),
+                .with("format", format)
+                .maybe("raw", self.raw.then_some("true")),
             Some(table),
         ))
     }
@@ -122,16 +123,8 @@ pub async fn export(
     client: &Client,
     transfer: Transfer,
     at: Option<String>,
-    raw: bool,
 ) -> Result<(), Failure> {
-    let (path, url) = (
-        &transfer.file,
-        transfer
-            .route()?
-            .0
-            .maybe("at", at.as_deref())
-            .maybe("raw", raw.then_some("true")),
-    );
+    let (path, url) = (&transfer.file, transfer.route()?.0.maybe("at", at.as_deref()));
     let failed = |error| Failure::io(format_args!("cannot write {}", path.display()), &error);
     if path.symlink_metadata().is_ok() {
         return Err(

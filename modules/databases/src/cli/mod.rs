@@ -97,9 +97,7 @@ pub async fn run(global: &Global, Command::Db(action): Command) -> Result<u8, Fa
             confirm(global, "created", client.post(url(&name), &request).await?);
         }
         Action::Import(transfer) => files::import(global, &client, transfer).await?,
-        Action::Export { transfer, at, raw } => {
-            files::export(global, &client, transfer, at.parse()?, raw).await?
-        }
+        Action::Export { transfer, at } => files::export(global, &client, transfer, at.parse()?).await?,
         Action::Set { name, history } => {
             let request = ConfigureDatabase {
                 history_secs: when::duration(&history)?.as_secs(),

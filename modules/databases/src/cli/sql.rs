@@ -26,6 +26,7 @@ fn print_result(result: &SqlResult) {
     }
     let cell = |value: &Json| match value {
         Json::Null => "NULL".to_owned(),
+        Json::String(text) if result.columns.len() == 1 => text.clone(),
         Json::String(text) => escape_line(text),
         number => number.to_string(),
     };
