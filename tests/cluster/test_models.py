@@ -1,8 +1,12 @@
 """Mixed transactions, full-text search, documents and graphs."""
 
+import asyncio
 import json
 import random
+from urllib.parse import urlsplit
+from urllib.request import Request, urlopen
 
+import asyncpg
 import pytest
 from access import User
 from models import Database, new_database, shared_node  # noqa: F401
@@ -83,11 +87,80 @@ def test_the_search_index_follows_its_table(db):
     db.sql("""insert or replace into "my teas" values ('Sencha', 'white')""")
     db.sql("""delete from "my teas" where name = 'Café'""")
     assert [names(word) for word in ["green", "black", "white", "more"]] == [[], ["Assam"], ["Sencha"], []]
-    assert "no such column" in db.refused({"op": "search.create", "table": "my teas", "columns": ["typo"]})
+    assert 'no column "typo"' in db.refused({"op": "search.create", "table": "my teas", "columns": ["typo"]})
     assert "[white]" in db.command("search", "query", "my teas", "white")
     assert db.sql("pragma integrity_check") == [["ok"]]
     db.command("search", "drop", "my teas")
     assert "does not exist" in db.refused({"op": "search.query", "table": "my teas", "query": "white"})
+
+
+def test_vacuum_keeps_a_search_index_correct(db):
+    db.sql("create table n(x text)")
+    db.sql("insert into n values ('one'), ('two'), ('three')")
+    db.sql("delete from n where x = 'one'")
+    db.run("search.create", table="n", columns=["x"])
+    db.command("db", "sql", "vacuum")
+    assert [hit["row"] for hit in db.run("search.query", table="n", query="two")] == [{"x": "two"}]
+    for query, problem in [('"two', "a closing double quote is missing"), ("y:two", "the index has no column y")]:
+        message = db.refused({"op": "search.query", "table": "n", "query": query, "syntax": True})
+        assert message.startswith(f"invalid search query: {problem}")
+    db.run("search.drop", table="n")
+    assert db.sql("select name from sqlite_schema") == [["n"]]
+
+
+def test_integers_are_exact_or_refused(db, tmp_path):
+    big = 12345678901234567890123
+    exact = {"_id": "a", "n": [2**64 - 1, -(2**63), 1e30], "s": ["\\", f'" {big} ', "[" * 200]}
+    db.command("doc", "put", "c", stdin=json.dumps(exact))
+    file = tmp_path / "big.json"
+    file.write_text(json.dumps({"s": "\\", "n": big}))
+    for command, argument in [("put", str(file)), ("find", file.read_text())]:
+        done = db.node.run("doc", command, db.name, "c", argument, check=False)
+        assert done.returncode != 0 and f"{big} does not fit in 64 bits" in done.stderr
+    assert "64 bits" in db.refused({"op": "graph.node", "id": "a", "properties": {"n": -(2**63) - 1}})
+    assert json.loads(db.command("doc", "find", "c")) == exact
+
+
+def test_nesting_is_limited(db):
+    def nested(levels):
+        return '{"a":' * levels + "1" + "}" * levels
+
+    db.command("doc", "put", "c", stdin=nested(100))
+    assert db.command("doc", "find", "c").count("{") == 100
+    deep = json.loads(nested(101))
+    for operation in [
+        {"op": "doc.put", "collection": "c", "documents": [deep]},
+        {"op": "doc.patch", "collection": "c", "filter": {}, "patch": deep},
+        {"op": "graph.node", "id": "a", "properties": deep},
+    ]:
+        assert "at most 100 levels" in db.refused(operation)
+    db.sql("insert into stead_docs_c values ('deep', $1)", nested(200))
+    assert db.refused({"op": "doc.find", "collection": "c"}).startswith('document "deep": limit exceeded')
+
+
+def test_commands_note_unknown_names(db):
+    db.transaction(*WRITES)
+    for group, action, known, option in [("doc", "find", "people", "--offset=9"), ("series", "query", "cpu", "--from=1h")]:
+        assert "note:" not in db.node.run(group, action, db.name, known, option).stderr
+        assert '"nosuch"' in db.node.run(group, action, db.name, "nosuch", option).stderr
+
+
+def test_samples_are_numbers_for_postgres_and_rest_clients(cluster):
+    db = Database(node := cluster.found("--enable", "postgres", "--enable", "rest"))
+    db.run("series.write", lines='m a=7i,b=60.5,c="on" 0')
+
+    async def read():
+        address = urlsplit(node.ready["endpoints"]["postgres"])
+        login = {"user": db.user.key, "password": db.user.secret, "database": db.name}
+        connection = await asyncpg.connect(host=address.hostname, port=address.port, **login)
+        rows = await connection.fetch("select * from stead_samples order by field")
+        await connection.close()
+        return [(row["value"], row["text"]) for row in rows]
+
+    assert asyncio.run(read()) == [(7, None), (60.5, None), (None, "on")]
+    url = f"{node.ready['endpoints']['rest']}/{db.name}/stead_samples?value=gt.50&select=value"
+    request = Request(url, headers={"Authorization": f"Bearer {db.user.key}:{db.user.secret}"})
+    assert json.load(urlopen(request)) == [{"value": 60.5}]
 
 
 def test_documents_are_searchable(db):

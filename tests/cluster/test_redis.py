@@ -6,6 +6,7 @@
 import json
 import random
 import subprocess
+import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
@@ -24,6 +25,7 @@ from resp import (
     port,
     wait_blocked,
 )
+from test_wrong_clocks import DAY, restart
 
 MIB = 1 << 20
 
@@ -377,6 +379,27 @@ def test_size_limits(node, client):
     anonymous = Client(port(node))
     anonymous.socket.sendall(b"*1\r\n$99999\r\n")
     assert "too large" in anonymous.read()
+
+
+def test_a_client_reads_the_error_for_an_oversized_value(client):
+    assert "request too large" in client.error("SET", "k", bytes(40 * MIB))
+
+
+def test_a_fast_clock_hides_keys_but_does_not_delete_them(cluster):
+    cluster.settings = SETTINGS
+    node = cluster.found()
+    assert connect(node)("SET", "session", "v", "EX", DAY) == "OK"
+    # The deletion of this key shows that a sweep has run.
+    marker = "insert into stead_redis_keys (key, type, expires_ms) values (x'00', 'string', 1)"
+    restart(node, 30 * DAY)
+    client = connect(node)
+    wait_for(lambda: int(client("TIME")[0]) > time.time() + 29 * DAY)
+    assert client("GET", "session") is None
+    sql(node, "redis", marker)
+    wait_for(lambda: sql(node, "redis", "select 1 from stead_redis_keys where expires_ms = 1") == [])
+    restart(node, 0)
+    client = connect(node)
+    wait_for(lambda: client("GET", "session") == b"v")
 
 
 def test_a_slow_subscriber_is_disconnected(node, client):

@@ -30,7 +30,7 @@ def test_line_protocol(node, db):
     assert fetch(node.ready["endpoints"]["timeseries"] + "/ping").status == 204
     lines = '\ufeff# comment\r\nmy\\ cpu,b=2,a=x\\,y f=1e3,i=-5i,u=7u,ok=true,s="a \\"b\\",\nc" -1\r\n\r\n'
     assert write(db, lines) == (204, None)
-    rows = db.sql("select measurement, tags, time, field, value from stead_samples order by field")
+    rows = db.sql("select measurement, tags, time, field, coalesce(value, text) from stead_samples order by field")
     assert {tuple(row[:3]) for row in rows} == {("my cpu", '{"a":"x,y","b":"2"}', -1)}
     assert dict(row[3:] for row in rows) == {"f": 1000.0, "i": -5, "u": 7, "ok": 1, "s": 'a "b",\nc'}
 

@@ -135,7 +135,10 @@ impl Procedure for Batch {
 
 /// Deletes some expired keys, and returns whether more may remain.
 #[derive(Serialize, Deserialize)]
-pub struct Sweep;
+pub struct Sweep {
+    /// Retention time. Cluster time hides a key, but may be too far ahead to justify deleting it.
+    pub retention_ms: i64,
+}
 
 impl Procedure for Sweep {
     const NAME: &'static str = "redis.sweep";
@@ -151,7 +154,7 @@ impl Procedure for Sweep {
         let store = Store::new(db, false)?;
         let sweep = || {
             let sql = format!("SELECT id FROM stead_redis_keys WHERE expires_ms <= ?1 LIMIT {KEYS}");
-            let expired: Vec<(i64,)> = store.rows(&sql, [store.now_ms])?;
+            let expired: Vec<(i64,)> = store.rows(&sql, [store.now_ms.min(self.retention_ms)])?;
             for id in &expired {
                 store.execute("DELETE FROM stead_redis_keys WHERE id = ?1", *id)?;
             }

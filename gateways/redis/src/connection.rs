@@ -27,6 +27,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 const UNAUTHENTICATED_BYTES: usize = 16 << 10;
 /// Many clients send a whole pipeline before they read, so the server reads ahead while it waits.
 const READ_AHEAD_BYTES: usize = 64 << 20;
+/// The input that is discarded after a protocol error. Redis accepts values up to this size.
+const DISCARD_BYTES: u64 = 512 << 20;
 const BUFFER_BYTES: usize = 8 << 10;
 const MAX_PENDING: usize = 1024;
 
@@ -109,6 +111,7 @@ async fn fill(reader: &mut ReadHalf<Stream>, input: &mut BytesMut, limit: usize)
 impl Connection {
     async fn run(&mut self) -> io::Result<()> {
         let (mut parser, mut auth_deadline) = (Parser::default(), Instant::now() + AUTH_TIMEOUT);
+        let mut discard = false;
         while !self.closing {
             let authenticated = self.state.caller.is_some();
             match parser.parse(
@@ -139,12 +142,27 @@ impl Connection {
                 Err(problem) => {
                     self.drain().await?;
                     self.reply(Reply::Error(format!("ERR Protocol error: {problem}")));
+                    discard = authenticated;
                     break;
                 }
             }
         }
         self.flush().await?;
-        tokio::time::timeout(WRITE_TIMEOUT, self.writer.shutdown()).await?
+        tokio::time::timeout(WRITE_TIMEOUT, self.writer.shutdown()).await??;
+        if discard {
+            self.discard_input().await;
+        }
+        Ok(())
+    }
+
+    /// Lets the client finish sending. Closing with unread input would reset the connection before it reads the error.
+    async fn discard_input(&mut self) {
+        (self.state, self.input) = Default::default();
+        let (mut rest, mut sink) = ((&mut self.reader).take(DISCARD_BYTES), tokio::io::sink());
+        tokio::select! {
+            () = self.shutdown.wait() => {}
+            _ = tokio::time::timeout(WRITE_TIMEOUT, tokio::io::copy(&mut rest, &mut sink)) => {}
+        }
     }
 
     async fn handle(&mut self, words: Words) -> io::Result<()> {

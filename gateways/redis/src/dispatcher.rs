@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stead_database::{Databases, Error, Procedure, Session};
+use stead_module::Host;
 use stead_module::auth::{Caller, Identity};
 use stead_runtime::TaskKind;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -79,10 +80,11 @@ impl Dispatcher {
         });
         dispatchers.insert(session.id(), Arc::downgrade(&dispatcher));
         let (this, all, watcher, sweeper) = (dispatcher.clone(), server.dispatchers.clone(), link(), link());
+        let host = server.host.clone();
         server.host.spawn("redis-expiry", async move {
             tokio::select! {
                 () = this.announce_changes(watcher) => {}
-                () = this.sweep_until_idle(sweeper, all) => {}
+                () = this.sweep_until_idle(&host, sweeper, all) => {}
             }
         });
         dispatcher
@@ -139,11 +141,12 @@ impl Dispatcher {
         }
     }
 
-    async fn sweep_until_idle(self: &Arc<Self>, mut link: Link, dispatchers: Dispatchers) {
+    async fn sweep_until_idle(self: &Arc<Self>, host: &Host, mut link: Link, dispatchers: Dispatchers) {
         let mut idle = 0;
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
-            while link.call(Sweep).await == Ok(true) {}
+            let retention_ms = host.context().retention_now().as_micros() / 1000;
+            while link.call(Sweep { retention_ms }).await == Ok(true) {}
             // The lock keeps a new connection from finding a dispatcher that is about to stop.
             let mut dispatchers = dispatchers.lock();
             idle = if Arc::strong_count(self) == 1 { idle + 1 } else { 0 };

@@ -1,6 +1,7 @@
 //! API routes.
 
 use crate::attachments::{Attachment, AttachmentSweep};
+use crate::json::check_integers;
 use crate::store::at;
 use crate::{Models, Operation};
 use futures::{StreamExt, TryStreamExt};
@@ -93,6 +94,7 @@ fn parse(bytes: &[u8], signed: Option<[u8; 32]>) -> Result<Vec<Operation>, Error
     }
     let operations: Vec<Value> = serde_json::from_slice(bytes)
         .map_err(|error| Error::invalid(format!("expected a JSON array of operations: {error}")))?;
+    check_integers(&String::from_utf8_lossy(bytes))?;
     let parse = |(operation, number)| {
         serde_json::from_value(operation).map_err(|error| {
             at(

@@ -10,6 +10,7 @@ mod cli;
 mod documents;
 mod functions;
 mod graph;
+mod json;
 mod maintenance;
 mod operation;
 mod search;

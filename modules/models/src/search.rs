@@ -22,6 +22,11 @@ fn trigger(table: &str, event: &str) -> String {
     format!("stead_index_{event}_{table}")
 }
 
+/// An empty index on the table. `VACUUM` renumbers the rowids of a table that has no index or integer primary key.
+fn rowid_guard(table: &str) -> String {
+    quote(&format!("stead_rowids_{table}"))
+}
+
 fn drop_index(db: &Store<'_>, table: &str) -> Result<(), Error> {
     for event in EVENTS {
         db.execute(
@@ -29,6 +34,7 @@ fn drop_index(db: &Store<'_>, table: &str) -> Result<(), Error> {
             [],
         )?;
     }
+    db.execute(&format!("DROP INDEX IF EXISTS {}", rowid_guard(table)), [])?;
     db.execute(&format!("DROP TABLE IF EXISTS {}", quote(&index(table))), [])?;
     Ok(())
 }
@@ -73,7 +79,21 @@ impl SearchCreate {
                 "a view or a WITHOUT ROWID table cannot have a search index",
             ));
         }
+        for name in &self.columns {
+            let column = name.split_once('.').map_or(name.as_str(), |(column, _)| column);
+            if db
+                .prepare(&format!("SELECT t.{} FROM {table} AS t", quote(column)))
+                .is_err()
+            {
+                return Err(Error::new(
+                    "42703",
+                    format!("table {:?} has no column {column:?}", self.table),
+                ));
+            }
+        }
         drop_index(db, &self.table)?;
+        let guard = rowid_guard(&self.table);
+        db.execute(&format!("CREATE INDEX {guard} ON {table}(0) WHERE 0"), [])?;
         let names: Vec<_> = self
             .columns
             .iter()
@@ -144,6 +164,18 @@ pub struct SearchQuery {
 }
 
 impl SearchQuery {
+    /// FTS5's messages do not say that they concern the query.
+    fn explain(&self, error: Error) -> Error {
+        let problem = match error.message.trim_start_matches("fts5: ") {
+            _ if !self.syntax || !error.sqlstate.starts_with("42") => return error,
+            "unterminated string" => "a closing double quote is missing".into(),
+            other => other.replace("no such column:", "the index has no column"),
+        };
+        Error::invalid(format!(
+            "invalid search query: {problem}; in FTS5 syntax, put phrases and words with punctuation in double quotes"
+        ))
+    }
+
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
         // Dropping the table drops the triggers, but leaves the index.
         if !exists(db, &trigger(&self.table, EVENTS[0]))? {
@@ -175,7 +207,9 @@ impl SearchQuery {
              WHERE {index} MATCH ?1 ORDER BY {index}.rank {}",
             page(self.limit, self.offset)?
         );
-        let result = db.select(&sql, &[Value::Text(query)])?;
+        let result = db
+            .select(&sql, &[Value::Text(query)])
+            .map_err(|error| self.explain(error))?;
         let names = || result.columns.iter().skip(2).map(|column| column.name.clone());
         db.charge(result.rows.len() * names().map(|name| name.len()).sum::<usize>())?;
         let hit = |values: &Vec<Value>| {

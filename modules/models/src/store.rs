@@ -1,6 +1,5 @@
 //! The connection that operations run on, with a limit on the size of their results.
 
-use serde_json::Value as Json;
 use std::cell::Cell;
 use std::ops::Deref;
 use stead_database::rusqlite::Connection;
@@ -106,9 +105,4 @@ pub fn page(limit: Option<u32>, offset: Option<u32>) -> Result<String, Error> {
 /// An SQL string literal, for definitions that cannot have parameters.
 pub fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
-}
-
-/// Parses JSON from a table, which SQL may have written.
-pub fn stored_json(text: &str) -> Result<Json, Error> {
-    serde_json::from_str(text).map_err(|error| Error::invalid(format!("invalid stored JSON: {error}")))
 }

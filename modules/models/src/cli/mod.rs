@@ -7,10 +7,12 @@ mod show;
 use crate::Operation;
 use crate::api::OperationResults;
 use crate::documents::{DocPut, Object};
+use crate::json::check_integers;
 use crate::series::{SeriesExpire, SeriesWrite};
 use args::{Command, Doc, Graph, In, Search, Series};
 use clap::Args;
 use http::Method;
+use serde::Serialize;
 use serde_json::{Value as Json, json};
 use std::io::Read;
 use std::path::PathBuf;
@@ -21,6 +23,7 @@ use stead_module::codes;
 use stead_module::failure::{self, Failure};
 
 pub fn parse_object(text: &str) -> Result<Object, String> {
+    check_integers(text).map_err(|error| error.message)?;
     serde_json::from_str(text).map_err(|error| format!("expected a JSON object: {error}"))
 }
 
@@ -55,6 +58,7 @@ fn read_input(file: Option<PathBuf>) -> Result<String, Failure> {
 }
 
 fn parse_documents(text: &str) -> Result<Vec<Object>, Failure> {
+    check_integers(text)?;
     let documents = match text.trim_start().starts_with('[') {
         true => serde_json::from_str(text),
         false => serde_json::Deserializer::from_str(text).into_iter().collect(),
@@ -65,7 +69,7 @@ fn parse_documents(text: &str) -> Result<Vec<Object>, Failure> {
     })
 }
 
-async fn send(client: &Client, database: &str, operation: Operation) -> Result<Json, Failure> {
+async fn send(client: &Client, database: &str, operation: impl Serialize) -> Result<Json, Failure> {
     let mut response: OperationResults = client.post(url(database, "transaction"), &[operation]).await?;
     Ok(response.results.pop().unwrap_or_default())
 }
@@ -136,7 +140,7 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         Command::Series(Series::Expire(In { database, .. })) => {
             let mut deleted = 0;
             loop {
-                let result = send(&client, &database, SeriesExpire {}.into()).await?;
+                let result = send(&client, &database, Operation::from(SeriesExpire {})).await?;
                 deleted += result["deleted"].as_u64().unwrap_or(0);
                 if result["more"] != true {
                     return print(global, &json!({ "deleted": deleted }), show::fields);
@@ -151,7 +155,47 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         Command::Graph(Graph::Traverse(arguments)) => split(arguments, show::nodes),
         Command::Graph(Graph::Path(arguments)) => split(arguments, show::path),
     };
-    print(global, &send(&client, &database, operation).await?, show)
+    let result = send(&client, &database, &operation).await?;
+    if [
+        Json::Null,
+        json!([]),
+        json!(0),
+        json!({ "deleted": 0 }),
+        json!({ "patched": 0 }),
+    ]
+    .contains(&result)
+    {
+        note_unknown_name(&client, &database, json!(operation)).await;
+    }
+    print(global, &result, show)
+}
+
+/// Explains an empty result if the operation's collection or measurement does not exist.
+async fn note_unknown_name(client: &Client, database: &str, operation: Json) {
+    let (what, found) = if let Some(name) = operation["collection"].as_str() {
+        let sql = "SELECT 1 FROM sqlite_schema WHERE name = 'stead_docs_' || ?1";
+        let found = send(
+            client,
+            database,
+            json!({ "op": "sql", "sql": sql, "parameters": [name] }),
+        )
+        .await;
+        (
+            format!("collection {name:?}"),
+            found.map(|found| found["rows"].clone()),
+        )
+    } else if let Some(name) = operation["measurement"].as_str() {
+        let list = json!({ "op": "series.list", "measurement": name, "limit": 1 });
+        (
+            format!("measurement {name:?}"),
+            send(client, database, list).await,
+        )
+    } else {
+        return;
+    };
+    if found.is_ok_and(|found| found == json!([])) {
+        output::aside(format_args!("note: database {database} has no {what}"));
+    }
 }
 
 /// A null result, such as a missing document, makes the command fail.

@@ -5,9 +5,8 @@ mod filter;
 pub use filter::{Object, extract, fuzz_filter};
 
 use crate::cli::parse_object;
-use crate::store::{
-    Store, VALUE_OVERHEAD, at, ensure, exists, not_found, page, require_at_most, stored_json,
-};
+use crate::json::{from_stored, to_stored};
+use crate::store::{Store, VALUE_OVERHEAD, at, ensure, exists, not_found, page, require_at_most};
 use clap::Args;
 use filter::{Field, Filter, ID};
 use schemars::JsonSchema;
@@ -83,12 +82,17 @@ impl Selection {
     }
 
     fn documents(&self, db: &Store<'_>, order: &str) -> Result<Vec<Json>, Error> {
-        let document = |row: Vec<Value>| match stored_json(row[1].to_json().as_str().unwrap_or_default())? {
-            Json::Object(mut document) => {
-                document.insert(ID.into(), row[0].to_json());
-                Ok(document.into())
-            }
-            _ => Err(Error::invalid("a stored document is not a JSON object")),
+        let document = |row: Vec<Value>| {
+            let id = row[0].to_json();
+            let error = match from_stored(row[1].to_json().as_str().unwrap_or_default()) {
+                Ok(Json::Object(mut document)) => {
+                    document.insert(ID.into(), id);
+                    return Ok(document.into());
+                }
+                Ok(_) => Error::invalid("not a JSON object"),
+                Err(error) => error,
+            };
+            Err(at(format_args!("document {id}"), error))
         };
         self.select(db, "SELECT id, doc", order)?
             .into_iter()
@@ -132,7 +136,7 @@ impl DocPut {
                     )));
                 }
             };
-            let id: String = insert.query_one((id, Json::from(document).to_string()), |row| row.get(0))?;
+            let id: String = insert.query_one((id, to_stored(document)?), |row| row.get(0))?;
             db.charge(VALUE_OVERHEAD + id.len())?;
             Ok(id)
         };
@@ -258,7 +262,7 @@ impl DocPatch {
             return Err(Error::invalid("a patch cannot change _id"));
         }
         let mut selection = Selection::new(db, &self.collection, self.id.as_deref(), self.filter.as_ref())?;
-        let patch = selection.filter.bind(&self.patch.clone().into())?;
+        let patch = selection.filter.bind(&to_stored(self.patch.clone())?.into())?;
         match (
             selection.change(db, "UPDATE", &format!("SET doc = json_patch(doc, {patch})"))?,
             &self.id,

@@ -6,7 +6,8 @@ pub use walk::{Direction, Walk};
 
 use crate::cli::parse_object;
 use crate::documents::Object;
-use crate::store::{Store, VALUE_OVERHEAD, ensure, exists, page, require_at_most, stored_json};
+use crate::json::{from_stored, to_stored};
+use crate::store::{Store, VALUE_OVERHEAD, at, ensure, exists, page, require_at_most};
 use clap::Args;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -31,20 +32,20 @@ CREATE TABLE stead_edges(
 ) WITHOUT ROWID;
 CREATE INDEX stead_edges_by_target ON stead_edges(target, label);";
 
-fn properties_text(properties: &Option<Object>) -> Option<String> {
-    properties
-        .clone()
-        .map(|properties| Json::from(properties).to_string())
+fn properties_text(properties: &Option<Object>) -> Result<Option<String>, Error> {
+    properties.clone().map(to_stored).transpose()
 }
 
-fn properties(value: &Value) -> Result<Json, Error> {
-    stored_json(value.to_json().as_str().unwrap_or_default())
+fn properties(value: &Value, owner: std::fmt::Arguments<'_>) -> Result<Json, Error> {
+    from_stored(value.to_json().as_str().unwrap_or_default()).map_err(|error| at(owner, error))
 }
 
 fn node(db: &Store<'_>, id: &str) -> Result<Json, Error> {
     let sql = "SELECT id, label, properties FROM stead_nodes WHERE id = ?1";
     Ok(match db.select(sql, &[Value::Text(id.into())])?.rows.first() {
-        Some(row) => json!({ "id": id, "label": row[1].to_json(), "properties": properties(&row[2])? }),
+        Some(row) => {
+            json!({ "id": id, "label": row[1].to_json(), "properties": properties(&row[2], format_args!("node {id:?}"))? })
+        }
         None => Json::Null,
     })
 }
@@ -71,7 +72,7 @@ impl GraphNode {
                    ON CONFLICT (id) DO UPDATE SET label = coalesce(?2, label), properties = coalesce(?3, properties)";
         let written =
             db.prepare_cached(sql)?
-                .execute((&self.id, &self.label, properties_text(&self.properties)))?;
+                .execute((&self.id, &self.label, properties_text(&self.properties)?))?;
         Ok(json!({ "written": written }))
     }
 }
@@ -101,7 +102,7 @@ impl GraphEdge {
             &self.source,
             &self.label,
             &self.target,
-            properties_text(&self.properties),
+            properties_text(&self.properties)?,
         );
         Ok(json!({ "written": db.prepare_cached(sql)?.execute(values)? }))
     }
@@ -193,7 +194,9 @@ impl GraphNeighbors {
         ];
         let neighbor = |row: &Vec<Value>| {
             let [id, source, label, target] = [0, 1, 2, 3].map(|column| row[column].to_json());
-            let edge = json!({ "source": source, "label": label, "target": target, "properties": properties(&row[4])? });
+            let properties = properties(&row[4], format_args!("edge {source} {label} {target}"))?;
+            let edge =
+                json!({ "source": source, "label": label, "target": target, "properties": properties });
             Ok(json!({ "node": node(db, id.as_str().unwrap_or_default())?, "edge": edge }))
         };
         db.select(&sql, &parameters)?.rows.iter().map(neighbor).collect()

@@ -49,7 +49,10 @@ CREATE TABLE stead_retention(
     keep INTEGER CHECK (keep > 0), rollup INTEGER CHECK (rollup > 0), keep_rollups INTEGER CHECK (keep_rollups > 0)
 );
 CREATE VIEW stead_samples AS
-    SELECT measurement, field, tags, time, value FROM stead_series JOIN stead_points ON series = id;";
+    SELECT measurement, field, tags, time,
+        CAST(iif(typeof(value) IN ('integer', 'real'), value, NULL) AS REAL) AS value,
+        CAST(iif(typeof(value) = 'text', value, NULL) AS TEXT) AS text
+    FROM stead_series JOIN stead_points ON series = id;";
 
 /// Tag values by name.
 pub type Tags = BTreeMap<String, String>;

@@ -2,7 +2,8 @@
 
 use super::summary::{Aggregate, POINTS, ROLLUPS, Summary};
 use super::{Tags, times};
-use crate::store::{Store, VALUE_OVERHEAD, exists, page, require_at_most, size, stored_json};
+use crate::json::from_stored;
+use crate::store::{Store, VALUE_OVERHEAD, exists, page, require_at_most, size};
 use clap::Args;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -41,7 +42,7 @@ impl SeriesList {
             .select(&sql, &[self.measurement.clone().map_or(Value::Null, Value::Text)])?
             .rows;
         rows.iter()
-            .map(|row| stored_json(row[0].to_json().as_str().unwrap_or_default()))
+            .map(|row| from_stored(row[0].to_json().as_str().unwrap_or_default()))
             .collect()
     }
 }
