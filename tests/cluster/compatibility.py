@@ -11,7 +11,10 @@ import tempfile
 import urllib.request
 from pathlib import Path
 
-from nodes import Node
+import resp
+from databases import now, sql
+from nbd import FUA, connect, fill
+from nodes import BINARY, Node
 from shares import mounted
 
 FIXTURES = Path(__file__).parent.parent / "compat"
@@ -123,6 +126,40 @@ def populate_files(node):
     node.run("gc", "--free-now")
 
 
+def populate_journals(node):
+    """Databases and a volume, each with checkpoints and with later writes in its journal. Kills the node."""
+    node.run("module", "enable", "nbd")
+    node.run("module", "enable", "redis")
+    assert node.stop() == 0
+    node.start()
+    node.run("db", "create", "shop")
+    node.run("db", "set", "shop", "--history", "3650d")
+    attachment = node.run("attachment", "add", "shop", FIXTURES / "offsite-1/kit.txt").stdout.strip()
+    operations = [
+        {"op": "sql", "sql": "CREATE TABLE teas(name TEXT, photo OBJECT)"},
+        {"op": "sql", "sql": "INSERT INTO teas VALUES ('green', $1)", "parameters": [attachment]},
+        {"op": "doc.put", "collection": "people", "documents": [{"_id": "ada", "age": 36}]},
+        {"op": "series.write", "lines": "sales,tea=green grams=100 1767225600000000000"},
+        {"op": "graph.node", "id": "ada", "label": "person"},
+        {"op": "graph.node", "id": "bo", "label": "person"},
+    ]
+    subprocess.run([BINARY, "--data", node.data, "transaction", "shop"], input=json.dumps(operations).encode(), check=True)
+    node.run("graph", "edge", "shop", "ada", "follows", "bo")
+    node.run("search", "create", "shop", "teas", "name")
+    sql(node, "shop", "CREATE TABLE marks(time)")
+    sql(node, "shop", "INSERT INTO marks VALUES ($1)", "--param", now())
+    node.run("db", "branch", "shop", "branch")
+    node.run("volume", "create", "disk", "--size", "1M")
+    fill(node, "disk", b"old")
+    node.run("volume", "snapshot", "create", "disk@first")
+    for command in ["SET s v", "HSET h f v", "RPUSH l a b", "SADD t m", "ZADD z 1.5 m", "XADD x 1-1 f v", "EXPIREAT s 4102444800"]:
+        assert not isinstance(resp.connect(node)(*command.split()), resp.Error)
+    sql(node, "shop", "INSERT INTO teas(name) VALUES ('black')")
+    client = connect(node, "disk")
+    client.write(0, b"new", FUA)
+    node.kill()
+
+
 def record(name, node):
     if name.startswith("interface"):
         (FIXTURES / f"{name}.txt").write_text("\n".join(sorted(set(interface(node)))) + "\n")
@@ -131,12 +168,14 @@ def record(name, node):
     if name.startswith("files"):
         populate_files(node)
         directory = os.path.dirname(directory)
+    elif name.startswith("journals"):
+        populate_journals(node)
     else:
         populate(node)
     if name.startswith("backup"):
         directory += ".backup"
         node.run("backup", "create", directory)
-    assert node.stop() == 0
+    assert name.startswith("journals") or node.stop() == 0
     with tarfile.open(FIXTURES / f"{name}.tar.xz", "w:xz") as archive:
         archive.add(directory, ".", filter=lambda entry: None if entry.name.endswith(("/ballast", ".log")) else entry)
 

@@ -8,6 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import resp
 from botocore.exceptions import ClientError
 from compatibility import (
     CUSTOMER_KEY,
@@ -18,6 +19,8 @@ from compatibility import (
     fetch,
     interface,
 )
+from databases import sql
+from nbd import content
 from shares import Nfs, mounted
 from test_backup import empty_node, restored
 
@@ -88,5 +91,30 @@ def test_files_snapshots_and_stores_of_format_2_open_whole(cluster, tmp_path):
         assert (os.getxattr(box / "hard", "user.kind"), os.statvfs(box).f_ffree) == (b"note", 6)
     nfs = Nfs(node)
     assert nfs.list(nfs.mount()) == ["hard", "note", "soft"]
+    node.run("scrub")
+    assert node.json("view", "rebuild")["equal"]
+
+
+def test_databases_volumes_and_journals_of_format_2_open_whole(cluster):
+    node = empty_node(cluster)
+    unpack("journals-2", node.data)
+    node.start().run("gc", "--free-now")
+    [[past]], teas = sql(node, "shop", "select time from marks"), "select name from teas"
+    assert sql(node, "shop", teas) == [["green"], ["black"]]
+    assert sql(node, "shop", teas, "--at", past) == sql(node, "branch", teas) == [["green"]]
+    assert sql(node, "shop", "pragma integrity_check") == [["ok"]]
+    [[attachment]] = sql(node, "shop", "select photo from teas limit 1")
+    assert node.output("attachment", "get", "shop", attachment) == (FIXTURES / "offsite-1/kit.txt").read_bytes()
+    for command, expected in [
+        ("doc find shop people", "36"),
+        ("series query shop sales --from 2026-01-01", "100"),
+        ("graph neighbors shop ada", "bo"),
+        ("search query shop teas black", "[black]"),
+    ]:
+        assert expected in node.run(*command.split()).stdout
+    commands = ["GET s", "EXPIRETIME s", "HGET h f", "LRANGE l 0 -1", "SMEMBERS t", "ZSCORE z m", "XRANGE x - +"]
+    replies = resp.connect(node).pipeline([command.split() for command in commands])
+    assert replies == [b"v", 4102444800, b"v", [b"a", b"b"], [b"m"], b"1.5", [[b"1-1", [b"f", b"v"]]]]
+    assert [content(node, name).rstrip(b"\0") for name in ["disk", "disk@first"]] == [b"new", b"old"]
     node.run("scrub")
     assert node.json("view", "rebuild")["equal"]

@@ -208,6 +208,23 @@ def test_commits_stay_out_of_the_log_and_are_in_backups(cluster, tmp_path):
     assert sql(copy, "db", "select count(*) from t", "--at", time) == [[0]]
 
 
+def test_a_commit_under_a_fast_clock_hides_no_later_one(cluster):
+    node = cluster.found()
+    node.run("db", "create", "db")
+    sql(node, "db", "create table t (v); insert into t values (1)")
+    before = now()
+    node.stop()
+    node.prefix = ["env", "FAKETIME_DONT_FAKE_MONOTONIC=1", "faketime", "-m", "-f", "+30d"]
+    sql(node.start(), "db", "insert into t values (2)")
+    node.run("stop")
+    node.process.wait(PATIENCE)
+    node.prefix = []
+    sql(node.start(), "db", "insert into t values (3)")
+    after = now()
+    sql(node, "db", "delete from t")
+    assert [sql(node, "db", "select v from t", "--at", time) for time in [before, after]] == [[[1]], [[1], [2], [3]]]
+
+
 @pytest.fixture
 def small_disk(cluster):
     yield from on_disks(cluster, 1)
@@ -224,3 +241,7 @@ def test_a_full_disk_refuses_writes_and_loses_nothing(small_disk):
     wait_for(lambda: node.run("db", "sql", "db", "insert into t values (3)", check=False).returncode == 0)
     node.kill()
     assert sql(node.start(), "db", "select v from t") == [[1], [3]]
+    node.stop()
+    fill(node.start())
+    assert sql(node, "db", "select v from t") == [[1], [3]]
+    assert "is full" in refused(node, "db", "sql", "db", "delete from t")

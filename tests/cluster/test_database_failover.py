@@ -6,6 +6,7 @@ import pytest
 from databases import Refused, Transaction, request, sql
 from nodes import start_all, wait_for
 from storage import refused, wait_check
+from test_full import fill, on_disks
 
 COUNT = "select count(*) from t"
 
@@ -21,9 +22,9 @@ def replicas(node):
 
 
 def test_any_node_serves_and_a_killed_primary_loses_nothing(three):
-    primary = three.leader()
-    a, b = (node for node in three.nodes if node is not primary)
-    create(primary)
+    first = three.leader()
+    a, b = (node for node in three.nodes if node is not first)
+    create(first)
     for count, node in enumerate(three.nodes * 2, 1):
         request(node, "db", "insert into t values (1)")
         assert [request(other, "db", COUNT)["results"][0]["rows"] for other in three.nodes] == [[[count]]] * 3
@@ -31,14 +32,14 @@ def test_any_node_serves_and_a_killed_primary_loses_nothing(three):
     request(a, "db", "insert into t values (1)")
     unfinished = Transaction(a, "db")
     unfinished("begin; delete from t")
-    primary.kill()
+    first.kill()
     assert sql(b, "db", COUNT) == [[8]]
     with pytest.raises(Refused, match="rolled back|has changed|may or may not"):
         unfinished("commit")
     sql(a, "db", "insert into t values (1)")
-    primary.start()
+    first.start()
     wait_for(lambda: sql(a, "db", COUNT) and replicas(a) == 3, otherwise="the journal lacks the restarted node")
-    sql(primary, "db", "insert into t values (1)")
+    sql(first, "db", "insert into t values (1)")
     for node in three.nodes:
         node.kill()
     start_all(three.nodes)
@@ -72,6 +73,53 @@ def test_a_paused_primary_serves_nothing_stale_and_a_minority_acknowledges_nothi
     leader.run("db", "delete", "db")
     leader.run("db", "create", "db")
     assert sql(other, "db", "select count(*) from sqlite_schema") == [[0]]
+
+
+def name_nodes(cluster):
+    add = cluster.add
+    cluster.add = lambda: add("--name", f"n{len(cluster.nodes)}")
+    return cluster
+
+
+@pytest.fixture
+def small_disks(cluster):
+    name_nodes(cluster)
+    yield from on_disks(cluster, 3)
+
+
+def primary(node):
+    """Reads first, because an idle database has no primary."""
+    sql(node, "db", COUNT)
+    return node.json("db", "show", "db")["node"]
+
+
+def test_a_full_primary_hands_over(small_disks):
+    leader = small_disks.leader()
+    old = next(node for node in small_disks.nodes if node is not leader)
+    create(old)
+    name, _filler = primary(leader), fill(old)
+    wait_for(lambda: primary(leader) not in (None, name))
+    sql(leader, "db", "insert into t values (1)")
+    assert sql(leader, "db", COUNT) == [[1]]
+
+
+def test_a_drained_primary_hands_over(cluster):
+    old, other, _ = name_nodes(cluster).of(3).nodes
+    create(old)
+    name = primary(other)
+    other.run("node", "drain", name, limit=180)
+    wait_for(lambda: primary(old) not in (None, name))
+    sql(old, "db", "insert into t values (1)")
+    old.kill()
+    assert sql(other, "db", COUNT) == [[1]]
+
+
+def test_two_nodes_go_on_when_the_second_stops(cluster):
+    first, second = cluster.of(2).nodes
+    create(first)
+    second.stop()
+    sql(first, "db", "insert into t values (1)")
+    assert replicas(first) == 1
 
 
 def test_a_lost_journal_is_reported_and_needs_force(cluster, tmp_path):

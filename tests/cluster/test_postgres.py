@@ -177,6 +177,12 @@ def test_casts(db):
     ] == ["22P02", "22P02", "42704"]
 
 
+def test_a_quotient_is_not_an_exact_decimal(db):
+    db.execute("create table m (p numeric(8, 2)); insert into m values (5.00)")
+    [row] = rows(db, "select p * 2, p / 2, (p / 2) + p, p / 2.0 from m")
+    assert [repr(value) for value in row] == ["Decimal('10.00')", "2.0", "7.0", "2.5"]
+
+
 def test_a_value_that_does_not_fit_is_an_error(db):
     db.execute(
         "create table v (n integer, b boolean, d date, f real); insert into v values ('n/a', 2, '2030-02-30', 'x')"

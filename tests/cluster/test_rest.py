@@ -9,9 +9,11 @@ from collections import namedtuple
 from urllib.parse import quote, urlencode, urlsplit
 
 import databases
+import psycopg
 import pytest
 from conftest import made
 from nodes import PATIENCE, wait_for
+from storage import refused
 
 LIBRARY = """
 create table authors (id integer primary key, name text not null unique, mentor_id integer references authors);
@@ -109,6 +111,7 @@ def events(response):
         200,
         "text/event-stream",
     ), response.read()
+    assert response.headers["X-Accel-Buffering"] == "no"
     event = {}
     for line in response:
         name, _, value = line.decode().rstrip("\n").partition(": ")
@@ -122,7 +125,7 @@ def events(response):
 @pytest.fixture(scope="module")
 def node():
     for cluster in made():
-        yield cluster.found("--enable", "rest")
+        yield cluster.found("--enable", "rest", "--enable", "postgres")
 
 
 @pytest.fixture
@@ -169,6 +172,47 @@ def test_ranges_and_exact_values(api):
         "decades",
         "notes",
     }
+
+
+TYPED = "create table t (ts timestamptz, local datetime, d date, at time, u uuid, n numeric(8, 2), j json, i integer, b boolean)"
+
+
+def test_every_protocol_stores_the_same_values(node, tmp_path):
+    api, uuid = create(node, TYPED), "0F8FAD5B-D9CB-469F-A165-70867728950E"
+    row = {"ts": "2026-01-01T01:00:00.50+02:00", "local": "2026-01-01T12:00", "d": "2026-01-01T00:00:00Z", "at": "09:30", "u": uuid}
+    assert api("POST", "t", row).status == 201
+    api.graphql("mutation ($row: tInput!) {insert_t(objects: [$row]) {u}}", row=row)
+    for name, content in [("t.jsonl", json.dumps(row)), ("t.csv", f"{','.join(row)}\n{','.join(row.values())}")]:
+        (tmp_path / name).write_text(content)
+        node.run("db", "import", api.database, tmp_path / name)
+    login = {"user": node.ready["access_key"], "password": node.ready["secret_key"], "dbname": api.database}
+    with psycopg.connect(f"postgresql://{urlsplit(node.ready['endpoints']['postgres']).netloc}", **login) as db:
+        db.execute(f"insert into t ({','.join(row)}) values (%s, %s, %s, %s, %s)", list(row.values()))
+    stored = ["2025-12-31 23:00:00.5", "2026-01-01 12:00:00", "2026-01-01", "09:30:00", uuid.lower()]
+    assert api.sql(f"select {','.join(row)} from t") == [stored] * 5
+    found = api.get(f"t?select=ts,local&ts=lt.2026-01-01T00:00:00Z&u=in.({uuid})&d=like.2026*")
+    assert found == [{"ts": "2025-12-31T23:00:00.5Z", "local": "2026-01-01T12:00:00"}] * 5
+    query = "query ($ts: JSON, $u: String) {t_count(where: {ts: {eq: $ts}, u: {eq: $u}})}"
+    assert api.graphql(query, ts=row["ts"], u=uuid) == {"t_count": 5}
+    assert api("POST", "t", {"ts": 1767225600, "j": "text"}).status == 201
+    assert api.get("t?select=ts,j&ts=eq.1767225600") == [{"ts": 1767225600, "j": "text"}]
+
+
+def test_invalid_typed_values_are_rejected(node, tmp_path):
+    api, path = create(node, TYPED), tmp_path / "t.csv"
+    for column, text in [
+        ("ts", "garbage"), ("d", "12/31/2026"), ("d", "2026-02-30"), ("at", "25:00"), ("u", "0f8f"),
+        ("n", "0.12345678901234567890"), ("i", "1.5"), ("b", "2"), ("j", "{a}"), ("j", "1e999"),
+    ]:  # fmt: skip
+        body = f'{{"j": {text}}}'.encode() if column == "j" else {column: text}
+        assert api("POST", "t", body).status == api("GET", f"t?{column}=eq.{text}").status == 400, text
+        path.write_text(f"{column}\n{text}\n")
+        assert f"line 2: column {column}:" in refused(node, "db", "import", api.database, path)
+    assert api.error("POST", "t", b'{"n": 12345678901234567890.12}') == (400, "22003")
+    assert "type date" in api.graphql_error('mutation {insert_t(objects: {d: "garbage"}) {d}}')
+    path.write_text("n;i;b;ts\n2,50;1,0;TRUE;1767225600\n")
+    node.run("db", "import", api.database, path)
+    assert api.sql("select n, i, b, ts from t") == [[2.5, 1, 1, 1767225600]]
 
 
 def test_bad_requests_change_nothing(api):
@@ -457,7 +501,8 @@ def test_change_feed_pages(api):
     assert [
         api("PUT", f"{table}/changes").status for table in ["tags", "tags", "authors"]
     ] == [204] * 3
-    assert api.get("tags/changes") == {"position": 0, "changes": []}
+    start = api.get("tags/changes")["position"]
+    assert api.get("tags/changes?after=0") == {"position": start, "changes": []}
     api.sql(
         "insert into tags values (7, 'a'); update tags set id = 8 where id = 7; alter table tags add color"
     )
@@ -466,7 +511,7 @@ def test_change_feed_pages(api):
     api("POST", "authors", {"name": "Di"})
     first = api.get("tags/changes?after=0&limit=3&select=color")
     second = api.get(f"tags/changes?after={first['position']}&select=color")
-    assert (first["position"], second["position"]) == (3, 5)
+    assert (first["position"], second["position"]) == (start + 3, start + 5)
     assert [
         (change["operation"], change["key"], change["row"])
         for change in first["changes"] + second["changes"]
@@ -478,28 +523,63 @@ def test_change_feed_pages(api):
     ]
     api.sql("alter table tags rename to labels")
     assert api.graphql(
-        "{labels_feed(after: 3) {position changes {operation row {label}}}}"
+        "query ($after: Int) {labels_feed(after: $after) {position changes {operation row {label}}}}",
+        after=start + 3,
     ) == {
         "labels_feed": {
-            "position": 5,
+            "position": start + 5,
             "changes": [{"operation": "update", "row": {"label": "a"}}],
         }
     }
     # Skipping positions has the effect of 100,000 changes.
-    api.sql("update sqlite_sequence set seq = 100002; delete from labels where id = 8")
+    api.sql("update sqlite_sequence set seq = seq + 99997; delete from labels where id = 8")
     assert (
-        api.error("GET", "labels/changes?after=2")
-        == api.error("GET", "labels/changes?after=100004")
+        api.error("GET", f"labels/changes?after={start + 2}")
+        == api.error("GET", "labels/changes?after=0")
+        == api.error("GET", f"labels/changes?after={start + 100004}")
         == (410, "72000")
     )
     assert [
-        change["position"] for change in api.get("labels/changes?after=3")["changes"]
+        change["position"] - start
+        for change in api.get(f"labels/changes?after={start + 3}")["changes"]
     ] == [4, 100003]
     assert api("DELETE", "labels/changes").status == 204
     assert (
         api("POST", "labels", {}).status == 201
-        and api.get("authors/changes")["position"] == 100003
+        and api.get("authors/changes")["position"] == start + 100003
     )
+
+
+@pytest.mark.parametrize("gap", ["disable", "rebuild", "recreate", "branch"])
+def test_a_position_from_before_a_gap_is_gone(node, gap):
+    schema = "create table t (id integer primary key); create table other (id integer primary key)"
+    api = create(node, schema)
+    api("PUT", "t/changes")
+    api("PUT", "other/changes")
+    api("POST", "t", {})
+    old = api.get("t/changes")["position"]
+    if gap == "disable":
+        api("DELETE", "t/changes")
+    elif gap == "rebuild":
+        api.sql("create table n (id integer primary key); insert into n select * from t; drop table t; alter table n rename to t")
+    elif gap == "recreate":
+        node.run("db", "delete", api.database)
+        node.run("db", "create", api.database)
+        api.sql(schema)
+    else:
+        node.run("db", "branch", api.database, f"{api.database}-copy")
+        api = Client(node, f"{api.database}-copy")
+    api("POST", "t", {})
+    assert api("PUT", "t/changes").status == 204
+    new = api.get("t/changes")["position"]
+    api("POST", "t", [{}] * 5)
+    assert api.error("GET", f"t/changes?after={old}") == (410, "72000")
+    assert api.error("GET", "t/changes", Accept="text/event-stream", Last_Event_ID=str(old)) == (410, "72000")
+    assert "not in this change feed" in api.graphql_error(f"{{t_feed(after: {old}) {{position}}}}")
+    assert len(api.get(f"t/changes?after={new}")["changes"]) == 5 and new < 2**53
+    if gap in ("disable", "rebuild"):
+        assert len(api.get("t/changes?after=0")["changes"]) == 5
+        assert api.get(f"other/changes?after={old}")["changes"] == []
 
 
 @pytest.mark.full
@@ -541,7 +621,7 @@ def test_streams_are_limited_and_end_at_shutdown(cluster):
         )
         assert len(api.get("tags")) == 2 and api.node.stop() == 0
         # A connection that was cut would raise IncompleteRead.
-        assert all(stream.read().startswith(b"id: 0") for stream in streams)
+        assert all(stream.read().startswith(b"id: ") for stream in streams)
 
 
 def test_event_streams_resume(api):
@@ -558,7 +638,7 @@ def test_event_streams_resume(api):
         ) as graphql,
     ):
         rest, graphql = events(rest), events(graphql)
-        assert next(rest)["id"] == next(graphql)["id"] == "0"
+        assert next(rest)["id"] == next(graphql)["id"] == str(api.get("books/changes")["position"])
         api("PATCH", "books?id=eq.3", b'{"details": [\n1\n]}')
         event = next(rest)
         assert event["data"]["changes"][0]["row"] == {"details": [1]}

@@ -2,7 +2,7 @@
 
 use crate::primary::Primary;
 use crate::snapshot::{Record, Snapshot};
-use crate::state::{Attached, Checkpointed, DATABASES, Database, Detached, Image};
+use crate::state::{Attached, Checkpointed, Database, Detached, Image};
 use crate::{Databases, Error, history};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ const TICK: Duration = Duration::from_millis(500);
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 /// A primary without sessions detaches after this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
-const REVIEW_INTERVAL: Duration = Duration::from_secs(3);
-const REVIEW_BACKOFF: Duration = Duration::from_secs(15);
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+const REVIEW_BACKOFF: Duration = Duration::from_secs(5);
 
 /// What follows a checkpoint.
 pub enum Then {
@@ -61,7 +61,7 @@ impl Databases {
                         size: snapshot.size,
                         root,
                     },
-                    Record::decode(last)?.time,
+                    Record::time(last)?,
                 )),
                 Some(pins),
             );
@@ -84,6 +84,7 @@ impl Databases {
     async fn commit(&self, name: &str, change: Change<'_>) -> Result<bool, Error> {
         let (base, journal, start) = change.from;
         let sequence = start + change.records.len() as u64;
+        let earliest = history::times(change.records)?.into_iter().min();
         loop {
             let current = match self.current(name).await {
                 Err(error) if error.is("3D000") => return Ok(false),
@@ -119,6 +120,7 @@ impl Databases {
                         image,
                         sequence,
                         time,
+                        earliest: earliest.unwrap_or(time),
                         records,
                         keep_from,
                     },
@@ -231,23 +233,15 @@ impl Primary {
         let (host, mut used) = (&self.databases.host, (0, tokio::time::Instant::now()));
         loop {
             tokio::time::sleep(TICK).await;
-            let local = host
-                .state()
-                .read_local(&self.databases.system)
-                .and_then(|tables| tables.get(&DATABASES, &self.name));
-            let is_ours = |database: Database| {
-                database.id == self.id
-                    && database
-                        .attachment
-                        .is_some_and(|at| at.journal.writer == host.context().node)
-            };
+            let is_ours = self
+                .databases
+                .is_writer(&self.name, self.id, &host.context().node);
             let mut backends = self.backends.lock();
             backends.retain(|_, backend| backend.expire(Arc::strong_count(&self.waiters) > 1));
             if !backends.is_empty() || used.0 != *self.versions.borrow() {
                 used = (*self.versions.borrow(), tokio::time::Instant::now());
             }
-            if local.is_ok_and(|database| !database.is_some_and(is_ours)) || used.1.elapsed() >= IDLE_TIMEOUT
-            {
+            if !is_ours || used.1.elapsed() >= IDLE_TIMEOUT {
                 return;
             }
         }
@@ -288,6 +282,12 @@ impl Primary {
     async fn review_journal(&self) {
         let mut interval = REVIEW_INTERVAL;
         while self.pause(tokio::time::sleep(scaled(interval))).await {
+            if self.databases.successor().await.is_some() {
+                // A transaction that is writing may finish first.
+                let _lock = tokio::time::timeout(REVIEW_BACKOFF, self.write_lock.lock()).await;
+                self.stop();
+                return;
+            }
             let failed = self.report("add journal replicas to", self.replace_journal().await);
             interval = if failed { REVIEW_BACKOFF } else { REVIEW_INTERVAL };
         }

@@ -238,9 +238,9 @@ impl Engine {
         }
         // Ending the transaction must not be interrupted.
         self.control.0.lock().take();
-        let (wants_write, is_latest) = {
+        let (wants_write, is_latest, has_primary) = {
             let view = self.view.lock();
-            (view.wants_write, view.is_latest())
+            (view.wants_write, view.is_latest(), view.primary.is_some())
         };
         if atomic && result.is_ok() && !wants_write {
             result = execute(connection, "RELEASE stead").map_err(Error::from);
@@ -258,7 +258,7 @@ impl Engine {
                 "25006",
                 "cannot write: the key, past state or system database is read-only",
             )),
-            true if is_latest || state(connection)? == TransactionState::None => Ok(false),
+            true if is_latest || !has_primary || state(connection)? == TransactionState::None => Ok(false),
             true => {
                 connection.execute_batch("ROLLBACK")?;
                 Err(Error::new(

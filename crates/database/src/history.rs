@@ -17,6 +17,10 @@ pub fn checkpoints(tables: &Reader, name: &str, limit: usize) -> Result<Vec<Chec
     Ok(rows.into_iter().map(|(_, checkpoint)| checkpoint).collect())
 }
 
+pub fn times(records: &[Bytes]) -> Result<Vec<Timestamp>, Error> {
+    records.iter().map(Record::time).collect()
+}
+
 /// Stores records as one blob, each after its length as 32 little-endian bits.
 pub async fn store(transaction: &mut Transaction, records: &[Bytes]) -> Result<Option<Blob>, Error> {
     let mut content = Vec::new();
@@ -41,7 +45,7 @@ impl Databases {
         let all = checkpoints(&current.tables, &current.name, usize::MAX)?;
         let expired = all
             .iter()
-            .take_while(|checkpoint| checkpoint.time <= cutoff)
+            .take_while(|checkpoint| self.host.context().corrected(checkpoint.time) <= cutoff)
             .count();
         let first = expired
             .saturating_sub(1)
@@ -49,28 +53,24 @@ impl Databases {
         Ok(all.get(first).map_or(0, |checkpoint| checkpoint.position))
     }
 
-    /// Applies `records` up to a time.
+    /// Applies `records` to a checkpoint.
     pub(crate) async fn replay(
         &self,
         (base, sequence): (Image, u64),
         records: Vec<Bytes>,
-        until: Timestamp,
     ) -> Result<Snapshot, Error> {
         let (tree, mut snapshot) = (self.storage.tree.clone(), Snapshot::new(base, sequence));
         let replay = move || {
             for record in &records {
-                let record = Record::decode(record)?;
-                if record.time > until {
-                    break;
-                }
-                snapshot.replay(&tree, &record)?;
+                snapshot.replay(&tree, &Record::decode(record)?)?;
             }
             Ok(snapshot)
         };
         crate::backend::THREADS.run(replay).await
     }
 
-    /// The state at a past time, or now. Also returns the read that its blocks are reachable from.
+    /// The state after the last transaction that is dated no later than `at`, or now. A transaction with a wrong date
+    /// thus takes effect with the next correct one. Also returns the read that its blocks are reachable from.
     pub(crate) async fn snapshot(
         self: &Arc<Self>,
         before: Current,
@@ -79,7 +79,10 @@ impl Databases {
         let (name, id) = (before.name.clone(), before.database.id);
         let latest = checkpoints(&before.tables, &name, usize::MAX)?.pop();
         drop(before);
-        if at.zip(latest).is_none_or(|(at, latest)| at >= latest.time) {
+        if at
+            .zip(latest)
+            .is_none_or(|(at, latest)| at >= latest.time || latest.time > self.host.context().now())
+        {
             self.sync(&name).await?;
         }
         let current = self.current(&name).await?.with_id(id)?;
@@ -87,20 +90,30 @@ impl Databases {
             return Ok((Snapshot::new(current.database.image, 0), current));
         };
         let all = checkpoints(&current.tables, &name, usize::MAX)?;
-        let next = all.iter().take_while(|checkpoint| checkpoint.time <= at).count();
-        if next == 0 {
-            let oldest = all.first().map(|first| first.time).unwrap_or_default();
-            return Err(Error::invalid(format!(
-                "the history of database {name} starts at {oldest}"
-            )));
-        }
+        let last = all.iter().rposition(|checkpoint| checkpoint.earliest <= at);
+        let (previous, checkpoint) = match last {
+            Some(last) if all[last].time <= at => return Ok((Snapshot::new(all[last].image, 0), current)),
+            Some(last @ 1..) => (&all[last - 1], &all[last]),
+            _ => {
+                let oldest = all.first().map(|first| first.time).unwrap_or_default();
+                return Err(Error::invalid(format!(
+                    "the history of database {name} starts at {oldest}"
+                )));
+            }
+        };
         let mut records = Vec::new();
-        if let Some(blob) = all.get(next).and_then(|checkpoint| checkpoint.records) {
+        if let Some(blob) = checkpoint.records {
             let mut content = Bytes::from(self.host.state().read_blob(blob, None).await?);
             while let Ok(length) = content.try_get_u32_le() {
                 records.push(content.split_to(content.len().min(length as usize)));
             }
         }
-        Ok((self.replay((all[next - 1].image, 0), records, at).await?, current))
+        records.truncate(
+            times(&records)?
+                .iter()
+                .rposition(|time| *time <= at)
+                .map_or(0, |last| last + 1),
+        );
+        Ok((self.replay((previous.image, 0), records).await?, current))
     }
 }

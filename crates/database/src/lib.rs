@@ -24,6 +24,7 @@ mod snapshot;
 mod state;
 mod statement;
 mod transfer;
+mod types;
 mod value;
 mod vfs;
 mod view;
@@ -38,6 +39,7 @@ pub use service::Databases;
 pub use session::{Canceller, Session, Status};
 pub use snapshot::fuzz_record;
 pub use statement::{Column, Description, Rows};
+pub use types::Type;
 pub use value::Value;
 
 use stead_module::Manifest;

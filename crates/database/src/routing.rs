@@ -10,7 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_event::{NodeId, Timestamp};
+use stead_event::NodeId;
 use stead_journal::{JournalError, Takeover};
 use stead_module::state::{Position, StateError};
 use stead_runtime::TaskKind;
@@ -19,6 +19,8 @@ const POLL: Duration = Duration::from_millis(50);
 const PING_TIMEOUT: Duration = Duration::from_millis(LEASE.as_millis() as u64 / 3);
 /// Time to find or become the primary.
 pub const ROUTE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The space that the changes between two checkpoints can need.
+const HEADROOM_BYTES: usize = 64 << 20;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
@@ -71,8 +73,42 @@ impl Databases {
         }
     }
 
-    /// Makes this node the primary, unless another node is. `unreachable` has just failed to respond.
+    /// A witness, a node that is leaving and a node without disk space should not be a primary.
+    pub(crate) async fn is_suitable(&self) -> bool {
+        let (nodes, own) = (self.host.cluster().nodes().await, &self.host.context().node);
+        let leaving = nodes
+            .iter()
+            .any(|node| node.node == *own && (node.witness || node.draining || node.out));
+        !leaving && self.storage.require_space(HEADROOM_BYTES).is_ok()
+    }
 
+    /// Another node that should be the primary instead of this one.
+    pub(crate) async fn successor(&self) -> Option<NodeId> {
+        if self.is_suitable().await {
+            return None;
+        }
+        for node in self.host.cluster().nodes().await {
+            let is_online = node.node != self.host.context().node && node.up != Some(false) && !node.asleep;
+            if is_online
+                && matches!(
+                    self.request(&node.node, &Request::Suitable, PING_TIMEOUT).await,
+                    Ok(Response::Done)
+                )
+            {
+                return Some(node.node);
+            }
+        }
+        None
+    }
+
+    /// Asks the successor, if there is one, to become the primary.
+    async fn delegate(&self, name: &str, id: Position) -> Option<NodeId> {
+        let (node, request) = (self.successor().await?, Request::Attach(id, name.to_owned()));
+        let response = self.request(&node, &request, ROUTE_TIMEOUT / 2).await;
+        matches!(response, Ok(Response::Role(Role::Primary))).then_some(node)
+    }
+
+    /// Makes this node the primary, unless another node is. `unreachable` has just failed to respond.
     ///
     /// The future is boxed, because it is large and would be part of every request's.
     pub(crate) fn route<'a>(
@@ -85,6 +121,9 @@ impl Databases {
             loop {
                 if let Some(route) = self.find_primary(name, id, &mut unreachable).await? {
                     return Ok(route);
+                }
+                if let Some(node) = self.delegate(name, id).await {
+                    return Ok(Route::Remote(node));
                 }
                 if let Some(claim) = self.try_claim(id) {
                     self.attach(claim, name, unreachable.as_ref()).await?;
@@ -147,10 +186,16 @@ impl Databases {
                         writer_unreachable: role.is_none(),
                         accept_loss: false,
                     };
-                    if let Some(claim) = self.try_claim(id)
-                        && self.recover(&claim, current, takeover).await?
-                    {
-                        continue;
+                    let recovered = match self.try_claim(id) {
+                        Some(claim) => self.recover(&claim, current, takeover).await,
+                        None => Ok(false),
+                    };
+                    match recovered {
+                        Ok(true) => continue,
+                        Ok(false) => {}
+                        // Another node may have the space.
+                        Err(error) if error.is("53100") && self.delegate(name, id).await.is_some() => {}
+                        Err(error) => return Err(error),
                     }
                 }
             }
@@ -195,18 +240,12 @@ impl Databases {
             }
             Err(error) => {
                 return Err(Error::unavailable(format!(
-                    "cannot recover database {name}: {error}; bring the nodes back, or discard the missing \
+                    "cannot recover database {name}: {error}; start those nodes, or if they are lost, discard the missing \
                      transactions with `stead db recover {name} --force`"
                 )));
             }
         };
-        let snapshot = self
-            .replay(
-                (database.image, *sequence),
-                records.clone(),
-                Timestamp::from_micros(i64::MAX),
-            )
-            .await?;
+        let snapshot = self.replay((database.image, *sequence), records.clone()).await?;
         if self
             .checkpoint(&name, journal, &snapshot, &records, Then::Detach)
             .await?
@@ -277,7 +316,10 @@ impl Databases {
                     Some(Route::Remote(node)) => {
                         match self.request(&node, &Request::Sync(id), SYNC_TIMEOUT).await? {
                             Response::Synced(result) => result,
-                            _ => continue,
+                            _ => {
+                                tokio::time::sleep(POLL).await;
+                                continue;
+                            }
                         }
                     }
                 };

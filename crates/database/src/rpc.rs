@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
+use stead_cluster::ClusterError;
 use stead_event::NodeId;
 use stead_module::state::Position;
 
@@ -16,9 +17,13 @@ const PREFIX: &[u8] = b"\0database-1\0";
 /// Below the mesh's limit on a message.
 const MAX_PAYLOAD_BYTES: usize = 20 << 20;
 
-/// Each request starts with the id of a database.
+/// A position is the id of a database.
+
 #[derive(Serialize, Deserialize)]
 pub enum Request {
+    /// The response is `Done` if the node could be a primary.
+    Suitable,
+    Attach(Position, String),
     Role(Position),
     Sync(Position),
     Call {
@@ -59,6 +64,7 @@ pub enum Response {
     Synced(Result<(), Error>),
     Called(Reply<Bytes>),
     Done,
+    Refused,
 }
 
 pub fn encode(value: &impl Serialize) -> Result<Bytes, Error> {
@@ -103,25 +109,39 @@ impl Databases {
             self.host.cluster().request_peer(node, bytes.into(), timeout),
         )
         .await;
-        decode(
-            &response
-                .map_err(Error::unavailable)?
-                .map_err(Error::unavailable)?,
-        )
+        match response.map_err(Error::unavailable)? {
+            Ok(response) => decode(&response),
+            // The request did not run: the node is stopping, or has left.
+            Err(ClusterError::Refused(_)) => Ok(Response::Refused),
+            Err(error) => Err(Error::unavailable(error)),
+        }
     }
 
-    async fn handle(&self, request: Request) -> Response {
-        let (Request::Role(id)
-        | Request::Sync(id)
-        | Request::Call { database: id, .. }
-        | Request::Cancel { database: id, .. }
-        | Request::Close { database: id, .. }
-        | Request::Changed { database: id, .. }) = request;
+    async fn handle(self: &Arc<Self>, request: Request) -> Response {
+        let id = match request {
+            Request::Suitable if self.is_suitable().await => return Response::Done,
+            Request::Suitable => return Response::Role(Role::None),
+            Request::Attach(id, ref name) => {
+                if self.is_suitable().await {
+                    // The requester tries again after a failure.
+                    let _ = self.route(name, id, None).await;
+                }
+                id
+            }
+            Request::Role(id)
+            | Request::Sync(id)
+            | Request::Call { database: id, .. }
+            | Request::Cancel { database: id, .. }
+            | Request::Close { database: id, .. }
+            | Request::Changed { database: id, .. } => id,
+        };
         let Some(primary) = self.primary(id) else {
             return Response::Role(self.role(id));
         };
         match request {
-            Request::Role(_) => return Response::Role(Role::Primary),
+            Request::Suitable | Request::Attach(..) | Request::Role(_) => {
+                return Response::Role(Role::Primary);
+            }
             Request::Sync(_) => return Response::Synced(primary.sync().await),
             Request::Call {
                 session,

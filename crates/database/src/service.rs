@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_event::Timestamp;
+use stead_event::{NodeId, Timestamp};
 use stead_journal::Journals;
 use stead_module::auth::access::Operation;
 use stead_module::auth::{Caller, Identity};
@@ -107,6 +107,19 @@ impl Databases {
             .into_iter()
             .map(|(name, database)| (String::from_utf8_lossy(&name).into_owned(), database))
             .collect())
+    }
+
+    /// Whether a node is attached to a database, as far as this node knows. If its state is unreadable, it assumes so.
+    pub(crate) fn is_writer(&self, name: &str, id: Position, node: &NodeId) -> bool {
+        let local = self
+            .host
+            .state()
+            .read_local(&self.system)
+            .and_then(|tables| tables.get(&DATABASES, name));
+        let is_attached = |database: Database| {
+            database.id == id && database.attachment.is_some_and(|at| at.journal.writer == *node)
+        };
+        local.map_or(true, |database| database.is_some_and(is_attached))
     }
 
     /// Checks the key's tenant, validity and scope.

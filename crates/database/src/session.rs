@@ -1,9 +1,10 @@
 //! A client's connection to a database, from any node. It follows the primary across failovers.
 
 use crate::backend::{Backend, Options, Reply};
-use crate::primary::Primary;
+use crate::primary::{Head, Primary};
 use crate::routing::{ROUTE_TIMEOUT, Route};
 use crate::rpc::{self, Request, Response, Role};
+use crate::snapshot::Snapshot;
 use crate::statement::{Describe, Execute, Fetch};
 use crate::{Databases, Description, Error, Procedure, Rows, Value, keyword};
 use parking_lot::Mutex;
@@ -309,7 +310,7 @@ impl Session {
                     return Ok(output);
                 }
                 Ok(None) if !lock => lock = true,
-                Ok(None) => return Err(Error::new("25006", "cannot write: the database is read-only")),
+                Ok(None) => return Err(Error::disk_full()),
                 Err(error)
                     if reply.moved
                         && !options.in_transaction
@@ -350,19 +351,55 @@ impl Session {
                     .as_ref()
                     .is_some_and(|primary| primary.stopped.is_cancelled()) =>
             {
-                databases.route(&self.name, self.id(), None).await?
+                return self.relink().await;
             }
             // A write to a primary that failed while the session was idle would have an unknown outcome.
-            Some(Link::Remote(node, session)) if self.contacted.elapsed() > 3 * WATCH_INTERVAL => {
+            Some(Link::Remote(node, session))
+                if self.contacted.elapsed() > 3 * WATCH_INTERVAL
+                    || !databases.is_writer(&self.name, self.id(), &node) =>
+            {
                 match databases.route(&self.name, self.id(), None).await? {
                     Route::Remote(primary) if primary == node => return Ok(Link::Remote(node, session)),
                     route => route,
                 }
             }
+            Some(Link::Local(backend, _))
+                if backend.primary.is_none() && !self.fixed && self.status == Status::Idle =>
+            {
+                return self.relink().await;
+            }
             Some(link) => return Ok(link),
-            None => databases.route(&self.name, self.id(), None).await?,
+            None => return self.relink().await,
         };
+        self.attach(route)
+    }
+
+    /// If no node has the disk space to become the primary, the session reads the last checkpoint.
+    async fn relink(&mut self) -> Result<Link, Error> {
+        let databases = self.shared.databases.clone();
+        let error = match databases.route(&self.name, self.id(), None).await {
+            Err(error) if error.is("53100") => error,
+            route => return self.attach(route?),
+        };
+        let database = Box::pin(databases.current(&self.name))
+            .await?
+            .with_id(self.id())?
+            .database;
+        if database.attachment.is_some() {
+            return Err(error);
+        }
         self.unlink();
+        let head = Head {
+            snapshot: Snapshot::new(database.image, 0),
+            version: 0,
+        };
+        let link = Link::Local(Backend::new(&databases, None, head, None, false), 0);
+        Ok(self.shared.link.lock().insert(link).clone())
+    }
+
+    fn attach(&mut self, route: Route) -> Result<Link, Error> {
+        self.unlink();
+        let databases = &self.shared.databases;
         let session = u64::from_le_bytes(databases.host.context().rng.bytes());
         let link = match route {
             Route::Local(primary) => Link::Local(Primary::backend(&primary, session, false)?, session),

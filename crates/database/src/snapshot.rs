@@ -16,6 +16,7 @@ use stead_image::tree::{MAX_SIZE, PAGE_BYTES, Tree};
 
 pub const PAGE: u64 = PAGE_BYTES as u64;
 const FORMAT: u8 = 1;
+const HEADER_BYTES: usize = 17;
 /// Pages are compared in units of this many bytes.
 const UNIT: usize = 32;
 
@@ -35,12 +36,16 @@ pub struct Snapshot {
 }
 
 pub struct Record {
-    pub time: Timestamp,
+    time: Timestamp,
     size: u64,
     ranges: Vec<(u64, Bytes)>,
 }
 
 impl Record {
+    pub fn time(record: &Bytes) -> Result<Timestamp, Error> {
+        Ok(Self::decode(&record.slice(..record.len().min(HEADER_BYTES)))?.time)
+    }
+
     pub fn decode(record: &Bytes) -> Result<Self, Error> {
         let decode = |mut input: Bytes| {
             input.try_get_u8().ok().filter(|format| *format == FORMAT)?;

@@ -49,6 +49,8 @@ pub struct Checkpoint {
     pub position: Position,
     /// The time of its last transaction.
     pub time: Timestamp,
+    /// The lowest time of its transactions. After a clock error, that need not be the first one's.
+    pub earliest: Timestamp,
     pub image: Image,
     /// The records that lead to it from the previous checkpoint. A large transaction has none.
     pub records: Option<Blob>,
@@ -80,6 +82,7 @@ pub struct Checkpointed {
     pub image: Image,
     pub sequence: u64,
     pub time: Timestamp,
+    pub earliest: Timestamp,
     pub records: Option<Blob>,
     pub keep_from: Position,
 }
@@ -156,6 +159,7 @@ pub fn schema() -> Schema {
                 Checkpoint {
                     position,
                     time,
+                    earliest: time,
                     image,
                     records: None,
                 },
@@ -190,6 +194,7 @@ pub fn schema() -> Schema {
                     image,
                     sequence,
                     time,
+                    earliest,
                     records,
                     keep_from,
                 },
@@ -202,6 +207,7 @@ pub fn schema() -> Schema {
                 Checkpoint {
                     position,
                     time: *time,
+                    earliest: *earliest,
                     image: *image,
                     records: *records,
                 },

@@ -114,8 +114,10 @@ impl Journals {
         subject: &str,
         writer: &Writer,
     ) -> Result<Option<Descriptor>, JournalError> {
-        let (Candidates { online, required }, current) =
+        let (Candidates { mut online, required }, current) =
             (Candidates::find(host, subject).await, writer.descriptor());
+        let stalling = writer.stalling_replicas();
+        online.retain(|node| !stalling.contains(node));
         let degraded =
             writer.failing_replicas() > 0 || current.replicas.iter().any(|node| !online.contains(node));
         if !degraded && current.replicas.len() >= online.len().min(REPLICAS) {

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use stead_event::NodeId;
 use stead_runtime::TaskKind;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -44,6 +45,8 @@ struct State {
     frames: VecDeque<Bytes>,
     backlog: usize,
     replicas: Vec<Progress>,
+    /// When replication to `journal` began.
+    started: Instant,
 }
 
 #[derive(Clone, Default)]
@@ -93,6 +96,7 @@ impl Writer {
             frames: VecDeque::new(),
             backlog: 0,
             replicas: Vec::new(),
+            started: journals.clock.shared_instant(),
         };
         let writer = Self {
             shared: Arc::new(Shared {
@@ -113,6 +117,7 @@ impl Writer {
         let mut state = self.shared.state.lock();
         state.replicas = vec![Progress::default(); journal.replicas.len()];
         state.journal = journal.clone();
+        state.started = self.shared.journals.clock.shared_instant();
         drop(state);
         let senders = (0..journal.replicas.len()).map(|index| {
             let sender = self.shared.clone().replicate(journal.clone(), index);
@@ -132,7 +137,6 @@ impl Writer {
     }
 
     /// The current journal.
-
     pub fn descriptor(&self) -> Descriptor {
         self.shared.state.lock().journal.clone()
     }
@@ -206,6 +210,19 @@ impl Writer {
             Ok(state.count(valid) >= state.journal.write_quorum())
         })
         .await
+    }
+
+    /// The replicas that have not responded for a whole lease, if the journal has no quorum without them.
+    pub(crate) fn stalling_replicas(&self) -> Vec<NodeId> {
+        let (state, journals) = (self.shared.state.lock(), &self.shared.journals);
+        let now = journals.clock.shared_instant();
+        let is_silent = |replica: &Progress| now >= replica.renewed.unwrap_or(state.started) + journals.lease;
+        let stalled = state.count(is_silent) >= state.journal.read_quorum();
+        let replicas = state.journal.replicas.iter().zip(&state.replicas);
+        replicas
+            .filter(|(node, replica)| stalled && **node != journals.node && is_silent(replica))
+            .map(|(node, _)| node.clone())
+            .collect()
     }
 
     /// The number of replicas whose last request failed.

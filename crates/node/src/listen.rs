@@ -84,7 +84,7 @@ pub(crate) fn url(scheme: &str, mut address: SocketAddr, tls: Option<&ServerTls>
     };
     let scheme = match scheme {
         "http" => "https",
-                "tcp" => "tls",
+        "tcp" => "tls",
         "redis" => "rediss",
         // Its clients negotiate TLS.
         "postgres" => "postgres",

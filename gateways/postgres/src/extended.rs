@@ -7,7 +7,7 @@ use crate::connection::Connection;
 use crate::results::{Outcome, check_formats, is_binary};
 use crate::sql::command::Command;
 use crate::statement::{Parameter, Statement};
-use crate::types::{Type, decode};
+use crate::types::{PostgresType, Type, decode};
 use crate::wire::protocol_error;
 use pgwire::messages::data::ParameterDescription;
 use pgwire::messages::extendedquery::{

@@ -4,7 +4,7 @@ use crate::connection::Connection;
 use crate::sql::command::Command;
 use crate::sql::infer::Hints;
 use crate::statement::Statement;
-use crate::types::{Type, encode};
+use crate::types::{PostgresType, Type, encode};
 use crate::wire::{STALE_PLAN, protocol_error};
 use pgwire::messages::data::{FieldDescription, NoData, RowDescription};
 use pgwire::messages::extendedquery::PortalSuspended;

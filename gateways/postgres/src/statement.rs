@@ -6,7 +6,7 @@ use crate::sql::command::{self, Command, Verb};
 use crate::sql::infer::{Hints, Inference, Schema, TableColumn};
 use crate::sql::lexer::Tokens;
 use crate::sql::{catalog, rewrite::rewrite};
-use crate::types::Type;
+use crate::types::{PostgresType, Type};
 use parking_lot::Mutex;
 use stead_database::{Column, Error, Status, Value};
 

@@ -9,6 +9,9 @@ use stead_database::rusqlite::{self, Connection, ErrorCode, Row};
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct Catalog {
+    /// Set by the gateway, from its session.
+    #[serde(skip)]
+    pub database_id: u64,
     pub version: i64,
     /// In order of creation.
     pub tables: Vec<Table>,
@@ -91,7 +94,7 @@ impl Catalog {
     pub fn load(db: &Connection) -> Result<Self> {
         let mut catalog = Self {
             version: Self::version(db)?,
-            tables: Vec::new(),
+            ..Self::default()
         };
         let sql = "SELECT l.name, l.type = 'table', l.type = 'virtual' AND s.sql LIKE '%using%fts5%',
                 (SELECT substr(name, length(?1) + 1) FROM sqlite_schema

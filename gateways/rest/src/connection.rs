@@ -85,7 +85,10 @@ impl Connection {
 
     async fn call(&mut self, plan: Plan) -> Result<Option<Vec<Outcome>>> {
         let catalog = match self.session.call(plan).await? {
-            Reply::Stale(catalog) => catalog,
+            Reply::Stale(catalog) => Catalog {
+                database_id: self.session.id(),
+                ..catalog
+            },
             Reply::Done(outcomes) => {
                 self.schema_changes = 0;
                 return Ok(Some(outcomes));

@@ -26,7 +26,7 @@ const LAST: &str = "coalesce((SELECT seq FROM sqlite_sequence WHERE name = 'stea
 
 #[derive(Clone, Copy, Default)]
 pub struct Cursor {
-    /// Defaults to the end of the log.
+    /// Defaults to the end of the log. Zero is the start of the feed.
     pub after: Option<i64>,
     pub limit: Option<i64>,
 }
@@ -94,6 +94,13 @@ pub fn enable(catalog: &Catalog, table: &Table) -> Result<Step> {
             "CREATE TRIGGER IF NOT EXISTS stead_changes_prune AFTER INSERT ON stead_changes
              BEGIN DELETE FROM stead_changes WHERE position <= NEW.position - {RETAINED_CHANGES}; END"
         ),
+        // The log is complete for this table only after its latest start record.
+        "CREATE INDEX IF NOT EXISTS stead_changes_starts ON stead_changes (source) WHERE operation = 'start'"
+            .into(),
+        format!(
+            "INSERT INTO stead_changes (source, operation) VALUES ({}, 'start')",
+            literal(&label)
+        ),
         trigger("insert", log("'insert'", &new, "1")),
         trigger(
             "update",
@@ -126,8 +133,19 @@ fn script(statements: impl IntoIterator<Item = String>) -> Step {
     })
 }
 
+/// The offset of the positions that clients see. Fibonacci hashing puts the ranges of different databases far apart,
+/// even if one is a copy of the other. It has 52 bits, so that JavaScript represents positions exactly.
+fn origin(catalog: &Catalog) -> u64 {
+    catalog.database_id.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 12
+}
+
 /// Reads one page. The step's summary is the position to continue from.
-pub fn page(table: &Table, cursor: Cursor, selection: &[(String, PageField)]) -> Result<Step> {
+pub fn page(
+    catalog: &Catalog,
+    table: &Table,
+    cursor: Cursor,
+    selection: &[(String, PageField)],
+) -> Result<Step> {
     let Some(label) = &table.feed else {
         return Err(Error::new(
             "55000",
@@ -141,13 +159,15 @@ pub fn page(table: &Table, cursor: Cursor, selection: &[(String, PageField)]) ->
         )));
     }
     let sql = |text: String| Sql::new(text, vec![cursor.after.map_or(Value::Null, Value::Integer)]);
-    let changes = format!(
-        "FROM stead_changes WHERE position > ?1 AND source = {} ORDER BY position",
-        literal(label)
-    );
+    let (origin, label) = (origin(catalog), literal(label));
+    let start =
+        format!("(SELECT max(position) FROM stead_changes WHERE source = {label} AND operation = 'start')");
+    let after = format!("iif(?1 = 0, coalesce({start}, -1), ?1 - {origin})");
+    let changes =
+        format!("FROM stead_changes WHERE position > {after} AND source = {label} ORDER BY position");
     let next = || {
         sql(format!(
-            "SELECT coalesce((SELECT position {changes} LIMIT 1 OFFSET {limit} - 1), {LAST})"
+            "SELECT {origin} + coalesce((SELECT position {changes} LIMIT 1 OFFSET {limit} - 1), {LAST})"
         ))
     };
     let mut fields = Vec::new();
@@ -157,7 +177,7 @@ pub fn page(table: &Table, cursor: Cursor, selection: &[(String, PageField)]) ->
             PageField::Constant(text) => Output::Json(json_string(text)),
             PageField::Changes(selection) => {
                 let text = format!(
-                    "SELECT position, operation, time, {} {changes} LIMIT {limit}",
+                    "SELECT {origin} + position, operation, time, {} {changes} LIMIT {limit}",
                     KEYS.join(", ")
                 );
                 let fields = change_fields(table, selection)?;
@@ -174,10 +194,10 @@ pub fn page(table: &Table, cursor: Cursor, selection: &[(String, PageField)]) ->
         fields.push((json_string(key), output));
     }
     let check = sql(format!(
-        "SELECT '72000', format('Position %d is not in the change log, which covers positions %d to %d; '
-            || 'get the current position and read the table again', ?1, oldest, newest)
-         FROM (SELECT coalesce((SELECT min(position) - 1 FROM stead_changes), {LAST}) AS oldest, {LAST} AS newest)
-         WHERE ?1 NOT BETWEEN oldest AND newest"
+        "SELECT '72000', format('Position %d is not in this change feed, which covers positions %d to %d; '
+            || 'get the current position and read the table again', ?1, oldest + {origin}, newest + {origin})
+         FROM (SELECT coalesce({start}, (SELECT min(position) - 1 FROM stead_changes), {LAST}) AS oldest, {LAST} AS newest)
+         WHERE {after} NOT BETWEEN oldest AND newest"
     ));
     let node = Node {
         statements: vec![next()],

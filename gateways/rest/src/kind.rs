@@ -4,7 +4,7 @@ use crate::Result;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use stead_database::rusqlite::types::ValueRef;
-use stead_database::{Error, Value};
+use stead_database::{Error, Type, Value};
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Kind {
@@ -14,30 +14,30 @@ pub enum Kind {
     Boolean,
     Blob,
     Json,
-    /// No declared type, or one that does not imply a storage class, such as `TIMESTAMP`.
+    /// A decimal, UUID, date or time, which is stored in a canonical form.
+    Canonical(Type),
+    /// No declared type, or an unknown one.
     Any,
 }
 
 impl Kind {
     pub fn of(declared_type: &str) -> Self {
-        const KINDS: [(&[&str], Kind); 7] = [
-            (&["INTERVAL", "POINT"], Kind::Any),
-            (&["BOOL"], Kind::Boolean),
-            (&["JSON"], Kind::Json),
-            (&["INT"], Kind::Integer),
-            (&["CHAR", "CLOB", "TEXT", "UUID"], Kind::Text),
-            (&["BLOB", "BYTEA"], Kind::Blob),
-            (&["REAL", "FLOA", "DOUB", "NUMERIC", "DECIMAL"], Kind::Real),
-        ];
-        let name = declared_type.to_ascii_uppercase();
-        let found = KINDS
-            .iter()
-            .find(|(parts, _)| parts.iter().any(|part| name.contains(part)));
-        found.map_or(Self::Any, |(_, kind)| *kind)
+        match Type::of_column(declared_type) {
+            None => Self::Any,
+            Some(Type::Int4 | Type::Int8) => Self::Integer,
+            Some(Type::Float8) => Self::Real,
+            Some(Type::Text) => Self::Text,
+            Some(Type::Bool) => Self::Boolean,
+            Some(Type::Bytea) => Self::Blob,
+            Some(Type::Json | Type::Jsonb) => Self::Json,
+            Some(other) => Self::Canonical(other),
+        }
     }
 
     /// Parses a value from a URL or from a JSON string.
     pub fn parse(self, text: &str, column: &str) -> Result<Value> {
+        let in_column =
+            |error: Error| Error::new(&error.sqlstate, format!("Column \"{column}\": {}", error.message));
         let (value, expected) = match self {
             Self::Integer => (text.parse().ok().map(Value::Integer), "a 64-bit integer"),
             Self::Real => (number(text), "a number"),
@@ -48,7 +48,9 @@ impl Kind {
                     .and_then(|digits| hex::decode(digits).ok());
                 (bytes.map(Value::Blob), "\\x followed by hexadecimal digits")
             }
-            Self::Text | Self::Json | Self::Any => return Ok(Value::Text(text.into())),
+            Self::Canonical(of) => return of.parse_allowing_unix_time(text).map_err(in_column),
+            Self::Json => return Type::Json.parse(text).map_err(in_column),
+            Self::Text | Self::Any => return Ok(Value::Text(text.into())),
         };
         value.ok_or_else(|| {
             let message = format!("Invalid value {text:.60} for column \"{column}\": expected {expected}");
@@ -60,7 +62,7 @@ impl Kind {
     pub fn parse_json(self, json: &str, column: &str) -> Result<Value> {
         match self {
             _ if json == "null" => Ok(Value::Null),
-            Self::Json => Ok(Value::Text(json.into())),
+            Self::Json => self.parse(json, column),
             Self::Any => Ok(scalar(json)),
             _ if json.starts_with('"') => match serde_json::from_str::<String>(json) {
                 Ok(text) => self.parse(&text, column),
@@ -82,11 +84,24 @@ impl Kind {
                 if self == Self::Json && serde_json::from_str::<IgnoredAny>(&text).is_ok() {
                     return output.push_str(&text);
                 }
-                text.into()
+                self.iso_timestamp(&text).map_or_else(|| text.into(), Into::into)
             }
             _ => Value::from(value).to_json(),
         };
         output.push_str(&json.to_string());
+    }
+
+    /// A stored timestamp in the ISO 8601 form that JavaScript parses.
+    fn iso_timestamp(self, text: &str) -> Option<String> {
+        let Self::Canonical(of @ (Type::Timestamp | Type::Timestamptz)) = self else {
+            return None;
+        };
+        let zone = if of == Type::Timestamptz { "Z" } else { "" };
+        Some(
+            of.format_datetime(of.parse_datetime(text, true)?)
+                .replace(' ', "T")
+                + zone,
+        )
     }
 }
 

@@ -176,6 +176,8 @@ pub fn event_stream(events: impl Stream<Item = String> + Send + 'static) -> Resp
     let frames = events.map(|event| Ok(Frame::data(Bytes::from(event))));
     let mut response = Response::new(StreamBody::new(frames).boxed_unsync());
     set_header(&mut response, header::CONTENT_TYPE, EVENT_STREAM);
+    // By default, nginx holds events back until its buffer is full.
+    set_header(&mut response, HeaderName::from_static("x-accel-buffering"), "no");
     response
 }
 

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use std::fs::File;
 use std::time::Duration;
 use stead_database::rusqlite::{self, OptionalExtension, params_from_iter};
-use stead_database::{Column, Context, Databases, Error, Info, Procedure, Session, Value, quote};
+use stead_database::{Column, Context, Databases, Error, Info, Procedure, Session, Type, Value, quote};
 use stead_module::Failure;
 use stead_module::api::{Body, HeaderMap, Json, Path, Query, Service, body};
 use stead_module::auth::Caller;
@@ -170,23 +170,15 @@ pub struct Insert {
 impl Insert {
     /// Converts text as the column's declared type requires. SQLite would silently store any text in a numeric column.
     fn convert(&self, value: &Value, target: &Target) -> Result<Value, String> {
-        let is = |parts: &[&str]| parts.iter().any(|part| target.declared.contains(part));
-        let text = match value {
-            Value::Text(text) => text,
-            Value::Null if self.format == Format::Csv && target.not_null && is(&["CHAR", "TEXT"]) => {
+        let (text, of) = match (value, Type::of_column(&target.declared)) {
+            (Value::Null, Some(Type::Text)) if self.format == Format::Csv && target.not_null => {
                 return Ok(Value::Text(String::new()));
             }
+            (Value::Text(text), Some(of)) => (text, of),
             _ => return Ok(value.clone()),
         };
-        if is(&["BLOB", "BYTEA"])
-            && let Some(bytes) = text
-                .strip_prefix("\\x")
-                .and_then(|digits| hex::decode(digits).ok())
-        {
-            return Ok(Value::Blob(bytes));
-        }
-        if !is(&["INT", "REAL", "FLOA", "DOUB", "NUMERIC", "DECIMAL", "BOOL"]) || is(&["POINT", "INTERVAL"]) {
-            return Ok(value.clone());
+        if !matches!(of, Type::Int8 | Type::Float8 | Type::Numeric(_)) {
+            return of.parse_allowing_unix_time(text).map_err(|error| error.message);
         }
         let text = text.trim();
         if is_ambiguous(text, self.decimal_comma) {
@@ -194,21 +186,20 @@ impl Insert {
                 "{text:?} is ambiguous in a file with semicolons; write it without a dot"
             ));
         }
-        let boolean = ["false", "true"]
-            .iter()
-            .position(|word| text.eq_ignore_ascii_case(word))
-            .map(|truth| Value::Integer(truth as i64));
-        let plain = || {
-            text.parse()
-                .map(Value::Integer)
-                .or(text.parse().map(Value::Real))
-                .ok()
-                .filter(|value| !matches!(value, Value::Real(real) if real.is_nan()))
+        let plain = match text.to_ascii_lowercase().as_str() {
+            "false" => "0".into(),
+            "true" => "1".into(),
+            _ if self.decimal_comma => text.replacen(',', ".", 1),
+            _ => text.into(),
         };
-        number(text, self.decimal_comma)
-            .or(boolean)
-            .or_else(plain)
-            .ok_or_else(|| format!("{:?} is not a number", text.chars().take(40).collect::<String>()))
+        // Spreadsheets may write an integer as `1.0` or `1e3`.
+        match if of == Type::Int8 { Type::Numeric(0) } else { of }.parse(&plain) {
+            Ok(Value::Real(real)) if of == Type::Int8 && (real.fract() != 0.0 || real.abs() > 9e18) => {
+                Err(format!("\"{text:.40}\" is not a 64-bit integer"))
+            }
+            Err(error) if error.is("22P02") => Err(format!("{:?} is not a number", format!("{text:.40}"))),
+            result => result.map_err(|error| error.message),
+        }
     }
 }
 

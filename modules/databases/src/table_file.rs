@@ -158,6 +158,11 @@ impl TableFile {
                 "the file is not text; save it as CSV or JSON Lines in UTF-8",
             ));
         }
+        if format == Format::Csv && sample.starts_with(b"{\"") {
+            return Err(Error::invalid(
+                "the file looks like JSON Lines, not CSV; use the format jsonl",
+            ));
+        }
         let (delimiter, skipped) = match sample[..] {
             [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] => (delimiter, 5),
             _ => (separator(&sample), 0),

@@ -33,9 +33,8 @@ fn command(program: &Path, binary: &Path, files: &Path) -> Command {
         .env("AWS_CONFIG_FILE", files.join("aws-config"))
         .env("AWS_SHARED_CREDENTIALS_FILE", files.join("aws-credentials"))
         .env("PYTHONDONTWRITEBYTECODE", "1")
-                .env("WORK", files)
+        .env("WORK", files)
         .env("STEAD_DATABASE_JS", paths::target().join(tools::DATABASE_CLIENTS))
-
         // For other hosts; some clients refuse to start with it.
         .env_remove("AWS_CA_BUNDLE");
     command

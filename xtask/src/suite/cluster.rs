@@ -10,7 +10,8 @@ use crate::{Outcome, paths};
 const PROGRAMS: &[(&str, &[&str])] = &[
     ("alerts", &["ntfy", "promtool"]),
     ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
-        ("database_docs", &["curl", "psql", "valkey-server"]),
+    ("compatibility", &["nbdinfo"]),
+    ("database_docs", &["curl", "psql", "valkey-server"]),
     ("deploy", &["minio", "runc", "systemd-analyze"]),
     ("fuse", &["flock", "git"]),
     ("import", &["minio"]),
@@ -20,8 +21,8 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("stores", &["minio"]),
     ("volumes", &["curl", "fio", "nbdinfo", "qemu-img"]),
     ("volume_failover", &["mkfs.ext4", "nbdinfo", "qemu-img"]),
-        ("timeseries", &["curl", "promtool"]),
-        ("postgres", &["/usr/lib/postgresql/15/bin/pgbench"]),
+    ("timeseries", &["curl", "promtool"]),
+    ("postgres", &["/usr/lib/postgresql/15/bin/pgbench"]),
     ("tls", &["curl", "pebble"]),
     ("webdav", &["curl", "litmus"]),
     ("packages", &["runc", "skopeo", "systemd-analyze", "umoci"]),
@@ -65,7 +66,10 @@ fn run(session: &Session) -> Outcome {
     if subject.starts_with("mirror") {
         need(&["aria2c", "gpg", "gpg-agent", "gpgv", "pgrep", "rsync"])?;
     }
-        if ["postgres", "redis", "rest", "graphql"].iter().any(|name| subject.starts_with(name)) {
+    if ["postgres", "redis", "rest", "graphql"]
+        .iter()
+        .any(|name| subject.starts_with(name))
+    {
         need(&["curl", "psql", "valkey-server"])?;
         super::tools::database_clients()?;
     }

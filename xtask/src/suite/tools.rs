@@ -21,7 +21,7 @@ pub fn install_all() -> Outcome {
     programs(&CONDA.iter().map(|(program, _)| *program).collect::<Vec<_>>())?;
     clients::python()?;
     console::scripts()?;
-        helia::scripts()?;
+    helia::scripts()?;
     database_clients()?;
 
     npm(&paths::root().join("xtask/js")).map(drop)
@@ -59,11 +59,9 @@ const PACKAGES: &[(&str, &str)] = &[
     ("pgrep", "procps"),
     ("flock", "util-linux"),
     ("git", "git"),
-        ("litmus", "litmus"),
-        ("psql", "postgresql-client"),
+    ("litmus", "litmus"),
+    ("psql", "postgresql-client"),
     ("/usr/lib/postgresql/15/bin/pgbench", "postgresql-15"),
-
-
     ("nfs-cp", "libnfs-utils"),
     ("rclone", "rclone"),
     ("restic", "restic"),
@@ -121,9 +119,8 @@ pub const GUEST: [(&str, &str); 6] = [
 const CONDA: &[(&str, &str)] = &[
     ("minio", "minio-server=2025.01.20.14.49.07"),
     ("ntfy", "ntfy=2.21.0"),
-        ("ipfs", "kubo=0.40"),
+    ("ipfs", "kubo=0.40"),
     ("valkey-server", "valkey-server=9.1.0"),
-
 ];
 
 fn conda_prefix(package: &str) -> PathBuf {

@@ -43,9 +43,8 @@ const LAYERS: &[&[&str]] = &[
     ],
     &["crates/module"],
     &["crates/node", "crates/cli", "crates/mirror-edge"],
-        &["crates/location", "crates/journal", "crates/image"],
+    &["crates/location", "crates/journal", "crates/image"],
     &["crates/database"],
-
     &["modules/"],
     &["crates/gateway"],
     &["gateways/"],
@@ -82,12 +81,11 @@ const FENCES: &[(&str, &[&str])] = &[
         &["gateways/ipfs", "crates/mirror-serve", "modules/files"],
     ),
     ("dav-server", &["gateways/webdav"]),
-        ("fuser", &["gateways/fuse"]),
+    ("fuser", &["gateways/fuse"]),
     ("rusqlite", &["crates/database"]),
     ("pgwire", &["gateways/postgres"]),
     ("mlua", &["gateways/redis"]),
     ("async-graphql", &["gateways/rest"]),
-
 ];
 
 /// A package of the workspace.

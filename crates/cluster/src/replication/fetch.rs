@@ -25,7 +25,6 @@ const GATHER: usize = 100_000;
 /// A new member that lacks more blocks starts serving first, and is `syncing` until repair has fetched them.
 const MAX_UNDEFERRED: usize = 10_000;
 
-
 /// Fetches the missing replicas that `from` stores, and returns their count. If `membership` is given, the peer must
 /// know that entry, or its listing would be incomplete. With `defer_data`, data blocks are skipped if there are many.
 pub(crate) async fn fetch_all(
@@ -95,7 +94,7 @@ async fn differing(
         .map_err(io::Error::other)?
         .expected(from);
     let request = Request::Digests(digests::root(&expected), membership);
-        // The peer's scan continues after a timeout, and a retry gets the result.
+    // The peer's scan continues after a timeout, and a retry gets the result.
     match mesh.request(from, &request, REQUEST_TIMEOUT).await {
         Ok(Reply::Digests(None)) => Ok(Some(Vec::new())),
         Ok(Reply::Digests(Some(offered))) if offered.len() == PARTITIONS => {

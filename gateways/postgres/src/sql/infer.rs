@@ -4,7 +4,7 @@
 
 use super::command::main_keyword;
 use super::lexer::{Kind, Range, Tokens};
-use crate::types::Type;
+use crate::types::{PostgresType, Type};
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
@@ -298,7 +298,12 @@ impl<'a> Inference<'a> {
                 }
                 start = end + 1;
             }
-            Some(result)
+            // SQLite truncates the quotient of whole numbers and rounds any other, so it is not an exact decimal.
+            Some(if has("/") && matches!(result, Type::Numeric(_)) {
+                Type::Float8
+            } else {
+                result
+            })
         } else if has("||") {
             Some(Type::Text)
         } else if has("->>") {

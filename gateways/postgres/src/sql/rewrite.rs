@@ -4,7 +4,7 @@
 use super::lexer::{Kind, Tokens};
 use super::literal;
 use crate::copy::unescape;
-use crate::types::{Type, cast, utf8};
+use crate::types::{PostgresType, Type, cast, utf8};
 use std::collections::BTreeMap;
 use stead_database::rusqlite::functions::FunctionFlags;
 use stead_database::rusqlite::{self, Connection};

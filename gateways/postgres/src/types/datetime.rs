@@ -1,68 +1,11 @@
-//! Dates and times. They are stored as text in the format of SQLite's `datetime()`, in UTC, so they sort correctly.
+//! The binary formats of dates and times.
 
 use super::Type;
-use time::macros::{datetime, format_description};
-use time::{Date, Duration, PrimitiveDateTime, Time};
+use time::macros::datetime;
+use time::{Duration, PrimitiveDateTime};
 
 /// The origin of the binary formats.
 const EPOCH: PrimitiveDateTime = datetime!(2000-01-01 0:00);
-
-/// Parses ISO 8601. A value with an offset is converted to UTC if `to_utc` is set, and otherwise loses the offset.
-pub fn parse(text: &str, of: Type, to_utc: bool) -> Option<PrimitiveDateTime> {
-    let (date, rest) = match of {
-        Type::Time => (EPOCH.date(), text),
-        _ => {
-            let (date, rest) = text.split_at_checked(10)?;
-            let date = Date::parse(date, format_description!("[year]-[month]-[day]")).ok()?;
-            (date, rest.strip_prefix([' ', 'T']).unwrap_or(rest))
-        }
-    };
-    let (time, zone) = rest.split_at(rest.find(['+', '-', 'Z', ' ']).unwrap_or(rest.len()));
-    let format = format_description!(
-        version = 2,
-        "[hour]:[minute][optional [:[second][optional [.[subsecond]]]]]"
-    );
-    let time = if time.is_empty() && of != Type::Time {
-        Time::MIDNIGHT
-    } else {
-        Time::parse(time, format).ok()?
-    };
-    let offset = offset(zone.trim())?;
-    in_range(
-        date.with_time(time)
-            .checked_sub(if to_utc { offset } else { Duration::ZERO })?,
-    )
-}
-
-fn offset(zone: &str) -> Option<Duration> {
-    if matches!(zone, "" | "Z" | "UTC") {
-        return Some(Duration::ZERO);
-    }
-    let digits = zone.strip_prefix(['+', '-'])?.replace(':', "");
-    let valid = matches!(digits.len(), 2 | 4 | 6) && digits.bytes().all(|byte| byte.is_ascii_digit());
-    let number: i64 = format!("{digits:0<6}").parse().ok().filter(|_| valid)?;
-    let (hours, minutes, seconds) = (number / 10_000, number / 100 % 100, number % 100);
-    let offset = Duration::seconds(hours * 3600 + minutes * 60 + seconds);
-    (hours < 16 && minutes < 60 && seconds < 60).then(|| if zone.starts_with('-') { -offset } else { offset })
-}
-
-fn in_range(moment: PrimitiveDateTime) -> Option<PrimitiveDateTime> {
-    (1..=9999).contains(&moment.year()).then_some(moment)
-}
-
-pub fn format(moment: PrimitiveDateTime, of: Type) -> String {
-    let (hour, minute, second, micros) = moment.as_hms_micro();
-    let fraction = format!(".{micros:06}");
-    let time = format!(
-        "{hour:02}:{minute:02}:{second:02}{}",
-        fraction.trim_end_matches('0').trim_end_matches('.')
-    );
-    match of {
-        Type::Date => moment.date().to_string(),
-        Type::Time => time,
-        _ => format!("{} {time}", moment.date()),
-    }
-}
 
 /// The binary form counts days for a date, and microseconds for the other types.
 pub fn from_number(number: i64, of: Type) -> Option<PrimitiveDateTime> {
@@ -71,7 +14,9 @@ pub fn from_number(number: i64, of: Type) -> Option<PrimitiveDateTime> {
     } else {
         number
     };
-    let moment = in_range(EPOCH.checked_add(Duration::microseconds(micros))?)?;
+    let moment = EPOCH
+        .checked_add(Duration::microseconds(micros))
+        .filter(|moment| (1..=9999).contains(&moment.year()))?;
     (of != Type::Time || moment.date() == EPOCH.date()).then_some(moment)
 }
 

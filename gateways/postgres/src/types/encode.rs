@@ -1,6 +1,5 @@
 //! Converts stored values to PostgreSQL's text and binary formats.
 
-use super::decode::{format_uuid, is_json, parse, parse_uuid};
 use super::{Type, datetime, numeric};
 use std::io::Write;
 use stead_database::Value;
@@ -27,7 +26,7 @@ pub fn encode(value: &Value, of: Type, binary: bool, out: &mut Vec<u8>) -> Optio
         (Type::Bool, Value::Integer(number @ (0 | 1))) if binary => out.push(*number as u8),
         (Type::Bool, Value::Integer(number @ (0 | 1))) => out.push(b"ft"[*number as usize]),
         // A literal such as 'true' or '\x00' is stored as text.
-        (Type::Bool | Type::Bytea, Value::Text(text)) => encode(&parse(text, of).ok()?, of, binary, out)?,
+        (Type::Bool | Type::Bytea, Value::Text(text)) => encode(&of.parse(text).ok()?, of, binary, out)?,
         (Type::Numeric(scale), _) => {
             let text = numeric::format(value, scale)?;
             out.extend(if binary {
@@ -38,28 +37,27 @@ pub fn encode(value: &Value, of: Type, binary: bool, out: &mut Vec<u8>) -> Optio
         }
         (Type::Json | Type::Jsonb, _) => {
             let valid = match value {
-                Value::Text(text) => is_json(text),
+                Value::Text(text) => of.parse(text).is_ok(),
                 Value::Real(number) => number.is_finite(),
                 other => matches!(other, Value::Integer(_)),
             };
             out.extend((binary && of == Type::Jsonb).then_some(1));
             encode(valid.then_some(value)?, Type::Text, false, out)?
         }
-        (Type::Uuid, Value::Text(text)) => encode(&Value::Blob(parse_uuid(text)?), of, binary, out)?,
-        (Type::Uuid, Value::Blob(bytes)) if bytes.len() == 16 => out.extend(if binary {
-            bytes.clone()
-        } else {
-            format_uuid(bytes).into()
-        }),
+        (Type::Uuid, Value::Text(text)) => match of.parse(text).ok()? {
+            Value::Text(uuid) if binary => out.extend(hex::decode(uuid.replace('-', "")).ok()?),
+            uuid => encode(&uuid, Type::Text, false, out)?,
+        },
+        (Type::Uuid, Value::Blob(bytes)) => encode(&Value::Text(hex::encode(bytes)), of, binary, out)?,
         (Type::Date | Type::Time | Type::Timestamp | Type::Timestamptz, Value::Text(text)) => {
-            let moment = datetime::parse(text, of, of != Type::Date)?;
+            let moment = of.parse_datetime(text, of != Type::Date)?;
             if of == Type::Date && moment.time() != time::Time::MIDNIGHT {
                 return None;
             }
             let zone = if of == Type::Timestamptz { "+00" } else { "" };
             match binary {
                 true => out.extend(datetime::to_binary(moment, of)),
-                false => write!(out, "{}{zone}", datetime::format(moment, of)).ok()?,
+                false => write!(out, "{}{zone}", of.format_datetime(moment)).ok()?,
             }
         }
         _ => return None,

@@ -1,39 +1,8 @@
 //! The `numeric` type. SQLite stores it as a 64-bit integer or float. Its binary form has base-10,000 digits.
 
-use super::Type;
-use stead_database::{Error, Value};
+use stead_database::Value;
 
 const NEGATIVE: u16 = 0x4000;
-
-/// Rejects a number that storage would round.
-pub fn parse(text: &str) -> Result<Value, Error> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    if let Some(integer) = whole
-        .parse()
-        .ok()
-        .filter(|_| fraction.bytes().all(|digit| digit == b'0'))
-    {
-        return Ok(Value::Integer(integer));
-    }
-    let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
-    let number = number.ok_or_else(|| Type::Numeric(0).invalid(text))?;
-    if significant_digits(text) != significant_digits(&number.to_string()) {
-        let message = "the number cannot be stored exactly: round it to 15 digits, or use text";
-        return Err(Error::new("22003", message));
-    }
-    Ok(Value::Real(number))
-}
-
-fn significant_digits(text: &str) -> String {
-    let mantissa = text
-        .chars()
-        .take_while(|character| !matches!(character, 'e' | 'E'));
-    mantissa
-        .filter(char::is_ascii_digit)
-        .collect::<String>()
-        .trim_matches('0')
-        .into()
-}
 
 /// Formats a number with at least `scale` decimal places.
 pub fn format(value: &Value, scale: u8) -> Option<String> {
@@ -84,7 +53,7 @@ pub fn to_binary(text: &str) -> Vec<u8> {
         .collect()
 }
 
-/// Converts the binary form to text for [`parse`].
+/// Converts the binary form to text.
 pub fn from_binary(bytes: &[u8]) -> Option<String> {
     let (words, []) = bytes.as_chunks() else {
         return None;

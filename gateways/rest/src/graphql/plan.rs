@@ -103,7 +103,7 @@ impl<'a> Planner<'a> {
                 _ => PageField::Constant(format!("{type_name}ChangePage")),
             })
         })?;
-        feed::page(self.table(table), cursor, &fields)
+        feed::page(self.catalog, self.table(table), cursor, &fields)
     }
 
     fn table(&self, table: usize) -> &'a Table {

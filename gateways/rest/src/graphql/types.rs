@@ -97,11 +97,11 @@ fn optional_list(name: &str, type_name: impl Into<String>) -> InputValue {
 fn scalar(kind: Kind) -> &'static str {
     match kind {
         Kind::Integer => "Int",
-        Kind::Real => "Float",
-        Kind::Text => "String",
+        Kind::Real | Kind::Canonical(stead_database::Type::Numeric(_)) => "Float",
+        Kind::Text | Kind::Canonical(stead_database::Type::Uuid) => "String",
         Kind::Boolean => "Boolean",
         Kind::Blob => "Blob",
-        Kind::Json | Kind::Any => "JSON",
+        Kind::Json | Kind::Canonical(_) | Kind::Any => "JSON",
     }
 }
 

@@ -33,7 +33,7 @@ impl Subscriber for Reader {
             ("position".into(), PageField::Position),
             ("changes".into(), PageField::Changes(change)),
         ];
-        feed::page(table, cursor, &page)
+        feed::page(catalog, table, cursor, &page)
     }
 
     fn event(&self, page: &str) -> String {

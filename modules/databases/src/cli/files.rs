@@ -125,7 +125,10 @@ pub async fn export(
     at: Option<String>,
 ) -> Result<(), Failure> {
     let (path, url) = (&transfer.file, transfer.route()?.0.maybe("at", at.as_deref()));
-    let failed = |error| Failure::io(format_args!("cannot write {}", path.display()), &error);
+    let failed = |error| {
+        Failure::io(format_args!("cannot write {}", path.display()), &error)
+            .next("check the directory and its free space")
+    };
     if path.symlink_metadata().is_ok() {
         return Err(
             Failure::new(codes::LOCAL_FILE, format!("{} already exists", path.display()))

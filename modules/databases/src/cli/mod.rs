@@ -108,6 +108,11 @@ pub async fn run(global: &Global, Command::Db(action): Command) -> Result<u8, Fa
             confirm(global, "changed", client::read(response).await?);
         }
         Action::Recover { name, force } => {
+            if force {
+                output::aside(
+                    "Acknowledged commits that no remaining node has are lost; check the latest data.",
+                );
+            }
             confirm(
                 global,
                 "recovered",
