@@ -12,9 +12,8 @@ from conftest import KEY, Api, put
 
 # The endpoints that answer any user, and tell nothing of anybody else's data.
 OPEN = {
-        ("GET", "/api/v1/quotas"),
+    ("GET", "/api/v1/quotas"),
     ("GET", "/api/v1/databases"),
-
     ("GET", "/healthz"),
     ("GET", "/readyz"),
     ("GET", "/metrics"),
@@ -134,9 +133,8 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home):
     names = {"bucket": home, "key": "k", "*key": "k", "upload": upload, "number": "1", "id": "none",
              "position": str(position), "access_key": KEY[0], "code": "STEAD-0101", "node": "nobody", "revision": "1"}
     names |= {"name": "none", "project": "none", "job": "check"}
-        names |= {"snapshot": "none", "table": "none", "cid": "none"}
+    names |= {"snapshot": "none", "table": "none", "cid": "none"}
     ana.post("/api/v1/databases/none", {})
-
     wrong, seen = [], 0
     for method, path in table(nobody):
         if (method, path) in OPEN:

@@ -50,16 +50,19 @@ def test_an_idle_cluster_lists_no_blocks_and_leaves_its_disks_alone(cluster, tmp
 def test_a_member_that_needs_many_blocks_serves_before_it_has_them(cluster, tmp_path):
     first = cluster.found()
     first.s3().create_bucket(Bucket="box")
-    objects = put(first, mixed()) | {f"small/{number}": str(number).encode() * 40 for number in range(10_100)}
+    objects = put(first, mixed(large=12)) | {f"small/{number}": str(number).encode() * 40 for number in range(10_100)}
     (tmp_path / "small").mkdir()
     for key in filter(lambda key: "/" in key, objects):
         (tmp_path / key).write_bytes(objects[key])
     first.run("cp", "-r", tmp_path / "small", "box/small/", limit=300)
-    first.run("config", "set", "copies.mib_per_second", "1")
+    # Repair then needs a minute. A shared setting could arrive after the first round has started.
+    cluster.settings = "[copies]\nmib_per_second = 1\n"
     second = cluster.add()
     assert second.blocks() < first.blocks() and second.status()["health"] != "healthy"
     verify(second, {key: objects[key] for key in ["o2", "o5", "small/7"]})
-    first.run("config", "set", "copies.mib_per_second", "200")
+    second.stop()
+    Path(second.data, "stead.toml").unlink()
+    second.start()
     wait_for(lambda: second.blocks() >= first.blocks())
     second.run("scrub")
 

@@ -68,16 +68,21 @@ def test_a_failed_scan_releases_nothing(node, tmp_path):
     assert node.json("attachment", "sweep") == {"used": 0, "retained": 1, "released": 0}
 
 
-def test_a_cid_grants_nothing(cluster):
+def test_a_cid_grants_nothing(cluster, tmp_path):
     node = cluster.found()
     owner, stranger = User(node, "owner"), User(node, "stranger")
     db, other = Database(node, user=owner), Database(node, user=stranger)
     cid = owner.json(f"databases/{db.name}/attachments", "secret")["cid"]
     assert owner.json(f"databases/{db.name}/attachments/{cid}") == "secret"
     assert stranger.call(f"databases/{db.name}/attachments/{cid}").status == 403
-    reader = User(node, "reader", "--bucket", db.name, "--read-only")
-    assert reader.json(f"databases/{db.name}/attachments/{cid}") == "secret"
-    assert reader.call(f"databases/{db.name}/attachments", "more").status == 403
+    shared = Database(node)
+    reader = User(node, "reader", "--bucket", shared.name, "--bucket", db.name, "--read-only")
+    assert reader.call(f"databases/{db.name}/attachments/{cid}").status == 403
+    assert b"does not exist" in reader.call(f"databases/{shared.name}/attachments/{cid}").read()
+    (tmp_path / "file").write_text('"shared"')
+    added = shared.command("attachment", "add", tmp_path / "file").strip()
+    assert reader.json(f"databases/{shared.name}/attachments/{added}") == "shared"
+    assert reader.call(f"databases/{shared.name}/attachments", "more").status == 403
 
     # This table has no checks yet, so its value is reported.
     node.run("db", "sql", other.name, f"create table files(file object); insert into files values ('{cid}')")

@@ -13,7 +13,8 @@ pub enum Command {
   stead db sql shop 'create table items (id integer primary key, name text)'
   stead db sql system 'select bucket, sum(size) from objects group by 1'
 
-The SQL dialect is SQLite's. For other clients, start nodes with `--enable postgres,redis,rest,timeseries`."
+The SQL dialect is SQLite's. For other clients, start nodes with
+`--enable postgres,redis,rest,timeseries`."
     )]
     Db(Action),
 }
