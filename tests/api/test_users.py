@@ -110,6 +110,10 @@ def asked(home, upload):
         ("GET", "/api/v1/ipfs/export"): (target, None),
         ("POST", "/api/v1/ipfs/publish"): ("", {"bucket": home, "prefix": ""}),
         ("POST", "/api/v1/ipfs/unpublish"): ("", {"bucket": home, "prefix": ""}),
+        ("PUT", "/api/v1/databases/{name}"): ("", {"history_secs": 0}),
+        ("POST", "/api/v1/databases/{name}/sql"): ("", {"sql": "select 1"}),
+        ("GET", "/api/v1/databases/{name}/tables/{table}"): ("?format=csv", None),
+        ("POST", "/api/v1/databases/{name}/tables/{table}"): ("?format=csv", b"a\n1\n"),
     }
 
 
@@ -145,8 +149,9 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home):
         assert "{" not in whole, f"{path}: name its parts in this test"
         query, body = asked(home, upload).get((method, path), ("", None))
         connection, response = ben.open(method, whole + query, body, timeout=10)
-        # Making a bucket that is there already tells only that.
-        right = (409,) if (method, path) == ("PUT", "/api/v1/buckets/{bucket}") else (403, 404)
+        # Creating a bucket or database that exists reveals only that.
+        creates = [("PUT", "/api/v1/buckets/{bucket}"), ("POST", "/api/v1/databases/{name}"), ("PUT", "/api/v1/databases/{name}/file")]
+        right = (409,) if (method, path) in creates else (403, 404)
         fits = response.status in right and (409 in right or json.loads(response.read())["code"] in REFUSED)
         if not fits:
             wrong.append((method, path, response.status))

@@ -16,7 +16,7 @@ const SAMPLE_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-#[schemars(rename = "TableFormat")]
+#[schemars(inline)]
 pub enum Format {
     Csv,
     Jsonl,
