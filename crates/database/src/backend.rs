@@ -2,6 +2,7 @@
 
 use crate::engine::{Control, Engine, Work};
 use crate::primary::{Head, Primary};
+use crate::queue::{Job, Queue, WRITERS};
 use crate::view::View;
 use crate::{Context, Databases, Error, Procedure};
 use parking_lot::Mutex;
@@ -9,13 +10,10 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::auth::Caller;
-use stead_runtime::{Threads, blocking_behind};
+use stead_runtime::blocking_behind;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// Queries may wait for peers, so they do not use the shared pool.
-pub static THREADS: Threads = Threads::new(48);
-/// For requests of transactions that hold a write lock, so that slow queries cannot hold all writers back.
-static WRITERS: Threads = Threads::new(16);
 const MAX_BACKENDS: usize = 1024;
 /// The idle timeout of a transaction whose write lock others are waiting for.
 const CONTENDED_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,6 +68,7 @@ pub struct Backend {
     pub primary: Option<Arc<Primary>>,
     engine: Arc<Mutex<Engine>>,
     control: Arc<Control>,
+    reads: Arc<Queue>,
     activity: Mutex<Activity>,
     idle_timeout: Duration,
     remote: bool,
@@ -107,6 +106,7 @@ impl Backend {
                 system,
             ))),
             control,
+            reads: databases.reads.clone(),
             activity: Mutex::new(Activity {
                 number: 0,
                 idle_since: Some(Instant::now()),
@@ -114,7 +114,7 @@ impl Backend {
                 has_lock: false,
                 expired: false,
             }),
-            idle_timeout: Duration::from_secs(databases.settings().idle_transaction_timeout_secs),
+            idle_timeout: Duration::from_secs(databases.settings.idle_transaction_timeout_secs),
             remote,
         })
     }
@@ -191,6 +191,11 @@ impl Backend {
         }
     }
 
+    fn set_transaction(&self, in_transaction: bool, has_lock: bool) {
+        let mut activity = self.activity.lock();
+        (activity.in_transaction, activity.has_lock) = (in_transaction, has_lock);
+    }
+
     async fn run(&self, options: Options, atomic: bool, mut work: Box<Work>) -> Reply<()> {
         let has_lock = match self.begin(options) {
             Ok(has_lock) => has_lock,
@@ -201,51 +206,55 @@ impl Backend {
                 };
             }
         };
-        let (_running, cancelled, mut lock) = (Running(self), self.control.start(options.timeout), None);
-        if let Some(primary) = self
+        let (_running, cancelled) = (Running(self), self.control.start(options.timeout));
+        let locking = self
             .primary
             .as_ref()
-            .filter(|_| options.lock && options.may_write && !has_lock)
-        {
+            .filter(|_| options.lock && options.may_write && !has_lock);
+        // Until the outcome is known, so that an abandoned request expires like an idle transaction.
+        self.set_transaction(true, has_lock || locking.is_some());
+        let (engine, (sender, mut receiver)) = (self.engine.clone(), oneshot::channel());
+        let job: Job = Box::new(move |lock| {
+            let mut engine = engine.lock();
+            engine.lock = lock.or(engine.lock.take());
+            let outcome = engine.run(options, atomic, &mut work);
+            let result = (outcome, engine.in_transaction(), engine.lock.is_some());
+            drop(engine);
+            _ = sender.send(result);
+        });
+        let result = if let Some(primary) = locking {
+            let ticket = primary.writes.push(job);
             let wait = tokio::select! {
                 biased;
-                lock = primary.lock() => lock,
+                result = &mut receiver => Ok(result),
+                error = ticket.run_writes(primary) => Err(error),
                 () = primary.stopped.cancelled() => Err(primary.moved()),
                 () = cancelled.cancelled() => Err(Error::new("57014", "the statement was cancelled")),
                 () = tokio::time::sleep(options.timeout) => Err(Error::new("55P03", "timed out waiting for another transaction's write lock")),
             };
             match wait {
-                Ok(acquired) => lock = Some(acquired),
-                Err(error) => return Reply::refused(error, options),
+                Ok(result) => result,
+                Err(error) if ticket.withdraw().is_some() => {
+                    self.set_transaction(options.in_transaction, false);
+                    return Reply::refused(error, options);
+                }
+                Err(_) => receiver.await,
             }
-        }
-        let (engine, threads) = (
-            self.engine.clone(),
-            if has_lock || lock.is_some() {
-                &WRITERS
-            } else {
-                &THREADS
-            },
-        );
-        // Until the outcome is known, so that an abandoned request expires like an idle transaction.
-        {
-            let mut activity = self.activity.lock();
-            (activity.in_transaction, activity.has_lock) = (true, has_lock || lock.is_some());
-        }
-        let run = move || {
-            let mut engine = engine.lock();
-            engine.lock = lock.or(engine.lock.take());
-            (
-                engine.run(options, atomic, &mut work),
-                engine.in_transaction(),
-                engine.lock.is_some(),
-            )
+        } else if has_lock {
+            WRITERS.run(move || job(None)).await;
+            receiver.await
+        } else {
+            let ticket = self.reads.push(job);
+            tokio::select! {
+                biased;
+                result = &mut receiver => result,
+                () = ticket.run_read() => receiver.await,
+            }
         };
-        let (outcome, in_transaction, has_lock) = threads.run(run).await;
-        {
-            let mut activity = self.activity.lock();
-            (activity.in_transaction, activity.has_lock) = (in_transaction, has_lock);
-        }
+        let Ok((outcome, in_transaction, has_lock)) = result else {
+            return Reply::refused(Error::unknown_outcome("the request failed unexpectedly"), options);
+        };
+        self.set_transaction(in_transaction, has_lock);
         let mut reply = Reply {
             result: outcome.result.map(|done| done.then_some(())),
             in_transaction,

@@ -66,7 +66,7 @@ impl Databases {
             }
             Ok(snapshot)
         };
-        crate::backend::THREADS.run(replay).await
+        crate::queue::THREADS.run(replay).await
     }
 
     /// The state after the last transaction that is dated no later than `at`, or now. A transaction with a wrong date

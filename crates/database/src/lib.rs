@@ -14,6 +14,7 @@ mod history;
 mod monitor;
 mod primary;
 mod procedure;
+mod queue;
 mod routing;
 mod rpc;
 mod sandbox;

@@ -4,6 +4,7 @@
 //! response therefore waits for the records that its request saw.
 
 use crate::backend::Backend;
+use crate::queue::Queue;
 use crate::snapshot::{Pages, Snapshot};
 use crate::state::Image;
 use crate::{Databases, Error};
@@ -38,7 +39,8 @@ pub struct State {
     pub records: Vec<Bytes>,
 }
 
-pub type WriteLock = OwnedMutexGuard<()>;
+/// A thread that runs several transactions lends it to each in turn.
+pub type WriteLock = Arc<OwnedMutexGuard<()>>;
 
 pub struct Primary {
     pub databases: Arc<Databases>,
@@ -49,6 +51,8 @@ pub struct Primary {
     pub write_lock: Arc<tokio::sync::Mutex<()>>,
     /// Each request that waits for the write lock holds a clone.
     pub waiters: Arc<()>,
+    /// The requests that wait for the write lock.
+    pub writes: Arc<Queue>,
     pub checkpoint_lock: tokio::sync::Mutex<()>,
     /// Wakes the checkpoint task.
     pub wake: Notify,
@@ -83,6 +87,7 @@ impl Primary {
             }),
             write_lock: Arc::default(),
             waiters: Arc::default(),
+            writes: Arc::default(),
             checkpoint_lock: Default::default(),
             wake: Notify::new(),
             versions: watch::Sender::new(version),
@@ -131,7 +136,7 @@ impl Primary {
         while self.is_behind(2) {
             Box::pin(self.checkpoint()).await?;
         }
-        Ok(lock)
+        Ok(Arc::new(lock))
     }
 
     /// Commits a transaction as a record. The caller holds the write lock.

@@ -4,6 +4,7 @@ use crate::backend::Backend;
 use crate::files::Storage;
 use crate::monitor::Monitor;
 use crate::primary::{Head, Primary};
+use crate::queue::Queue;
 use crate::state::{DATABASES, Database};
 use crate::{Error, SYSTEM, Session, Settings, worker};
 use futures::FutureExt;
@@ -32,6 +33,9 @@ pub struct Databases {
     /// The databases that this node is working on, by id.
     pub(crate) claims: Mutex<HashMap<Position, Option<Arc<Primary>>>>,
     pub(crate) sessions: Arc<Semaphore>,
+    /// The requests of all databases that need no write lock.
+    pub(crate) reads: Arc<Queue>,
+    pub(crate) settings: Settings,
     pub(crate) monitor: Monitor,
     /// The caller of background work.
     pub(crate) system: Caller,
@@ -67,6 +71,8 @@ impl Databases {
             storage: Storage::new(host),
             claims: Mutex::default(),
             sessions: Arc::new(Semaphore::new(MAX_SESSIONS)),
+            reads: Arc::default(),
+            settings: host.settings().unwrap_or_default(),
             monitor: Monitor::new(host),
             system: Caller::new(Identity::local(host.name()), Default::default()),
         });
@@ -79,10 +85,6 @@ impl Databases {
         }))));
         host.spawn("databases", worker::run(databases.clone()));
         host.provide(databases);
-    }
-
-    pub(crate) fn settings(&self) -> Settings {
-        self.host.settings().unwrap_or_default()
     }
 
     pub(crate) async fn current(&self, name: &str) -> Result<Current, Error> {

@@ -143,7 +143,7 @@ impl Session {
 
     /// Sets the time limit of each request, up to one hour. It includes the wait for the write lock. Zero restores the default.
     pub fn set_timeout(&mut self, timeout: Duration) {
-        let default = Duration::from_secs(self.shared.databases.settings().statement_timeout_secs);
+        let default = Duration::from_secs(self.shared.databases.settings.statement_timeout_secs);
         self.timeout = [timeout, default, MAX_TIMEOUT]
             .into_iter()
             .find(|timeout| !timeout.is_zero())

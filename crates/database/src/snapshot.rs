@@ -7,7 +7,7 @@
 use crate::Error;
 use crate::state::Image;
 use bytes::{Buf, BufMut, Bytes};
-use rpds::RedBlackTreeMapSync;
+use rpds::HashTrieMapSync;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use stead_event::Timestamp;
@@ -32,7 +32,7 @@ pub struct Snapshot {
     /// The number of the next journal record.
     pub end: u64,
     /// The pages that changed since the checkpoint, each with the number of its last record.
-    pages: RedBlackTreeMapSync<u64, (u64, Bytes)>,
+    pages: HashTrieMapSync<u64, (u64, Bytes)>,
 }
 
 pub struct Record {

@@ -1,7 +1,8 @@
 //! Imports and exports SQLite files.
 
-use crate::backend::{Backend, THREADS};
+use crate::backend::Backend;
 use crate::primary::Head;
+use crate::queue::THREADS;
 use crate::snapshot::{PAGE, Snapshot};
 use crate::state::Image;
 use crate::{Databases, Error, Session, Value};

@@ -64,6 +64,7 @@ async fn serve(
 ) -> Result<u8, Failure> {
     let at = when::at(at.as_deref())?;
     check_directory(&dir)?;
+    stead_runtime::keep_large_buffers();
     let read_only = read_only || at.is_some();
     let mount = Mount::connect(find(global, Needs::Node).await?, &bucket, at).await?;
     let mut config = Config::default();

@@ -49,6 +49,7 @@ impl Module for NbdModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
+        stead_runtime::keep_large_buffers();
         let listener = host.listener()?;
         let server = Arc::new(Server {
             host: host.clone(),

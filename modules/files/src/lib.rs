@@ -50,6 +50,9 @@ pub struct Files {
 impl Files {
     /// A bucket as a caller sees it. This checks nothing yet.
     pub fn share(self: &Arc<Self>, bucket: &str, caller: Caller) -> Share {
+        // Not at startup, so that a node without file clients returns its memory.
+        static IN_USE: std::sync::Once = std::sync::Once::new();
+        IN_USE.call_once(stead_runtime::keep_large_buffers);
         Share {
             files: self.clone(),
             bucket: bucket.to_owned(),
