@@ -75,6 +75,32 @@ def test_transactions_are_serializable(node, db):
     assert sql(node, db, "select * from t") == [[1, 81]]
 
 
+def test_queued_writes_never_join_an_open_transaction(node, db):
+    def write(number):
+        if number % 3 == 0:
+            return request(node, db, f"insert into t values ({number}, 0)")
+        transaction = Transaction(node, db)
+        before = transaction(f"begin immediate; insert into t values ({number}, 0); select count(*) from t")
+        assert transaction("select count(*) from t") == before
+        return transaction("commit" if number % 3 == 1 else "rollback")
+
+    with ThreadPoolExecutor(12) as pool:
+        list(pool.map(write, range(120)))
+    assert sql(node, db, "select k from t") == [[number] for number in range(120) if number % 3 != 2]
+
+
+def test_a_write_that_times_out_in_the_queue_never_runs(node, db):
+    holder = Transaction(node, db)
+    holder("begin immediate")
+    with ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(state, node, db, "insert into t values (1, 'late')", timeout_secs=1)
+        wait_for(lambda: holder("select 1") and waiting.done())
+    assert waiting.result() == "55P03"
+    holder("commit")
+    request(node, db, "insert into t values (2, 'next')")
+    assert sql(node, db, "select v from t") == [["next"]]
+
+
 def test_an_idle_transaction_loses_its_lock_and_commits_nothing(node, db):
     idle = Transaction(node, db)
     idle("begin; insert into t values (1, 'idle')")
