@@ -121,6 +121,8 @@ class OverFuse:
         (os.rmdir if path.endswith("/") else os.unlink)(self.root / path)
 
     def rename(self, path, new):
+        # As mv does. During a rename, Linux cannot relocate its entry for a directory that another client has moved.
+        (self.root / path).stat()
         (self.root / path).rename(self.root / new)
 
 
