@@ -52,6 +52,16 @@ impl<T> Reply<T> {
             version: 0,
         }
     }
+
+    /// Converts the output, if there is one.
+    pub fn and_then<U>(self, convert: impl FnOnce(T) -> Result<Option<U>, Error>) -> Reply<U> {
+        Reply {
+            result: self.result.and_then(|output| output.map_or(Ok(None), convert)),
+            in_transaction: self.in_transaction,
+            version: self.version,
+            moved: self.moved,
+        }
+    }
 }
 
 struct Activity {
@@ -176,19 +186,8 @@ impl Backend {
             *slot.lock() = Some(finish(procedure.run(db)?)?);
             Ok(())
         };
-        let Reply {
-            result,
-            in_transaction,
-            version,
-            moved,
-        } = self.run(options, P::ATOMIC, Box::new(work)).await;
-        let result = result.map(|done| done.and_then(|()| output.lock().take()));
-        Reply {
-            result,
-            in_transaction,
-            version,
-            moved,
-        }
+        let reply = self.run(options, P::ATOMIC, Box::new(work)).await;
+        reply.and_then(|()| Ok(output.lock().take()))
     }
 
     fn set_transaction(&self, in_transaction: bool, has_lock: bool) {

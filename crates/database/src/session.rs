@@ -276,20 +276,8 @@ impl Session {
                     } else {
                         lock && options.may_write
                     };
-                    let Reply {
-                        result,
-                        in_transaction,
-                        version,
-                        moved,
-                    } = Box::pin(self.call_remote(&node, &call, options, may_commit)).await;
-                    let result =
-                        result.and_then(|output| output.map(|output| rpc::decode(&output)).transpose());
-                    Reply {
-                        result,
-                        in_transaction,
-                        version,
-                        moved,
-                    }
+                    let reply = Box::pin(self.call_remote(&node, &call, options, may_commit)).await;
+                    reply.and_then(|output| rpc::decode(&output).map(Some))
                 }
                 Err(error) => Reply {
                     in_transaction: false,
