@@ -20,7 +20,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 const REVIEW_BACKOFF: Duration = Duration::from_secs(5);
 
-/// What follows a checkpoint.
+/// The action to take with a checkpoint.
 pub enum Then {
     Continue,
     Switch(Descriptor),

@@ -56,7 +56,7 @@ impl Control {
 /// The work of a request. It stores its own output.
 pub type Work = dyn FnMut(&Context<'_>) -> Result<(), Error> + Send;
 
-/// How a request ended.
+/// The outcome of a request.
 pub struct Outcome {
     /// `Ok(false)` means that it needs the write lock, and has changed nothing.
     pub result: Result<bool, Error>,

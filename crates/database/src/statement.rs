@@ -47,7 +47,7 @@ pub struct Rows {
     pub(crate) cursor: u64,
 }
 
-/// What is known about a statement before it runs.
+/// Metadata of a prepared statement.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Description {
     /// The columns of its result.

@@ -15,7 +15,7 @@ const NAME: &CStr = c"stead";
 /// All connections together may allocate this much.
 const HEAP_BYTES: i64 = 512 << 20;
 
-/// What SQLite needs of a file.
+/// The file operations that SQLite requires.
 pub trait File {
     fn size(&self) -> u64;
     /// Reads bytes before the end of the file.

@@ -54,7 +54,7 @@ type Values = BTreeMap<&'static str, String>;
 
 #[derive(Default)]
 pub struct Variables {
-    /// What `RESET` restores.
+    /// The defaults that `RESET` restores.
     startup: Values,
     current: Values,
     /// The values after a rollback and after a commit, once the transaction has set a variable.

@@ -39,7 +39,7 @@ pub struct Binding {
     pub dispatcher: Arc<Dispatcher>,
 }
 
-/// What RESET clears.
+/// The connection state that RESET clears.
 #[derive(Default)]
 pub struct State {
     pub caller: Option<Caller>,

@@ -18,7 +18,7 @@ use stead_module::auth::{Caller, ObjectError};
 pub const NUMBERED_DATABASES: i64 = 16;
 const MAX_WATCHED_BYTES: usize = 1 << 20;
 
-/// What a command does between MULTI and EXEC.
+/// A command's behaviour between MULTI and EXEC.
 #[derive(Clone, Copy, PartialEq)]
 pub enum InMulti {
     Runs,

@@ -130,7 +130,7 @@ macro_rules! replies {
 pub(crate) use replies;
 
 impl Reply {
-    /// What each reply counts towards a size limit, in addition to its contents.
+    /// The overhead of each reply, which counts towards size limits.
     pub const OVERHEAD: usize = 20;
 
     pub fn size(&self) -> usize {

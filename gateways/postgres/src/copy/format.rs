@@ -35,7 +35,7 @@ pub struct Reader {
     was_quoted: bool,
 }
 
-/// What the previous byte means for the next one.
+/// Parser state after the previous byte.
 #[derive(Clone, Copy, PartialEq)]
 enum Previous {
     Other,

@@ -51,7 +51,7 @@ pub struct TableColumn {
 /// Columns by lowercase table name.
 pub type Schema = BTreeMap<String, Vec<TableColumn>>;
 
-/// What the statement's text says about a result column.
+/// Type hints for a result column, inferred from the SQL text.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Hint {
     pub inferred: Option<Type>,

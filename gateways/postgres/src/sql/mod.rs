@@ -1,4 +1,4 @@
-//! What the gateway reads from SQL text. SQLite parses the statements; this code only looks at their tokens.
+//! SQL text analysis. SQLite parses the statements; this code only looks at their tokens.
 
 pub mod catalog;
 pub mod command;

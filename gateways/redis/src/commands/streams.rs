@@ -67,7 +67,7 @@ pub fn parse_bound(text: &[u8], upper: bool) -> Result<Id> {
     }
 }
 
-/// What a stream remembers about entries that may be gone.
+/// Stream metadata, which outlives deleted entries.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Header {
     pub last: Id,

@@ -14,7 +14,7 @@ pub const OPENING_BALANCE: i64 = 1000;
 /// The index of the first balance in [`Read::state`].
 const BALANCES: usize = 3;
 
-/// What the client knows of a transfer.
+/// A transfer's outcome, as the client saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {
     /// It committed.
