@@ -20,12 +20,12 @@ export default async function snapshots(context) {
       await snapshots(context);
     }, true);
   const rows = [...list.snapshots].reverse().map((snapshot) =>
-    [snapshot.bucket, snapshot.name, moment(snapshot.created), me.administrator && h('button', { onclick: () => confirm(snapshot) }, 'Delete')]);
+    [snapshot.bucket, snapshot.name, moment(snapshot.created), !me.read_only && h('button', { onclick: () => confirm(snapshot) }, 'Delete')]);
   const schedules = Object.entries(list.schedules).map(([bucket, schedule]) => [bucket, span(schedule.every_secs), schedule.keep]);
   put(
     root,
     h('h1', {}, 'Snapshots'),
-    card('Bucket snapshots', me.administrator && h('button', { onclick: create }, 'Create snapshot'), rows.length
+    card('Bucket snapshots', !me.read_only && h('button', { onclick: create }, 'Create snapshot'), rows.length
       ? table(['Bucket', 'Name', 'Created', 'Actions'], rows)
       : empty('clock', 'No snapshots', h('p', {}, 'Schedule them with ', h('code', {}, 'stead snapshot schedule'), '.'))),
     schedules.length > 0 && card('Schedules', null, table(['Bucket', 'Interval', 'Kept'], schedules)),

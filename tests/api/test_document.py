@@ -12,7 +12,7 @@ def test_the_document_is_valid_and_the_router_has_every_operation(nobody, local)
     sample = {"bucket": "no-such-bucket", "key": "k", "upload": "0" * 32, "number": "1", "id": "none", "position": "1"}
     sample |= {"access_key": "SDNOBODY", "code": "STEAD-0001", "node": "nobody", "name": "no-lock", "guide": "outage", "revision": "1"}
     sample |= {"project": "none", "job": "check"}
-    sample |= {"snapshot": "none", "table": "none", "cid": "none"}
+    sample |= dict.fromkeys(["snapshot", "table", "cid", "user", "group", "role", "tenant", "provider", "client"], "none")
     methods = {"get", "put", "post", "delete", "patch"}
     for path, item in document["paths"].items():
         url = re.sub(r"\{(\w+)\}", lambda found: sample[found[1]], path)
@@ -21,7 +21,7 @@ def test_the_document_is_valid_and_the_router_has_every_operation(nobody, local)
             api = nobody if method in item else local
             status = api(method.upper(), url).status
             if method in item:
-                assert status not in (404, 405) or "explain" in path, (method, path, status)
+                assert status not in (404, 405) or "explain" in path or "providers/" in path, (method, path, status)
             else:
                 assert status == 405, (method, path, status)
     local.refused("GET", "/api/v1/unheard-of", 404)

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import urllib.parse
 import uuid
 
@@ -103,6 +104,7 @@ def asked(home, upload):
         ("GET", "/api/v1/why"): (f"?path={home}/k", None),
         ("GET", "/api/v1/log"): (f"?stream=bucket/{home}", None),
         ("GET", "/api/v1/events"): (f"?stream=bucket/{home}", None),
+        ("PUT", "/api/v1/secrets/{name}"): ("", {"value": "x"}),
         ("POST", "/api/v1/keys"): ("", {"name": "another"}),
         ("POST", "/api/v1/ipfs/import"): (target, b"car"),
         ("POST", "/api/v1/ipfs/pin"): ("", {**place, "cid": "bafkqaaa", "from": []}),
@@ -137,11 +139,12 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home):
     names = {"bucket": home, "key": "k", "*key": "k", "upload": upload, "number": "1", "id": "none",
              "position": str(position), "access_key": KEY[0], "code": "STEAD-0101", "node": "nobody", "revision": "1"}
     names |= {"name": "none", "project": "none", "job": "check"}
-    names |= {"snapshot": "none", "table": "none", "cid": "none"}
+    names |= dict.fromkeys(["snapshot", "table", "cid", "user", "group", "role", "tenant", "provider"], "none")
     ana.post("/api/v1/databases/none", {})
     wrong, seen = [], 0
     for method, path in table(nobody):
-        if (method, path) in OPEN:
+        # tests/cluster/test_identity_matrix.py covers sign-ins, accounts and the provider.
+        if (method, path) in OPEN or re.match("/oidc|/api/v1/(signin|account|oidc/auth)", path):
             continue
         whole = path
         for name, text in names.items():

@@ -12,6 +12,7 @@ import urllib.request
 from pathlib import Path
 
 import resp
+from accounts import enrol, own_key, person, piped, policy, s3
 from databases import now, sql
 from nbd import FUA, connect, fill
 from nodes import BINARY, Node
@@ -160,6 +161,25 @@ def populate_journals(node):
     node.kill()
 
 
+def populate_accounts(node):
+    """Leaves the credentials in `sample.json`."""
+    node.run("tenant", "create", "acme", "--size", "1GB")
+    piped(node, policy(("Allow", "s3:*", "*")), "role", "create", "objects", "-", "--tenant", "acme")
+    node.run("group", "create", "staff", "--role", "objects", "--tenant", "acme")
+    session = person(node, "acme/ana", "--group", "staff", "--email", "ana@example.org")
+    key, (secret, _) = own_key(node, session), enrol(node, session)
+    s3(node, key).create_bucket(Bucket="box")
+    s3(node, key).put_object(Bucket="box", Key="before", Body=PARTS[1])
+    node.run("key", "rotate")
+    s3(node, key).put_object(Bucket="box", Key="after", Body=PARTS[1])
+    piped(node, "value", "secret", "set", "name")
+    node.run("sso", "add", "office", "--url", "ldaps://localhost", "--base", "dc=example", "--map", "staff=reader")
+    node.stop()
+    node.start("--enable", "oidc").run("oidc", "add", "wiki", "--redirect-uri", "https://wiki.example.org/")
+    sample = {"key": key, "totp": secret, "jwks": fetch(node, "web", "/oidc/jwks")}
+    Path(node.data, "sample.json").write_text(json.dumps(sample))
+
+
 def record(name, node):
     if name.startswith("interface"):
         (FIXTURES / f"{name}.txt").write_text("\n".join(sorted(set(interface(node)))) + "\n")
@@ -170,6 +190,8 @@ def record(name, node):
         directory = os.path.dirname(directory)
     elif name.startswith("journals"):
         populate_journals(node)
+    elif name.startswith("accounts"):
+        populate_accounts(node)
     else:
         populate(node)
     if name.startswith("backup"):

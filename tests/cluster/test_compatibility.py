@@ -7,6 +7,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import accounts
 import pytest
 import resp
 from botocore.exceptions import ClientError
@@ -93,6 +94,19 @@ def test_files_snapshots_and_stores_of_format_2_open_whole(cluster, tmp_path):
     assert nfs.list(nfs.mount()) == ["hard", "note", "soft"]
     node.run("scrub")
     assert node.json("view", "rebuild")["equal"]
+
+
+def test_accounts_and_tenants_of_format_2_open_whole(cluster):
+    node = empty_node(cluster)
+    unpack("accounts-2", node.data)
+    sample = json.loads(Path(node.data, "sample.json").read_text())
+    node.start("--enable", "oidc").run("gc", "--free-now")
+    for key in (sample["key"], accounts.sign_in(node, "acme/ana", code=accounts.totp(sample["totp"]))):
+        assert [accounts.s3(node, key).get_object(Bucket="box", Key=name)["Body"].read() for name in ("before", "after")] == [PARTS[1]] * 2
+    assert node.json("user", "show", "ana", "--tenant", "acme")["email"] == "ana@example.org"
+    assert node.run("secret", "get", "name").stdout == "value" and fetch(node, "web", "/oidc/jwks") == sample["jwks"]
+    assert "staff=reader" in node.run("sso", "list").stdout and "wiki" in node.run("oidc", "list").stdout
+    node.s3().list_buckets()
 
 
 def test_databases_volumes_and_journals_of_format_2_open_whole(cluster):

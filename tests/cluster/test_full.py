@@ -7,6 +7,7 @@ import subprocess
 import pytest
 from botocore.exceptions import ClientError
 
+import accounts
 from nodes import wait_for
 from test_faults import probe, put_until
 
@@ -58,6 +59,18 @@ def test_a_node_whose_disk_is_full_reads_on_and_is_ready(on_a_small_disk):
         s3.put_object(Bucket="box", Key="behind", Body=b"there is none")
     assert s3.get_object(Bucket="box", Key="before")["Body"].read() == b"there was room"
     assert probe(node, "/readyz") == (200, "ready\n")
+
+
+def test_access_can_be_changed_on_a_full_disk(on_a_small_disk):
+    [node] = on_a_small_disk.nodes
+    node.run("tenant", "create", "acme")
+    key = accounts.own_key(node, accounts.person(node, "ben", "--role", "writer"))
+    filler = fill(node)
+    os.truncate(filler, filler.stat().st_size - 25 * MIB)
+    wait_for(lambda: "writes are refused" in node.run("doctor", check=False).stdout)
+    accounts.sign_in(node, "ben")
+    for command in (f"key revoke {key['access_key']}", "user set ben --disable", "user delete ben", "tenant delete acme"):
+        node.run(*command.split())
 
 
 def test_a_disk_that_uploads_have_filled_is_critical(on_a_small_disk):

@@ -30,6 +30,7 @@ async function run(browser, stead) {
   const signIn = async (key) => {
     await context.clearCookies();
     await page.goto(`${origin}/signin`);
+    await page.getByText('Use an access key').click();
     await page.getByLabel('Access key').fill(key.access_key);
     await page.getByLabel('Secret key').fill(key.secret_key);
     await page.keyboard.press('Enter');

@@ -1,21 +1,25 @@
-//! Who asks: an access key's identity, what it may do, and the bounded cache of unsealed secrets.
+//! The identity behind a request, and the limits of its access key.
 
 mod caller;
+mod credentials;
 
+pub(crate) use caller::address;
 pub use caller::{Caller, Conditions, via};
+pub use credentials::Credentials;
 
-use crate::access::{ADMINISTRATOR, ANONYMOUS, ANONYMOUS_ID};
-use crate::{ObjectError, SecretBox};
+use crate::ObjectError;
+use crate::access::{ADMINISTRATOR, ANONYMOUS, ANONYMOUS_ID, Rights};
+use crate::directory::CredentialKind;
 use caller::Origin;
-use parking_lot::RwLock;
-use std::collections::HashMap;
+
 use std::fmt;
 use std::sync::Arc;
 use stead_codes::Code;
 use stead_event::body::Scope;
-use stead_event::{Position, Principal, Tenant};
-use stead_view::Views;
-use subtle::ConstantTimeEq;
+use stead_event::{Position, Principal, Tenant, Timestamp};
+
+/// The start of a temporary access key. Its session token is not checked, because the key itself expires.
+pub const TEMPORARY_PREFIX: &str = "SDTEMP";
 
 /// Someone who may ask for something.
 pub struct Identity {
@@ -35,6 +39,19 @@ pub struct Identity {
     secret: String,
     tenant: Option<Tenant>,
     origin: Origin,
+    account: AccountDetails,
+}
+
+/// The part of an identity that comes from the directory. A key without an account has the default.
+#[derive(Clone, Default)]
+struct AccountDetails {
+    /// Present if roles decide its access.
+    rights: Option<Arc<Rights>>,
+    kind: Option<CredentialKind>,
+    expires: Option<Timestamp>,
+    history_start: Option<Position>,
+    /// Whether a role has allowed the API route of this request.
+    delegated: bool,
 }
 
 /// How somebody comes to be known.
@@ -70,6 +87,7 @@ impl Identity {
             secret: String::new(),
             tenant: None,
             origin: Origin::default(),
+            account: AccountDetails::default(),
         })
     }
 
@@ -86,6 +104,7 @@ impl Identity {
             secret: String::new(),
             tenant: None,
             origin: Origin::default(),
+            account: AccountDetails::default(),
         })
     }
 
@@ -104,23 +123,68 @@ impl Identity {
         self.scope.read_only || !self.scope.buckets.is_empty()
     }
 
-    /// Whether it is the node's administrator, with a key that has no scope, or whoever opened the socket.
+    /// Whether it administers its tenant, with a key that has no scope, or has opened the socket.
     pub fn is_administrator(&self) -> bool {
         match self.kind {
             Kind::Local => true,
             Kind::Anonymous => false,
-            Kind::Signed => !self.is_restricted() && self.user == ADMINISTRATOR,
+            Kind::Signed => self.account.delegated || (!self.is_restricted() && self.is_of_administrator()),
         }
     }
 
     /// Whether its access key, or the one that its token is bound to, is the administrator's.
     pub(crate) fn is_of_administrator(&self) -> bool {
-        self.kind == Kind::Signed && self.user == ADMINISTRATOR
+        self.kind == Kind::Signed
+            && self
+                .rights()
+                .map_or(self.user == ADMINISTRATOR, Rights::is_administrator)
+    }
+
+    /// Its roles, if they decide its access. Otherwise its key's scope and its user's ownership do.
+    pub fn rights(&self) -> Option<&Rights> {
+        self.account.rights.as_deref()
+    }
+
+    /// Whether it belongs to `main` or to no tenant. Only such a caller can be allowed to manage the cluster.
+    pub fn is_in_main_tenant(&self) -> bool {
+        self.tenant
+            .as_ref()
+            .is_none_or(|tenant| tenant.as_str() == "main")
+    }
+
+    /// Whether it may see the cluster's status.
+    pub fn may_monitor(&self) -> bool {
+        self.is_in_main_tenant() && (self.may_oversee() || self.role_allows("node:Read", ""))
+    }
+
+    /// Whether its roles allow an action of a module, and its key is not limited to buckets.
+    pub fn role_allows(&self, action: &str, resource: &str) -> bool {
+        self.scope.buckets.is_empty()
+            && self
+                .rights()
+                .is_some_and(|rights| rights.allows(self, action, resource))
+    }
+
+    /// Whether it comes straight from a sign-in, and so may change its own account.
+    pub fn is_session(&self) -> bool {
+        self.account.kind == Some(CredentialKind::Session)
+    }
+
+    /// When its credential stops working.
+    pub fn expires(&self) -> Option<Timestamp> {
+        self.account.expires
+    }
+
+    /// The first position whose history it may read, if its credential records one.
+    pub fn history_start(&self) -> Option<Position> {
+        self.account.history_start
     }
 
     /// Whether it may look at the node as a whole: the administrator, also where it may only read.
     pub fn may_oversee(&self) -> bool {
-        self.is_local() || (self.is_of_administrator() && self.scope.buckets.is_empty())
+        self.is_local()
+            || self.account.delegated
+            || (self.is_of_administrator() && self.scope.buckets.is_empty())
     }
 
     /// The scope that the administrator made its access key with; not what a token took away of it.
@@ -133,6 +197,10 @@ impl Identity {
         Arc::new(Self {
             principal: Principal(name.to_owned()),
             scope,
+            account: AccountDetails {
+                kind: None,
+                ..self.account.clone()
+            },
             ..self.with_origin(Origin::default())
         })
     }
@@ -149,6 +217,7 @@ impl Identity {
             secret: self.secret.clone(),
             tenant: self.tenant.clone(),
             origin,
+            account: self.account.clone(),
         }
     }
 
@@ -254,6 +323,7 @@ impl Identity {
             secret: String::new(),
             tenant: None,
             origin: Origin::default(),
+            account: AccountDetails::default(),
         })
     }
 }
@@ -265,7 +335,7 @@ pub enum CredentialError {
     #[error("the access key {0} does not exist or was revoked")]
     Unknown(String),
     /// The sealed secret does not open: `secret.key` is not the one it was sealed with.
-    #[error("cannot decrypt the secret of access key {0} with this node's secret.key")]
+    #[error("cannot decrypt the secret of access key {0} with this node's secret.key and keyring")]
     Sealed(String),
     /// The view cannot be read.
     #[error("{0}")]
@@ -283,114 +353,29 @@ impl CredentialError {
     }
 }
 
+impl From<stead_view::modules::StateError> for CredentialError {
+    fn from(error: stead_view::modules::StateError) -> Self {
+        match error.to_string() {
+            message if message == stead_view::ViewError::Rebuilding.to_string() => {
+                stead_view::ViewError::Rebuilding.into()
+            }
+            message => stead_view::ViewError::Diverged(message).into(),
+        }
+    }
+}
+
+impl From<CredentialError> for ObjectError {
+    fn from(error: CredentialError) -> Self {
+        match error {
+            CredentialError::Unknown(key) => Self::NoSuchAccessKey(key),
+            CredentialError::View(error) => (*error).into(),
+            error => Self::Internal(error.to_string()),
+        }
+    }
+}
+
 impl From<stead_view::ViewError> for CredentialError {
     fn from(error: stead_view::ViewError) -> Self {
         Self::View(Box::new(error))
-    }
-}
-
-/// Unsealed secrets in memory at most.
-const CACHED: usize = 1024;
-
-/// Access key → identity with its unsealed secret: a bounded cache over the `keys` view. It is emptied
-/// whenever the system tenant's log, which has the keys, moves on: a revocation takes effect with the next
-/// request.
-pub struct Credentials {
-    tenant: Tenant,
-    views: Views,
-    pub(crate) secrets: SecretBox,
-    cache: RwLock<Cache>,
-}
-
-#[derive(Default)]
-struct Cache {
-    folded: Position,
-    identities: HashMap<String, Arc<Identity>>,
-}
-
-impl Credentials {
-    /// Over the keys view.
-    pub fn new(views: Views, secrets: SecretBox) -> Self {
-        Self {
-            views,
-            secrets,
-            tenant: Tenant::main(),
-            cache: RwLock::default(),
-        }
-    }
-
-    /// Issues identities for `tenant` instead of the main tenant.
-    #[must_use]
-    pub fn for_tenant(self, tenant: Tenant) -> Self {
-        Self {
-            tenant,
-            cache: RwLock::default(),
-            ..self
-        }
-    }
-
-    /// Verifies an access key and its secret. An unknown key and a wrong secret give the same error.
-    pub fn verify(&self, access_key: &str, secret: &str) -> Result<Arc<Identity>, ObjectError> {
-        match self.find(access_key) {
-            Ok(identity) if bool::from(identity.secret.as_bytes().ct_eq(secret.as_bytes())) => Ok(identity),
-            Ok(_) | Err(CredentialError::Unknown(_)) => {
-                Err(Identity::anonymous().denied("authenticate with", "this access key and secret"))
-            }
-            Err(CredentialError::View(error)) => Err((*error).into()),
-            Err(error) => Err(ObjectError::Internal(error.to_string())),
-        }
-    }
-
-    /// The identity behind an access key.
-    pub fn find(&self, access_key: &str) -> Result<Arc<Identity>, CredentialError> {
-        // Read before the view, so that an entry is never newer in name than in fact.
-        let folded = self.views.position(&Tenant::system());
-        {
-            let cache = self.cache.read();
-            if let Some(identity) = cache
-                .identities
-                .get(access_key)
-                .filter(|_| cache.folded == folded)
-            {
-                return Ok(identity.clone());
-            }
-        }
-        let identity = Arc::new(self.read(access_key)?);
-        let mut cache = self.cache.write();
-        if cache.folded != folded || cache.identities.len() >= CACHED {
-            *cache = Cache {
-                folded,
-                identities: HashMap::new(),
-            };
-        }
-        cache.identities.insert(access_key.to_owned(), identity.clone());
-        Ok(identity)
-    }
-
-    fn read(&self, access_key: &str) -> Result<Identity, CredentialError> {
-        let record = self
-            .views
-            .keys()?
-            .key(access_key)?
-            .filter(|record| record.revoked.is_none());
-        let Some(record) = record else {
-            return Err(CredentialError::Unknown(access_key.chars().take(128).collect()));
-        };
-        let secret = self
-            .secrets
-            .unseal(access_key, &record.sealed_secret)
-            .map_err(|_| CredentialError::Sealed(access_key.to_owned()))?;
-        Ok(Identity {
-            principal: Principal(record.name.clone()),
-            access_key: record.access_key,
-            canonical_id: record.canonical_id,
-            user: record.name,
-            key_scope: record.scope.clone(),
-            scope: record.scope,
-            kind: Kind::Signed,
-            secret,
-            tenant: Some(self.tenant.clone()),
-            origin: Origin::default(),
-        })
     }
 }

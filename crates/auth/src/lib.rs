@@ -4,10 +4,13 @@
 //! [`ObjectError`], the error type of all services, is defined here because the decision returns it.
 
 pub mod access;
+pub mod directory;
 mod error;
 pub mod identity;
+pub mod keyring;
 pub mod secrets;
 pub mod sigv2;
+pub mod throttle;
 pub mod tokens;
 
 pub use error::{BodyError, IpfsError, ObjectError};

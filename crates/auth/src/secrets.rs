@@ -3,6 +3,9 @@
 //! The log is readable text, so a secret in an event is a sealed one. The key that opens it lies outside
 //! the log, in `<data>/secret.key`, mode 0600: who has only the log (a backup, a replica) has no secrets.
 
+mod rotation;
+
+use crate::keyring::Keyring;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use chacha20poly1305::aead::{Aead, Payload};
@@ -14,7 +17,9 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
+use stead_event::Tenant;
 use stead_runtime::Rng;
+use stead_view::Views;
 
 const NONCE_BYTES: usize = 24;
 
@@ -39,7 +44,7 @@ pub enum SecretError {
 
 /// Seals and opens secrets. Cheap to clone; prints nothing of its key.
 #[derive(Clone)]
-pub struct SecretBox(Arc<Inner>);
+pub struct SecretBox(Arc<Inner>, Option<Arc<rotation::Rotation>>);
 
 struct Inner {
     cipher: XChaCha20Poly1305,
@@ -56,10 +61,47 @@ impl std::fmt::Debug for SecretBox {
 impl SecretBox {
     /// Under a key that is known already.
     pub fn new(key: [u8; 32]) -> Self {
-        Self(Arc::new(Inner {
-            cipher: XChaCha20Poly1305::new(&Key::from(key)),
-            signing: hmac(&key, b"stead signing key 1"),
-        }))
+        Self(
+            Arc::new(Inner {
+                cipher: XChaCha20Poly1305::new(&Key::from(key)),
+                signing: hmac(&key, b"stead signing key 1"),
+            }),
+            None,
+        )
+    }
+
+    /// Follows the rotations of a tenant's key. The box then seals under the newest key, and opens under any.
+    #[must_use]
+    pub fn with_rotation(&self, views: Views, keyring: Keyring, tenant: Tenant) -> Self {
+        Self(
+            self.0.clone(),
+            Some(Arc::new(rotation::Rotation::new(views, keyring, tenant))),
+        )
+    }
+
+    /// The newest key alone. [`Self::sign`] otherwise uses the first, so that stored signatures stay valid.
+    #[must_use]
+    pub fn newest(&self) -> Self {
+        self.rotated()
+            .map_or_else(|| Self(self.0.clone(), None), |(_, key)| key)
+    }
+
+    /// Every key, newest first.
+    pub fn generations(&self) -> Vec<Self> {
+        let later = self
+            .1
+            .as_ref()
+            .map(|rotation| rotation.generations())
+            .unwrap_or_default();
+        later
+            .iter()
+            .map(|(_, key)| key.clone())
+            .chain([Self(self.0.clone(), None)])
+            .collect()
+    }
+
+    fn rotated(&self) -> Option<(String, Self)> {
+        self.1.as_ref()?.generations().first().cloned()
     }
 
     /// HMAC-SHA256 of `text` under a key of this node that signs and does nothing else. `purpose` keeps
@@ -98,8 +140,12 @@ impl SecretBox {
         Ok(Self::new(key))
     }
 
-    /// Seals `secret` for `access_key` (which it is bound to): base64 of nonce and ciphertext.
+    /// Seals `secret` for `access_key` (which it is bound to): base64 of nonce and ciphertext, after `KEY_ID:` once
+    /// the key has been rotated.
     pub fn seal(&self, access_key: &str, secret: &str, rng: &Rng) -> String {
+        if let Some((id, key)) = self.rotated() {
+            return format!("{id}:{}", key.seal(access_key, secret, rng));
+        }
         let nonce: [u8; NONCE_BYTES] = rng.bytes();
         let payload = Payload {
             msg: secret.as_bytes(),
@@ -113,6 +159,10 @@ impl SecretBox {
 
     /// Opens what [`Self::seal`] made for the same access key.
     pub fn unseal(&self, access_key: &str, sealed: &str) -> Result<String, SecretError> {
+        if let Some(((id, sealed), rotation)) = sealed.split_once(':').zip(self.1.as_ref()) {
+            let key = rotation.keyring.secrets(id).ok_or(SecretError::Unopened)?;
+            return key.unseal(access_key, sealed);
+        }
         let sealed = BASE64.decode(sealed).map_err(|_| SecretError::Unopened)?;
         let (nonce, sealed) = sealed
             .split_first_chunk::<NONCE_BYTES>()

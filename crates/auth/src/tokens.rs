@@ -97,7 +97,7 @@ pub fn issue(
     };
     // Strings and numbers: JSON can hold them.
     let claims = BASE64.encode(serde_json::to_vec(&claims).map_err(|_| TokenError::Forged)?);
-    let mac = BASE64.encode(credentials.secrets.sign(PURPOSE, claims.as_bytes()));
+    let mac = BASE64.encode(credentials.secrets.newest().sign(PURPOSE, claims.as_bytes()));
     Ok(format!("{FORM}.{claims}.{mac}"))
 }
 
@@ -117,7 +117,7 @@ pub fn holder(
         return Err(TokenError::Forged);
     }
     let told = BASE64.decode(mac).map_err(|_| TokenError::Forged)?;
-    let right = credentials.secrets.sign(PURPOSE, claims.as_bytes());
+    let right = credentials.secrets.newest().sign(PURPOSE, claims.as_bytes());
     if !bool::from(right.as_slice().ct_eq(&told)) {
         return Err(TokenError::Forged);
     }
@@ -127,7 +127,7 @@ pub fn holder(
     if now >= expires {
         return Err(TokenError::Expired(expires));
     }
-    let key = credentials.find(&claims.access_key)?;
+    let key = credentials.find_in_any_tenant(&claims.access_key)?;
     let scope = narrower(&key.scope, &claims.scope).ok_or(TokenError::Scope)?;
     Ok((key.narrowed(&claims.name, scope), expires))
 }

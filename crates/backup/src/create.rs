@@ -28,6 +28,11 @@ pub trait Source {
 
     /// The blocks, in order; `None` for one that no node can provide.
     fn blocks(&mut self, cids: &[Cid]) -> Result<Vec<Option<Bytes>>>;
+
+    /// Key files that grow with the log, and so must be read after [`Self::begin`].
+    fn growing_files(&mut self) -> Result<BTreeMap<String, String>> {
+        Ok(BTreeMap::new())
+    }
 }
 
 /// The result of a backup.
@@ -123,6 +128,7 @@ impl Repository {
     /// Advances `snapshot` to the current state of the cluster.
     fn pass(&self, source: &mut dyn Source, snapshot: &mut Snapshot, copier: &mut Copier) -> Result<Missing> {
         let heads = source.begin()?;
+        snapshot.files.extend(source.growing_files()?);
         let mut has_module_data = false;
         snapshot.roots = self.store_roots(|| {
             Ok(source

@@ -50,6 +50,13 @@ impl Snapshot {
         self.pages(&Tenant::main()).last().map_or(0, |page| page.end.seq)
     }
 
+    /// The position of each tenant's log.
+    pub fn positions(&self) -> impl Iterator<Item = (&Tenant, Position)> {
+        self.logs
+            .iter()
+            .map(|(tenant, pages)| (tenant, pages.last().map_or(0, |page| page.end.seq)))
+    }
+
     pub(crate) fn pages(&self, tenant: &Tenant) -> &[LogPage] {
         self.logs.get(tenant).map_or(&[], Vec::as_slice)
     }

@@ -25,6 +25,9 @@ pub struct Context {
     pub(crate) secret_key: String,
     /// The CA file. In the saved form, it is relative to the directory of contexts.
     pub ca_cert: Option<PathBuf>,
+    /// Whether the key is a session of `stead login`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub session: bool,
 }
 
 impl Context {

@@ -6,6 +6,7 @@ pub mod client;
 mod commands;
 pub mod context;
 mod global;
+mod input;
 pub mod output;
 pub mod path;
 pub mod progress;
@@ -14,3 +15,4 @@ pub mod when;
 
 pub use commands::{Commands, Group};
 pub use global::{Global, Secret};
+pub use input::read_text;

@@ -1,6 +1,7 @@
 //! Reads secrets from standard input, so that they stay out of the process list.
 
 use crate::{Secret, output};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{self, BufRead, IsTerminal, Read};
 use stead_module::{Failure, encoding};
 
@@ -11,8 +12,10 @@ impl Secret {
     pub fn from_stdin(what: &str) -> Result<Self, Failure> {
         let (mut input, mut bytes) = (io::stdin().lock().take(MAX_BYTES as u64 + 1), Vec::new());
         let read = if io::stdin().is_terminal() {
-            output::aside(format_args!("Enter the {what} (it will be visible):"));
-            input.read_until(b'\n', &mut bytes)
+            without_echo(|| {
+                output::aside(format_args!("Enter the {what}:"));
+                input.read_until(b'\n', &mut bytes)
+            })
         } else {
             input.read_to_end(&mut bytes)
         };
@@ -27,4 +30,14 @@ impl Secret {
         }
         Ok(Self(line.to_owned()))
     }
+}
+
+fn without_echo<T>(read: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    let before = tcgetattr(io::stdin())?;
+    let mut hidden = before.clone();
+    hidden.local_modes.remove(LocalModes::ECHO);
+    tcsetattr(io::stdin(), OptionalActions::Now, &hidden)?;
+    let result = read();
+    tcsetattr(io::stdin(), OptionalActions::Now, &before)?;
+    result
 }

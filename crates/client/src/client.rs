@@ -218,6 +218,7 @@ async fn refusal(response: Response<Answer>) -> Error {
         Ok(Ok(problem)) => Error::Refused(Box::new(problem)),
         _ => Error::NotUnderstood(match status.as_u16() {
             413 => format!("a proxy refused the request with {status}: raise its limit on request bodies"),
+            403 => format!("the node or a proxy returned {status}: check the allow list in api.allow"),
             502..=504 => format!("a proxy returned {status}: check that the node behind it is running"),
             _ => format!("the node returned {status} without details"),
         }),

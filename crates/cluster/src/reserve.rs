@@ -1,4 +1,4 @@
-//! Appends that may use the disk reserve: those that free a full disk, and key revocations.
+//! Appends that may use the disk reserve: those that free a full disk, key revocations and changes to accounts.
 
 use stead_event::Body;
 use stead_log::Append;
@@ -8,12 +8,16 @@ use stead_runtime::Space;
 const PRUNE_BYTES: u64 = 9 << 20;
 /// Free space required to delete. It is higher, so that deletes cannot lock out the prune that must follow.
 const DELETE_BYTES: u64 = 12 << 20;
+/// Free space required to sign in or to change an account. It is higher again, so that they cannot lock out deletes.
+const ACCOUNT_BYTES: u64 = 14 << 20;
+/// Owner of the events about users, sessions and tenants.
+const ACCOUNT_OWNER: &str = "identity";
 /// Owner of the extension event that prunes history.
 const PRUNE_OWNER: &str = "names";
 /// Prefix of the bucket documents that are snapshots.
 const SNAPSHOT_DOCUMENT: &str = "stead-snapshot/";
 
-/// Whether the append only releases data or access, and enough of the reserve is left to apply it.
+/// Whether the append only releases data or changes access, and enough of the reserve is left to apply it.
 pub(crate) fn admits(append: &Append, space: &Space) -> bool {
     let required = append
         .events
@@ -32,6 +36,7 @@ pub(crate) fn admits(append: &Append, space: &Space) -> bool {
             }
             Body::Ext(ext) if ext.owner == PRUNE_OWNER => Some(bytes.max(PRUNE_BYTES)),
             Body::Ext(ext) if ext.envelope().is_some_and(|envelope| envelope.deletes) => Some(DELETE_BYTES),
+            Body::Ext(ext) if ext.owner == ACCOUNT_OWNER => Some(ACCOUNT_BYTES),
             _ => None,
         });
     append.blocks.is_empty() && required.is_some_and(|bytes| space.has(bytes))

@@ -39,10 +39,10 @@ pages! {
         "The data directory's `format` file is missing or damaged, so its format version is unknown.",
         "Recreate the file. docs/ARCHITECTURE.md lists the format versions.";
     KEY_FILE = 8: "The node's key is missing or damaged",
-        "node.key or secret.key is missing, has the wrong permissions or is invalid. A new key would change \
+        "node.key, secret.key or keyring is missing, has the wrong permissions or is invalid. A new key would change \
          the node's identity.",
-        "Put the file back with mode 0600. Other members and restored backups have the same secret.key and \
-         root.json. Without node.key, replace the member or see the last-resort start in `stead explain 32`.";
+        "Put the file back with mode 0600. Other members and restored backups have the same secret.key, \
+         keyring and root.json. Without node.key, replace the member or see the last-resort start in `stead explain 32`.";
     SOCKET = 9: "Cannot create the control socket",
         "The socket in the data directory could not be bound. Usually its path exceeds 107 bytes, or the \
          file system does not support sockets.",
@@ -83,14 +83,14 @@ pages! {
         "If the node still runs, try `stead backup create DIR` before stopping it; `stead scrub` repairs sealed \
          segments. Otherwise replace a cluster member (`stead approve CODE --instead-of NODE`). On a single node, \
          export objects with `stead cp -r`, which works offline, and run `stead backup restore`. If only the end \
-         of the log is missing, you can instead copy log/, blocks/, secret.key, root.json and any stead.toml to an \
-         empty directory and run `stead up` on it (last-resort start).";
+         of the log is missing, you can instead copy log/, blocks/, secret.key, keyring, root.json and any stead.toml \
+         to an empty directory and run `stead up` on it (last-resort start).";
     RAFT_DAMAGED = 32: "The write-ahead log is damaged",
         "Entries written to raft/ since the last checkpoint are missing or corrupt. The node refuses to start, \
          because it would lose acknowledged writes.",
         "Keep this directory; `stead cp -r` exports its objects offline. If other members have a quorum, join with \
          an empty directory and run `stead approve CODE --instead-of NODE`. Otherwise copy log/, blocks/, \
-         secret.key, root.json and any stead.toml to an empty directory and run `stead up` on it (last-resort \
+         secret.key, keyring, root.json and any stead.toml to an empty directory and run `stead up` on it (last-resort \
          start), or run `stead backup restore`.";
     BLOCK_DAMAGED = 33: "A block is damaged or missing",
         "A block is missing or failed its checksum. Damaged data is never served, and other blocks are not \
@@ -330,10 +330,10 @@ pages! {
          all events, because the log is never truncated. gc.retention_days sets the retention period.";
     ACCESS_DENIED = 200: "Access denied",
         "The access key is valid but lacks permission for this operation.",
-        "Check the bucket's policy, and the key's scope with `stead key list`.";
+        "An administrator can find the rule with `stead access check`, and the key's scope with `stead key list`.";
     UNKNOWN_KEY = 201: "Unknown access key",
-        "The access key does not exist or was revoked.",
-        "Check the access key id. `stead key list` shows the existing keys.";
+        "The access key does not exist or was revoked, its user is disabled, or the session has ended.",
+        "Check the access key id with `stead key list`. If you had signed in, run `stead login` again.";
     SIGNATURE = 202: "The signature does not match",
         "The request was not signed with this access key's secret, or was modified in transit.",
         "Check the secret key, the region and the host name; proxies must not rewrite path or headers.";
@@ -343,7 +343,7 @@ pages! {
         "Set the clocks of both machines (NTP). `stead clock` shows the node's clocks and the next step.";
     SECRET_KEY = 204: "Cannot decrypt a secret",
         "The access key's secret was encrypted with a different secret.key from the one in the data directory.",
-        "Restore secret.key from the backup that belongs to the log, or create new access keys.";
+        "Restore secret.key and keyring from the backup that belongs to the log, or create new access keys.";
     EXPIRED = 205: "The presigned URL has expired",
         "The URL was valid for a limited time, which has passed.",
         "Create a new presigned URL.";

@@ -38,7 +38,7 @@ pub struct Info {
 }
 
 impl Databases {
-    fn info(&self, name: &str, database: &Database) -> Result<Info, Error> {
+    pub(crate) fn info(&self, name: &str, database: &Database) -> Result<Info, Error> {
         let oldest = history::checkpoints(&self.host.state().read_local(&self.system)?, name, 1)?.pop();
         let (journal, label) = (database.attachment.as_ref().map(|at| &at.journal), |node| {
             self.host.cluster().display_name(node)
@@ -140,6 +140,7 @@ impl Databases {
         mut transaction: Transaction,
     ) -> Result<bool, Error> {
         self.check_new(caller, name).await?;
+        self.check_quota(image.size)?;
         transaction.expect(name, 0);
         let who = &caller.identity;
         let owner = if who.is_administrator() {

@@ -20,6 +20,16 @@ pub struct Monitor {
 }
 
 impl Monitor {
+    /// Adds to the same counters.
+    pub fn for_tenant(&self) -> Self {
+        Self {
+            requests: self.requests.clone(),
+            commits: self.commits.clone(),
+            checkpoints: self.checkpoints.clone(),
+            ..Self::default()
+        }
+    }
+
     pub fn new(host: &Host) -> Self {
         let monitor = Self::default();
         host.context().metrics.register(host.name(), |registry| {

@@ -106,7 +106,9 @@ impl Databases {
         rmp_serde::encode::write_named(&mut bytes, request).map_err(Error::internal)?;
         let response = tokio::time::timeout(
             timeout,
-            self.host.cluster().request_peer(node, bytes.into(), timeout),
+            self.host
+                .cluster()
+                .request_peer(node, self.host.address_request(bytes), timeout),
         )
         .await;
         match response.map_err(Error::unavailable)? {

@@ -19,15 +19,17 @@ use stead_module::auth::{Caller, Identity};
 use stead_module::backup::BeforeBackup;
 use stead_module::state::{Position, Reader};
 use stead_module::{Failure, Host};
+use stead_objects::{Quota, Usage};
 use tokio::sync::Semaphore;
 
 /// After a primary fails, another node can take over once this has passed.
 pub const LEASE: Duration = Duration::from_millis(1800);
 const MAX_SESSIONS: usize = 512;
 
-/// All databases. Modules get it with [`Host::require`].
+/// The databases of one tenant. Modules get it with [`Host::require`].
 pub struct Databases {
     pub(crate) host: Host,
+    pub(crate) tenant_number: u64,
     pub(crate) journals: Arc<Journals>,
     pub(crate) storage: Arc<Storage>,
     /// The databases that this node is working on, by id.
@@ -65,15 +67,33 @@ impl Current {
 impl Databases {
     /// Starts the service. It must run on every member, since any may store a journal replica.
     pub fn start(host: &Host) {
+        // All tenants share the node's cache, threads and session limit.
+        let main = host
+            .registry()
+            .of_main()
+            .service::<Self>()
+            .filter(|_| !host.context().is_main());
+        let tenant = host
+            .context()
+            .credentials()
+            .tenant(&host.context().tenant)
+            .ok()
+            .flatten();
         let databases = Arc::new(Self {
+            tenant_number: tenant.map_or(0, |row| row.number),
             host: host.clone(),
             journals: Journals::start(host, LEASE),
-            storage: Storage::new(host),
+            storage: main
+                .as_ref()
+                .map_or_else(|| Storage::new(host), |main| main.storage.clone()),
             claims: Mutex::default(),
-            sessions: Arc::new(Semaphore::new(MAX_SESSIONS)),
-            reads: Arc::default(),
+            sessions: main.as_ref().map_or_else(
+                || Arc::new(Semaphore::new(MAX_SESSIONS)),
+                |main| main.sessions.clone(),
+            ),
+            reads: main.as_ref().map(|main| main.reads.clone()).unwrap_or_default(),
             settings: host.settings().unwrap_or_default(),
-            monitor: Monitor::new(host),
+            monitor: main.map_or_else(|| Monitor::new(host), |main| main.monitor.for_tenant()),
             system: Caller::new(Identity::local(host.name()), Default::default()),
         });
         databases.serve_members();
@@ -85,6 +105,30 @@ impl Databases {
         }))));
         host.spawn("databases", worker::run(databases.clone()));
         host.provide(databases);
+    }
+
+    /// The databases of the caller's tenant.
+    pub async fn of(self: &Arc<Self>, caller: &Caller) -> Result<Arc<Self>, Error> {
+        match caller
+            .identity
+            .tenant()
+            .is_none_or(|tenant| *tenant == self.host.context().tenant)
+        {
+            true => Ok(self.clone()),
+            false => Ok(self.host.of(caller).await?.require()?),
+        }
+    }
+
+    /// Fails if a database may not grow by this much.
+    pub(crate) fn check_quota(&self, bytes: u64) -> Result<(), Error> {
+        let checked = self.host.context().check_tenant_quota(Usage {
+            bytes,
+            ..Usage::default()
+        });
+        checked.map_err(|error| match Quota::caused(&error) {
+            true => Error::new("53100", error.to_string()),
+            false => Failure::from(error).into(),
+        })
     }
 
     pub(crate) async fn current(&self, name: &str) -> Result<Current, Error> {
@@ -127,17 +171,17 @@ impl Databases {
     /// Checks the key's tenant, validity and scope.
     pub(crate) fn authorize(&self, caller: &Caller, name: &str, write: bool) -> Result<(), Error> {
         // Any key may open `system`, whose tables show only what the key may see.
-        let name = caller
-            .identity
-            .scope
-            .buckets
-            .first()
-            .filter(|_| name == SYSTEM)
-            .map_or(name, String::as_str);
+        if name == SYSTEM && !write && !caller.identity.is_anonymous() {
+            return Ok(self
+                .host
+                .context()
+                .check_caller(&caller.identity)
+                .map_err(Failure::from)?);
+        }
         let operation = if write {
-            Operation::write("change database", name)
+            Operation::write("databases:Write", name)
         } else {
-            Operation::read("read database", name)
+            Operation::read("databases:Read", name)
         };
         Ok(self
             .host
@@ -160,7 +204,8 @@ impl Databases {
                 .map_err(Failure::from)?,
             owner => owner == who.canonical_id,
         };
-        if granted || who.may_oversee() {
+        // A role has already been checked, and needs no ownership.
+        if granted || who.may_oversee() || who.rights().is_some() {
             return Ok(());
         }
         Err(Error::new(
@@ -177,15 +222,16 @@ impl Databases {
         Ok(current)
     }
 
-    /// Opens a session. Its first request finds the primary.
+    /// Opens a session in the caller's tenant. Its first request finds the primary.
     pub async fn connect(self: &Arc<Self>, caller: Caller, name: &str) -> Result<Session, Error> {
+        let this = &self.of(&caller).await?;
         if name == SYSTEM {
-            self.authorize(&caller, name, false)?;
-            let backend = Backend::new(self, None, Head::default(), Some(caller.clone()), false);
-            return Session::new(self, caller, (name, 0), Some(backend));
+            this.authorize(&caller, name, false)?;
+            let backend = Backend::new(this, None, Head::default(), Some(caller.clone()), false);
+            return Session::new(this, caller, (name, 0), Some(backend));
         }
-        let id = self.open(&caller, name).await?.database.id;
-        Session::new(self, caller, (name, id), None)
+        let id = this.open(&caller, name).await?.database.id;
+        Session::new(this, caller, (name, id), None)
     }
 
     /// Opens a read-only session on the state after the last transaction at or before a time.
@@ -198,8 +244,9 @@ impl Databases {
         if name == SYSTEM {
             return Err(Error::invalid("the system database has no history"));
         }
-        let (snapshot, current) = self.snapshot(self.open(&caller, name).await?, Some(at)).await?;
-        let backend = Backend::new(self, None, Head { snapshot, version: 0 }, None, false);
-        Session::new(self, caller, (name, current.database.id), Some(backend))
+        let this = &self.of(&caller).await?;
+        let (snapshot, current) = this.snapshot(this.open(&caller, name).await?, Some(at)).await?;
+        let backend = Backend::new(this, None, Head { snapshot, version: 0 }, None, false);
+        Session::new(this, caller, (name, current.database.id), Some(backend))
     }
 }

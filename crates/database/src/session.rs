@@ -121,9 +121,14 @@ impl Session {
         &self.name
     }
 
-    /// Differs from the id of any earlier or later database of the same name.
+    /// Differs from the id of any other database, in any tenant, earlier or later.
     pub fn id(&self) -> u64 {
-        self.shared.database
+        self.shared.databases.tenant_number << 44 | self.shared.database
+    }
+
+    /// The service of the session's tenant.
+    pub fn databases(&self) -> &Arc<Databases> {
+        &self.shared.databases
     }
 
     /// Whether a transaction is open.
@@ -223,7 +228,7 @@ impl Session {
     /// Returns when the state may differ from `version`, or after the timeout or five seconds. It is cancel-safe.
     pub async fn changed(&mut self, version: u64, timeout: Duration) -> Result<(), Error> {
         self.authorize(false)?;
-        let (timeout, database) = (timeout.min(MAX_WAIT), self.id());
+        let (timeout, database) = (timeout.min(MAX_WAIT), self.shared.database);
         match self.link().await? {
             Link::Local(backend, _) => match &backend.primary {
                 Some(primary) => primary.changed(version, timeout).await,
@@ -265,7 +270,7 @@ impl Session {
                 Ok(Link::Local(backend, _)) => backend.call(procedure.clone(), options, Ok).await,
                 Ok(Link::Remote(node, session)) => {
                     let call = Request::Call {
-                        database: self.id(),
+                        database: self.shared.database,
                         session,
                         options,
                         procedure: P::NAME.to_owned(),
@@ -344,9 +349,9 @@ impl Session {
             // A write to a primary that failed while the session was idle would have an unknown outcome.
             Some(Link::Remote(node, session))
                 if self.contacted.elapsed() > 3 * WATCH_INTERVAL
-                    || !databases.is_writer(&self.name, self.id(), &node) =>
+                    || !databases.is_writer(&self.name, self.shared.database, &node) =>
             {
-                match databases.route(&self.name, self.id(), None).await? {
+                match databases.route(&self.name, self.shared.database, None).await? {
                     Route::Remote(primary) if primary == node => return Ok(Link::Remote(node, session)),
                     route => route,
                 }
@@ -365,13 +370,13 @@ impl Session {
     /// If no node has the disk space to become the primary, the session reads the last checkpoint.
     async fn relink(&mut self) -> Result<Link, Error> {
         let databases = self.shared.databases.clone();
-        let error = match databases.route(&self.name, self.id(), None).await {
+        let error = match databases.route(&self.name, self.shared.database, None).await {
             Err(error) if error.is("53100") => error,
             route => return self.attach(route?),
         };
         let database = Box::pin(databases.current(&self.name))
             .await?
-            .with_id(self.id())?
+            .with_id(self.shared.database)?
             .database;
         if database.attachment.is_some() {
             return Err(error);
@@ -398,7 +403,7 @@ impl Session {
     }
 
     fn unlink(&mut self) {
-        let (databases, database) = (self.shared.databases.clone(), self.id());
+        let (databases, database) = (self.shared.databases.clone(), self.shared.database);
         let link = self.shared.link.lock().take_if(|_| !self.fixed);
         match link {
             Some(Link::Local(backend, session)) => {
@@ -429,7 +434,7 @@ impl Session {
         request: &Request,
         timeout: Duration,
     ) -> Result<Response, Error> {
-        let (databases, id) = (&self.shared.databases, self.id());
+        let (databases, id) = (&self.shared.databases, self.shared.database);
         let watch = async {
             loop {
                 tokio::time::sleep(WATCH_INTERVAL).await;

@@ -141,6 +141,11 @@ impl View {
             self.refresh();
             return Ok(false);
         }
+        if self.size > self.head.snapshot.size {
+            primary
+                .databases
+                .check_quota(self.size - self.head.snapshot.size)?;
+        }
         let record = match self.spilled {
             None => Some(
                 self.head

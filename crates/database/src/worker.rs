@@ -6,6 +6,7 @@ use crate::rpc::Role;
 use crate::{Databases, Error};
 use futures::{StreamExt, stream};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stead_runtime::scaled;
 
@@ -16,7 +17,13 @@ pub async fn run(databases: Arc<Databases>) {
     loop {
         let (position, mut problems, mut attached) =
             (context.views.position(&context.tenant), Vec::new(), false);
-        for (name, database) in databases.all().unwrap_or_default() {
+        let all = databases.all().unwrap_or_default();
+        let bytes = all
+            .iter()
+            .filter_map(|(name, database)| databases.info(name, database).ok())
+            .map(|info| info.size_bytes);
+        context.database_bytes().store(bytes.sum(), Ordering::Relaxed);
+        for (name, database) in all {
             let Some(writer) = database.attachment.map(|attachment| attachment.journal.writer) else {
                 continue;
             };

@@ -43,15 +43,18 @@ impl Journals {
     ///
     /// `lease` is part of the module's protocol: all members must use the same one.
     pub fn start(host: &Host, lease: Duration) -> Arc<Self> {
-        let (context, cluster) = (host.context(), host.cluster().clone());
+        let (context, sender) = (host.context(), host.clone());
         let prefix = format!("\0journal-1/{}\0", host.name()).into_bytes();
         let header = prefix.clone();
         let transport = move |node: NodeId, id: String, operation: Operation| {
-            let (cluster, mut request) = (cluster.clone(), header.clone());
+            let (host, mut request) = (sender.clone(), header.clone());
             async move {
                 serde_ipld_dagcbor::to_writer(&mut request, &(id, operation))
                     .map_err(JournalError::unavailable)?;
-                let response = cluster.request_peer(&node, request.into(), REQUEST_TIMEOUT).await;
+                let response = host
+                    .cluster()
+                    .request_peer(&node, host.address_request(request), REQUEST_TIMEOUT)
+                    .await;
                 let response = response.map_err(JournalError::unavailable)?;
                 serde_ipld_dagcbor::from_slice::<Outcome>(&response).map_err(JournalError::unavailable)?
             }

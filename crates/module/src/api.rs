@@ -29,6 +29,7 @@ mod in_process;
 mod openapi;
 pub mod paging;
 pub mod queries;
+mod roles;
 pub mod steps;
 mod table;
 

@@ -12,8 +12,17 @@ pub struct BeforeBackup(pub Box<dyn Fn() -> BoxFuture<'static, Vec<String>> + Se
 /// recorded and reported as incomplete.
 pub async fn prepare(registry: &Registry) -> Vec<(String, Cid)> {
     let mut missing = Vec::new();
-    for hook in registry.services::<BeforeBackup>() {
+    let own = registry
+        .services::<BeforeBackup>()
+        .into_iter()
+        .map(|hook| (String::new(), hook));
+    let tenants = registry
+        .tenant_services()
+        .into_iter()
+        .map(|(tenant, hook)| (format!(" of tenant {tenant}"), hook));
+    for (suffix, hook) in Vec::from_iter(own.chain(tenants)) {
         missing.extend(hook.0().await.into_iter().map(|name| {
+            let name = name + &suffix;
             let absent = cids::raw(&cids::raw(name.as_bytes()).to_bytes());
             (name, absent)
         }));

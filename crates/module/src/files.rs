@@ -8,6 +8,9 @@ use std::path::Path;
 /// The cache of TLS certificates. While it exists, even empty, the node requires TLS unless `tls.mode` is `off`.
 pub const TLS_CACHE: &str = "tls.json";
 
+/// The file of the root credential.
+pub const ROOT_FILE: &str = "root.json";
+
 /// Atomically and durably writes a file that only its owner can read.
 pub fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let half = path.with_extension("tmp");

@@ -2,6 +2,7 @@
 
 use crate::codes::{self, Code};
 use crate::health::Check;
+use crate::registry::NO_HANDLER;
 use crate::{Failure, Registry};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -35,7 +36,12 @@ pub struct Core {
     pub ready: watch::Sender<bool>,
     pub socket: Mutex<Option<Listener>>,
     pub stop_requested: watch::Sender<bool>,
+    /// Whether the node is the leader. All tenants share one poll.
+    pub leads: Option<watch::Receiver<bool>>,
 }
+
+/// A service that exists on a witness that has none of the cluster's keys.
+pub struct Witness;
 
 /// Gives a module access to its node, and tracks what it starts. Cheap to clone.
 #[derive(Clone)]
@@ -55,6 +61,19 @@ impl Host {
             core,
             listener: Arc::new(Mutex::new(listener)),
         }
+    }
+
+    pub(crate) fn with_core(&self, core: Arc<Core>) -> Self {
+        Self {
+            core,
+            listener: Arc::default(),
+            ..self.clone()
+        }
+    }
+
+    /// Whether this node is a [`Witness`].
+    pub fn is_witness(&self) -> bool {
+        self.registry().service::<Witness>().is_some()
     }
 
     /// The module's name.
@@ -87,7 +106,7 @@ impl Host {
         self.core.node_key
     }
 
-    /// The id of the administrator's first access key.
+    /// The id of the root access key at startup. `Credentials::successor` follows later rotations.
     pub fn root_access_key(&self) -> &str {
         &self.core.root_access_key
     }
@@ -166,13 +185,13 @@ impl Host {
     where
         F: Future<Output = ()> + Send,
     {
-        let context = self.context().clone();
+        let core = self.core.clone();
         self.spawn(name, async move {
             loop {
-                wait_for_role(&context, true).await;
+                wait_for_role(&core, true).await;
                 tokio::select! {
-                    () = worker() => wait_for_role(&context, false).await,
-                    () = wait_for_role(&context, false) => {}
+                    () = worker() => wait_for_role(&core, false).await,
+                    () = wait_for_role(&core, false) => {}
                 }
             }
         });
@@ -207,7 +226,8 @@ impl Host {
         self.registry().add_rpc(self.name, handler);
     }
 
-    /// Sends a request to all members, including this one. Members that do not respond in time are omitted.
+    /// Sends a request to all members, including this one. Members that do not respond in time are omitted, as are
+    /// witnesses that do not run the module.
     pub async fn broadcast<R: DeserializeOwned>(
         &self,
         request: &(impl Serialize + Sync),
@@ -218,12 +238,20 @@ impl Host {
             Err(error) => return vec![(self.context().node.clone(), Err(error.to_string()))],
         };
         let decode = |bytes: bytes::Bytes| serde_json::from_slice(&bytes).map_err(|error| error.to_string());
-        let responses = self
+        let mut responses = self
             .cluster()
-            .broadcast(request.into(), timeout)
-            .await
-            .into_iter();
+            .broadcast(self.address_request(request), timeout)
+            .await;
+        let is_unhandled =
+            |response: &Result<_, String>| response.as_ref().is_err_and(|error| error.contains(NO_HANDLER));
+        if responses.iter().any(|(_, response)| is_unhandled(response)) {
+            let nodes = self.cluster().nodes().await;
+            responses.retain(|(id, response)| {
+                !is_unhandled(response) || !nodes.iter().any(|node| node.witness && node.node == *id)
+            });
+        }
         responses
+            .into_iter()
             .map(|(node, response)| (node, response.and_then(decode)))
             .collect()
     }
@@ -234,8 +262,13 @@ impl Host {
     }
 }
 
-async fn wait_for_role(context: &WriteContext, leader: bool) {
-    while context.leads() != leader {
+async fn wait_for_role(core: &Core, leader: bool) {
+    if let Some(mut leads) = core.leads.clone()
+        && leads.wait_for(|leads| *leads == leader).await.is_ok()
+    {
+        return;
+    }
+    while core.context.leads() != leader {
         tokio::time::sleep(LEADER_POLL).await;
     }
 }

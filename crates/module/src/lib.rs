@@ -4,6 +4,7 @@
 //! API routes. [`Module::start`] starts listeners, workers and health checks through a [`Host`], and the node removes
 //! all of them when the module is disabled.
 
+pub mod accounts;
 pub mod api;
 pub mod backup;
 mod console;
@@ -12,6 +13,7 @@ pub mod failure;
 pub mod files;
 pub mod health;
 mod host;
+mod http_auth;
 pub mod machine;
 mod manifest;
 mod registry;
@@ -20,12 +22,13 @@ pub mod selector;
 pub mod settings;
 pub mod state;
 pub mod stores;
+pub mod tenants;
 pub mod text;
 
 pub use async_trait::async_trait;
-pub use console::ConsolePage;
+pub use console::{ConsoleNeeds, ConsolePage, ConsolePublic, ConsoleSettings};
 pub use failure::Failure;
-pub use host::{Core, Host};
+pub use host::{Core, Host, Witness};
 pub use manifest::{Manifest, Port};
 pub use registry::Registry;
 pub use stead_auth as auth;

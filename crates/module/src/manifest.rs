@@ -31,6 +31,8 @@ pub struct Manifest {
     declarations: Vec<Box<dyn Any + Send + Sync>>,
 }
 
+struct NeedsKeys;
+
 impl Manifest {
     /// A module that is off until enabled.
     pub fn new(name: &'static str, summary: &'static str) -> Self {
@@ -72,6 +74,17 @@ impl Manifest {
             tls: false,
         });
         self
+    }
+
+    /// Keeps the module off on a witness, which has none of the cluster's keys. A listener implies this.
+    #[must_use]
+    pub fn needs_keys(self) -> Self {
+        self.declare(NeedsKeys)
+    }
+
+    /// Whether a witness runs the module.
+    pub fn runs_on_witness(&self) -> bool {
+        self.control_socket || (self.port.is_none() && self.declared::<NeedsKeys>().next().is_none())
     }
 
     /// Declares that the module serves the Unix socket that the `stead` command connects to.

@@ -2,7 +2,7 @@
 
 use crate::Manifest;
 use crate::codes::Code;
-use crate::health::Check;
+use crate::health::{Check, Verdict};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -12,7 +12,11 @@ use serde::de::DeserializeOwned;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use stead_event::Tenant;
 
+pub(crate) const NO_HANDLER: &str = "no running module handles this request";
+
+type Entries = Arc<RwLock<Vec<Entry>>>;
 type Response = BoxFuture<'static, Result<Bytes, String>>;
 /// Returns `None` for a request of another type.
 type HandlerFn = dyn Fn(&[u8]) -> Option<Response> + Send + Sync;
@@ -29,11 +33,14 @@ struct Entry {
     value: Arc<dyn Any + Send + Sync>,
 }
 
-/// The modules of one node. Cheap to clone.
+/// The modules of one node, with the services of one tenant. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Registry {
     manifests: Arc<[Manifest]>,
-    entries: Arc<RwLock<Vec<Entry>>>,
+    entries: Entries,
+    /// The entries of `main`, if these are another tenant's.
+    main: Option<Entries>,
+    tenants: Arc<RwLock<BTreeMap<Tenant, Entries>>>,
 }
 
 impl Registry {
@@ -41,8 +48,58 @@ impl Registry {
     pub fn new(manifests: Vec<Manifest>) -> Self {
         Self {
             manifests: manifests.into(),
-            entries: Arc::default(),
+            ..Self::default()
         }
+    }
+
+    /// The registry of a tenant other than `main`. It also finds the services of modules that run only once.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_tenant(&self, tenant: &Tenant) -> Self {
+        let entries = self.tenants.write().entry(tenant.clone()).or_default().clone();
+        Self {
+            entries,
+            main: Some(self.of_main().entries),
+            ..self.clone()
+        }
+    }
+
+    /// Drops all services of a tenant.
+    #[doc(hidden)]
+    pub fn remove_tenant(&self, tenant: &Tenant) {
+        let entries = self.tenants.write().remove(tenant);
+        drop(entries.map(|entries| std::mem::take(&mut *entries.write())));
+    }
+
+    /// The registry of the main tenant.
+    #[must_use]
+    pub fn of_main(&self) -> Self {
+        Self {
+            entries: self.main.as_ref().unwrap_or(&self.entries).clone(),
+            main: None,
+            ..self.clone()
+        }
+    }
+
+    /// The services of a type in all tenants.
+    pub fn all_services<T: Any + Send + Sync>(&self) -> Vec<Arc<T>> {
+        self.services()
+            .into_iter()
+            .chain(self.tenant_services().into_iter().map(|(_, service)| service))
+            .collect()
+    }
+
+    /// The services of a type that the other tenants' modules provide.
+    pub(crate) fn tenant_services<T: Any + Send + Sync>(&self) -> Vec<(Tenant, Arc<T>)> {
+        let tenants = self.tenants.read();
+        let of = |(tenant, entries): (&Tenant, &Entries)| {
+            Vec::from_iter(
+                matching(entries, |_| true)
+                    .into_iter()
+                    .map(|service| (tenant.clone(), service)),
+            )
+        };
+        tenants.iter().flat_map(of).collect()
     }
 
     /// The manifests of all modules, enabled or not.
@@ -64,16 +121,21 @@ impl Registry {
 
     /// The first service of a type, if its module runs.
     pub fn service<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
-        self.services().into_iter().next()
+        let runs_once = |owner: &str| {
+            !self
+                .manifests
+                .iter()
+                .any(|module| module.name == owner && module.is_per_tenant())
+        };
+        self.services()
+            .into_iter()
+            .next()
+            .or_else(|| matching(self.main.as_ref()?, runs_once).into_iter().next())
     }
 
     /// All services of a type, in registration order.
     pub fn services<T: Any + Send + Sync>(&self) -> Vec<Arc<T>> {
-        let entries = self.entries.read();
-        let matching = entries.iter().filter(|entry| entry.value.is::<T>());
-        matching
-            .filter_map(|entry| entry.value.clone().downcast().ok())
-            .collect()
+        matching(&self.entries, |_| true)
     }
 
     /// Removes everything that `owner` registered.
@@ -94,7 +156,9 @@ impl Registry {
 
     /// Whether a module runs on this node.
     pub fn is_running(&self, name: &str) -> bool {
-        self.entries
+        self.main
+            .as_ref()
+            .unwrap_or(&self.entries)
             .read()
             .iter()
             .any(|entry| entry.owner == name && entry.value.is::<Started>())
@@ -107,7 +171,7 @@ impl Registry {
 
     /// The addresses of the running modules, by name.
     pub fn endpoints(&self) -> BTreeMap<String, String> {
-        let endpoints = self.services::<Endpoint>().into_iter();
+        let endpoints = self.of_main().services::<Endpoint>().into_iter();
         endpoints
             .map(|endpoint| (endpoint.0.to_owned(), endpoint.1.clone()))
             .collect()
@@ -125,7 +189,22 @@ impl Registry {
     /// Runs the registered health checks.
     pub fn checks(&self) -> Vec<(Code, Check)> {
         let checks = self.services::<HealthCheck>();
-        checks.iter().flat_map(|check| check.0()).collect()
+        let mut results: Vec<_> = checks.iter().flat_map(|check| check.0()).collect();
+        for (tenant, check) in self.tenant_services::<HealthCheck>() {
+            let problems = check.0()
+                .into_iter()
+                .filter(|(_, check)| check.verdict != Verdict::Ok);
+            results.extend(problems.map(|(code, check)| {
+                (
+                    code,
+                    Check {
+                        message: format!("tenant {tenant}: {}", check.message),
+                        ..check
+                    },
+                )
+            }));
+        }
+        results
     }
 
     /// See [`Host::on_rpc`](crate::Host::on_rpc).
@@ -158,8 +237,28 @@ impl Registry {
 
     /// Passes a member's request to the handler that can decode it.
     pub fn dispatch(&self, request: &[u8]) -> Response {
+        if let Some((tenant, request)) = crate::tenants::addressee(request) {
+            let (this, request) = (self.clone(), request.to_vec());
+            return Box::pin(async move {
+                let core = this
+                    .tenant_core(&tenant)
+                    .await
+                    .map_err(|failure| failure.message)?;
+                core.registry.dispatch(&request).await
+            });
+        }
         let handlers = self.services::<RpcHandler>();
         let response = handlers.iter().find_map(|handler| handler.0(request));
-        response.unwrap_or_else(|| async { Err("no running module handles this request".to_owned()) }.boxed())
+        response.unwrap_or_else(|| async { Err(NO_HANDLER.to_owned()) }.boxed())
     }
+}
+
+fn matching<T: Any + Send + Sync>(entries: &Entries, is_wanted: impl Fn(&str) -> bool) -> Vec<Arc<T>> {
+    let entries = entries.read();
+    let matching = entries
+        .iter()
+        .filter(|entry| entry.value.is::<T>() && is_wanted(entry.owner));
+    matching
+        .filter_map(|entry| entry.value.clone().downcast().ok())
+        .collect()
 }

@@ -43,7 +43,18 @@ impl Manifest {
 impl Host {
     /// The state that [`Manifest::state`] declared.
     pub fn state(&self) -> State {
-        State { host: self.clone() }
+        State {
+            host: self.clone(),
+            tenant: None,
+        }
+    }
+
+    /// The module's state in the system log, which belongs to no tenant.
+    pub fn system_state(&self) -> State {
+        State {
+            host: self.clone(),
+            tenant: Some(Tenant::system()),
+        }
     }
 }
 
@@ -51,6 +62,8 @@ impl Host {
 #[derive(Clone)]
 pub struct State {
     host: Host,
+    /// Overrides the caller's tenant.
+    tenant: Option<Tenant>,
 }
 
 impl State {
@@ -74,7 +87,10 @@ impl State {
     }
 
     fn tenant<'a>(&'a self, caller: &'a Caller) -> &'a Tenant {
-        caller.identity.tenant().unwrap_or(&self.host.context().tenant)
+        self.tenant
+            .as_ref()
+            .or(caller.identity.tenant())
+            .unwrap_or(&self.host.context().tenant)
     }
 }
 

@@ -23,6 +23,15 @@ impl Network {
         }
     }
 
+    /// The error names the first invalid entry.
+    pub(crate) fn parse_list(entries: &[String]) -> Result<Vec<Self>, String> {
+        let invalid = |entry| format!("{entry:?} is not an IP address or a CIDR network such as 10.0.0.0/24");
+        entries
+            .iter()
+            .map(|entry| Self::parse(entry).ok_or_else(|| invalid(entry)))
+            .collect()
+    }
+
     /// Whether an address lies in it.
     pub fn has(&self, address: IpAddr) -> bool {
         self.0.contains(&address.to_canonical())

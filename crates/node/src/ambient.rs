@@ -6,12 +6,13 @@ use crate::settings::Settings;
 use std::path::Path;
 use std::sync::Arc;
 use stead_auth::SecretBox;
+use stead_auth::keyring::Keyring;
 use stead_block::BlockStore;
 use stead_event::NodeId;
 use stead_log::Tail;
 use stead_metrics::Metrics;
-use stead_module::Registry;
 use stead_module::stores::AttachStores;
+use stead_module::{Failure, Registry};
 use stead_objects::context::{Limits, Parts, ReadContext};
 use stead_runtime::{Clock, Rng, Space, TaskKind, Tasks};
 use stead_view::Views;
@@ -49,7 +50,7 @@ impl Ambient {
         tail: Tail,
         secrets: SecretBox,
         (registry, data): (&Registry, &Path),
-    ) -> ReadContext {
+    ) -> Result<ReadContext, Failure> {
         self.cluster_clock.recover(&tail).await;
         let context = ReadContext::new(Parts {
             tenant: stead_view::DATA_TENANT.clone(),
@@ -65,10 +66,14 @@ impl Ambient {
             secrets,
             limits: Limits::default(),
         });
+        context.keyring().apply(
+            Keyring::parse(&crate::directory::read_keyring(data)?.unwrap_or_default()),
+            &[],
+        );
         if let Some((_, attach)) = registry.declared::<AttachStores>().next() {
             context.set_stores(attach.0(&context, data));
         }
-        context
+        Ok(context)
     }
 
     /// Runs `work` in the background. At shutdown it is dropped wherever it waits.

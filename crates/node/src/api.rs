@@ -75,7 +75,9 @@ impl NodeInfo for NodeState {
     }
 
     fn root_key(&self) -> Option<String> {
-        self.root_key.clone()
+        self.root_key
+            .as_deref()
+            .map(|key| self.read.credentials().successor(key))
     }
 
     fn locate(&self, tenant: &Tenant, position: Position) -> Option<wire::Place> {

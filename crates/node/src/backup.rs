@@ -64,6 +64,7 @@ impl Backups {
             .as_ref()
             .ok_or_else(|| Failure::new(codes::NOT_RUNNING, "the node is not running"))?;
         let mut source = LocalSource {
+            data: node.data.clone(),
             context: running.write.clone(),
             runtime: Handle::current(),
             roots: Box::new(std::iter::empty()),
@@ -105,6 +106,7 @@ pub fn check_separate(target: &Path, source: &Path) -> Result<(), Failure> {
 }
 
 struct LocalSource {
+    data: PathBuf,
     context: WriteContext,
     runtime: Handle,
     /// The data that modules could not prepare.
@@ -146,6 +148,10 @@ impl Source for LocalSource {
             })),
         );
         Ok(heads.into_iter().filter(|(_, head)| head.seq > 0).collect())
+    }
+
+    fn growing_files(&mut self) -> Result<BTreeMap<String, String>, BackupError> {
+        restore::growing_files(&self.data).map_err(|failure| BackupError::Source(failure.into()))
     }
 
     fn next_root(&mut self) -> Result<Option<Root>, BackupError> {

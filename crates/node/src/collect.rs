@@ -151,7 +151,17 @@ fn contents(node: &NodeState) -> Contents {
 async fn collect(node: &NodeState, clean: &mut Option<Contents>) -> Result<(), ApiError> {
     let before = contents(node);
     let cutoff = node.clock.cutoff(node.live.now().gc.retention());
-    if clean.take().as_ref() == Some(&before) && !node.read.views.names()?.has_history_before(cutoff)? {
+    let has_history = || {
+        node.read
+            .views
+            .names()?
+            .tenants()?
+            .iter()
+            .try_fold(false, |any, names| {
+                Ok::<_, ApiError>(any || names.has_history_before(cutoff)?)
+            })
+    };
+    if clean.take().as_ref() == Some(&before) && !has_history()? {
         *clean = Some(before);
         tracing::info!("garbage collection skipped: nothing has changed");
         return Ok(());

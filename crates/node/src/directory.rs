@@ -10,7 +10,7 @@ pub mod binding;
 mod restoring;
 mod salvage;
 
-pub use stead_module::files::write_private;
+pub use stead_module::files::{ROOT_FILE, write_private};
 
 use ed25519_dalek::SigningKey;
 use serde::{Deserialize, Serialize};
@@ -32,8 +32,7 @@ const LOCK_FILE: &str = "lock";
 pub const NODE_KEY: &str = "node.key";
 /// The file of the key that seals stored secrets.
 pub const SECRET_KEY: &str = "secret.key";
-/// The file of the root credential.
-pub const ROOT_FILE: &str = "root.json";
+
 const SOCKET: &str = "stead.sock";
 
 /// What may lie in a directory that is not Stead's yet.
@@ -45,8 +44,8 @@ const FOREIGN_ALLOWED: [&str; 5] = [
     SOCKET,
 ];
 
-/// The access key that the first start made, kept so that later starts can tell programs.
-#[derive(Clone, Serialize, Deserialize)]
+/// The root access key, kept so that programs can read it. On a witness, it is empty.
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct RootCredential {
     /// The access key.
     pub access_key: String,
@@ -246,6 +245,21 @@ pub fn read_root(data: &Path) -> Result<Option<RootCredential>, Failure> {
         Ok(text) => serde_json::from_slice(&text)
             .map(Some)
             .map_err(|e| Failure::new(codes::KEY_FILE, format!("{} is not valid: {e}", path.display()))),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(Failure::io(format_args!("cannot read {}", path.display()), &e)),
+    }
+}
+
+/// Whether the node joined as a witness, and so has none of the cluster's keys.
+pub fn is_witness(data: &Path) -> bool {
+    read_root(data).is_ok_and(|root| root.is_some_and(|root| root.access_key.is_empty()))
+}
+
+/// The text of the keyring file, if there is one.
+pub fn read_keyring(data: &Path) -> Result<Option<String>, Failure> {
+    let path = data.join(stead_auth::keyring::FILE);
+    match fs::read(&path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(e) => Err(Failure::io(format_args!("cannot read {}", path.display()), &e)),
     }

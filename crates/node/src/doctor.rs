@@ -64,7 +64,8 @@ pub(super) fn private_files(node: &NodeState) -> Check {
     if let Err(failure) = key_files::check_shared(node).and_then(|()| key_files::check_identity(node)) {
         return fail("keys", failure.message, failure.next);
     }
-    for name in PRIVATE {
+    let keyring = Some(stead_auth::keyring::FILE).filter(|name| node.data.join(name).exists());
+    for name in PRIVATE.into_iter().chain(keyring) {
         let path = node.data.join(name);
         match std::fs::metadata(&path) {
             Ok(meta) if meta.mode() & 0o077 != 0 => {
@@ -95,7 +96,7 @@ pub(super) fn private_files(node: &NodeState) -> Check {
     }
     ok(
         "keys",
-        "node.key, secret.key and root.json exist and are readable only by their owner",
+        "the key files are complete, and readable only by their owner",
     )
 }
 

@@ -50,6 +50,7 @@ pub mod settings;
 mod shutdown;
 mod startup;
 mod state;
+mod tenants;
 mod wal;
 mod wants;
 

@@ -2,7 +2,7 @@
 
 use super::join_target::{JoinTarget, all_like};
 use crate::config::Live;
-use crate::directory::{Directory, RootCredential, write_private};
+use crate::directory::{self, Directory, RootCredential, write_private};
 use crate::{inventory, machine};
 use ed25519_dalek::SigningKey;
 use http::StatusCode;
@@ -133,14 +133,25 @@ pub(super) fn listens_at(data: &Path, known: &Membership, port: u16) -> Result<(
     keep(data, &Membership { port, ..known })
 }
 
-/// What a node that is let in is given.
-pub(super) fn shared(storage_key: &[u8; 32], root: &RootCredential, data: &Path) -> Vec<u8> {
+/// The secrets for a new member. A witness gets no `storage_key`, but a random one that seals nothing.
+pub(super) fn shared(storage_key: Option<&[u8; 32]>, data: &Path, rng: &Rng) -> Result<bytes::Bytes, String> {
+    if directory::is_witness(data) {
+        return Err("a witness is the leader, and has no keys for a new member; try again".into());
+    }
+    let root = match storage_key {
+        Some(_) => directory::read_root(data)
+            .map_err(|failure| failure.message)?
+            .ok_or("root.json is missing on the leader")?,
+        None => RootCredential::default(),
+    };
     let shared = Shared {
-        storage_key: hex::encode(storage_key),
-        root: root.clone(),
+        storage_key: hex::encode(storage_key.copied().unwrap_or_else(|| rng.bytes())),
+        root,
         tls: data.join(TLS_CACHE).exists(),
     };
-    serde_json::to_vec(&shared).unwrap_or_default()
+    serde_json::to_vec(&shared)
+        .map(Into::into)
+        .map_err(|error| error.to_string())
 }
 
 /// What this node says of itself: where it sits, and how much it holds.
@@ -236,9 +247,14 @@ pub(super) async fn join(
             format!("invalid join response from the cluster: {e}"),
         )
     })?;
-    directory.keep_storage_key(&storage_key)?;
-    directory.keep_root_credential(&given.root)?;
-    if given.tls {
+    // A leader of an older release sends the real keys to a witness too.
+    directory.keep_storage_key(&if witness { rng.bytes() } else { storage_key })?;
+    directory.keep_root_credential(&if witness {
+        RootCredential::default()
+    } else {
+        given.root
+    })?;
+    if given.tls && !witness {
         let path = directory.path().join(TLS_CACHE);
         write_private(&path, b"").map_err(|error| Failure::io(path.display(), &error))?;
     }

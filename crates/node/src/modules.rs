@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check};
-use stead_module::{Core, Failure, Host, Module, Registry};
+use stead_module::{Core, Failure, Host, Module, Registry, Witness};
 use stead_net::Listener;
+use stead_net::listen::AllowList;
 use stead_net::tls::ServerTls;
 use stead_runtime::TaskKind;
 use tokio::sync::Mutex;
@@ -27,6 +28,8 @@ struct Slot {
     /// Whether it runs whatever `modules.enable` says.
     required: bool,
     listener: Option<Listener>,
+    /// The allow list of the running listener.
+    allowed: AllowList,
     host: Option<Host>,
 }
 
@@ -59,6 +62,7 @@ impl Supervisor {
                 module: module.clone(),
                 required,
                 listener,
+                allowed: AllowList::default(),
                 host: None,
             });
         }
@@ -96,8 +100,11 @@ impl Supervisor {
         let mut enabled: BTreeSet<String> = self.live.value("modules.enable").unwrap_or_default();
         let mut failures = Vec::new();
         let mut slots = self.slots.lock().await;
+        let is_witness = core.registry.service::<Witness>().is_some();
         for (slot, manifest) in slots.iter_mut().zip(core.registry.manifests()) {
-            if !enabled.remove(manifest.name) && !slot.required {
+            self.update_allow_list(slot, manifest.name);
+            let is_wanted = enabled.remove(manifest.name) || slot.required;
+            if !is_wanted || (is_witness && !manifest.runs_on_witness()) {
                 slot.stop().await;
             } else if slot.host.is_none()
                 && let Err(failure) = self.start_one(slot, manifest, core).await
@@ -141,6 +148,11 @@ impl Supervisor {
             Some(tls) => listener.map(|listener| listener.with_tls(tls.clone())),
             None => listener,
         };
+        slot.allowed = listener
+            .as_ref()
+            .map(|listener| listener.allow_list().clone())
+            .unwrap_or_default();
+        self.update_allow_list(slot, manifest.name);
         let address = listener.as_ref().and_then(Listener::address);
         let host = slot.host.insert(Host::new(manifest.name, core.clone(), listener));
         tokio::select! {
@@ -159,6 +171,16 @@ impl Supervisor {
         Ok(())
     }
 
+    fn update_allow_list(&self, slot: &Slot, module: &str) {
+        // The settings have been validated.
+        let _ = slot.allowed.set(
+            &self
+                .live
+                .value::<Vec<String>>(&format!("{module}.allow"))
+                .unwrap_or_default(),
+        );
+    }
+
     /// Stops all modules in reverse order. The node has already drained their connections.
     pub async fn stop(&self) {
         for slot in self.slots.lock().await.iter_mut().rev() {
@@ -169,6 +191,7 @@ impl Supervisor {
 
 impl Slot {
     async fn stop(&mut self) {
+        self.listener = None;
         let Some(host) = &self.host else { return };
         host.tasks().shutdown();
         host.tasks()

@@ -49,7 +49,7 @@ pub async fn open(directory: Directory, registry: stead_module::Registry) -> Res
     let (store, views, tail) = parts(&data, settings, &ambient, &registry).await?;
     let read = ambient
         .context(node_id(&key), store, views, tail, secrets, (&registry, &data))
-        .await;
+        .await?;
     let operations =
         Arc::new(NodeState::new(&data, &ambient, read, live.clone(), registry, None).holding(directory, key));
     Ok(crate::api::context(operations))

@@ -65,7 +65,7 @@ pub async fn losses(
     let secrets = stead_auth::SecretBox::new([0; 32]);
     let read = ambient
         .context(own.clone(), store, views, tail, secrets, (registry, &data))
-        .await;
+        .await?;
     let looked = blocking(move || look(&data, &own, (&read.store, &read.views, &read.tail), progress)).await;
     looked.map_err(|why| Failure::new(codes::START, format!("cannot inspect the local data: {why}")))
 }

@@ -12,6 +12,7 @@ use crate::settings::{self, Settings};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
+use stead_auth::keyring;
 use stead_backup::{Missing, Repository, Snapshot, Totals};
 use stead_log::SegmentOptions;
 use stead_module::codes;
@@ -21,7 +22,8 @@ use tokio::task::block_in_place;
 use toml_edit::{DocumentMut, Item};
 
 /// Files that a backup includes, and their names after a restore.
-const FILES: [(&str, &str); 4] = [
+const FILES: [(&str, &str); 5] = [
+    (keyring::FILE, keyring::FILE),
     (SECRET_KEY, SECRET_KEY),
     (ROOT_FILE, ROOT_FILE),
     (config::COPY, config::COPY),
@@ -47,6 +49,14 @@ pub fn node_files(data: &Path, registry: &Registry) -> Result<BTreeMap<String, S
     // A snapshot with invalid settings would verify, but not restore. The node checks the keys.
     Schema::new(registry)?.read_file(data)?;
     Ok(files)
+}
+
+/// Reads the keyring for [`stead_backup::Source::growing_files`].
+pub fn growing_files(data: &Path) -> Result<BTreeMap<String, String>, Failure> {
+    Ok(directory::read_keyring(data)?
+        .map(|text| (keyring::FILE.to_owned(), text))
+        .into_iter()
+        .collect())
 }
 
 impl Builder {
@@ -119,6 +129,21 @@ pub async fn run(
         stead_module::stores::RESTORED_FILE,
         &snapshot.position().to_string(),
     )?;
+    for (tenant, position) in snapshot
+        .positions()
+        .filter(|(tenant, _)| !matches!(tenant.as_str(), "main" | "system"))
+    {
+        let own = stead_module::tenants::directory(data, tenant);
+        let position = position.to_string();
+        fs::create_dir_all(&own)
+            .and_then(|()| {
+                directory::write_private(
+                    &own.join(stead_module::stores::RESTORED_FILE),
+                    position.as_bytes(),
+                )
+            })
+            .map_err(|error| Failure::io(own.display(), &error))?;
+    }
     let live = Live::load(data, registry)?;
     let settings = live.begun();
     let ambient = Ambient::new(data, settings);

@@ -67,6 +67,9 @@ impl Resources {
                 "the drain timed out; closing the remaining connections"
             );
         }
+        if let Some(tenants) = self.registry.service::<crate::tenants::Tenants>() {
+            tenants.stop_all().await;
+        }
         self.modules.stop().await;
         tasks.drain(TaskKind::Background, CORE_DRAIN).await;
         self.ambient.cluster_clock.save().await;

@@ -24,7 +24,7 @@ use stead_block::BlockStore;
 use stead_cluster::{Door, FOUNDER, Facts, RaftLog, Relay, Ticket, Together};
 use stead_module::machine::SleepInhibitor;
 use stead_module::stores::MESH_PORT_FILE;
-use stead_module::{Core, Failure, Registry, codes};
+use stead_module::{Core, Failure, Registry, Witness, codes};
 use stead_net::Listener;
 use stead_objects::WriteContext;
 use stead_objects::transfer::Budget;
@@ -258,7 +258,7 @@ impl Startup {
         });
         let read = ambient
             .context(node, store, views, tail, secrets, (&self.registry, data))
-            .await;
+            .await?;
         let buffers = settings.storage.buffer_mib.saturating_mul(1 << 20);
         read.set_transfers(Budget::new(buffers, data, read.space.clone(), &read.metrics));
         Ok((guard, raft.clone(), WriteContext::new(read, raft)))
@@ -282,13 +282,19 @@ impl Startup {
         if announce && let Err(error) = raft.announce().await {
             tracing::warn!(%error, "cannot announce this node on the local network");
         }
-        self.set_join_secrets(raft, &root)?;
+        self.set_join_secrets(raft)?;
         Ok(root)
     }
 
-    fn set_join_secrets(&self, raft: &RaftLog, root: &Root) -> Result<(), Failure> {
-        let storage_key = self.directory.storage_key(&self.ambient.rng)?;
-        raft.set_join_secrets(members::shared(&storage_key, &root.credential, self.data()).into());
+    fn set_join_secrets(&self, raft: &RaftLog) -> Result<(), Failure> {
+        let (storage_key, data, rng) = (
+            self.directory.storage_key(&self.ambient.rng)?,
+            self.data().to_owned(),
+            self.ambient.rng.clone(),
+        );
+        raft.set_join_secrets_with(Box::new(move |witness| {
+            members::shared((!witness).then_some(&storage_key), &data, &rng)
+        }));
         Ok(())
     }
 
@@ -313,6 +319,7 @@ impl Startup {
             ready: watch::Sender::new(false),
             socket: socket.into(),
             stop_requested: watch::Sender::new(false),
+            leads: None,
         });
         let running = Running {
             raft: raft.clone(),
@@ -336,6 +343,10 @@ impl Startup {
         registry.provide(CORE, live.clone());
         registry.provide(CORE, Arc::new(crate::backup::Backups(state.clone())));
 
+        match directory::is_witness(data) {
+            true => registry.provide(CORE, Arc::new(Witness)),
+            false => crate::tenants::Tenants::start(&core, &state, &self.builder.modules),
+        }
         health::serve_peers(&state);
         reclaim::serve_peers(&state);
         clock::serve_peers(&state);
@@ -351,8 +362,7 @@ impl Startup {
         // Reserve the ballast before the first write can fill the disk.
         ballast::look_after(data, &ambient.space).await;
         self.modules.start(&core).await?;
-        // Starting the modules may have turned TLS on or off.
-        self.set_join_secrets(&raft, &root)?;
+
         background::spawn(ambient, state.clone());
         if !context.store.properties().redundant {
             background::restriping(ambient, live, &context);

@@ -134,7 +134,12 @@ impl Wants for BucketWants {
     }
 
     fn position(&self) -> Option<u64> {
-        Some(self.views.position(&stead_view::DATA_TENANT))
+        let tenants = self
+            .views
+            .tenants()
+            .into_iter()
+            .filter(|tenant| tenant.as_str() != "system");
+        Some(tenants.map(|tenant| self.views.position(&tenant)).sum())
     }
 
     fn kept(&self) -> BTreeSet<Keep> {

@@ -1,14 +1,61 @@
 //! The authorization path of all services: tenant, revocation, then scope, policy and ACLs.
 
 use crate::{ObjectError, ReadContext};
+use std::sync::Arc;
 use stead_auth::access::{Action, Ask, Operation, Requirement};
+use stead_auth::throttle::Attempt;
 use stead_auth::{Caller, Identity};
 use stead_event::Via;
 
 impl ReadContext {
-    /// Verifies an access key and its secret. The caller may be kept for a session: revocation still applies.
+    /// Verifies an access key of any tenant and its secret. The caller may be kept for a session: revocation still applies.
     pub fn authenticate(&self, access_key: &str, secret: &str, via: Via) -> Result<Caller, ObjectError> {
-        Ok(Caller::new(self.credentials().verify(access_key, secret)?, via))
+        self.check_throttle(access_key, &via)?;
+        let verified = self.credentials().verify(access_key, secret);
+        if matches!(verified, Ok(_) | Err(ObjectError::Denied { .. })) {
+            self.record_attempt(access_key, &via, verified.is_ok());
+        }
+        Ok(Caller::new(verified?, via))
+    }
+
+    /// Fails while a client is blocked from using an access key. For protocols that verify the secret themselves.
+    pub fn check_throttle(&self, access_key: &str, via: &Via) -> Result<(), ObjectError> {
+        self.throttle().check(&self.attempt(access_key, via).0)
+    }
+
+    /// Records the outcome of an attempt that [`Self::check_throttle`] has admitted.
+    pub fn record_attempt(&self, access_key: &str, via: &Via, succeeded: bool) {
+        match self.attempt(access_key, via) {
+            (attempt, _) if succeeded => self.throttle().succeeded(&attempt),
+            (attempt, None) => {
+                self.throttle()
+                    .failed(&attempt, None, "unknown, expired or revoked access key")
+            }
+            (attempt, Some(who)) => {
+                let user = who
+                    .tenant()
+                    .map(|tenant| (tenant.clone(), who.principal.0.clone()));
+                self.throttle().failed(
+                    &attempt,
+                    user,
+                    &format!("wrong secret for access key {access_key}"),
+                );
+            }
+        }
+    }
+
+    /// All unknown keys count as one subject.
+    fn attempt<'a>(&self, access_key: &'a str, via: &'a Via) -> (Attempt<'a>, Option<Arc<Identity>>) {
+        let known = self.credentials().find_in_any_tenant(access_key).ok();
+        let subject = if known.is_some() { access_key } else { "" };
+        (
+            Attempt {
+                via,
+                subject,
+                is_password: false,
+            },
+            known,
+        )
     }
 
     /// Authorizes a module's own action.
@@ -44,6 +91,12 @@ impl ReadContext {
     pub fn authorize_administrator(&self, who: &Identity) -> Result<(), ObjectError> {
         self.check_caller(who)?;
         who.check_administrator()
+    }
+
+    /// Refuses everyone but the administrators of the main tenant.
+    pub fn authorize_cluster_administrator(&self, who: &Identity) -> Result<(), ObjectError> {
+        self.authorize_administrator(who)?;
+        who.check_tenant(&stead_event::Tenant::main())
     }
 
     /// Refuses a caller of another tenant, or one whose access key was revoked.

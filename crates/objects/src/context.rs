@@ -6,8 +6,11 @@ use crate::transfer::Budget;
 use crate::{ObjectError, Peers};
 use parking_lot::RwLock;
 use std::ops::Deref;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use stead_auth::access::Access;
+use stead_auth::keyring::Keyring;
+use stead_auth::throttle::Throttle;
 use stead_auth::{Credentials, SecretBox};
 use stead_block::BlockStore;
 use stead_event::{EventId, NodeId, Tenant, Timestamp};
@@ -98,7 +101,8 @@ pub struct ReadContext(Arc<Inner>);
 
 struct Inner {
     parts: Parts,
-    transfers: OnceLock<Budget>,
+    shared: Arc<Shared>,
+    database_bytes: AtomicU64,
     stores: OnceLock<Arc<dyn Stores>>,
     credentials: Credentials,
     access: Access,
@@ -107,15 +111,88 @@ struct Inner {
     peers: RwLock<Option<Arc<dyn Peers>>>,
 }
 
+/// The state that the contexts of all tenants share.
+struct Shared {
+    transfers: OnceLock<Budget>,
+    keyring: Keyring,
+    throttle: Throttle,
+}
+
 impl ReadContext {
     /// From its components.
-    pub fn new(parts: Parts) -> Self {
-        let credentials =
-            Credentials::new(parts.views.clone(), parts.secrets.clone()).for_tenant(parts.tenant.clone());
+    pub fn new(mut parts: Parts) -> Self {
+        let keyring = Keyring::default();
+        parts.secrets = parts
+            .secrets
+            .with_rotation(parts.views.clone(), keyring.clone(), Tenant::main());
+        let credentials = Credentials::new(parts.views.clone(), parts.secrets.clone())
+            .with_accounts(keyring.clone(), parts.clock.clone())
+            .for_tenant(parts.tenant.clone());
+        let shared = Shared {
+            transfers: OnceLock::new(),
+            keyring,
+            throttle: Throttle::new(parts.clock.clone()),
+        };
+        Self::assemble(parts, credentials, Arc::new(shared))
+    }
+
+    /// A new context with another tenant's log, names, users and encryption keys, and without external stores or IPFS.
+    pub fn for_tenant(&self, tenant: &Tenant) -> Result<Self, ObjectError> {
+        let row = self
+            .credentials()
+            .tenant(tenant)?
+            .filter(|row| !row.deleted && row.number > 0);
+        let row = row.ok_or_else(|| ObjectError::Invalid(format!("tenant {tenant} does not exist")))?;
+        let first = row.keys.first().and_then(|id| self.keyring().secrets(id));
+        let first = first
+            .ok_or_else(|| ObjectError::Behind(format!("this node lacks the key of tenant {tenant}")))?;
+        let parts = Parts {
+            tenant: tenant.clone(),
+            node: self.node.clone(),
+            views: self.views.of(tenant),
+            tail: self.tail.clone(),
+            store: self.store.clone(),
+            clock: self.clock.clone(),
+            rng: self.rng.clone(),
+            tasks: self.tasks.group(),
+            space: self.space.clone(),
+            metrics: self.metrics.clone(),
+            secrets: first.with_rotation(self.views.clone(), self.keyring().clone(), tenant.clone()),
+            limits: self.limits,
+        };
+        Ok(Self::assemble(
+            parts,
+            self.credentials().limited_to(tenant.clone()),
+            self.0.shared.clone(),
+        ))
+    }
+
+    /// Whether this is the context of the main tenant.
+    pub fn is_main(&self) -> bool {
+        self.tenant.as_str() == "main"
+    }
+
+    /// The keys of users, tenants and secrets.
+    pub fn keyring(&self) -> &Keyring {
+        &self.0.shared.keyring
+    }
+
+    /// The limit on failed sign-ins.
+    pub fn throttle(&self) -> &Throttle {
+        &self.0.shared.throttle
+    }
+
+    /// The size of the tenant's databases, which their service keeps up to date.
+    pub fn database_bytes(&self) -> &AtomicU64 {
+        &self.0.database_bytes
+    }
+
+    fn assemble(parts: Parts, credentials: Credentials, shared: Arc<Shared>) -> Self {
         let access = Access::new(parts.views.clone(), parts.clock.clone());
         Self(Arc::new(Inner {
             parts,
-            transfers: OnceLock::new(),
+            shared,
+            database_bytes: AtomicU64::new(0),
             stores: OnceLock::new(),
             credentials,
             access,
@@ -132,12 +209,15 @@ impl ReadContext {
 
     /// The buffer budget of uploads and downloads.
     pub fn transfers(&self) -> &Budget {
-        self.0.transfers.get_or_init(|| Budget::fallback(&self.metrics))
+        self.0
+            .shared
+            .transfers
+            .get_or_init(|| Budget::fallback(&self.metrics))
     }
 
     /// Sets the buffer budget. Has no effect after the first transfer.
     pub fn set_transfers(&self, budget: Budget) {
-        let _ = self.0.transfers.set(budget);
+        let _ = self.0.shared.transfers.set(budget);
     }
 
     /// The external stores, if the program supports them.

@@ -105,19 +105,70 @@ where
 }
 
 impl ReadContext {
-    /// Fails if the caller's access key was revoked after the request was authenticated.
+    /// Fails if the caller's access key has been revoked, has expired or has lost rights since it was authenticated.
     pub fn check_not_revoked(&self, who: &Identity) -> Result<(), ObjectError> {
         if who.access_key.is_empty() {
             return Ok(());
         }
-        match self.credentials().find(&who.access_key) {
-            Ok(_) => Ok(()),
+        match self.credentials().find_in_any_tenant(&who.access_key) {
+            Ok(now)
+                if now
+                    .rights()
+                    .zip(who.rights())
+                    .is_none_or(|(now, earlier)| now.include(earlier)) =>
+            {
+                Ok(())
+            }
+            Ok(_) => Err(ObjectError::Denied {
+                who: who.principal.0.clone(),
+                what: "continue after a change of roles with access key".into(),
+                on: who.access_key.clone(),
+            }),
             Err(CredentialError::View(error)) => Err((*error).into()),
             Err(_) => Err(ObjectError::Denied {
                 who: who.principal.0.clone(),
                 what: "use the revoked access key".into(),
                 on: who.access_key.clone(),
             }),
+        }
+    }
+
+    /// Returns shortly after [`Self::check_not_revoked`] starts to refuse the caller. Close its connection then.
+    pub async fn revoked(&self, who: &Identity) -> ObjectError {
+        let system = Tenant::system();
+        loop {
+            // Lets short requests finish without a check, and limits the checks on a busy system log.
+            tokio::time::sleep(INTERVAL).await;
+            let position = self.views.position(&system);
+            match self.check_not_revoked(who) {
+                Err(denied @ ObjectError::Denied { .. }) => {
+                    // A request that is under way gets the chance to report the error.
+                    tokio::time::sleep(INTERVAL).await;
+                    return denied;
+                }
+                Err(_) => continue,
+                Ok(()) => {}
+            }
+            let left = who
+                .expires()
+                .map(|expires| expires.as_micros().saturating_sub(self.now().as_micros()));
+            let left = left.map_or(Duration::MAX, |left| {
+                Duration::from_micros(left.clamp(0, 60_000_000).unsigned_abs())
+            });
+            let _ = tokio::time::timeout(left, self.tail.wait_past(&system, position)).await;
+        }
+    }
+
+    /// Runs `work`, and cancels it if the caller is [revoked](Self::revoked).
+    pub async fn until_revoked<T>(
+        &self,
+        who: &Identity,
+        work: impl Future<Output = T>,
+    ) -> Result<T, ObjectError> {
+        tokio::select! {
+            biased;
+            output = work => Ok(output),
+            error = self.revoked(who) => Err(error),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Authorization of history, which only a bucket's owner may read, and a scoped key only from its creation on.
+//! Authorization of history, which a bucket's owner or a role may read, and a scoped key only from its creation on.
 //!
 //! Keys and objects are in different logs, and timestamps cannot order them reliably. The `key.created` event of a
 //! scoped key is therefore preceded, in the same append, by an `ext` event that records the data log's position.
@@ -44,7 +44,7 @@ impl ReadContext {
     pub fn authorize_history(&self, ask: &Ask<'_>) -> Result<(), ObjectError> {
         self.check_caller(ask.who)?;
         let access = self.access();
-        access.check_owner(ask.who, ask.bucket)?;
+        access.check_history(ask.who, ask.bucket)?;
         // The administrator may read the history of a deleted bucket, which has no policy.
         if access.bucket(ask.bucket)?.is_some() {
             access.check_not_denied(ask)?;
@@ -69,7 +69,7 @@ impl ReadContext {
     pub fn authorize_past_state(&self, ask: &Ask<'_>, record: &ObjectRecord) -> Result<(), ObjectError> {
         self.check_caller(ask.who)?;
         let access = self.access();
-        access.check_owner(ask.who, ask.bucket)?;
+        access.check_history(ask.who, ask.bucket)?;
         self.check_same_bucket(ask, record.seq)?;
         let removed = record.superseded.map_or(record.seq, |(position, _)| position);
         if !record.listed && removed < self.history_start(ask.who)? {
@@ -96,6 +96,9 @@ impl ReadContext {
 
     /// The first position written after a scoped key was created; 0 for a key without a scope.
     pub fn history_start(&self, who: &Identity) -> Result<Position, ObjectError> {
+        if let Some(start) = who.history_start() {
+            return Ok(start);
+        }
         if *who.key_scope() == Scope::default() {
             return Ok(0);
         }

@@ -149,6 +149,7 @@ fn fold_batch(
     {
         let mut tables = Tables::open(&transaction)?;
         let mut projections = Projections::new(modules);
+
         for event in events {
             projections.fold(&mut tables, tenant, event)?;
         }
@@ -215,11 +216,11 @@ pub(crate) fn fold_log(
 pub(crate) fn hash_tables(snapshot: &Snapshot) -> Result<BTreeMap<String, String>, ViewError> {
     let mut hashes = BTreeMap::new();
     let built_in = TableId::ALL.iter().filter(|table| table.is_projected());
-    let modules = snapshot
-        .rows(AnyTable::Modules, &[], None)?
-        .next()
-        .map(|_| AnyTable::Modules);
-    for table in built_in.map(|table| AnyTable::from(*table)).chain(modules) {
+    let mut tables = Vec::from_iter(built_in.map(|table| AnyTable::from(*table)));
+    for shared in [AnyTable::Modules, AnyTable::Tenants] {
+        tables.extend(snapshot.rows(shared, &[], None)?.next().map(|_| shared));
+    }
+    for table in tables {
         let mut hash = Sha256::new();
         for row in snapshot.rows(table, &[], None)? {
             let row = row?;

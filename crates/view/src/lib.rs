@@ -53,7 +53,6 @@ pub use published::{Pinned, Publication, Published};
 pub use segments::Segments;
 pub use views::{RebuildReport, Views, rebuild_offline, rebuild_offline_with};
 
-/// The tenant whose log holds buckets, locks and IPFS publications. Unlike module tables, the built-in tables have no
-/// tenant in their keys, so they fold only this log.
+/// The default tenant, and the only one that has locks and IPFS publications.
 pub static DATA_TENANT: std::sync::LazyLock<stead_event::Tenant> =
     std::sync::LazyLock::new(stead_event::Tenant::main);

@@ -60,12 +60,22 @@ impl Projections {
         ])
     }
 
+    /// Directs reads and writes to the rows of a tenant. Projections first write what they have cached of another.
+    pub(crate) fn select(&mut self, tables: &mut Tables<'_>, tenant: &Tenant) -> Result<(), ViewError> {
+        if !tables.is_of(tenant) {
+            self.finish(tables)?;
+            tables.select(tenant);
+        }
+        Ok(())
+    }
+
     pub(crate) fn fold(
         &mut self,
         tables: &mut Tables<'_>,
         tenant: &Tenant,
         event: &Event,
     ) -> Result<(), ViewError> {
+        self.select(tables, tenant)?;
         self.0
             .iter_mut()
             .try_for_each(|projection| projection.apply(tables, tenant, event))

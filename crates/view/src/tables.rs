@@ -3,6 +3,10 @@
 //!
 //! Every table maps bytes to bytes; what they mean is their projection's matter.
 
+mod tenant;
+
+pub(crate) use tenant::scope;
+
 use crate::error::ViewError;
 use crate::shared::Shared;
 use redb::{
@@ -11,7 +15,8 @@ use redb::{
 };
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
-use stead_event::Migrate;
+use stead_event::{Migrate, Tenant};
+use tenant::Location;
 
 type Bytes = &'static [u8];
 
@@ -60,14 +65,16 @@ tables! {
     Pins = "published.pins",
 }
 
-const COUNT: usize = TableId::ALL.len() + 1;
+const COUNT: usize = TableId::ALL.len() + 2;
 
-/// A built-in table, or the table that all modules share.
+/// A built-in table, or one that is shared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AnyTable {
     BuiltIn(TableId),
     /// Databases of older releases lack it; it then reads as empty.
     Modules,
+    /// The built-in tables of all tenants but `main`. It may be missing too.
+    Tenants,
 }
 
 impl From<TableId> for AnyTable {
@@ -77,17 +84,26 @@ impl From<TableId> for AnyTable {
 }
 
 impl AnyTable {
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
+        TableId::ALL
+            .iter()
+            .map(|id| Self::from(*id))
+            .chain([Self::Modules, Self::Tenants])
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::BuiltIn(table) => table.name(),
             Self::Modules => "modules.state",
+            Self::Tenants => "tenants.state",
         }
     }
 
     fn index(self) -> usize {
         match self {
             Self::BuiltIn(table) => table as usize,
-            Self::Modules => COUNT - 1,
+            Self::Modules => COUNT - 2,
+            Self::Tenants => COUNT - 1,
         }
     }
 
@@ -140,11 +156,13 @@ pub(crate) fn successor(prefix: &[u8]) -> Option<Vec<u8>> {
 pub(crate) struct Row<'a> {
     key: AccessGuard<'a, Bytes>,
     value: AccessGuard<'a, Bytes>,
+    /// The length of the tenant's prefix.
+    skip: usize,
 }
 
 impl Row<'_> {
     pub(crate) fn key(&self) -> &[u8] {
-        self.key.value()
+        &self.key.value()[self.skip..]
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {
@@ -159,6 +177,7 @@ impl Row<'_> {
 /// Rows in order of their keys.
 pub(crate) struct Rows<'a> {
     range: Option<redb::Range<'a, Bytes, Bytes>>,
+    skip: usize,
     shared: Option<Arc<Shared>>,
 }
 
@@ -167,7 +186,11 @@ impl<'a> Iterator for Rows<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         Some(match self.range.as_mut()?.next()? {
-            Ok((key, value)) => Ok(Row { key, value }),
+            Ok((key, value)) => Ok(Row {
+                key,
+                value,
+                skip: self.skip,
+            }),
             Err(error) => Err(note(self.shared.as_ref(), error)),
         })
     }
@@ -194,18 +217,30 @@ fn bounds<'a>(from: &'a [u8], to: Option<&'a [u8]>) -> (Bound<&'a [u8]>, Bound<&
 /// Every table within one write transaction.
 pub struct Tables<'t> {
     open: Vec<Table<'t, Bytes, Bytes>>,
+    tenant: Option<Tenant>,
 }
 
 impl<'t> Tables<'t> {
     pub(crate) fn open(transaction: &'t WriteTransaction) -> Result<Self, ViewError> {
-        let open = TableId::ALL
-            .iter()
-            .map(|id| AnyTable::from(*id))
-            .chain([AnyTable::Modules])
-            .map(|id| transaction.open_table(id.definition()));
+        let open = AnyTable::all().map(|id| transaction.open_table(id.definition()));
         Ok(Self {
             open: open.collect::<Result<_, _>>()?,
+            tenant: None,
         })
+    }
+
+    /// Whether reads and writes go to the rows of this tenant.
+    pub(crate) fn is_of(&self, tenant: &Tenant) -> bool {
+        self.tenant.as_ref() == scope(tenant)
+    }
+
+    /// Directs further reads and writes to the rows of this tenant.
+    pub(crate) fn select(&mut self, tenant: &Tenant) {
+        self.tenant = scope(tenant).cloned();
+    }
+
+    fn locate(&self, table: impl Into<AnyTable>) -> Location {
+        Location::of(self.tenant.as_ref(), table.into())
     }
 
     /// Writes a row.
@@ -215,7 +250,8 @@ impl<'t> Tables<'t> {
         key: &[u8],
         value: &[u8],
     ) -> Result<(), ViewError> {
-        self.open[table.into().index()].insert(key, value)?;
+        let at = self.locate(table);
+        self.open[at.table.index()].insert(&*at.key(key), value)?;
         Ok(())
     }
 
@@ -231,7 +267,8 @@ impl<'t> Tables<'t> {
 
     /// Removes a row; answers whether it was there.
     pub(crate) fn remove(&mut self, table: impl Into<AnyTable>, key: &[u8]) -> Result<bool, ViewError> {
-        Ok(self.open[table.into().index()].remove(key)?.is_some())
+        let at = self.locate(table);
+        Ok(self.open[at.table.index()].remove(&*at.key(key))?.is_some())
     }
 
     /// Keys that begin with `prefix`, at most `max`.
@@ -255,7 +292,8 @@ impl Read for Tables<'_> {
         key: &[u8],
         decode: impl FnOnce(&[u8]) -> Result<V, ViewError>,
     ) -> Result<Option<V>, ViewError> {
-        match self.open[table.into().index()].get(key)? {
+        let at = self.locate(table);
+        match self.open[at.table.index()].get(&*at.key(key))? {
             Some(value) => decode(value.value()).map(Some),
             None => Ok(None),
         }
@@ -267,9 +305,12 @@ impl Read for Tables<'_> {
         from: &[u8],
         to: Option<&[u8]>,
     ) -> Result<Rows<'_>, ViewError> {
-        let range = self.open[table.into().index()].range::<&[u8]>(bounds(from, to))?;
+        let at = self.locate(table);
+        let range =
+            self.open[at.table.index()].range::<&[u8]>(bounds(&at.key(from), at.end(to).as_deref()))?;
         Ok(Rows {
             range: Some(range),
+            skip: at.prefix.len(),
             shared: None,
         })
     }
@@ -278,7 +319,8 @@ impl Read for Tables<'_> {
 /// Every table at one moment. Tables are opened when they are first asked.
 pub(crate) struct Snapshot {
     open: [OnceLock<ReadOnlyTable<Bytes, Bytes>>; COUNT],
-    transaction: ReadTransaction,
+    transaction: Arc<ReadTransaction>,
+    tenant: Option<Tenant>,
     shared: Option<Arc<Shared>>,
     /// Behind the transaction, so that it outlives it: a database that is closed answers nobody.
     _database: Arc<Database>,
@@ -292,9 +334,39 @@ impl Snapshot {
             .map_err(|error| note(shared.as_ref(), error))?;
         Ok(Self {
             open: [const { OnceLock::new() }; COUNT],
-            transaction,
+            transaction: Arc::new(transaction),
+            tenant: None,
             shared,
             _database: database,
+        })
+    }
+
+    /// The same moment, with the rows of another tenant.
+    pub(crate) fn of(&self, tenant: &Tenant) -> Self {
+        Self {
+            open: [const { OnceLock::new() }; COUNT],
+            transaction: self.transaction.clone(),
+            tenant: scope(tenant).cloned(),
+            shared: self.shared.clone(),
+            _database: self._database.clone(),
+        }
+    }
+
+    /// The tenant whose rows this reads.
+    pub(crate) fn tenant(&self) -> &Tenant {
+        self.tenant.as_ref().unwrap_or(&crate::DATA_TENANT)
+    }
+
+    fn range(&self, table: AnyTable, from: &[u8], to: Option<&[u8]>) -> Result<Rows<'static>, ViewError> {
+        let at = Location::of(self.tenant.as_ref(), table);
+        let range = |table: &ReadOnlyTable<Bytes, Bytes>| {
+            table.range::<&[u8]>(bounds(&at.key(from), at.end(to).as_deref()))
+        };
+        let range = self.table(at.table)?.map(range).transpose();
+        Ok(Rows {
+            range: range.map_err(|error| note(self.shared.as_ref(), error))?,
+            skip: at.prefix.len(),
+            shared: self.shared.clone(),
         })
     }
 
@@ -304,7 +376,9 @@ impl Snapshot {
             return Ok(Some(open));
         }
         let open = self.transaction.open_table(table.definition());
-        if table == AnyTable::Modules && matches!(open, Err(redb::TableError::TableDoesNotExist(_))) {
+        if !matches!(table, AnyTable::BuiltIn(_))
+            && matches!(open, Err(redb::TableError::TableDoesNotExist(_)))
+        {
             return Ok(None);
         }
         let open = open.map_err(|error| note(self.shared.as_ref(), error))?;
@@ -313,15 +387,7 @@ impl Snapshot {
 
     /// As [`Read::rows`], not bound to a borrow of the snapshot. The caller keeps the snapshot.
     pub(crate) fn owned_rows(&self, table: impl Into<AnyTable>) -> Result<Rows<'static>, ViewError> {
-        let range = self
-            .table(table.into())?
-            .map(|table| table.range::<&[u8]>(..))
-            .transpose();
-        let range = range.map_err(|error| note(self.shared.as_ref(), error))?;
-        Ok(Rows {
-            range,
-            shared: self.shared.clone(),
-        })
+        self.range(table.into(), &[], None)
     }
 }
 
@@ -332,11 +398,12 @@ impl Read for Snapshot {
         key: &[u8],
         decode: impl FnOnce(&[u8]) -> Result<V, ViewError>,
     ) -> Result<Option<V>, ViewError> {
-        let Some(table) = self.table(table.into())? else {
+        let at = Location::of(self.tenant.as_ref(), table.into());
+        let Some(table) = self.table(at.table)? else {
             return Ok(None);
         };
         match table
-            .get(key)
+            .get(&*at.key(key))
             .map_err(|error| note(self.shared.as_ref(), error))?
         {
             Some(value) => decode(value.value()).map(Some),
@@ -350,15 +417,7 @@ impl Read for Snapshot {
         from: &[u8],
         to: Option<&[u8]>,
     ) -> Result<Rows<'_>, ViewError> {
-        let range = self
-            .table(table.into())?
-            .map(|table| table.range::<&[u8]>(bounds(from, to)))
-            .transpose();
-        let range = range.map_err(|error| note(self.shared.as_ref(), error))?;
-        Ok(Rows {
-            range,
-            shared: self.shared.clone(),
-        })
+        self.range(table.into(), from, to)
     }
 }
 

@@ -39,6 +39,8 @@ pub struct Views {
     /// What was applied, and where each tenant's log ended, by what was remembered beside it; empty where an engine
     /// runs, which knows.
     remembered: Arc<Progress>,
+    /// The owner of the buckets, unless it is `main`.
+    tenant: Option<Tenant>,
 }
 
 impl Views {
@@ -46,6 +48,16 @@ impl Views {
         Self {
             shared,
             remembered: Arc::default(),
+            tenant: None,
+        }
+    }
+
+    /// The same views, with the buckets of another tenant.
+    #[must_use]
+    pub fn of(&self, tenant: &Tenant) -> Self {
+        Self {
+            tenant: crate::tables::scope(tenant).cloned(),
+            ..self.clone()
         }
     }
 
@@ -142,7 +154,11 @@ impl Views {
     }
 
     fn snapshot(&self) -> Result<Snapshot, ViewError> {
-        Snapshot::begin(self.shared.database()?, Some(self.shared.clone()))
+        let snapshot = Snapshot::begin(self.shared.database()?, Some(self.shared.clone()))?;
+        Ok(match &self.tenant {
+            Some(tenant) => snapshot.of(tenant),
+            None => snapshot,
+        })
     }
 
     /// How far a tenant's log is folded.
@@ -163,7 +179,7 @@ impl Views {
         }
     }
 
-    /// The last position of the main tenant's log whose event is not younger than `time`; zero where all
+    /// The last position of the tenant's log whose event is not younger than `time`; zero where all
     /// are.
     pub fn position_at(&self, time: Timestamp) -> Result<Position, ViewError> {
         self.names()?.position_at(time)

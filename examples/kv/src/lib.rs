@@ -4,7 +4,7 @@ mod protocol;
 mod store;
 
 use std::sync::Arc;
-use stead_node::module::{Failure, Host, Manifest, Module, async_trait, codes, health, net};
+use stead_node::module::{Failure, Host, Manifest, Module, accounts, async_trait, codes, health, net};
 use store::Store;
 
 /// Each connection buffers a whole value, so this limit bounds memory.
@@ -25,6 +25,7 @@ pub struct KvModule;
 impl Module for KvModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("kv", "A key-value store with a line-based protocol")
+            .declare(accounts::PolicyActions(&["kv:Get", "kv:Set", "kv:Delete"]))
             .listen("tcp", 7379)
             .settings::<Settings>()
             .state(store::schema())

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use stead_event::Via;
 use stead_gateway::listen::Peer;
 use stead_gateway::sigv4::{self, AuthError, Signable, SigningKeys};
-use stead_gateway::{Caller, Identity, ReadContext, tokens};
+use stead_gateway::{Caller, Identity, ReadContext, codes, tokens};
 
 pub(crate) use stead_module::api::TokenExpiry as Until;
 
@@ -36,7 +36,7 @@ pub(crate) fn caller(
     } else if peer.is_local() {
         (Identity::local(&actor(&request.headers)), None)
     } else {
-        (signed(request, context, keys)?, None)
+        (signed(request, context, keys, &via)?, None)
     };
     Ok((
         Caller::for_request(&identity, via, stead_module::api::conditions(request)),
@@ -71,7 +71,12 @@ pub(crate) fn token_in_url(request: &Parts) -> bool {
     query.split('&').any(|pair| pair.starts_with("token="))
 }
 
-fn signed(request: &Parts, context: &ReadContext, keys: &SigningKeys) -> Result<Arc<Identity>, ApiError> {
+fn signed(
+    request: &Parts,
+    context: &ReadContext,
+    keys: &SigningKeys,
+    via: &Via,
+) -> Result<Arc<Identity>, ApiError> {
     let signable = Signable {
         method: &request.method,
         path: request.uri.path(),
@@ -82,9 +87,24 @@ fn signed(request: &Parts, context: &ReadContext, keys: &SigningKeys) -> Result<
     if claim.service != SERVICE {
         return Err(AuthError::Malformed("the service in its scope must be `stead`").into());
     }
-    let identity = context.credentials().find(&claim.access_key)?;
-    sigv4::verify(&signable, &claim, identity.secret(), context.system_now(), keys)?;
-    Ok(identity)
+    context.check_throttle(&claim.access_key, via)?;
+    let verified = context
+        .credentials()
+        .find_in_any_tenant(&claim.access_key)
+        .map_err(ApiError::from)
+        .and_then(|identity| {
+            sigv4::verify(&signable, &claim, identity.secret(), context.system_now(), keys)?;
+            Ok(identity)
+        });
+    let is_wrong = |error: &ApiError| {
+        [codes::SIGNATURE, codes::UNKNOWN_KEY]
+            .iter()
+            .any(|code| error.body.code == code.to_string())
+    };
+    if verified.as_ref().err().is_none_or(is_wrong) {
+        context.record_attempt(&claim.access_key, via, verified.is_ok());
+    }
+    verified
 }
 
 /// Over the socket the owner says who acts; it is a name for the log, not a right.
@@ -98,7 +118,7 @@ fn actor(headers: &HeaderMap) -> String {
     if name.is_empty() { "owner".to_owned() } else { name }
 }
 
-fn via(peer: Peer, headers: &HeaderMap, id: &str) -> Via {
+pub(crate) fn via(peer: Peer, headers: &HeaderMap, id: &str) -> Via {
     let agent: Option<String> = headers
         .get(http::header::USER_AGENT)
         .and_then(|value| value.to_str().ok())

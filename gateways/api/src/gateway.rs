@@ -26,10 +26,32 @@ pub(crate) struct Shared {
     pub(crate) reader: Reader,
     writer: Result<Objects, ApiError>,
     pub(crate) figures: Figures,
-    pub(crate) hubs: Hubs,
+    pub(crate) hubs: Arc<Hubs>,
 }
 
 impl Shared {
+    fn new(api: ApiContext, figures: Figures, hubs: Arc<Hubs>) -> Arc<Self> {
+        let (reader, writer) = (
+            Reader::new(api.read().clone()),
+            api.write().cloned().map(Objects::new),
+        );
+        Arc::new(Self {
+            api,
+            reader,
+            writer,
+            figures,
+            hubs,
+        })
+    }
+
+    /// The state for a request in the tenant of `api`.
+    fn of(self: &Arc<Self>, api: ApiContext) -> Arc<Self> {
+        match api.read().tenant == *self.tenant() {
+            true => self.clone(),
+            false => Self::new(api, self.figures.clone(), self.hubs.clone()),
+        }
+    }
+
     pub(crate) fn context(&self) -> &ReadContext {
         self.reader.context()
     }
@@ -61,14 +83,11 @@ impl Api {
     /// Combines the routes of this gateway, the node and its modules. Fails if two routes conflict.
     pub fn open(api: ApiContext) -> Result<Self, Failure> {
         let (context, node) = (api.read().clone(), api.node().clone());
-        let shared = Arc::new(Shared {
-            reader: Reader::new(context.clone()),
-            writer: api.write().cloned().map(Objects::new),
-            figures: Figures::default(),
-            hubs: Hubs::default(),
-            api: api.clone(),
+        let shared = Shared::new(api.clone(), Figures::default(), Arc::default());
+        let own = routes::all().map(|route| {
+            let shared = shared.clone();
+            route.with_state_from(move |api| shared.of(api))
         });
-        let own = routes::all().map(|route| route.with_state(shared.clone()));
         let table = RouteTable::new(own.chain(node.clone().routes()).collect(), api.registry())?;
         if shared.writer.is_ok() {
             let sampling = shared.figures.clone().sample(context.clone(), node);

@@ -6,7 +6,7 @@ use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use http::StatusCode;
 use std::sync::Arc;
-use stead_module::api::Authorizer;
+use stead_auth::Caller;
 
 /// `GET /api/v1/guides`
 pub(crate) async fn list() -> Json<Vec<wire::GuideSummary>> {
@@ -17,7 +17,7 @@ pub(crate) async fn list() -> Json<Vec<wire::GuideSummary>> {
 /// `GET /api/v1/guides/{guide}`
 pub(crate) async fn one(
     State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<Authorizer>,
+    Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> Result<Json<wire::Guide>, ApiError> {
     let Some(guide) = stead_guide::find(&name) else {
@@ -32,7 +32,7 @@ pub(crate) async fn one(
     let mut blocks = stead_guide::blocks(guide.page);
     let mut live = None;
     // How the node is may know who may ask for its status.
-    if name == stead_guide::OUTAGE && may.oversee().is_ok() {
+    if name == stead_guide::OUTAGE && caller.identity.may_monitor() {
         let status = shared.node().status().await?;
         let now = stead_guide::live(&status, &shared.node().warnings().await);
         blocks = stead_guide::with_present_first(blocks, &now);

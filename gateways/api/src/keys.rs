@@ -7,26 +7,55 @@ use axum::body::Body;
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
 use http::{HeaderMap, StatusCode};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use std::sync::Arc;
+use stead_auth::directory::{Account, Directory};
+use stead_event::Tenant;
 use stead_gateway::Caller;
 use stead_gateway::access::{ADMINISTRATOR, Users};
 use stead_gateway::objects::KeyRequest;
-use stead_module::api::Paging;
+use stead_module::accounts::AccountKeys;
+use stead_module::api::queries::TenantQuery;
 use stead_view::KeyRecord;
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ListQuery {
+    /// The tenant. Defaults to the caller's.
+    #[schemars(with = "Option<String>")]
+    tenant: Option<Tenant>,
+    /// The `next` of the previous page.
+    cursor: Option<String>,
+    /// The maximum number of items.
+    limit: Option<usize>,
+}
 
 /// `GET /api/v1/keys`
 pub(crate) async fn list(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Query(paging): Query<Paging>,
+    Query(paging): Query<ListQuery>,
 ) -> Result<Json<wire::Page<wire::Key>>, ApiError> {
     caller.identity.check_administrator()?;
-    let records = shared.context().views.keys()?.keys()?;
+    let tenant = paging.tenant.as_ref().unwrap_or(shared.tenant());
+    let is_main = shared.context().is_main() && tenant == shared.tenant();
+    let records = if is_main {
+        shared.context().views.keys()?.keys()?
+    } else {
+        Vec::new()
+    };
+    let directory = Directory::open(&shared.context().views).ok();
+    let follows_roles = |key: &KeyRecord| {
+        let account = directory
+            .as_ref()
+            .and_then(|rows| rows.of_tenant::<Account>(tenant, &key.canonical_id).ok()?);
+        account.is_some_and(|account| !account.earlier_keys.contains(&key.access_key))
+    };
     let users = shared.context().access().users()?;
-    let keys = records
+    let mut keys: Vec<_> = records
         .into_iter()
         .map(|record| wire::Key {
-            permissions: permissions(&record, &users),
+            permissions: permissions(&record, &users, follows_roles(&record)),
             access_key: record.access_key,
             name: record.name,
             id: record.canonical_id,
@@ -35,6 +64,11 @@ pub(crate) async fn list(
             revoked: record.revoked.map(|(_, at)| at),
         })
         .collect();
+    match shared.api.service::<Box<dyn AccountKeys>>() {
+        Err(_) if is_main => {}
+        accounts => keys.extend(accounts?.list(&caller, tenant)?),
+    }
+    keys.sort_by(|a, b| a.access_key.cmp(&b.access_key));
     let after = paging::place(paging.cursor.as_deref())?;
     Ok(Json(page(
         keys,
@@ -45,7 +79,7 @@ pub(crate) async fn list(
 }
 
 /// Describes a key's permissions for the console and the command line.
-fn permissions(key: &KeyRecord, users: &Users) -> String {
+fn permissions(key: &KeyRecord, users: &Users, follows_roles: bool) -> String {
     let verb = if key.scope.read_only {
         "read"
     } else {
@@ -53,6 +87,7 @@ fn permissions(key: &KeyRecord, users: &Users) -> String {
     };
     let administrator = key.name == ADMINISTRATOR;
     match key.scope.buckets.as_slice() {
+        [] if follows_roles => format!("{verb} as its user's roles allow"),
         [] if administrator && !key.scope.read_only => format!("{verb} everything (administrator)"),
         [] if administrator || users.scope_grants_access(&key.canonical_id, &key.scope) => {
             format!("{verb} all buckets")
@@ -66,10 +101,20 @@ fn permissions(key: &KeyRecord, users: &Users) -> String {
 pub(crate) async fn create(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
+    Query(query): Query<TenantQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<wire::NewKey>), ApiError> {
     let wanted: wire::CreateKey = body::json(&headers, body).await?;
+    let tenant = query.tenant.as_ref().unwrap_or(shared.tenant());
+    if *tenant != Tenant::main() {
+        let key = shared
+            .api
+            .service::<Box<dyn AccountKeys>>()?
+            .create(&caller, tenant, wanted)
+            .await?;
+        return Ok((StatusCode::CREATED, Json(key)));
+    }
     let request = KeyRequest {
         name: wanted.name,
         scope: wanted.scope,
@@ -90,6 +135,10 @@ pub(crate) async fn revoke(
     Extension(caller): Extension<Caller>,
     Path(access_key): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    shared.objects()?.revoke_key(&access_key, caller).await?;
+    let is_event = shared.context().is_main() && shared.context().views.keys()?.key(&access_key)?.is_some();
+    match shared.api.service::<Box<dyn AccountKeys>>() {
+        Ok(accounts) if !is_event => accounts.revoke(&caller, &access_key).await?,
+        _ => shared.objects()?.revoke_key(&access_key, caller).await?,
+    }
     Ok(StatusCode::NO_CONTENT)
 }

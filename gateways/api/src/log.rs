@@ -189,7 +189,7 @@ pub(crate) async fn read(
         .unwrap_or(if raw { most } else { paging::PAGE })
         .clamp(1, most);
     let mut from = paging::place(range.cursor.as_deref())?.or(range.from);
-    if let (None, Some(since), true) = (from, filter.since(), tenant == Tenant::main()) {
+    if let (None, Some(since), true) = (from, filter.since(), tenant == *shared.tenant()) {
         from = Some(shared.context().views.position_at(since.plus_secs(-1))?.max(1));
     }
     let lines = Lines::new(shared.context(), &tenant, filter);

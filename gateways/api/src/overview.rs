@@ -19,10 +19,9 @@ const BUCKETS: usize = 1000;
 pub(crate) async fn overview(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
-    Extension(may): Extension<Authorizer>,
 ) -> Result<Json<wire::Overview>, ApiError> {
     let context = shared.context();
-    let (warnings, power) = if may.oversee().is_ok() {
+    let (warnings, power) = if caller.identity.may_monitor() {
         (shared.node().warnings().await, shared.node().power())
     } else {
         (Vec::new(), None)
@@ -37,7 +36,7 @@ pub(crate) async fn overview(
         },
         buckets: visible_buckets(shared.context(), &caller.identity, BUCKETS)?,
         position: context.views.position(shared.tenant()),
-        health: may.oversee().is_ok().then(|| wire::Health::of(&warnings)),
+        health: caller.identity.may_monitor().then(|| wire::Health::of(&warnings)),
         warnings,
         power,
         rates: shared.figures.rates(context),

@@ -64,6 +64,9 @@ pub(crate) async fn presign(
         let left = (until.as_micros() - shared.context().now().as_micros()) / 1_000_000;
         seconds = seconds.min(u64::try_from(left).unwrap_or(0).max(1));
     }
+    if let Some(expires) = caller.identity.expires() {
+        seconds = seconds.min((expires.as_secs() - now.as_secs()).max(1).unsigned_abs());
+    }
     let endpoint = match &wanted.endpoint {
         Some(endpoint) => endpoint.clone(),
         None => shared

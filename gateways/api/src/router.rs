@@ -1,6 +1,6 @@
 //! Finds a request's route, waits for an up-to-date view, and authenticates the caller.
 
-use crate::{ApiError, auth};
+use crate::{ApiError, Vouched, auth};
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
@@ -55,9 +55,10 @@ impl Router {
                 dispatcher.dispatch(route, origin, request)
             }
         };
-        let mut router = axum::Router::new().fallback(handler(get("", "", "", not_found).allow_stale()));
+        let mut router =
+            axum::Router::new().fallback(handler(get("", "", "", not_found).allow_stale().for_tenants()));
         for (path, routes) in table.by_path() {
-            let mut fallback = get(path, "", "", wrong_method).allow_stale();
+            let mut fallback = get(path, "", "", wrong_method).allow_stale().for_tenants();
             if routes.iter().all(|route| route.access_rule() == Access::Public) {
                 fallback = fallback.access(Access::Public);
             }
@@ -126,20 +127,36 @@ impl Dispatcher {
         }
         request.extensions_mut().insert(self.document.clone());
         if route.access_rule() == Access::Public {
+            let via = auth::via(origin.peer, request.headers(), &origin.request_id);
+            let protocol = if request.extensions().get::<Vouched>().is_some() {
+                "web".into()
+            } else {
+                via.protocol
+            };
+            request
+                .extensions_mut()
+                .insert(stead_event::Via { protocol, ..via });
             return route.call(request, self.api.clone()).await;
         }
         let (mut parts, body) = request.into_parts();
-        let context = self.api.read();
-        let (caller, expiry) = auth::caller(origin.peer, &parts, context, &self.keys, &origin.request_id)?;
+        let (caller, expiry) = auth::caller(
+            origin.peer,
+            &parts,
+            self.api.read(),
+            &self.keys,
+            &origin.request_id,
+        )?;
+        let caller = route.delegate(caller, parts.uri.path());
+        let (api, who) = (self.api.of(&caller).await?, caller.identity.clone());
+        let context = api.read();
         let may = Authorizer::new(context, &caller, expiry, &parts);
         parts.extensions.insert(may.clone());
         parts.extensions.insert(caller);
         if let Some(expiry) = expiry {
             parts.extensions.insert(expiry);
         }
-        let mut response = route
-            .call(Request::from_parts(parts, body), self.api.clone())
-            .await?;
+        let call = route.call(Request::from_parts(parts, body), api.clone());
+        let mut response = context.until_revoked(&who, call).await??;
         response.extensions_mut().insert(may);
         Ok(response)
     }

@@ -8,7 +8,7 @@ mod node;
 
 use crate::gateway::Shared;
 use std::sync::Arc;
-use stead_module::api::Endpoint;
+use stead_module::api::{Access, Endpoint};
 
 /// A route whose handler can take `State<Arc<Shared>>`.
 pub(crate) type Route = Endpoint<Arc<Shared>>;
@@ -24,9 +24,17 @@ pub(crate) fn all() -> impl Iterator<Item = Route> {
         data::uploads(),
         log::log(),
         log::history(),
-        access::keys(),
         crate::backup::routes(),
     ]
     .into_iter()
     .flatten()
+    // These handlers see only the caller's tenant.
+    .map(|route| {
+        if route.access_rule() == Access::Authenticated {
+            route.for_tenants()
+        } else {
+            route
+        }
+    })
+    .chain(access::keys().into_iter().map(Route::for_tenants))
 }

@@ -34,6 +34,7 @@ pub async fn serve(stream: Stream, export: Export) -> io::Result<()> {
     let replies = send(BufWriter::with_capacity(BUFFER_BYTES, writer), receiver);
     tokio::select! {
         result = futures::future::try_join(requests, replies) => result.map(drop),
+        _ = export.revoked() => Ok(()),
         failure = export.detached() => {
             tracing::warn!("{}", failure.message);
             Ok(())

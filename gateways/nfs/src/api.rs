@@ -93,11 +93,15 @@ async fn add(
     Path(bucket): Path<String>,
     JsonBody(new): JsonBody<NewExport>,
 ) -> Result<StatusCode, ApiError> {
-    let own = Some(caller.identity.access_key.clone()).filter(|key| !key.is_empty());
-    let access_key = new
-        .access_key
-        .or(own)
-        .unwrap_or_else(|| server.host.root_access_key().to_owned());
+    let own = Some(caller.identity.access_key.clone())
+        .filter(|key| !key.is_empty() && caller.identity.expires().is_none());
+    let access_key = new.access_key.or(own).unwrap_or_else(|| {
+        server
+            .host
+            .context()
+            .credentials()
+            .successor(server.host.root_access_key())
+    });
     // The error must not repeat the text, which could be a secret key.
     let identity = server
         .host

@@ -122,7 +122,7 @@ impl Server {
         let rule = export.rule(client).ok_or(ErrorKind::Denied)?;
         let identity = context
             .credentials()
-            .find(&rule.access_key)
+            .find(&context.credentials().successor(&rule.access_key))
             .map_err(|_| ErrorKind::Denied)?;
         let caller = Caller::new(identity, via(NAME, Peer { remote: Some(client) }));
         Ok((self.files.share(&export.bucket, caller), rule.clone()))
@@ -137,10 +137,11 @@ impl Server {
                 "check the node's log",
             ),
             Ok(exports) => match exports.iter().find(|export| {
-                export
-                    .rules
-                    .iter()
-                    .any(|rule| credentials.find(&rule.access_key).is_err())
+                export.rules.iter().any(|rule| {
+                    credentials
+                        .find(&credentials.successor(&rule.access_key))
+                        .is_err()
+                })
             }) {
                 Some(Export { bucket, .. }) => health::warn(
                     NAME,

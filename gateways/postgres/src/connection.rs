@@ -52,7 +52,12 @@ impl Connection {
     }
 
     pub async fn serve(mut self) -> Result<(), Error> {
-        let result = self.messages().await;
+        let (context, who) = (
+            self.backend.server.host.context().clone(),
+            self.caller.identity.clone(),
+        );
+        let result = context.until_revoked(&who, self.messages()).await;
+        let result = result.unwrap_or_else(|error| Err(Error::new("28000", error.to_string())));
         // Dropping the session releases its locks before the client can see the connection close.
         drop((self.session, self.backend));
         self.wire.close(result).await
@@ -254,7 +259,7 @@ impl Connection {
 
     /// The parameter of catalog queries.
     async fn session_info(&mut self) -> Result<Value, Error> {
-        let databases = self.backend.server.databases.list(&self.caller).await?;
+        let databases = self.session.databases().list(&self.caller).await?;
         let info = serde_json::json!({
             "database": self.session.database(),
             "databases": databases.iter().map(|database| &database.name).collect::<Vec<_>>(),

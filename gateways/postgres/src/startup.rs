@@ -224,7 +224,8 @@ async fn authenticate(server: &Server, wire: &mut Wire, user: &str, peer: Peer) 
         .caught_up()
         .await
         .map_err(|error| unavailable(error.to_string()))?;
-    let identity = match context.credentials().find(user) {
+    let via = via(NAME, peer);
+    let identity = match context.credentials().find_in_any_tenant(user) {
         Ok(identity) => Some(identity),
         Err(CredentialError::Unknown(_)) => None,
         Err(error) => return Err(unavailable(error.to_string())),
@@ -242,12 +243,13 @@ async fn authenticate(server: &Server, wire: &mut Wire, user: &str, peer: Peer) 
 
     let last = password_message(wire, Authentication::SASLContinue(challenge.into())).await?;
     let last = last.into_sasl_response().map_err(protocol_error)?;
-    let (signature, identity) = exchange
-        .on_client_final_message(&last.data)
-        .ok()
-        .zip(identity)
-        .ok_or_else(denied)?;
+    context
+        .check_throttle(user, &via)
+        .map_err(|error| unavailable(error.to_string()))?;
+    let verified = exchange.on_client_final_message(&last.data).ok().zip(identity);
+    context.record_attempt(user, &via, verified.is_some());
+    let (signature, identity) = verified.ok_or_else(denied)?;
     wire.send(Authentication::SASLFinal(signature.into()));
     wire.send(Authentication::Ok);
-    Ok(Caller::new(identity, via(NAME, peer)))
+    Ok(Caller::new(identity, via))
 }

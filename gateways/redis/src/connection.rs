@@ -15,10 +15,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_database::{Error, Session};
-use stead_module::auth::Caller;
+use stead_module::Host;
+use stead_module::auth::{Caller, Identity};
 use stead_module::net::{Peer, Stream};
 use stead_runtime::Shutdown;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -58,6 +60,8 @@ pub struct Connection {
     pub peer: Peer,
     pub state: State,
     pub closing: bool,
+    /// The last identity that authenticated. Its revocation ends the connection.
+    pub signed_in: watch::Sender<Option<Arc<Identity>>>,
     /// Requests that have not run yet, and whether each may write.
     pending: VecDeque<(Request, bool)>,
     pending_bytes: usize,
@@ -78,6 +82,7 @@ pub async fn serve(server: Arc<Server>, stream: Stream, peer: Peer) {
         peer,
         state: State::default(),
         closing: false,
+        signed_in: watch::Sender::default(),
         pending: VecDeque::new(),
         pending_bytes: 0,
         reader,
@@ -85,8 +90,28 @@ pub async fn serve(server: Arc<Server>, stream: Stream, peer: Peer) {
         input: BytesMut::new(),
         output: Vec::new(),
     };
-    if let Err(error) = connection.run().await {
-        tracing::debug!(%error, remote = ?peer.remote, "a Redis connection failed");
+    let revoked = revoked(connection.server.host.clone(), connection.signed_in.subscribe());
+    tokio::select! {
+        biased;
+        result = connection.run() => if let Err(error) = result {
+            tracing::debug!(%error, remote = ?peer.remote, "a Redis connection failed");
+        },
+        () = revoked => {}
+    }
+}
+
+async fn revoked(host: Host, mut signed_in: watch::Receiver<Option<Arc<Identity>>>) {
+    loop {
+        let who = signed_in
+            .borrow_and_update()
+            .clone()
+            .unwrap_or_else(Identity::anonymous);
+        if !matches!(
+            host.context().until_revoked(&who, signed_in.changed()).await,
+            Ok(Ok(()))
+        ) {
+            return;
+        }
     }
 }
 

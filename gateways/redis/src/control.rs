@@ -182,6 +182,7 @@ impl Connection {
             secure: self.server.secure,
             keys: Vec::new(),
         };
+        self.signed_in.send_replace(Some(caller.identity.clone()));
         (self.state.caller, self.state.binding) = (Some(caller.with_conditions(conditions)), None);
         Ok(())
     }
@@ -237,7 +238,7 @@ impl Connection {
         let session = match server.databases.connect(caller.clone(), &name).await {
             Err(error) if error.is("3D000") && number.is_some() => {
                 // Another client may create it at the same time.
-                let created = server.databases.create(&caller, &name).await;
+                let created = server.databases.of(&caller).await?.create(&caller, &name).await;
                 let session = server.databases.connect(caller.clone(), &name).await;
                 session.map_err(|error| created.err().filter(|_| error.is("3D000")).unwrap_or(error))?
             }

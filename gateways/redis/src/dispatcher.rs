@@ -47,7 +47,7 @@ impl Dispatcher {
             return dispatcher;
         }
         let link = || Link {
-            databases: server.databases.clone(),
+            databases: session.databases().clone(),
             name: session.database().to_owned(),
             id: session.id(),
             session: None,

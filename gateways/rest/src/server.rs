@@ -3,14 +3,15 @@
 use crate::connection::{Connection, Schemas};
 use crate::message::{self, Request, Response, set_header};
 use crate::{NAME, Result, graphql, rest};
-use base64::prelude::{BASE64_STANDARD, Engine};
+use futures::StreamExt;
 use http::{Method, StatusCode, header};
+use http_body_util::{BodyExt, BodyStream, StreamBody};
 use std::sync::Arc;
 use stead_database::{Databases, Error};
 use stead_event::Timestamp;
 use stead_metrics::Answered;
 use stead_module::Host;
-use stead_module::auth::{Caller, ObjectError, identity::via};
+use stead_module::auth::Caller;
 use stead_module::net::{Peer, Service, listen};
 use tokio::sync::Semaphore;
 
@@ -112,11 +113,21 @@ impl Server {
             rest::MAX_BODY_BYTES
         };
         request.read_body(body, limit).await?;
+        let (context, who) = (self.host.context().clone(), caller.identity.clone());
         let connection = self.connect(caller, database, request).await?;
-        match is_graphql {
-            true => graphql::respond(self, connection, request).await,
-            false => rest::respond(self, connection, resource, request).await,
+        let response = match is_graphql {
+            true => graphql::respond(self, connection, request).await?,
+            false => rest::respond(self, connection, resource, request).await?,
+        };
+        if response
+            .headers()
+            .get(header::CONTENT_TYPE)
+            .is_none_or(|kind| !kind.as_bytes().starts_with(message::EVENT_STREAM.as_bytes()))
+        {
+            return Ok(response);
         }
+        let revoked = async move { context.revoked(&who).await };
+        Ok(response.map(|body| StreamBody::new(BodyStream::new(body).take_until(revoked)).boxed_unsync()))
     }
 
     async fn connect(&self, caller: Caller, database: &str, request: &mut Request) -> Result<Connection> {
@@ -144,34 +155,11 @@ impl Server {
     }
 
     async fn authenticate(&self, peer: Peer, request: &Request) -> Result<Caller> {
-        let unauthorized = || {
-            Error::new(
-                "28000",
-                "Send a valid access key and secret, as Basic credentials or as \"Bearer KEY:SECRET\"",
-            )
-        };
-        let credentials = request.header("authorization").and_then(|value| {
-            let (scheme, token) = value.split_once(' ')?;
-            match scheme.to_ascii_lowercase().as_str() {
-                "basic" => String::from_utf8(BASE64_STANDARD.decode(token.trim()).ok()?).ok(),
-                "bearer" => Some(token.trim().to_owned()),
-                _ => None,
-            }
-        });
-        let (key, secret) = credentials
-            .as_deref()
-            .and_then(|text| text.split_once(':'))
-            .ok_or_else(unauthorized)?;
-        let context = self.host.context();
-        match context
-            .caught_up()
-            .await
-            .and_then(|()| context.authenticate(key, secret, via(NAME, peer)))
-        {
-            Ok(caller) => Ok(caller.with_conditions(stead_module::api::conditions(&request.head))),
-            Err(ObjectError::Denied { .. }) => Err(unauthorized()),
-            Err(error) => Err(Error::new("57P03", error.to_string())),
-        }
+        let caller = self.host.authenticate(peer, &request.head, &["bearer"]).await;
+        let hint = "Send a valid access key and secret, as Basic credentials or as \"Bearer KEY:SECRET\"";
+        caller
+            .map_err(|error| Error::new("57P03", error.to_string()))?
+            .ok_or_else(|| Error::new("28000", hint))
     }
 }
 

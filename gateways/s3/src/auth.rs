@@ -6,6 +6,8 @@ use crate::facts::Facts;
 use crate::redispatch::Verified;
 use crate::service::Arrival;
 use crate::target::query_value;
+use http::header::AUTHORIZATION;
+use http::request::Parts;
 use http::{Extensions, HeaderMap};
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{Credentials, S3Auth, SecretKey};
@@ -162,6 +164,17 @@ impl S3Access for Keys {
             None => (path.as_bucket().unwrap_or_default(), None),
         };
         self.check_operation(context.s3_op().name(), &facts, bucket, key)
+    }
+}
+
+/// The access key that a request's header or query names. Nothing is verified.
+pub fn claimed_key(head: &Parts) -> Option<String> {
+    let key = |credential: &str| Some(credential.split('/').next()?.to_owned());
+    match head.headers.get(AUTHORIZATION) {
+        Some(value) => key(value.to_str().ok()?.split_once("Credential=")?.1),
+        None => key(&["X-Amz-Credential", "AWSAccessKeyId"]
+            .into_iter()
+            .find_map(|name| query_value(head.uri.query(), name))?),
     }
 }
 

@@ -74,8 +74,11 @@ fn has(query: &Query, name: &str) -> bool {
 fn signature(head: &Parts, query: &Query, region: &str) -> S3Result<()> {
     let mut tokens = head.headers.get_all("x-amz-security-token").iter();
     let is_token = |(name, value): &(String, String)| name == "X-Amz-Security-Token" && !value.is_empty();
-    if tokens.any(|token| !token.is_empty()) || query.iter().any(is_token) {
-        // There are no temporary credentials here that it could belong to.
+    let has_token = tokens.any(|token| !token.is_empty()) || query.iter().any(is_token);
+    if has_token
+        && !crate::auth::claimed_key(head)
+            .is_some_and(|key| key.starts_with(stead_gateway::identity::TEMPORARY_PREFIX))
+    {
         return Err(s3_error!(InvalidToken));
     }
     let presigned = has(query, "X-Amz-Signature") || has(query, "X-Amz-Algorithm");

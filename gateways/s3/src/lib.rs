@@ -48,6 +48,7 @@ mod signed_date;
 mod sse;
 mod tags;
 mod target;
+mod tenants;
 mod token;
 mod website;
 mod xml;

@@ -1,13 +1,14 @@
 //! The S3 gateway, with lifecycle rules, notifications and access logs.
 
+use crate::S3Options;
 use crate::lifecycle::{Day, Lifecycle};
 use crate::logging::AccessLogs;
 use crate::notify::{State, Webhooks};
 use crate::settings::{S3Settings, WebhookSettings};
-use crate::{S3, S3Options};
+use crate::tenants::Router;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_gateway::{Gateway, Objects};
+use stead_gateway::{Objects, listen};
 use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check};
 use stead_module::s3::InProcessS3;
@@ -21,6 +22,7 @@ impl Module for S3Module {
     fn manifest(&self) -> Manifest {
         Manifest::new("s3", "S3 object storage")
             .always_on()
+            .per_tenant()
             .listen("http", 7300)
             .settings::<S3Settings>()
             .settings::<WebhookSettings>()
@@ -28,7 +30,11 @@ impl Module for S3Module {
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let (context, settings) = (host.context(), host.settings::<S3Settings>()?);
-        let webhooks = Webhooks::new(host.settings::<WebhookSettings>()?.webhooks());
+        // The receivers belong to the cluster's administrator.
+        let webhooks = match context.is_main() {
+            true => Webhooks::new(host.settings::<WebhookSettings>()?.webhooks()),
+            false => Webhooks::default(),
+        };
         let options = S3Options {
             webhooks: webhooks.clone(),
             domains: settings.domains,
@@ -45,9 +51,19 @@ impl Module for S3Module {
             .access_logs
             .spawn(context, Duration::from_secs(settings.access_log_seconds));
         host.provide(Arc::new(options.access_logs.clone()));
-        let gateway = S3::new(context.clone(), options, host.listen_options());
-        host.provide::<Box<dyn InProcessS3>>(Arc::new(Box::new(gateway.service.clone())));
-        host.serve("s3", Arc::new(gateway).serve(host.listener()?));
+        let service = crate::service(context.clone(), options);
+        host.provide::<Box<dyn InProcessS3>>(Arc::new(Box::new(service.clone())));
+        host.provide(Arc::new(service.clone()));
+        if context.is_main() {
+            let router = Router {
+                host: host.clone(),
+                main: service,
+            };
+            host.serve(
+                "s3",
+                listen::serve(host.listener()?, router, host.listen_options(), host.runtime()),
+            );
+        }
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 mod in_process;
 
-use crate::auth::Keys;
+use crate::auth::{Keys, claimed_key};
 use crate::body::{Checked, Findings, Kind, Rest, Tracked};
 use crate::errors::{self, About};
 use crate::host::Domains;
@@ -18,10 +18,10 @@ use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{Body, S3Result, s3_error};
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use stead_event::body::Versioning;
 use stead_event::{Timestamp, Via};
-use stead_gateway::identity::{Caller, Conditions};
+use stead_gateway::identity::{Caller, Conditions, via};
 use stead_gateway::locks::Fence;
 use stead_gateway::metrics::Answered;
 use stead_gateway::{Identity, ObjectError, Objects, Peer, ReadContext, WriteContext, listen};
@@ -213,6 +213,50 @@ impl Service {
             .map_err(|_| s3_error!(InvalidRequest, "x-stead-lock is not valid text"));
         let fence = Fence::parse(fence?).map_err(errors::from_object)?;
         Ok(Self::of(Arc::new(self.gateway.fenced(fence))))
+    }
+
+    /// Throttles wrong signatures, and ends an upload whose key is revoked.
+    async fn guarded(&self, arrival: &Arrival, head: Parts, body: Body) -> Response<Body> {
+        let (context, key, via) = (
+            self.gateway.context(),
+            claimed_key(&head),
+            via(NAME, arrival.peer),
+        );
+        if let Some(Err(blocked)) = key.as_ref().map(|key| context.check_throttle(key, &via)) {
+            return errors::answer(errors::from_object(blocked));
+        }
+        let revoked = async {
+            loop {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                if let Some(who) = arrival.who() {
+                    return context.revoked(who).await;
+                }
+            }
+        };
+        let uploads = !head.method.is_safe();
+        let answer = tokio::select! {
+            biased;
+            answer = self.answer(arrival, head, body) => answer,
+            error = revoked, if uploads => errors::answer(errors::from_object(error)),
+        };
+        let signed = arrival.who().is_some();
+        let is_guess = || {
+            let text = answer
+                .body()
+                .bytes()
+                .map(|body| String::from_utf8_lossy(&body).into_owned())
+                .unwrap_or_default();
+            // The response to HEAD names no cause.
+            text.is_empty()
+                || ["<Code>SignatureDoesNotMatch<", "<Code>InvalidAccessKeyId<"]
+                    .iter()
+                    .any(|code| text.contains(code))
+        };
+        if let Some(key) = key.filter(|_| signed || (answer.status() == StatusCode::FORBIDDEN && is_guess()))
+        {
+            context.record_attempt(&key, &via, signed);
+        }
+        answer
     }
 
     async fn answer(&self, arrival: &Arrival, head: Parts, body: Body) -> Response<Body> {
@@ -428,7 +472,7 @@ impl listen::Service for Service {
         let seen = self.gateway.note(&arrival, &head, (is_site, began));
         let rest = Rest::new(&head.headers);
         let body = Body::http_body(Tracked::new(body, rest.clone()));
-        let answer = self.answer(&arrival, head, body).await;
+        let answer = self.guarded(&arrival, head, body).await;
         let about = About {
             method: &method,
             path: uri.path(),

@@ -1,7 +1,7 @@
 //! The HTTP endpoints.
 
 use crate::{NAME, remote_write};
-use base64::prelude::{BASE64_STANDARD, Engine};
+
 use bytes::Bytes;
 use http::header::{self, HeaderValue};
 use http::request::Parts;
@@ -14,8 +14,8 @@ use stead_database::{Databases, Error, MAX_VALUE_BYTES};
 use stead_metrics::Answered;
 use stead_metrics::prometheus_client::metrics::counter::Counter;
 use stead_models::series::parse_lines;
-use stead_module::api::{conditions, query_value};
-use stead_module::auth::{Caller, ObjectError, identity::via};
+use stead_module::api::query_value;
+use stead_module::auth::Caller;
 use stead_module::net::{Peer, Service, listen};
 use stead_module::{Failure, Host};
 use stead_runtime::blocking;
@@ -228,34 +228,11 @@ impl Server {
     }
 
     async fn authenticate(&self, peer: Peer, parts: &Parts) -> Result<Caller, Refusal> {
-        let unauthorized = || {
-            let message = "send an access key and its secret as Basic credentials, or as `Authorization: Token KEY:SECRET`";
-            Refusal(StatusCode::UNAUTHORIZED, message.into())
-        };
-        let (scheme, value) = header_text(parts, header::AUTHORIZATION)
-            .split_once(' ')
-            .ok_or_else(unauthorized)?;
-        let credentials = match scheme.to_ascii_lowercase().as_str() {
-            "basic" => BASE64_STANDARD
-                .decode(value.trim())
-                .ok()
-                .and_then(|bytes| String::from_utf8(bytes).ok()),
-            "token" | "bearer" => Some(value.trim().to_owned()),
-            _ => None,
-        };
-        let (key, secret) = credentials
-            .as_deref()
-            .and_then(|text| text.split_once(':'))
-            .ok_or_else(unauthorized)?;
-        let context = self.host.context();
-        match context
-            .caught_up()
-            .await
-            .and_then(|()| context.authenticate(key, secret, via(NAME, peer)))
-        {
-            Ok(caller) => Ok(caller.with_conditions(conditions(parts))),
-            Err(ObjectError::Denied { .. }) => Err(unauthorized()),
-            Err(error) => Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, error.to_string())),
-        }
+        let caller = self.host.authenticate(peer, parts, &["token", "bearer"]).await;
+        let hint =
+            "send an access key and its secret as Basic credentials, or as `Authorization: Token KEY:SECRET`";
+        caller
+            .map_err(|error| Refusal(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?
+            .ok_or_else(|| Refusal(StatusCode::UNAUTHORIZED, hint.into()))
     }
 }

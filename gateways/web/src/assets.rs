@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
-use stead_module::{ConsolePage, Registry};
+use stead_module::{ConsoleNeeds, ConsolePage, Manifest, Registry};
 
 struct File {
     name: &'static str,
@@ -31,6 +31,8 @@ const FILES: &[File] = files![
     SCRIPT "js/api.js",
     SCRIPT "js/ui.js",
     SCRIPT "js/kit.js",
+    SCRIPT "js/controls.js",
+    SCRIPT "js/passkeys.js",
     SCRIPT "js/chart.js",
     SCRIPT "js/facts.js",
     SCRIPT "js/health.js",
@@ -97,7 +99,18 @@ impl Assets {
         let mut links = String::new();
         for (name, page) in self.module_pages() {
             let (icon, title) = (escape(page.icon), escape(page.title));
-            links += &format!(r#"<a href="/{name}" data-page="{name}" data-icon="{icon}">{title}</a>"#);
+            let module = self.modules.manifests().iter().find(|module| module.name == name);
+            let declared = module
+                .and_then(|module| module.declared::<ConsoleNeeds>().next())
+                .map(|needs| needs.0);
+            let needs = declared.unwrap_or(if module.is_some_and(Manifest::is_per_tenant) {
+                "user"
+            } else {
+                "in_main_tenant"
+            });
+            links += &format!(
+                r#"<a href="/{name}" data-page="{name}" data-icon="{icon}" data-needs="{needs}">{title}</a>"#
+            );
         }
         self.index.replace("{{modules}}", &links).into()
     }

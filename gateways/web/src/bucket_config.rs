@@ -34,7 +34,7 @@ pub(crate) fn routes() -> [Endpoint; 6] {
             .status(204),
         delete(LIFECYCLE, "buckets", "Removes the lifecycle rules", forward).status(204),
     ]
-    .map(|route| route.access(Access::Authenticated))
+    .map(|route| route.access(Access::Authenticated).for_tenants())
 }
 
 /// Translates `/api/v1/buckets/photos/policy` to S3's `/photos?policy`. A document that is not set reads as empty.

@@ -58,12 +58,17 @@ impl Web {
         }))
     }
 
+    /// The current root access key.
+    pub(crate) fn owner_key(&self) -> String {
+        self.0.context.credentials().successor(&self.0.options.owner_key)
+    }
+
     /// The identity behind a session; `None` where its key was revoked.
     pub(crate) fn identity(&self, who: &Who) -> Option<Arc<Identity>> {
-        let find = |key: &str| self.0.context.credentials().find(key).ok();
+        let find = |key: &str| self.0.context.credentials().find_in_any_tenant(key).ok();
         match who {
             Who::Key(key) => find(key),
-            Who::Owner => Some(find(&self.0.options.owner_key).unwrap_or_else(|| Identity::local("root"))),
+            Who::Owner => Some(find(&self.owner_key()).unwrap_or_else(|| Identity::local("root"))),
         }
     }
 }

@@ -34,6 +34,7 @@ impl Module for WebModule {
             link,
         )
         .access(Access::Authenticated)
+        .for_tenants()
         .allow_stale()
         .label("Key")
         .created::<wire::ConsoleLink>();
@@ -43,6 +44,7 @@ impl Module for WebModule {
             .routes([link, usage::route()])
             .routes(bucket_config::routes())
             .settings::<Settings>()
+            .settings::<stead_module::ConsoleSettings>()
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

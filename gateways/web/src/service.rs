@@ -10,11 +10,16 @@ use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, COOKIE, HeaderVal
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
+use stead_auth::Identity;
+use stead_auth::access::{Action, Ask};
+use stead_auth::identity::via;
 use stead_gateway::access::Guarded;
 use stead_gateway::listen::{Body, Peer, is_secure};
 use stead_gateway::metrics::Answered;
 use stead_gateway::{Code, codes};
+use stead_module::ConsolePublic;
 
 /// The paths that are pages of the console. Which one is shown is the script's business.
 const PAGES: &[&str] = &[
@@ -48,10 +53,16 @@ enum SignInRequest {
 struct SessionAnswer<'a> {
     user: &'a str,
     access_key: &'a str,
-    /// Whether the key has no scope, and so may create buckets.
+    /// Whether the user may create buckets.
     administrator: bool,
     may_monitor: bool,
     may_operate: bool,
+    may_read_log: bool,
+    may_manage_cluster: bool,
+    tenant: &'a str,
+    in_main_tenant: bool,
+    /// Whether the user signed in to an account.
+    has_account: bool,
     read_only: bool,
     csrf: &'a str,
     expires_micros: i64,
@@ -97,11 +108,11 @@ fn problem(status: StatusCode, code: Code, detail: &str, next: &str) -> Response
     )
 }
 
-fn redirect(to: &'static str) -> Response<Answer> {
+fn redirect(to: &str) -> Response<Answer> {
     let mut response = answer(StatusCode::SEE_OTHER, "text/plain; charset=utf-8", "");
     response
         .headers_mut()
-        .insert(LOCATION, HeaderValue::from_static(to));
+        .extend(HeaderValue::from_str(to).map(|to| (LOCATION, to)));
     response
 }
 
@@ -115,7 +126,7 @@ fn not_signed_in() -> Response<Answer> {
 }
 
 impl Web {
-    /// The names in the node's certificates count as well as `web.hosts`.
+    /// The names in the node's certificates and in `web.url` count as well as `web.hosts`.
     fn accepts_host(&self, host: &str) -> bool {
         let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
         let certificate = || {
@@ -125,7 +136,25 @@ impl Web {
                 .service::<stead_net::tls::ServerTls>()?
                 .certificate_for(name)
         };
-        guard::is_ours(host, &self.0.options.hosts) || certificate().is_some()
+        let is_public_url = || {
+            self.0
+                .assets
+                .modules
+                .console_url()
+                .is_some_and(|url| url.split("://").nth(1) == Some(host))
+        };
+        guard::is_ours(host, &self.0.options.hosts) || certificate().is_some() || is_public_url()
+    }
+
+    /// The declaration that opens a path to requests without a session.
+    fn public(&self, path: &str) -> Option<&ConsolePublic> {
+        let mut declared = self
+            .0
+            .assets
+            .modules
+            .declared::<ConsolePublic>()
+            .map(|(_, public)| public);
+        declared.find(|public| path.starts_with(public.prefix))
     }
 
     /// Answers one request.
@@ -134,8 +163,15 @@ impl Web {
         let began = context.clock.instant();
         let (parts, body) = request.into_parts();
         // What goes on to the API is counted there.
-        let counted = !parts.uri.path().starts_with("/api/");
+        let public = self.public(parts.uri.path());
+        let counted = public.is_none() && !parts.uri.path().starts_with("/api/");
         let mut response = match guard::host(&parts) {
+            Some(host) if public.is_some_and(|public| public.any_host || self.accepts_host(host)) => {
+                self.0
+                    .backend
+                    .call(Identity::anonymous(), peer, Request::from_parts(parts, body))
+                    .await
+            }
             Some(host) if self.accepts_host(host) => self.route(peer, parts, body).await,
             _ => answer(
                 StatusCode::MISDIRECTED_REQUEST,
@@ -180,7 +216,13 @@ impl Web {
         if PAGES.contains(&path) || assets.is_module_page(path) {
             return match self.session_of(parts) {
                 Some(_) => answer(StatusCode::OK, HTML, assets.index()),
-                None => redirect("/signin"),
+                None => redirect(&match parts.uri.query() {
+                    Some(query) => format!(
+                        "/signin?next={}",
+                        utf8_percent_encode(&format!("{path}?{query}"), NON_ALPHANUMERIC)
+                    ),
+                    None => "/signin".to_owned(),
+                }),
             };
         }
         if path == "/signin" {
@@ -248,14 +290,27 @@ impl Web {
             Ok(whole) if json => whole.to_bytes(),
             _ => Bytes::new(),
         };
-        let owner_key = Some(self.0.options.owner_key.as_str())
-            .filter(|key| self.0.context.credentials().find(key).is_ok());
+        let (owner_key, context) = (self.owner_key(), &self.0.context);
+        let owner_key = Some(owner_key.as_str()).filter(|key| self.0.context.credentials().find(key).is_ok());
         let entered = match serde_json::from_slice(&bytes) {
             Ok(SignInRequest::Link { token }) => self.0.doors.enter(&token, owner_key),
-            Ok(SignInRequest::Key(proof)) => match self.0.doors.enter_with_key(proof) {
-                None => return invalid_key(peer),
-                entered => entered,
-            },
+            Ok(SignInRequest::Key(proof)) => {
+                let (key, via) = (proof.access_key.clone(), via("web", peer));
+                if let Err(blocked) = context.check_throttle(&key, &via) {
+                    return problem(
+                        StatusCode::TOO_MANY_REQUESTS,
+                        codes::ACCESS_DENIED,
+                        &blocked.to_string(),
+                        "wait, and try again",
+                    );
+                }
+                let entered = self.0.doors.enter_with_key(proof);
+                context.record_attempt(&key, &via, entered.is_some());
+                match entered {
+                    None => return invalid_key(peer),
+                    entered => entered,
+                }
+            }
             Err(_) => None,
         };
         let Some(entered) = entered else {
@@ -279,7 +334,12 @@ impl Web {
     /// `Secure` only over TLS: some browsers drop such a cookie on plain loopback.
     fn set_cookie(&self, request: &Parts, response: &mut Response<Answer>, value: &str, age: Option<u32>) {
         let age = age.map(|age| format!("; Max-Age={age}")).unwrap_or_default();
-        let secure = if is_secure(&request.headers) {
+        // A proxy that is not trusted may have terminated TLS.
+        let from_https = request
+            .headers
+            .get(http::header::ORIGIN)
+            .is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
+        let secure = if from_https || is_secure(&request.headers) {
             "; Secure"
         } else {
             ""
@@ -303,8 +363,18 @@ impl Web {
         let body = SessionAnswer {
             user: &identity.principal.0,
             access_key: &identity.access_key,
-            administrator: identity.may_administer(),
-            may_monitor: identity.may_oversee(),
+            administrator: self
+                .0
+                .context
+                .access()
+                .check(&Ask::bucket(&identity, Action::CreateBucket, ""))
+                .is_ok(),
+            may_monitor: identity.may_monitor(),
+            may_read_log: identity.may_oversee(),
+            may_manage_cluster: identity.is_administrator() && identity.is_in_main_tenant(),
+            tenant: identity.tenant().unwrap_or(&self.0.context.tenant).as_str(),
+            in_main_tenant: identity.is_in_main_tenant(),
+            has_account: identity.is_session(),
             may_operate: identity.is_administrator(),
             read_only: identity.scope.read_only,
             csrf: &session.csrf,

@@ -23,7 +23,7 @@ pub const ABSOLUTE_SECS: u64 = 24 * 60 * 60;
 /// Links that wait at most.
 const LINKS: usize = 64;
 /// Sessions at most.
-const SESSIONS: usize = 256;
+const SESSIONS: usize = 2048;
 
 type Hash = [u8; 32];
 
@@ -240,7 +240,12 @@ impl SignIn {
     pub(crate) fn enter_with_key(&self, proof: KeyProof) -> Option<Entered> {
         let now = self.parts().clock.instant();
         let is_fresh = self.0.challenges.lock().redeem(&proof.challenge, now);
-        let identity = self.0.context.credentials().find(&proof.access_key).ok()?;
+        let identity = self
+            .0
+            .context
+            .credentials()
+            .find_in_any_tenant(&proof.access_key)
+            .ok()?;
         if !is_fresh || !proof.is_signed_with(identity.secret()) {
             return None;
         }
@@ -331,7 +336,7 @@ mod tests {
             assert!(opened(&mut tables, "t", &format!("s{at}"), at));
         }
         assert_eq!(tables.sessions.len(), SESSIONS);
-        assert!(tables.find(&hash("s0"), 300).is_none());
-        assert!(tables.find(&hash("s1"), 300).is_some());
+        assert!(tables.find(&hash("s0"), 3000).is_none());
+        assert!(tables.find(&hash("s1"), 3000).is_some());
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::NAME;
 use crate::session::{Context, Session, segments};
-use base64::prelude::{BASE64_STANDARD, Engine};
+
 use bytes::Bytes;
 use dav_server::DavHandler;
 use dav_server::body::Body;
@@ -19,8 +19,9 @@ use std::sync::Arc;
 use stead_files::{Files, Kind};
 use stead_metrics::Answered;
 use stead_module::Host;
-use stead_module::auth::{BodyError, Caller, ObjectError, identity::via};
+use stead_module::auth::{BodyError, Caller};
 use stead_module::net::{Peer, Service, listen};
+use stead_objects::Guarded;
 
 const METHODS: [&str; 13] = [
     "GET",
@@ -104,8 +105,41 @@ impl Server {
         peer: Peer,
         request: Request<listen::Body>,
     ) -> Result<Response<<Self as Service>::Body>, Refusal> {
-        let (parts, mut body) = request.into_parts();
-        let caller = self.authenticate(peer, &parts).await?;
+        let (parts, body) = request.into_parts();
+        let unavailable = |message| (StatusCode::SERVICE_UNAVAILABLE, message);
+        let caller = self
+            .host
+            .authenticate(peer, &parts, &[])
+            .await
+            .map_err(|error| unavailable(error.to_string()))?;
+        let hint = "Sign in with an access key as the user name and its secret as the password";
+        let caller = caller.ok_or_else(|| (StatusCode::UNAUTHORIZED, hint.into()))?;
+        let host = self
+            .host
+            .of(&caller)
+            .await
+            .map_err(|failure| unavailable(failure.message))?;
+        let files = host.require().map_err(|failure| unavailable(failure.message))?;
+        let (context, who) = (host.context().read_only().clone(), caller.identity.clone());
+        let server = Self { host, files };
+        let response = context
+            .until_revoked(&who, server.serve(caller, parts, body))
+            .await;
+        let response = response.map_err(|error| (StatusCode::FORBIDDEN, error.to_string()))??;
+        let checked = context.clone();
+        Ok(response.map(|body| {
+            Guarded::new(&context, body, move || checked.check_not_revoked(&who))
+                .map_err(io::Error::other)
+                .boxed_unsync()
+        }))
+    }
+
+    async fn serve(
+        &self,
+        caller: Caller,
+        parts: Parts,
+        mut body: listen::Body,
+    ) -> Result<Response<<Self as Service>::Body>, Refusal> {
         let principal = caller.identity.access_key.clone();
         let session = Session(Arc::new(Context::new(self.clone(), caller, &parts)));
         check_paths(&session, &parts).await?;
@@ -156,37 +190,6 @@ impl Server {
                 StreamBody::new(body.chain(end).map_ok(Frame::data)).boxed_unsync()
             })),
             None => Ok(response.map(BodyExt::boxed_unsync)),
-        }
-    }
-
-    async fn authenticate(&self, peer: Peer, parts: &Parts) -> Result<Caller, Refusal> {
-        let unauthorized = || {
-            (
-                StatusCode::UNAUTHORIZED,
-                "Sign in with an access key as the user name and its secret as the password".into(),
-            )
-        };
-        let credentials = parts.headers.get(header::AUTHORIZATION).and_then(|value| {
-            let (_, encoded) = value
-                .to_str()
-                .ok()?
-                .split_once(' ')
-                .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
-            String::from_utf8(BASE64_STANDARD.decode(encoded.trim()).ok()?).ok()
-        });
-        let (key, secret) = credentials
-            .as_deref()
-            .and_then(|text| text.split_once(':'))
-            .ok_or_else(unauthorized)?;
-        let context = self.host.context();
-        match context
-            .caught_up()
-            .await
-            .and_then(|()| context.authenticate(key, secret, via(NAME, peer)))
-        {
-            Ok(caller) => Ok(caller.with_conditions(stead_module::api::conditions(parts))),
-            Err(ObjectError::Denied { .. }) => Err(unauthorized()),
-            Err(error) => Err((StatusCode::SERVICE_UNAVAILABLE, error.to_string())),
         }
     }
 }

@@ -97,7 +97,9 @@ impl Alerts {
         let mut state = self.state.lock();
         let position = context.views.position(&context.tenant);
         // The core's health checks report unreadable tables.
+        // A witness cannot decrypt receivers, and so only reports its checks.
         if position >= state.position
+            && !self.host.is_witness()
             && let Ok(tables) = context.views.module(self.host.name(), &context.tenant)
             && let Ok(receivers) = receivers::list(&tables)
             && receivers != state.receivers

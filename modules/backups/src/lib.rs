@@ -69,6 +69,7 @@ impl Module for BackupsModule {
             .error_page(NOT_FOUND)
             .error_page(BAD_KIT)
             .declare(stead_cli::Commands::new(friend::cli::run).group(stead_cli::Group::Maintenance))
+            .declare(stead_module::ConsoleNeeds("may_monitor"))
             .declare(ConsolePage {
                 title: "Backups",
                 icon: "clock",

@@ -18,7 +18,12 @@ impl Module for DatabasesModule {
     fn manifest(&self) -> Manifest {
         stead_database::declare(Manifest::new("databases", "Replicated SQL databases"))
             .always_on()
+            .per_tenant()
             .routes(api::routes())
+            .declare(stead_module::accounts::PolicyActions(&[
+                "databases:Read",
+                "databases:Write",
+            ]))
             .declare(procedure::<import::Insert>())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
             .declare(ConsolePage {

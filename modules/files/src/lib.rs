@@ -79,8 +79,10 @@ impl Module for FilesModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("files", "Buckets as file systems")
             .always_on()
+            .per_tenant()
             .state(state::schema())
             .routes(api::routes())
+            .declare(stead_module::ConsoleNeeds("may_operate"))
             .declare(ConsolePage {
                 title: "Shares",
                 icon: "share",

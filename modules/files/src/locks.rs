@@ -115,7 +115,11 @@ impl Files {
         let (cluster, request) = (self.host.cluster(), serde_json::to_vec(rpc).ok()?);
         serde_json::from_slice(
             &cluster
-                .request_peer(&cluster.leader_name()?, request.into(), RPC_TIMEOUT)
+                .request_peer(
+                    &cluster.leader_name()?,
+                    self.host.address_request(request),
+                    RPC_TIMEOUT,
+                )
                 .await
                 .ok()?,
         )

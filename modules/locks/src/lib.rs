@@ -68,7 +68,7 @@ fn check_words(what: &str, words: &str) -> Result<(), ObjectError> {
 
 /// Whether somebody may know of a lock: as it may lock it, also where it may only read.
 pub fn may_see(who: &Identity, name: &str) -> bool {
-    Operation::read("see lock", name).check(who).is_ok()
+    Operation::read("locks:Read", name).check(who).is_ok()
 }
 
 /// Whose a lock has to be that this one may renew or release.
@@ -96,7 +96,7 @@ impl LockService {
 
     fn authorize(&self, name: &str, caller: &Caller) -> Result<(), ObjectError> {
         self.context()
-            .authorize(caller, Operation::write("hold lock", name))
+            .authorize(caller, Operation::write("locks:Write", name))
     }
 
     /// A caller that may not hold the lock gets the same error as one with a wrong token.

@@ -13,6 +13,10 @@ impl Module for LocksModule {
         Manifest::new("locks", "Named locks with leases and fencing tokens")
             .always_on()
             .routes(crate::routes())
+            .declare(stead_module::accounts::PolicyActions(&[
+                "locks:Read",
+                "locks:Write",
+            ]))
             .declare(stead_cli::Commands::new(crate::cli::run))
             .declare(stead_module::ConsolePage {
                 title: "Locks",

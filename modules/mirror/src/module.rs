@@ -56,6 +56,7 @@ impl Module for MirrorModule {
             .routes(api::routes())
             .routes(upgrade::routes())
             .declare(stead_cli::Commands::new(cli::run))
+            .declare(stead_module::ConsoleNeeds("may_manage_cluster"))
             .declare(ConsolePage {
                 title: "Mirrors",
                 icon: "globe",

@@ -46,7 +46,7 @@ pub struct ModelsModule;
 impl Module for ModelsModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("models", "Search, documents, time series and graphs in databases")
-            .always_on()
+            .always_on().per_tenant()
             .settings::<Settings>()
             .state(state::schema())
             .routes(api::routes())

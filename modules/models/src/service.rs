@@ -27,13 +27,20 @@ pub struct Models {
 
 impl Models {
     pub(crate) fn new(host: &Host) -> Result<Self, Failure> {
+        // All tenants add to the same counters.
+        let main = host
+            .registry()
+            .of_main()
+            .service::<Self>()
+            .filter(|_| !host.context().is_main());
+        let counter = |of: fn(&Self) -> &Counter| main.as_deref().map(of).cloned().unwrap_or_default();
         let models = Self {
             host: host.clone(),
             databases: host.require()?,
             system: Caller::new(Identity::local(host.name()), Default::default()),
-            expired_rows: Counter::default(),
-            released_attachments: Counter::default(),
-            operations: Counter::default(),
+            expired_rows: counter(|main| &main.expired_rows),
+            released_attachments: counter(|main| &main.released_attachments),
+            operations: counter(|main| &main.operations),
         };
         host.context().metrics.register(host.name(), |registry| {
             for (name, help, counter) in [

@@ -39,7 +39,7 @@ pub(super) fn spawn(host: &Host, settings: &Power) {
             tokio::time::sleep(scaled(LOOK)).await;
             let now = Use::of(&raft, &read);
             let inhibited = registry
-                .services::<SleepInhibitor>()
+                .all_services::<SleepInhibitor>()
                 .iter()
                 .any(|inhibitor| inhibitor.0());
             if now.is_more_than(&before) || inhibited {

@@ -38,6 +38,7 @@ pub fn routes() -> [Endpoint; 2] {
             list,
         )
         .access(Access::Authenticated)
+        .for_tenants()
         .json::<QuotaList>(),
         put(
             "/api/v1/quotas/{bucket}",
@@ -45,6 +46,7 @@ pub fn routes() -> [Endpoint; 2] {
             "Replaces a bucket's quota",
             set,
         )
+        .for_tenants()
         .takes::<QuotaLimits>()
         .status(204),
     ]

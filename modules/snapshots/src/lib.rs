@@ -19,6 +19,7 @@ impl Module for SnapshotsModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("snapshots", "Snapshots of buckets")
             .always_on()
+            .per_tenant()
             .state(service::schema())
             .routes(api::routes())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))

@@ -71,6 +71,7 @@ impl Module for StoresModule {
             .error_page(STORE_IN_USE)
             .declare(AttachStores(catalog::Catalog::attach))
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
+            .declare(stead_module::ConsoleNeeds("may_monitor"))
             .declare(ConsolePage {
                 title: "Stores",
                 icon: "folder",

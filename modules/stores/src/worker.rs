@@ -91,7 +91,9 @@ impl Worker {
         host.provide(worker.clone());
         let handler = worker.clone();
         host.on_rpc(move |request| handler.clone().handle(request));
-        crate::monitor::start(&worker);
+        if !host.is_witness() {
+            crate::monitor::start(&worker);
+        }
         host.spawn_on_leader("store-mover", move || worker.clone().move_data());
         Ok(())
     }
@@ -120,6 +122,7 @@ impl Worker {
             Request::StorePins => serde_json::to_value(Vec::from_iter(
                 context.store.pinned().iter().map(ToString::to_string),
             )),
+            Request::StoreVerify(..) if self.host.is_witness() => Ok(serde_json::Value::Null),
             Request::StoreVerify(sealed, witness) => {
                 let open = async {
                     let storage = Access::unseal(&sealed, &context.secrets)?

@@ -29,6 +29,7 @@ impl Module for TlsModule {
     fn manifest(&self) -> Manifest {
         let manifest = Manifest::new("tls", "TLS certificates for all listeners")
             .always_on()
+            .needs_keys()
             .settings::<Settings>()
             .settings::<AcmeSettings>()
             .state(store::schema())

@@ -307,17 +307,35 @@ async fn remove(
 
 async fn token(
     Service(volumes): Service<Volumes>,
+    caller: Caller,
     Path(name): Name,
     JsonBody(request): JsonBody<VolumeTokenRequest>,
 ) -> Reply<VolumeToken> {
     let (id, key) = (volumes.current(&name).await?.volume.id, request.access_key);
-    if volumes.host.context().credentials().find(&key).is_err() {
+    let (credentials, who) = (volumes.host.context().credentials(), &caller.identity);
+    // A role makes its user an administrator for this request, but must not let it act as someone else.
+    let has_role = credentials
+        .find(&who.access_key)
+        .is_ok_and(|real| !real.is_administrator());
+    let identity = credentials.find(&key).ok();
+    if has_role
+        && identity
+            .as_ref()
+            .is_none_or(|other| other.canonical_id != who.canonical_id)
+    {
+        let (who, what) = (
+            who.principal.0.clone(),
+            "get a token for another user's key to volume".into(),
+        );
+        return Err(Failure::from(stead_module::auth::ObjectError::Denied { who, what, on: name }).into());
+    }
+    let Some(identity) = identity else {
         return Err(invalid("the access key does not exist")
             .next("give --key an id from `stead key list`, not a name")
             .into());
-    }
+    };
     Ok(Json(VolumeToken {
-        export: format!("{name}:{key}:{}", volumes.token(id, &key)),
+        export: format!("{name}:{key}:{}", volumes.token(id, &identity)),
     }))
 }
 

@@ -11,8 +11,8 @@ use futures::future::BoxFuture;
 use std::ops::Range;
 use std::sync::Arc;
 use stead_event::{Position, Via};
-use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
+use stead_module::auth::{Caller, Identity};
 use stead_module::{Failure, codes};
 use stead_runtime::TaskKind;
 use stead_store_ceph::RbdImage;
@@ -80,12 +80,11 @@ pub struct Export {
 
 impl Volumes {
     /// A token is valid for one access key and one volume with its snapshots. Revoking the key revokes it.
-    pub(crate) fn token(&self, id: Position, access_key: &str) -> String {
-        let mac = self
-            .host
-            .context()
-            .secrets
-            .sign("volume token", format!("{id}:{access_key}").as_bytes());
+    pub(crate) fn token(&self, id: Position, key: &Identity) -> String {
+        let mac = self.host.context().secrets.sign(
+            "volume token",
+            format!("{id}:{}:{}", key.access_key, key.secret()).as_bytes(),
+        );
         hex::encode(&mac[..16])
     }
 
@@ -101,21 +100,24 @@ impl Volumes {
             .credentials
             .and_then(|text| text.split_once(':'))
             .ok_or_else(denied)?;
+        let context = self.host.context();
         let id = match self.current(name.volume).await {
-            Err(failure) if failure.is(crate::NOT_FOUND) => return Err(denied()),
-            current => current?.volume.id,
+            Err(failure) if failure.is(crate::NOT_FOUND) => None,
+            current => Some(current?.volume.id),
         };
-        if !bool::from(self.token(id, access_key).as_bytes().ct_eq(token.as_bytes())) {
-            return Err(denied());
-        }
-        let identity = self.host.context().credentials().find(access_key);
-        Ok(Caller::new(identity.map_err(|_| denied())?, via))
+        context.check_throttle(access_key, &via)?;
+        let matches = |key: &Arc<Identity>| {
+            id.is_some_and(|id| self.token(id, key).as_bytes().ct_eq(token.as_bytes()).into())
+        };
+        let identity = context.credentials().find(access_key).ok().filter(matches);
+        context.record_attempt(access_key, &via, identity.is_some());
+        Ok(Caller::new(identity.ok_or_else(denied)?, via))
     }
 
     fn authorize(&self, caller: &Caller, volume: &str, read_only: bool) -> Result<(), Failure> {
         let operation = match read_only {
-            true => Operation::read("read snapshots of volume", volume),
-            false => Operation::write("attach volume", volume),
+            true => Operation::read("volumes:Read", volume),
+            false => Operation::write("volumes:Write", volume),
         };
         Ok(self.host.context().authorize(caller, operation)?)
     }
@@ -159,6 +161,16 @@ impl Volumes {
 }
 
 impl Export {
+    /// Returns once the caller's key is no longer valid.
+    pub async fn revoked(&self) -> Failure {
+        self.volumes
+            .host
+            .context()
+            .revoked(&self.caller.identity)
+            .await
+            .into()
+    }
+
     /// The size, which is fixed while the export is open.
     pub fn info(&self) -> ExportInfo {
         let (size, read_only) = match &self.source {

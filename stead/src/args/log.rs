@@ -49,9 +49,9 @@ pub struct LogShow {
     /// Only events of this stream: bucket/NAME, key/ACCESSKEY, …
     #[arg(long)]
     pub stream: Option<String>,
-    /// The tenant whose log to use
-    #[arg(long, default_value = "main")]
-    pub tenant: String,
+    /// The tenant whose log to use [default: your own]
+    #[arg(long)]
+    pub tenant: Option<String>,
 }
 
 /// `log verify`

@@ -233,6 +233,7 @@ pub enum KeyCommand {
     #[command(after_help = "\
 Examples:
   stead key create backup
+  stead key create backup --tenant acme
   stead key create viewer --read-only --bucket photos --bucket films")]
     Create {
         /// The user name
@@ -243,12 +244,29 @@ Examples:
         /// Limit the key to this bucket; may be repeated
         #[arg(long, value_name = "BUCKET")]
         bucket: Vec<String>,
+        /// The tenant [default: your own]
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
     },
     /// Add an access key from another server, keeping its secret
     Import(stead_import::ImportKey),
     /// List access keys
     #[command(visible_alias = "ls", after_help = "Example:\n  stead key list")]
-    List,
+    List {
+        /// The tenant [default: your own]
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
+    },
+    /// Replace the root credential and the cluster's encryption keys, and end all sessions
+    ///
+    /// Run it after removing a node that you no longer trust. The cluster stays online, and existing data stays
+    /// readable. Programs that use the root credential need the new one.
+    #[command(after_help = "Example:\n  stead key rotate")]
+    Rotate {
+        /// Give up the keys that no member has any more, and all data that they seal; this cannot be undone
+        #[arg(long)]
+        abandon_lost_keys: bool,
+    },
     /// Revoke an access key
     #[command(after_help = "Example:\n  stead key revoke STEADQ7LJ2M5K4T3XB6W")]
     Revoke {

@@ -380,6 +380,9 @@ async fn remove_with(
     client.call(Method::DELETE, member(node, force)).await?;
     if !global.json {
         output::line(format!("node {name} was removed"));
+        output::aside(
+            "Unless it was a witness, its disk still holds the cluster's keys. If you cannot erase it, run `stead key rotate`.",
+        );
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `key create|import|list|revoke`.
+//! `key create|import|list|revoke|rotate`.
 
 use crate::args::{Global, KeyCommand};
 use crate::client::{Needs, Url, find};
@@ -14,6 +14,7 @@ pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Fail
             name,
             read_only,
             bucket,
+            tenant,
         } => {
             let scope = Scope {
                 read_only,
@@ -21,7 +22,12 @@ pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Fail
             };
             let client = find(global, Needs::Node).await?;
             let wanted = wire::CreateKey { name, scope };
-            let key: wire::NewKey = client.post(Url::new("/api/v1/keys"), &wanted).await?;
+            let key: wire::NewKey = client
+                .post(
+                    Url::new("/api/v1/keys").maybe("tenant", tenant.as_deref()),
+                    &wanted,
+                )
+                .await?;
             if global.json {
                 output::json(&key);
             } else {
@@ -33,9 +39,12 @@ pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Fail
             }
         }
         KeyCommand::Import(args) => stead_import::import_key(global, args).await?,
-        KeyCommand::List => {
+        KeyCommand::Rotate { abandon_lost_keys } => rotate(global, abandon_lost_keys).await?,
+        KeyCommand::List { tenant } => {
             let client = find(global, Needs::Read).await?;
-            let answer: wire::Page<wire::Key> = client.all(Url::new("/api/v1/keys")).await?;
+            let answer: wire::Page<wire::Key> = client
+                .all(Url::new("/api/v1/keys").maybe("tenant", tenant.as_deref()))
+                .await?;
             list(global, &answer);
         }
         KeyCommand::Revoke { access_key } => {
@@ -51,6 +60,33 @@ pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Fail
         }
     }
     Ok(failure::OK)
+}
+
+async fn rotate(global: &Global, abandon_lost_keys: bool) -> Result<(), Failure> {
+    let client = find(global, Needs::Node).await?;
+    let rotated: stead_accounts::Rotated = client
+        .post(
+            Url::new("/api/v1/access/rotate"),
+            &serde_json::json!({ "abandon_lost_keys": abandon_lost_keys }),
+        )
+        .await?;
+    if global.json {
+        output::json(&rotated);
+        return Ok(());
+    }
+    output::line(format_args!(
+        "Keys rotated; {} ended. The new root credential is also in each node's root.json:\n\n  access key  {}\n  secret key  {}\n\nTake a new backup now: older ones lack the new keys.",
+        output::count(rotated.sessions_ended as u64, "session"),
+        rotated.access_key,
+        rotated.secret_key
+    ));
+    if rotated.older_keys > 0 {
+        let keys = output::count(rotated.older_keys as u64, "older access key");
+        output::line(format_args!(
+            "A removed node could know the secrets of {keys}. See `stead key list`, and replace them."
+        ));
+    }
+    Ok(())
 }
 
 fn list(global: &Global, answer: &wire::Page<wire::Key>) {

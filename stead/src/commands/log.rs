@@ -64,7 +64,7 @@ fn url(args: &LogShow) -> Url {
 }
 
 fn filtered(url: Url, args: &LogShow) -> Url {
-    url.with("tenant", &args.tenant)
+    url.maybe("tenant", args.tenant.as_deref())
         .maybe("stream", args.stream.as_deref())
 }
 

@@ -98,8 +98,20 @@ fn told(losses: &Losses) -> Vec<String> {
             log.position,
             moment(log.at)
         ),
-        None => "the local log is empty".to_owned(),
+        None => "the local log of main is empty".to_owned(),
     }];
+    let others = losses
+        .logs
+        .iter()
+        .filter(|log| !matches!(log.tenant.as_str(), "main" | "system"));
+    lines.extend(others.map(|log| {
+        format!(
+            "the log of tenant {} ends at event {} ({})",
+            log.tenant,
+            log.position,
+            moment(log.at)
+        )
+    }));
     lines.push(gone(losses));
     if let Some(newer) = &losses.newer_at {
         let other = losses.others.iter().find(|other| other.id == *newer);

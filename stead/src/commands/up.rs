@@ -178,6 +178,11 @@ fn screen(node: &Node) {
     let mut endpoint = |name: &str| endpoints.remove(name).unwrap_or_default();
     let (s3, api, data) = (endpoint("s3"), endpoint("api"), node.data().display());
     let web = endpoint("web");
+    if node.service::<stead_module::Witness>().is_some() {
+        return output::line(format_args!(
+            "Stead is up as a witness: it votes, and has no data or keys.\n\n  data  {data}\n  API   {api}"
+        ));
+    }
     let mut text = format!(
         "Stead is up.\n\n  data  {data}\n  S3    {s3}\n  API   {api}\n  web   {web}\n  IPFS  {}\n",
         endpoint("ipfs")

@@ -10,10 +10,18 @@ use crate::{Outcome, paths};
 const PROGRAMS: &[(&str, &[&str])] = &[
     ("alerts", &["ntfy", "promtool"]),
     ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
-    ("compatibility", &["nbdinfo"]),
+    ("compatibility", &["nbdinfo", "oathtool"]),
     ("database_docs", &["curl", "psql", "valkey-server"]),
     ("deploy", &["minio", "runc", "systemd-analyze"]),
     ("fuse", &["flock", "git"]),
+    ("identity", &["oathtool"]),
+    ("identity_cluster", &["oathtool"]),
+    ("identity_ldap", &["ldapsearch", "oathtool", "slapd"]),
+    ("identity_matrix", &["ldapsearch", "nbdinfo", "psql"]),
+    (
+        "identity_oidc",
+        &["apache2", super::tools::MOD_AUTH_OPENIDC, "chromium", "oathtool"],
+    ),
     ("import", &["minio"]),
     ("mirror_edge", &["curl", "pebble"]),
     ("nfs", &["nfs-cp"]),
@@ -72,6 +80,9 @@ fn run(session: &Session) -> Outcome {
     {
         need(&["curl", "psql", "valkey-server"])?;
         super::tools::database_clients()?;
+    }
+    if subject == "identity_oidc" {
+        super::tools::identity_peers()?;
     }
     if subject == "offsite" && session.full {
         super::tools::cargo_install("--features server iroh-relay@1.4.1")?;

@@ -23,7 +23,7 @@ pub fn install_all() -> Outcome {
     console::scripts()?;
     helia::scripts()?;
     database_clients()?;
-
+    identity_peers()?;
     npm(&paths::root().join("xtask/js")).map(drop)
 }
 
@@ -33,6 +33,14 @@ pub const DATABASE_CLIENTS: &str = "database-js";
 /// Installs the JavaScript programs that test the database gateways.
 pub fn database_clients() -> Outcome<PathBuf> {
     npm_below(DATABASE_CLIENTS, &paths::root().join("tests/database"))
+}
+
+/// The directory below the target directory that [`identity_peers`] installs into.
+pub const IDENTITY_PEERS: &str = "identity-js";
+
+/// Installs the OpenID Connect provider and client that test single sign-on.
+pub fn identity_peers() -> Outcome<PathBuf> {
+    npm_below(IDENTITY_PEERS, &paths::root().join("tests/identity"))
 }
 
 /// Programs, and Debian's packages that bring them.
@@ -60,6 +68,11 @@ const PACKAGES: &[(&str, &str)] = &[
     ("flock", "util-linux"),
     ("git", "git"),
     ("litmus", "litmus"),
+    ("slapd", "slapd"),
+    ("ldapsearch", "ldap-utils"),
+    ("oathtool", "oathtool"),
+    ("apache2", "apache2-bin"),
+    (MOD_AUTH_OPENIDC, "libapache2-mod-auth-openidc"),
     ("psql", "postgresql-client"),
     ("/usr/lib/postgresql/15/bin/pgbench", "postgresql-15"),
     ("nfs-cp", "libnfs-utils"),
@@ -82,6 +95,9 @@ const PACKAGES: &[(&str, &str)] = &[
     ("/lib/nut/upsd", "nut-server"),
     ("/lib/nut/dummy-ups", "nut-server"),
 ];
+
+/// Apache's OpenID Connect client.
+pub const MOD_AUTH_OPENIDC: &str = "/usr/lib/apache2/modules/mod_auth_openidc.so";
 
 /// Builds and boots the appliance image. Installed only for `--full`.
 pub const APPLIANCE: [(&str, &str); 8] = [

@@ -13,6 +13,7 @@ const LAYERS: &[&[&str]] = &[
         "crates/placement",
         "crates/codes",
         "crates/checksum",
+        "crates/ldap",
         "patches/",
         "xtask",
     ],
@@ -43,7 +44,12 @@ const LAYERS: &[&[&str]] = &[
     ],
     &["crates/module"],
     &["crates/node", "crates/cli", "crates/mirror-edge"],
-    &["crates/location", "crates/journal", "crates/image"],
+    &[
+        "crates/location",
+        "crates/journal",
+        "crates/image",
+        "crates/accounts",
+    ],
     &["crates/database"],
     &["modules/"],
     &["crates/gateway"],
@@ -86,6 +92,9 @@ const FENCES: &[(&str, &[&str])] = &[
     ("pgwire", &["gateways/postgres"]),
     ("mlua", &["gateways/redis"]),
     ("async-graphql", &["gateways/rest"]),
+    ("argon2", &["crates/accounts"]),
+    ("jsonwebtoken", &["modules/sso"]),
+    ("aws-lc-rs", &["modules/oidc"]),
 ];
 
 /// A package of the workspace.

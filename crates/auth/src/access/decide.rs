@@ -2,7 +2,7 @@
 
 use super::policy::{Subject, Values, Verdict};
 use super::values::{Known, Said};
-use super::{Access, Action, Ask, BucketAccess, Effect, Need, Object, On, Wanted, grants};
+use super::{Access, Action, Ask, BucketAccess, Effect, Need, Object, On, Ruling, Wanted, grants};
 use crate::{Identity, ObjectError};
 use stead_event::TextMap;
 use stead_view::ObjectRecord;
@@ -20,10 +20,15 @@ impl Access {
         }
         in_scope(ask)?;
         if ask.action.need() == Need::Signed {
-            return if ask.who.is_anonymous() {
-                Err(denied(ask))
-            } else {
+            // An account needs a role to create buckets, but not to list its own.
+            let by_default = ask.who.rights().is_none() || ask.action.on() == On::Service;
+            let allowed = self
+                .ruling(ask, "", None)
+                .map_or(by_default, |ruling| ruling.allows);
+            return if allowed && !ask.who.is_anonymous() {
                 Ok(())
+            } else {
+                Err(denied(ask))
             };
         }
         let bucket = self.existing(ask.bucket)?;
@@ -94,6 +99,7 @@ impl Access {
                 !wanted.opens(&ask.who.canonical_id, &bucket.owner)
                     || (self.permits_lists(&put, &bucket) && !restricts(&put, &bucket))
                     || self.without_policy(&put, &bucket)?
+                    || self.by_role(ask, &bucket)
             }
         };
         if allowed { Ok(()) } else { Err(denied(ask)) }
@@ -113,7 +119,12 @@ impl Access {
         let allowed = match self.judge(ask, &bucket) {
             Verdict::Deny => false,
             Verdict::Allow if !restricts(ask, &bucket) => true,
-            _ => ask.who.is_administrator() || bucket.is_owned_by(ask.who) || self.by_scope(ask)?,
+            _ => {
+                ask.who.is_administrator()
+                    || bucket.is_owned_by(ask.who)
+                    || self.by_scope(ask)?
+                    || self.by_role(ask, &bucket)
+            }
         };
         if allowed { Ok(()) } else { Err(denied(ask)) }
     }
@@ -138,6 +149,42 @@ impl Access {
         })
     }
 
+    /// Like [`Self::check_owner`], but also accepts a role that may list all versions in the bucket.
+    pub fn check_history(&self, who: &Identity, bucket: &str) -> Result<(), ObjectError> {
+        let list = Ask::bucket(who, Action::ListBucketVersions, bucket);
+        match self.check_owner(who, bucket) {
+            Err(ObjectError::Denied { .. })
+                if who.may_read(bucket) && self.by_role(&list, &*self.existing(bucket)?) =>
+            {
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// The statement of the caller's roles that decides a request, if any does. `owner` is the bucket's.
+    pub(super) fn ruling<'a>(
+        &self,
+        ask: &Ask<'a>,
+        owner: &str,
+        tags: Option<&TextMap>,
+    ) -> Option<Ruling<'a>> {
+        let rights = ask.who.rights()?;
+        self.put_to(ask, owner, tags, |_, resource, values| {
+            rights.rule_on_s3(ask.action, resource, values)
+        })
+    }
+
+    /// A scoped key cannot use a role to change permissions.
+    fn by_role(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> bool {
+        let in_scope =
+            !ask.who.is_restricted() || matches!(ask.action.effect(), Effect::Reads | Effect::Writes);
+        in_scope
+            && self
+                .ruling(ask, &bucket.owner, None)
+                .is_some_and(|ruling| ruling.allows)
+    }
+
     /// Whether the scope of somebody's key is also its permission.
     ///
     /// # Errors
@@ -152,7 +199,7 @@ impl Access {
     }
 
     /// The state that an action is about.
-    fn object(&self, ask: &Ask<'_>) -> Result<Option<ObjectRecord>, ObjectError> {
+    pub(super) fn object(&self, ask: &Ask<'_>) -> Result<Option<ObjectRecord>, ObjectError> {
         let Some(key) = ask.key else { return Ok(None) };
         let names = self.views.names()?;
         let found = match ask.version {
@@ -162,16 +209,23 @@ impl Access {
         Ok(found.filter(|record| !record.marker))
     }
 
-    /// What the policy says.
-    fn judge(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> Verdict {
+    /// The verdict of the bucket policy, unless a role denies the request.
+    pub(super) fn judge(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> Verdict {
         self.judge_with(ask, bucket, None)
     }
 
     /// Evaluates the policy, with `tags` in place of the object's if given.
     fn judge_with(&self, ask: &Ask<'_>, bucket: &BucketAccess, tags: Option<&TextMap>) -> Verdict {
+        if ask.who.rights().is_some_and(|rights| rights.has_denials())
+            && self
+                .ruling(ask, &bucket.owner, tags)
+                .is_some_and(|ruling| !ruling.allows)
+        {
+            return Verdict::Deny;
+        }
         match &bucket.policy {
             None => Verdict::Silent,
-            Some(Ok(policy)) => self.put_to(ask, bucket, tags, |who, resource, values| {
+            Some(Ok(policy)) => self.put_to(ask, &bucket.owner, tags, |who, resource, values| {
                 policy.judge(who, ask.action, resource, values)
             }),
             Some(Err(error)) => {
@@ -183,7 +237,7 @@ impl Access {
 
     /// Whether the policy permits something under conditions on the list that comes along.
     fn permits_lists(&self, ask: &Ask<'_>, bucket: &BucketAccess) -> bool {
-        matches!(&bucket.policy, Some(Ok(policy)) if self.put_to(ask, bucket, None, |who, resource, values| {
+        matches!(&bucket.policy, Some(Ok(policy)) if self.put_to(ask, &bucket.owner, None, |who, resource, values| {
             policy.permits_lists(who, ask.action, resource, values)
         }))
     }
@@ -192,7 +246,7 @@ impl Access {
     fn put_to<T>(
         &self,
         ask: &Ask<'_>,
-        bucket: &BucketAccess,
+        owner: &str,
         tags: Option<&TextMap>,
         policy: impl FnOnce(Subject<'_>, &str, &dyn Values) -> T,
     ) -> T {
@@ -208,7 +262,7 @@ impl Access {
         };
         let values = Known {
             ask,
-            owner: &bucket.owner,
+            owner,
             now: stead_event::Timestamp::from_micros(self.clock.now_micros()),
             tag,
         };
@@ -225,7 +279,7 @@ impl Access {
             return Ok(false);
         }
         let by_policy = verdict == Verdict::Allow && !restricts(ask, bucket) && !is_anothers(ask, bucket);
-        let allowed = by_policy || self.without_policy(ask, bucket)?;
+        let allowed = by_policy || self.by_role(ask, bucket) || self.without_policy(ask, bucket)?;
         match (ask.action.reveals(), ask.object) {
             // Who may not list is not told what is there.
             (true, Object::Missing) => self.may_list(ask, bucket),

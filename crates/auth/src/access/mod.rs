@@ -2,8 +2,8 @@
 //!
 //! Owns: the policy language ([`policy`]), access control lists ([`grants`]), public access blocks, object
 //! ownership, users by name and canonical id, and the one decision ([`Access::check`]).
-//! The order: the scope of the key; what the bucket's policy forbids; what the public access block takes away;
-//! what policy, ownership or list permit; else no. Where an object ownership was chosen that leaves objects to their
+//! The order: the scope of the key; what a role or the bucket's policy forbids; what the public access block takes away;
+//! what role, policy, ownership or list permit; else no. Where an object ownership was chosen that leaves objects to their
 //! writers, a bucket's policy opens none that others own.
 //! The administrator may everything that no policy forbids, and whoever opens the socket in the data directory is
 //! asked nothing.
@@ -15,6 +15,7 @@ mod ask;
 mod block;
 mod bucket;
 mod decide;
+mod explain;
 pub mod grants;
 mod new;
 mod operation;
@@ -22,6 +23,7 @@ mod ownership;
 mod permit;
 pub mod policy;
 mod publishing;
+mod rights;
 mod users;
 mod values;
 
@@ -36,6 +38,7 @@ pub use ownership::Ownership;
 pub(crate) use permit::Permits;
 pub use permit::Requirement;
 pub use publishing::PublishRules;
+pub use rights::{Rights, Ruling};
 pub use users::{ADMINISTRATOR, ANONYMOUS, ANONYMOUS_ID, Users};
 
 use crate::{Identity, ObjectError};
@@ -88,7 +91,7 @@ impl Access {
                 return Ok(known.1.clone());
             }
         }
-        let users = Arc::new(Users::of(self.views.keys()?.keys()?));
+        let users = Arc::new(Users::read(&self.views)?);
         *self.users.write() = (Some(position), users.clone());
         Ok(users)
     }
@@ -137,6 +140,9 @@ impl Access {
         if who.is_anonymous() || !who.may_read(name) {
             return Ok(false);
         }
+        if who.rights().is_some_and(|rights| rights.may_list(who, name)) {
+            return Ok(true);
+        }
         let users = self.users()?;
         let owner = owner.unwrap_or_else(|| users.administrator());
         Ok(owner == who.canonical_id || self.is_scoped_in(who, &users))
@@ -149,6 +155,6 @@ impl Access {
             return who.is_restricted();
         }
         // The key's own scope: what the holder of a token took away permits nothing.
-        users.scope_grants_access(&who.canonical_id, who.key_scope())
+        who.rights().is_none() && users.scope_grants_access(&who.canonical_id, who.key_scope())
     }
 }

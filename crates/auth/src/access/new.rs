@@ -132,7 +132,7 @@ impl Access {
         bucket: &BucketAccess,
         wanted: &Wanted,
     ) -> Result<Option<String>, ObjectError> {
-        let of_bucket = who.is_local()
+        let of_bucket = who.is_local() || who.rights().is_some()
             || bucket.is_owned_by(who)
             || match bucket.owns() {
                 Ownership::BucketOwnerEnforced => true,

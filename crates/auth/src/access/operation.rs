@@ -5,7 +5,8 @@ use crate::{Identity, ObjectError};
 /// A module's own action on one of its resources.
 ///
 /// Anonymous callers are refused. A key that is scoped to buckets reaches only resources whose first path segment
-/// is one of those bucket names. Bucket policies and ACLs do not apply.
+/// is one of those bucket names. Bucket policies and ACLs do not apply. An account needs a role that allows the
+/// action, so name it `MODULE:Verb`.
 #[derive(Clone, Copy, Debug)]
 pub struct Operation<'a> {
     level: Level,
@@ -48,7 +49,7 @@ impl<'a> Operation<'a> {
         }
     }
 
-    /// Checks the key's scope. Services call `ReadContext::authorize`, which also checks tenant and revocation.
+    /// Checks the key's scope and roles. Services call `ReadContext::authorize`, which also checks tenant and revocation.
     pub fn check(&self, who: &Identity) -> Result<(), ObjectError> {
         let scope = self.resource.split('/').next().unwrap_or_default();
         let allowed = match self.level {
@@ -56,7 +57,11 @@ impl<'a> Operation<'a> {
             Level::Write => who.may_write(scope),
             Level::Administer => who.is_administrator(),
         };
-        if who.is_anonymous() || !allowed {
+        let by_role = who.is_administrator()
+            || who
+                .rights()
+                .is_none_or(|rights| rights.allows(who, self.action, self.resource));
+        if who.is_anonymous() || !allowed || !by_role {
             return Err(who.denied(self.action, self.resource));
         }
         Ok(())

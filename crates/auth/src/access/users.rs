@@ -1,8 +1,10 @@
-//! The users of this node: names and canonical ids, both ways.
+//! The users of a tenant: names and canonical ids, both ways.
 
+use crate::directory::{Account, Directory, TenantRow};
+use crate::identity::CredentialError;
 use std::collections::{HashMap, HashSet};
 use stead_event::body::Scope;
-use stead_view::KeyRecord;
+use stead_view::{KeyRecord, Views};
 
 /// The name of the node's administrator.
 pub const ADMINISTRATOR: &str = "root";
@@ -18,13 +20,14 @@ pub(super) fn arn(name: &str) -> String {
     format!("arn:aws:iam:::user/{name}")
 }
 
-/// Whoever has, or once had, an access key.
+/// Everyone who has, or once had, an account or an access key.
 #[derive(Clone, Debug, Default)]
 pub struct Users {
     by_id: HashMap<String, String>,
     by_name: HashMap<String, String>,
     /// Canonical ids that have an access key without any restriction.
     whole: HashSet<String>,
+    deleted: HashSet<String>,
 }
 
 impl Users {
@@ -43,6 +46,53 @@ impl Users {
             users.by_id.entry(key.canonical_id).or_insert(key.name);
         }
         users
+    }
+
+    /// The users of the views' tenant. A deleted user keeps its name only until another takes it.
+    pub(super) fn read(views: &Views) -> Result<Self, CredentialError> {
+        let tenant = views.names()?.tenant().clone();
+        let mut keys = if tenant.as_str() == "main" {
+            views.keys()?.keys()?
+        } else {
+            Vec::new()
+        };
+        // Only the root user can authenticate while the directory is unreadable.
+        let Ok(directory) = Directory::open(views) else {
+            return Ok(Self::of(keys));
+        };
+        let mut accounts = directory.list::<Account>(&format!("{tenant}/"))?;
+        accounts.sort_by_key(|account| (account.deleted, std::cmp::Reverse(account.number)));
+        let deleted = HashSet::from_iter(
+            accounts
+                .iter()
+                .filter(|account| account.deleted)
+                .map(|account| account.id.clone()),
+        );
+        keys.retain(|key| !deleted.contains(&key.canonical_id));
+        let mut users = Self {
+            deleted,
+            ..Self::of(keys)
+        };
+        let root = directory
+            .get::<TenantRow>(tenant.as_str())?
+            .filter(|row| row.number > 0);
+        users.whole.extend(
+            accounts
+                .iter()
+                .filter(|account| account.had_unrestricted_key)
+                .map(|account| account.id.clone()),
+        );
+        let named = root.map(|row| (ADMINISTRATOR.to_owned(), row.owner)).into_iter();
+        for (name, id) in named.chain(accounts.into_iter().map(|account| (account.name, account.id))) {
+            users.by_name.entry(name.clone()).or_insert_with(|| id.clone());
+            users.by_id.entry(id).or_insert(name);
+        }
+        Ok(users)
+    }
+
+    /// Like [`Self::id_of`], but not for a deleted user.
+    pub fn current_id_of(&self, who: &str) -> Option<&str> {
+        self.id_of(who).filter(|id| !self.deleted.contains(*id))
     }
 
     /// Whether a canonical id is somebody's.
@@ -91,6 +141,7 @@ impl Users {
             by_name: pairs.iter().map(pair).collect(),
             by_id: pairs.iter().map(pair).map(|(name, id)| (id, name)).collect(),
             whole: pairs.iter().map(|(_, id)| (*id).to_owned()).collect(),
+            deleted: HashSet::new(),
         }
     }
 }

@@ -45,6 +45,18 @@ pub fn via(protocol: &str, peer: Peer) -> Via {
     }
 }
 
+/// The client's address, unless it used the control socket.
+pub(crate) fn address(via: &Via) -> Option<IpAddr> {
+    Some(
+        via.remote
+            .as_ref()?
+            .parse::<SocketAddr>()
+            .ok()?
+            .ip()
+            .to_canonical(),
+    )
+}
+
 impl Caller {
     /// A caller that may be kept for a whole session: every call is evaluated against the current policy.
     pub fn new(identity: Arc<Identity>, via: Via) -> Self {
@@ -62,12 +74,27 @@ impl Caller {
         Self::build(identity, via, conditions, Some(Permits::default()))
     }
 
+    /// The same request with an administrator's rights, after a role has allowed its route.
+    #[must_use]
+    pub fn delegated(self) -> Self {
+        let Origin {
+            address, conditions, ..
+        } = &self.identity.origin;
+        let origin = Origin {
+            address: *address,
+            conditions: conditions.clone(),
+            permits: None,
+        };
+        let mut identity = self.identity.with_origin(origin);
+        identity.account.delegated = true;
+        Self {
+            identity: Arc::new(identity),
+            via: self.via,
+        }
+    }
+
     fn build(identity: &Identity, via: Via, conditions: Conditions, permits: Option<Permits>) -> Self {
-        let remote = via
-            .remote
-            .as_ref()
-            .and_then(|remote| remote.parse::<SocketAddr>().ok());
-        let address = remote.map(|remote| remote.ip().to_canonical());
+        let address = address(&via);
         let identity = Arc::new(identity.with_origin(Origin {
             address,
             conditions,

@@ -121,15 +121,25 @@ impl Context {
                 .next("pass --access-key and --secret-key, or set STEAD_ACCESS_KEY and STEAD_SECRET_KEY"));
         };
         Ok(Self {
-            server: match &global.ca_cert {
-                _ if url.contains("://") => url.clone(),
-                Some(_) => format!("https://{url}"),
-                None => format!("http://{url}"),
-            },
-            access_key: access_key.clone(),
-            secret_key: secret_key.0.clone(),
-            ca_cert: global.ca_cert.clone(),
+            session: false,
+            ..Self::for_session(url, global.ca_cert.clone(), access_key, &secret_key.0)
         })
+    }
+
+    /// The connection of a signed-in user. `server` may lack its scheme.
+    pub fn for_session(server: &str, ca_cert: Option<PathBuf>, access_key: &str, secret_key: &str) -> Self {
+        let server = match ca_cert {
+            _ if server.contains("://") => server.to_owned(),
+            Some(_) => format!("https://{server}"),
+            None => format!("http://{server}"),
+        };
+        Self {
+            server,
+            access_key: access_key.into(),
+            secret_key: secret_key.into(),
+            ca_cert,
+            session: true,
+        }
     }
 
     /// Connects to the server.

@@ -63,9 +63,13 @@ impl Membership {
         request: &JoinRequest,
     ) -> Result<Grant, ClusterError> {
         let _guard = self.change_lock.lock().await;
-        let shared = self.shared.get().cloned();
-        let shared =
-            shared.ok_or_else(|| ClusterError::Refused("this node is still starting; try again".into()))?;
+        let shared = self
+            .shared
+            .get()
+            .ok_or_else(|| "this node is still starting; try again".to_owned());
+        let shared = shared
+            .and_then(|shared| shared(request.witness))
+            .map_err(ClusterError::Refused)?;
         self.features.check(request)?;
         self.describe_self().await?;
         self.record_own_features().await?;

@@ -1,11 +1,11 @@
 //! Lists and approves join requests.
 
-use super::Membership;
+use super::{JoinSecrets, Membership};
 use crate::code::plain;
 use crate::error::ClusterError;
 use crate::join::Waiting;
 use crate::mesh::{MeshError, Reply, Request};
-use bytes::Bytes;
+
 use futures::future::BoxFuture;
 use std::time::Duration;
 use stead_event::NodeId;
@@ -15,7 +15,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 const ADMIT: Duration = Duration::from_secs(50);
 
 impl Membership {
-    pub(crate) fn set_join_secrets(&self, shared: Bytes) {
+    pub(crate) fn set_join_secrets(&self, shared: JoinSecrets) {
         let _ = self.shared.set(shared);
     }
 

@@ -46,12 +46,15 @@ pub(crate) struct Membership {
     /// Block and append requests served, for idle detection.
     pub request_count: AtomicU64,
     /// The secrets that a new member receives.
-    shared: OnceLock<Bytes>,
+    shared: OnceLock<JoinSecrets>,
     announced: Mutex<Option<Announced>>,
     sets: Mutex<Option<survive::Sets>>,
     sleep: sleep::SleepState,
     peer_handler: Hook<PeerHandler>,
 }
+
+/// Returns the secrets for a new member. Its argument is whether that is a witness.
+pub(crate) type JoinSecrets = Box<dyn Fn(bool) -> Result<Bytes, String> + Send + Sync>;
 
 impl Membership {
     pub(crate) fn new(consensus: Arc<Consensus>, replication: Arc<Replication>) -> Arc<Self> {

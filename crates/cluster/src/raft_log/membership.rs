@@ -155,6 +155,11 @@ impl RaftLog {
 
     /// Sets the secrets that new members receive. No node is admitted before this call.
     pub fn set_join_secrets(&self, shared: Bytes) {
+        self.set_join_secrets_with(Box::new(move |_| Ok(shared.clone())))
+    }
+
+    /// Like [`Self::set_join_secrets`], but asks at each admission. The argument is whether the node is a witness.
+    pub fn set_join_secrets_with(&self, shared: Box<dyn Fn(bool) -> Result<Bytes, String> + Send + Sync>) {
         self.membership.set_join_secrets(shared)
     }
 

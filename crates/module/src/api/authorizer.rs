@@ -132,12 +132,12 @@ impl Authorizer {
         }
     }
 
-    /// Whether the caller owns a bucket.
+    /// Whether the caller owns a bucket, or may read its history through a role.
     pub fn owns(&self, bucket: &str) -> bool {
-        self.context.access().check_owner(&self.who, bucket).is_ok()
+        self.context.access().check_history(&self.who, bucket).is_ok()
     }
 
-    /// To look at what is about the whole node.
+    /// Authorizes reading the tenant's whole log.
     pub fn oversee(&self) -> Result<(), ApiError> {
         Ok(self.who.check_oversee()?)
     }

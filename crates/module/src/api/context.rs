@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use std::any::Any;
 use std::path::PathBuf;
 use std::sync::Arc;
+use stead_auth::Caller;
 use stead_event::{Position, Tenant};
 use stead_objects::{ReadContext, WriteContext};
 
@@ -85,6 +86,27 @@ impl ApiContext {
             ApiError::new(StatusCode::SERVICE_UNAVAILABLE, codes::NOT_RUNNING, message)
                 .next("start it with `stead up`, then repeat the command")
         })
+    }
+
+    /// The context of the caller's tenant.
+    pub async fn of(&self, caller: &Caller) -> Result<Self, ApiError> {
+        let Some(tenant) = caller
+            .identity
+            .tenant()
+            .filter(|tenant| **tenant != self.read().tenant)
+        else {
+            return Ok(self.clone());
+        };
+        let context = self
+            .registry()
+            .tenant_core(tenant)
+            .await?
+            .registry
+            .services::<Self>()
+            .pop();
+        context
+            .map(|context| Self::clone(&context))
+            .ok_or_else(|| ApiError::internal(format!("tenant {tenant} has stopped")))
     }
 
     /// The node's modules.

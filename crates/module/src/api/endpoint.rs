@@ -22,9 +22,9 @@ pub enum Access {
     Public,
     /// Any valid key or token. The service or the handler authorizes the operation.
     Authenticated,
-    /// The administrator, including read-only keys and tokens.
+    /// The administrator, including read-only keys and tokens, or a role with the route's [action](Endpoint::action).
     Monitor,
-    /// The administrator with an unrestricted key or token. This is the default.
+    /// The administrator with an unrestricted key or token, or a role with the route's action. This is the default.
     Administrator,
 }
 
@@ -37,6 +37,8 @@ pub(super) struct Spec {
     pub access: Access,
     pub operation: Operation,
     guard: Option<Guard>,
+    pub for_tenants: bool,
+    pub reserved: bool,
     allow_stale: bool,
     label: &'static str,
 }
@@ -82,6 +84,8 @@ impl<S> Endpoint<S> {
             access: Access::Administrator,
             operation,
             guard: None,
+            for_tenants: false,
+            reserved: false,
             allow_stale: false,
             label: "Other",
         };
@@ -91,6 +95,18 @@ impl<S> Endpoint<S> {
     /// Sets who may call the route.
     pub fn access(mut self, access: Access) -> Self {
         self.spec.access = access;
+        self
+    }
+
+    /// Opens the route to tenants other than `main`. Its handler must then stay within the caller's tenant.
+    pub fn for_tenants(mut self) -> Self {
+        self.spec.for_tenants = true;
+        self
+    }
+
+    /// Keeps the route from all roles but `admin`, because its caller could make itself an administrator.
+    pub fn reserved(mut self) -> Self {
+        self.spec.reserved = true;
         self
     }
 
@@ -118,10 +134,18 @@ impl<S> Endpoint<S> {
     where
         S: Clone + Send + Sync + 'static,
     {
+        self.with_state_from(move |_| state.clone())
+    }
+
+    /// Like [`Self::with_state`], for a value that depends on the caller's tenant.
+    pub fn with_state_from(self, state: impl Fn(ApiContext) -> S + Send + Sync + 'static) -> Endpoint
+    where
+        S: 'static,
+    {
         let Self { spec, handler } = self;
         Endpoint {
             spec,
-            handler: Arc::new(move |request, _| handler(request, state.clone())),
+            handler: Arc::new(move |request, context| handler(request, state(context))),
         }
     }
 
@@ -156,11 +180,19 @@ impl Endpoint {
     pub async fn call(&self, request: Request, mut context: ApiContext) -> Result<Response, ApiError> {
         let (parts, body) = request.into_parts();
         match (self.spec.access, parts.extensions.get::<Caller>()) {
-            (Access::Public, _) | (Access::Authenticated, Some(_)) => {}
+            (Access::Public, _) => {}
+            (_, Some(caller)) if caller.identity.is_anonymous() => {
+                return Err(self.spec.denied(caller, "without credentials"));
+            }
+            (_, Some(caller)) if !caller.identity.is_in_main_tenant() && !self.spec.for_tenants => {
+                return Err(self.spec.denied(caller, "outside the main tenant"));
+            }
+            (Access::Authenticated, Some(_)) => {}
             (Access::Monitor, Some(caller)) => caller.identity.check_oversee()?,
             (Access::Administrator, Some(caller)) => caller.identity.check_administrator()?,
             (_, None) => return Err(ApiError::internal("the request was not authenticated")),
         }
+        self.spec.check_keys(&context)?;
         if let Some(guard) = self.spec.guard {
             guard(&parts)?;
         }

@@ -11,6 +11,7 @@ use stead_auth::tokens::TokenError;
 use stead_codes::Code;
 use stead_objects::ObjectError;
 use stead_view::ViewError;
+use stead_view::modules::StateError;
 
 /// An error on its way to a client.
 #[derive(Clone, Debug)]
@@ -175,6 +176,12 @@ impl From<ObjectError> for ApiError {
             _ => StatusCode::BAD_REQUEST,
         };
         Self::new(status, error.code(), error.to_string())
+    }
+}
+
+impl From<StateError> for ApiError {
+    fn from(error: StateError) -> Self {
+        Failure::from(error).into()
     }
 }
 

@@ -15,7 +15,7 @@ type Content = (&'static str, Option<Describe>);
 /// The documentation of a route.
 #[derive(Clone)]
 pub(super) struct Operation {
-    tag: &'static str,
+    pub tag: &'static str,
     summary: &'static str,
     query: Option<Describe>,
     body: Option<Content>,

@@ -13,6 +13,10 @@ impl RouteTable {
         routes.extend(registry.declared::<Endpoint>().map(|(module, route)| {
             let mut route = route.clone();
             route.spec.module = module;
+            route.spec.for_tenants |= registry
+                .manifests()
+                .iter()
+                .any(|own| own.name == module && own.is_per_tenant());
             route
         }));
         // axum uses the same matcher, but panics on its errors.

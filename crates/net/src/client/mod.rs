@@ -10,6 +10,7 @@ mod tests;
 mod tls;
 
 pub use connect::{Endpoint, TcpEndpoint};
+pub use tls::connect as start_tls;
 
 use bytes::Bytes;
 use connect::Connector;

@@ -1,6 +1,6 @@
 //! Bound addresses: TCP, or a Unix socket that only the owner can open.
 
-use super::TrustedProxies;
+use super::{AllowList, TrustedProxies};
 use crate::tls::ServerTls;
 use std::fs::Permissions;
 use std::io;
@@ -15,7 +15,7 @@ const BACKLOG: u32 = 4096;
 
 /// A bound address.
 #[derive(Debug)]
-pub struct Listener(Kind, TrustedProxies, Option<ServerTls>);
+pub struct Listener(Kind, TrustedProxies, Option<ServerTls>, AllowList);
 
 #[derive(Debug)]
 enum Kind {
@@ -43,6 +43,7 @@ impl Listener {
             Kind::Tcp(socket.listen(BACKLOG)?),
             TrustedProxies::default(),
             None,
+            AllowList::default(),
         ))
     }
 
@@ -68,6 +69,7 @@ impl Listener {
             Kind::Unix(listener, path.to_owned()),
             TrustedProxies::default(),
             None,
+            AllowList::default(),
         ))
     }
 
@@ -76,6 +78,11 @@ impl Listener {
     pub fn behind(mut self, proxies: TrustedProxies) -> Self {
         self.1 = proxies;
         self
+    }
+
+    /// The networks that may connect. For HTTP, it applies to the client behind a trusted proxy.
+    pub fn allow_list(&self) -> &AllowList {
+        &self.3
     }
 
     /// Requires TLS on every TCP connection.

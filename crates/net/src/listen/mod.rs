@@ -6,6 +6,7 @@
 //! Never: interprets a request beyond its forwarding headers. The [`Service`] produces the response.
 
 mod address;
+mod allow;
 mod bind;
 mod body;
 mod connection;
@@ -18,6 +19,7 @@ mod source;
 mod tcp;
 
 pub use address::parse_address;
+pub use allow::AllowList;
 pub use bind::Listener;
 pub use body::{Body, BodyError};
 pub(crate) use linger::linger;

@@ -39,12 +39,7 @@ pub struct TrustedProxies(Arc<[Network]>);
 impl TrustedProxies {
     /// Parses addresses and CIDR networks. The error names the first invalid entry.
     pub fn parse(entries: &[String]) -> Result<Self, String> {
-        let networks = entries.iter().map(|entry| {
-            Network::parse(entry).ok_or_else(|| {
-                format!("{entry:?} is not an IP address or a CIDR network such as 10.0.0.0/24")
-            })
-        });
-        networks.collect::<Result<_, _>>().map(Self)
+        Network::parse_list(entries).map(|networks| Self(networks.into()))
     }
 
     /// Whether an address belongs to a trusted proxy.

@@ -5,8 +5,8 @@ use super::connection::{InRequest, Marked, Marks, Patience};
 use super::linger::linger;
 use super::source::Source;
 use super::tcp::handshake;
+use super::{AllowList, Stream, http2};
 use super::{Body, ListenOptions, Listener, Peer, Runtime, Service, TrustedProxies};
-use super::{Stream, http2};
 use crate::tls::Acceptor;
 use bytes::Bytes;
 use http::header::{CONNECTION, EXPECT, HeaderValue};
@@ -43,6 +43,7 @@ struct Connections {
     gauge: Gauge,
     draining: AtomicBool,
     proxies: TrustedProxies,
+    allowed: AllowList,
     acceptor: Option<Acceptor>,
     http2_requests: Arc<Semaphore>,
     options: ListenOptions,
@@ -99,6 +100,7 @@ pub async fn serve<S: Service>(listener: Listener, service: S, options: ListenOp
         gauge: runtime.metrics.connections(options.name),
         draining: AtomicBool::new(false),
         proxies: listener.proxies().clone(),
+        allowed: listener.allow_list().clone(),
         acceptor: listener.tls().map(|tls| tls.acceptor(&["h2", "http/1.1"])),
         http2_requests: Arc::new(Semaphore::new(
             options.max_connections.min(Semaphore::MAX_PERMITS),
@@ -311,6 +313,13 @@ impl<S: Service> Answering<S> {
         let mut response =
             if head_bytes(&request) <= options.head_bytes && request.headers().len() <= HEADERS_MAX {
                 match proxies.resolve(self.peer, request.headers_mut()) {
+                    Ok(client) if !self.connections.allowed.allows(client) => {
+                        self.runtime.metrics.refused(options.name);
+                        reject(
+                            StatusCode::FORBIDDEN,
+                            "Your address is not in this service's allow list.\n",
+                        )
+                    }
                     Ok(client) => {
                         if acceptor.is_some() {
                             proxies.mark_secure(self.peer, request.headers_mut());

@@ -68,6 +68,9 @@ where
             () = shutdown.wait() => break,
             Some(_) = open.next() => { gauge.dec(); }
             accepted = listener.accept() => match accepted {
+                Ok(Accepted::Tcp(_, remote)) if !listener.allow_list().allows(Peer { remote: Some(remote) }) => {
+                    runtime.metrics.refused(options.name);
+                }
                 Ok(Accepted::Tcp(stream, remote)) if open.len() < options.max_connections => {
                     gauge.inc();
                     let connection = handler(stream, Peer { remote: Some(remote) });

@@ -63,6 +63,7 @@ pub(super) fn member_routes() -> Vec<Route> {
             "Creates a join ticket",
             ticket,
         )
+        .reserved()
         .created::<wire::Ticket>(),
         post(
             "/api/v1/cluster/approve",
@@ -70,6 +71,7 @@ pub(super) fn member_routes() -> Vec<Route> {
             "Approves a join request",
             approve,
         )
+        .reserved()
         .takes::<wire::Approve>()
         .json::<wire::NodeName>(),
         put(

@@ -37,6 +37,7 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<ScrubQuery>()
             .steps::<wire::Scrubbed>(),
         post("/api/v1/gc", "upkeep", "Runs garbage collection", collect)
+            .reserved()
             .takes::<wire::Collect>()
             .steps::<wire::Collected>(),
         post(
@@ -45,6 +46,7 @@ pub(super) fn routes() -> Vec<Route> {
             "Runs garbage collection on every member",
             collect_cluster,
         )
+        .reserved()
         .takes::<wire::Collect>()
         .steps::<wire::ClusterCollected>(),
         post(

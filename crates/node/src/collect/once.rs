@@ -153,17 +153,26 @@ fn block_grace(node: &NodeState, grace: Duration) -> (Duration, impl Fn() -> Res
 /// Appends the event that forgets states superseded before `before`, if it could forget any. Answers
 /// whether it did.
 async fn prune(node: &NodeState, write: &WriteContext, before: Timestamp) -> Result<bool, ApiError> {
-    let names = node.read.views.names()?;
-    let done = names.pruned_before()?.is_some_and(|done| before <= done);
-    if done || names.position_at(before)? == 0 {
-        return Ok(false);
+    let mut due = Vec::new();
+    for names in node.read.views.names()?.tenants()? {
+        let has_work = match names.tenant() == &write.tenant {
+            true => names.pruned_before()?.is_none_or(|done| done < before) && names.position_at(before)? > 0,
+            // Keeps the logs of idle tenants from growing.
+            false => names.has_history_before(before)?,
+        };
+        due.extend(has_work.then(|| names.tenant().clone()));
     }
-    drop(names);
-    let body = stead_view::names::prune_body(before);
-    root::append(write, write.tenant.clone(), Vec::new(), body)
-        .await
-        .map_err(|e| ApiError::from(stead_objects::ObjectError::from(e)))?;
-    Ok(true)
+    for tenant in &due {
+        let appended = root::append(
+            write,
+            tenant.clone(),
+            Vec::new(),
+            stead_view::names::prune_body(before),
+        )
+        .await;
+        appended.map_err(stead_objects::ObjectError::from)?;
+    }
+    Ok(!due.is_empty())
 }
 
 /// The roots to keep, each with what it needs of this node. Nothing is deleted if one cannot be read.

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use stead_module::settings::{Declaration, Scope, Setting, Values};
 use stead_module::{Failure, Manifest, Registry, codes};
+use stead_net::listen::AllowList;
 
 /// The declared settings.
 pub struct Schema {
@@ -13,6 +14,7 @@ pub struct Schema {
     sections: Vec<Declaration>,
     /// The `listen` settings of the modules that always run.
     listeners: Vec<Setting>,
+    allow_lists: Vec<Setting>,
     pub(super) modules: Vec<&'static str>,
 }
 
@@ -27,8 +29,12 @@ impl Schema {
                 .map(|(_, section)| section.clone()),
         );
         let declared = sections.iter().flat_map(|section| section.settings.clone());
+        let allow_lists: Vec<_> = modules.iter().filter_map(allow_setting).collect();
         let mut settings = BTreeMap::new();
-        for setting in declared.chain(modules.iter().filter_map(listen_setting)) {
+        for setting in declared
+            .chain(modules.iter().filter_map(listen_setting))
+            .chain(allow_lists.iter().cloned())
+        {
             let name = setting.name.clone();
             let invalid =
                 |why| Failure::usage(format!("the setting {name} {why}")).next("correct its declaration");
@@ -42,6 +48,7 @@ impl Schema {
         Ok(Self {
             settings,
             sections,
+            allow_lists,
             listeners: modules
                 .iter()
                 .filter(|module| module.always_on)
@@ -89,6 +96,12 @@ impl Schema {
         self.sections
             .iter()
             .try_for_each(|section| (section.check)(values))?;
+        for setting in &self.allow_lists {
+            let entries: Vec<String> = serde_json::from_value(values.of(setting).clone()).unwrap_or_default();
+            AllowList::default()
+                .set(&entries)
+                .map_err(|why| format!("{}: {why}", setting.name))?;
+        }
         let mut used = BTreeMap::new();
         for setting in &self.listeners {
             let (name, address) = (&setting.name, values.of(setting).as_str().unwrap_or_default());
@@ -111,4 +124,18 @@ fn listen_setting(module: &Manifest) -> Option<Setting> {
         module.summary
     );
     Some(Setting::new(module.name, "listen", Scope::Local, &default, &description).format("address and port"))
+}
+
+fn allow_setting(module: &Manifest) -> Option<Setting> {
+    let description = "The client networks that may use this service. Empty allows all.";
+    let setting = Setting::new(
+        module.name,
+        "allow",
+        Scope::Live,
+        &Vec::<String>::new(),
+        description,
+    );
+    module
+        .port
+        .map(|_| setting.format("list of addresses and CIDR networks"))
 }

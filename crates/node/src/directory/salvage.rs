@@ -10,7 +10,7 @@ pub(super) fn applies(data: &Path) -> bool {
     // A link may lead into a live node.
     let is_dir = |name| fs::symlink_metadata(data.join(name)).is_ok_and(|meta| meta.is_dir());
     let allowed = |name: &str| {
-        ["log", "blocks", SECRET_KEY].contains(&name)
+        ["log", "blocks", SECRET_KEY, stead_auth::keyring::FILE].contains(&name)
             || FOREIGN_ALLOWED.contains(&name)
             || name.starts_with('.')
             || name == ROOT_FILE && data.join(SECRET_KEY).exists()

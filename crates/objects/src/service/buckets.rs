@@ -1,6 +1,6 @@
 //! Buckets: made, removed, configured.
 
-use super::{LockConfig, NewBucket, ObjectError, Objects, rules};
+use super::{LockConfig, NewBucket, ObjectError, Objects, Usage, rules};
 use stead_auth::access::{Action, document, grants};
 use stead_auth::{Caller, Identity};
 use stead_event::body::{BucketConfigured, BucketCreated, BucketDeleted, BucketVersioned, Versioning};
@@ -28,6 +28,10 @@ impl Objects {
         self.context
             .authorize_bucket(&identity, Action::CreateBucket, bucket)?;
         rules::bucket(bucket)?;
+        self.context.check_tenant_quota(Usage {
+            buckets: 1,
+            ..Usage::default()
+        })?;
         let require = vec![Precondition::BucketAbsent(bucket.to_owned())];
         // What nobody owns is the administrator's.
         let owner = (!identity.is_administrator()).then(|| identity.canonical_id.clone());

@@ -197,19 +197,29 @@ pub(super) fn open(
     secrets: &SecretBox,
     key: Option<&CustomerKey>,
 ) -> Result<Secret, ObjectError> {
-    let secret = match (encryption.holder, key) {
-        (KeyHolder::Node, None) => Secret::Node(secrets.clone()),
+    let candidates = match (encryption.holder, key) {
+        (KeyHolder::Node, None) => secrets.generations().into_iter().map(Secret::Node).collect(),
         (KeyHolder::Node, Some(_)) => return Err(ObjectError::NotEncrypted),
-        (KeyHolder::Customer, Some(key)) => Secret::Customer(key.clone()),
+        (KeyHolder::Customer, Some(key)) => vec![Secret::Customer(key.clone())],
         (KeyHolder::Customer, None) => return Err(ObjectError::KeyNeeded),
     };
     let salt = hex::decode(&encryption.salt).unwrap_or_default();
-    let right = secret.check(&salt).as_bytes().ct_eq(encryption.check.as_bytes());
-    if bool::from(right) {
-        Ok(secret)
-    } else {
-        Err(ObjectError::WrongKey)
-    }
+    let is_right = |secret: &Secret| {
+        secret
+            .check(&salt)
+            .as_bytes()
+            .ct_eq(encryption.check.as_bytes())
+            .into()
+    };
+    candidates
+        .into_iter()
+        .find(is_right)
+        .ok_or_else(|| match encryption.holder {
+            KeyHolder::Customer => ObjectError::WrongKey,
+            KeyHolder::Node => {
+                ObjectError::Behind("this node lacks the object's encryption key; see `stead doctor`".into())
+            }
+        })
 }
 
 #[cfg(test)]

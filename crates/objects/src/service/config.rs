@@ -19,7 +19,7 @@ impl Objects {
         caller: Caller,
     ) -> Result<u64, ObjectError> {
         let Caller { identity, via } = caller;
-        self.context.authorize_administrator(&identity)?;
+        self.context.authorize_cluster_administrator(&identity)?;
         let revision = over + 1;
         let set = ConfigSet {
             document,

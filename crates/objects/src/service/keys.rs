@@ -20,18 +20,15 @@ impl Objects {
     pub async fn create_key(&self, request: KeyRequest, caller: Caller) -> Result<KeyDone, ObjectError> {
         let KeyRequest { name, scope, given } = request;
         let Caller { identity, via } = caller;
-        self.context.authorize_administrator(&identity)?;
-        check_name(&name)?;
+        self.context.authorize_cluster_administrator(&identity)?;
+        check_key_name(&name)?;
         let context = self.context();
         let (access_key, secret_key) = match given {
             Some(given) => check_given(given)?,
-            None => (
-                new_access_key(&context.rng),
-                BASE64.encode(context.rng.bytes::<30>()),
-            ),
+            None => new_key_pair(&context.rng),
         };
         // Keys of one name are one user's.
-        let known = context.access().users()?.id_of(&name).map(str::to_owned);
+        let known = context.access().users()?.current_id_of(&name).map(str::to_owned);
         let canonical_id = known.unwrap_or_else(|| hex::encode(context.rng.bytes::<32>()));
         let sealed_secret = context.secrets.seal(&access_key, &secret_key, &context.rng);
         let require = vec![Precondition::KeyAbsent(access_key.clone())];
@@ -65,7 +62,7 @@ impl Objects {
     /// Revokes an access key. Its next request is refused.
     pub async fn revoke_key(&self, access_key: &str, caller: Caller) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        self.context.authorize_administrator(&identity)?;
+        self.context.authorize_cluster_administrator(&identity)?;
         let access_key = access_key.to_owned();
         let require = vec![Precondition::KeyActive(access_key.clone())];
         let draft = self.draft(&identity, KeyRevoked { access_key, via });
@@ -73,6 +70,11 @@ impl Objects {
             .await?;
         Ok(())
     }
+}
+
+/// A random access key id and its secret.
+pub fn new_key_pair(rng: &Rng) -> (String, String) {
+    (new_access_key(rng), BASE64.encode(rng.bytes::<30>()))
 }
 
 /// `SD` and 18 characters of 5 random bits each.
@@ -83,7 +85,8 @@ fn new_access_key(rng: &Rng) -> String {
     ['S', 'D'].into_iter().chain(random).collect()
 }
 
-fn check_name(name: &str) -> Result<(), ObjectError> {
+/// Validates the user name of an access key.
+pub fn check_key_name(name: &str) -> Result<(), ObjectError> {
     let legal = |c: char| !c.is_control();
     if !(1..=64).contains(&name.chars().count()) || !name.chars().all(legal) {
         return Err(ObjectError::Invalid(
@@ -130,10 +133,10 @@ mod tests {
         assert_eq!(BASE64.encode(rng.bytes::<30>()).len(), 40);
         assert!(check_given((key, "short".into())).is_err());
         assert!(
-            check_name("").is_err()
-                && check_name("a\nb").is_err()
-                && check_name(&"0a".repeat(32)).is_err()
-                && check_name("ana").is_ok()
+            check_key_name("").is_err()
+                && check_key_name("a\nb").is_err()
+                && check_key_name(&"0a".repeat(32)).is_err()
+                && check_key_name("ana").is_ok()
         );
     }
 }

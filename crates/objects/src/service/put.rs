@@ -207,13 +207,14 @@ impl Objects {
 
     /// What a new object in `bucket` is encrypted from; `None` where it is not encrypted.
     pub(super) fn secret_for(&self, bucket: &str, protect: Protect) -> Result<Option<Secret>, ObjectError> {
-        let node = || Secret::Node(self.context().secrets.clone());
+        let node = || Secret::Node(self.context().secrets.newest());
         Ok(match protect {
             Protect::Node => Some(node()),
             Protect::Customer(key) => Some(Secret::Customer(key)),
             Protect::AsBucket => {
                 let configured = self.context().views.names()?.config(bucket, ENCRYPTION)?;
-                configured.map(|_| node())
+                // Destroying a tenant's keys must make all its objects unreadable.
+                (configured.is_some() || !self.context().is_main()).then(node)
             }
         })
     }

@@ -1,14 +1,80 @@
-//! Bucket quotas. They are checked before the append, so concurrent writes can exceed them by their own size.
+//! Quotas of buckets and tenants. They are checked before the append, so concurrent writes can exceed them by their own size.
 
 use super::{ObjectError, Objects, Reader};
+use crate::ReadContext;
 use serde::{Deserialize, Serialize};
+use std::sync::atomic::Ordering;
 use stead_auth::Caller;
+use stead_auth::directory::TenantQuota;
 use stead_event::body::Versioning;
 use stead_view::{Counts, Names};
 
 pub(super) const DOCUMENT: &str = "stead-quota";
 const BYTES: &str = "quota exceeded: the bucket's size in bytes";
 const OBJECTS: &str = "quota exceeded: the bucket's number of objects";
+
+const TENANT_BYTES: &str = "quota exceeded: the tenant's size in bytes";
+const TENANT_OBJECTS: &str = "quota exceeded: the tenant's number of objects";
+const TENANT_BUCKETS: &str = "quota exceeded: the tenant's number of buckets";
+
+/// The amounts that a tenant's quota limits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// The size of objects, noncurrent versions and databases.
+    pub bytes: u64,
+    /// The number of current objects.
+    pub objects: u64,
+    /// The number of buckets.
+    pub buckets: u64,
+}
+
+impl ReadContext {
+    /// The tenant's current usage.
+    pub fn usage(&self) -> Result<Usage, ObjectError> {
+        let names = self.views.names()?;
+        let mut usage = Usage {
+            bytes: self.database_bytes().load(Ordering::Relaxed),
+            ..Usage::default()
+        };
+        for (bucket, _) in names.buckets()? {
+            let counts = names.counts(&bucket)?;
+            usage.bytes += Quota::used_bytes(&counts);
+            usage.objects += counts.objects;
+            usage.buckets += 1;
+        }
+        Ok(usage)
+    }
+
+    fn tenant_quota(&self) -> Result<Option<TenantQuota>, ObjectError> {
+        let row = if self.is_main() {
+            None
+        } else {
+            self.credentials().tenant(&self.tenant)?
+        };
+        Ok(row
+            .map(|row| row.quota)
+            .filter(|quota| *quota != TenantQuota::default()))
+    }
+
+    /// Fails if the tenant may not grow by these amounts.
+    pub fn check_tenant_quota(&self, growth: Usage) -> Result<(), ObjectError> {
+        let Some(quota) = self.tenant_quota()? else {
+            return Ok(());
+        };
+        let usage = self.usage()?;
+        for (what, limit, used, more) in [
+            (TENANT_BYTES, quota.bytes, usage.bytes, growth.bytes),
+            (TENANT_OBJECTS, quota.objects, usage.objects, growth.objects),
+            (TENANT_BUCKETS, quota.buckets, usage.buckets, growth.buckets),
+        ] {
+            let size = used.saturating_add(more);
+            if let Some(max) = limit.filter(|limit| more > 0 && size > *limit) {
+                return Err(ObjectError::TooLarge { what, size, max });
+            }
+        }
+        Ok(())
+    }
+}
 
 /// The limits of a bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +96,7 @@ impl Quota {
         matches!(
             error,
             ObjectError::TooLarge {
-                what: BYTES | OBJECTS,
+                what: BYTES | OBJECTS | TENANT_BYTES | TENANT_OBJECTS | TENANT_BUCKETS,
                 ..
             }
         )
@@ -43,7 +109,7 @@ impl Reader {
         read(&self.context.views.names()?, bucket)
     }
 
-    /// Fails if the changes would grow the bucket beyond its quota. Each is a key and its new size, or `None` to delete it.
+    /// Fails if the changes would grow the bucket or its tenant beyond a quota. Each is a key and its new size, or `None` to delete it.
     pub fn check_quota<'a>(
         &self,
         bucket: &str,
@@ -51,7 +117,7 @@ impl Reader {
     ) -> Result<(), ObjectError> {
         let names = self.context.views.names()?;
         let quota = read(&names, bucket)?;
-        if quota == Quota::default() {
+        if quota == Quota::default() && self.context.tenant_quota()?.is_none() {
             return Ok(());
         }
         let versioning = names
@@ -71,6 +137,12 @@ impl Reader {
             bytes += i128::from(size.unwrap_or(0));
             objects += i128::from(size.is_some());
         }
+        let growth = |before: u64, after: i128| u64::try_from(after - i128::from(before)).unwrap_or(0);
+        self.context.check_tenant_quota(Usage {
+            bytes: growth(before.0, bytes),
+            objects: growth(before.1, objects),
+            buckets: 0,
+        })?;
         for (what, limit, before, after) in [
             (BYTES, quota.bytes, before.0, bytes),
             (OBJECTS, quota.objects, before.1, objects),

@@ -138,6 +138,24 @@ mod tests {
     }
 
     #[test]
+    fn a_tenant_s_lines_change_only_its_own_tables() {
+        let [one, two] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let (mut first, first_views, tail) = open(one.path(), "aa");
+        let (mut second, second_views, _) = open(two.path(), "bb");
+        let (acme, mut entry): (Tenant, _) = ("acme".parse().unwrap(), create(1));
+        entry.appends[0].tenant = acme.clone();
+        first.apply(vec![entry]).unwrap();
+        let lines = tail.read(&acme, 1, 1).unwrap().into_iter().map(|line| line.bytes);
+        let mut chunk = Some((acme, lines.collect()));
+        second.adopt(&mut || Ok(chunk.take()), marker(1)).unwrap();
+        assert!(second_views.names().unwrap().buckets().unwrap().is_empty());
+        assert_eq!(
+            second_views.dump_hash().unwrap(),
+            first_views.dump_hash().unwrap()
+        );
+    }
+
+    #[test]
     fn lines_that_do_not_follow_are_refused_and_leave_nothing_behind() {
         let [one, two] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let (mut first, _, first_tail) = open(one.path(), "aa");

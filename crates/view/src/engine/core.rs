@@ -213,6 +213,7 @@ impl Core {
             .get(&append.tenant)
             .map(SegmentWriter::point)
             .unwrap_or_default();
+        batch.projections.select(&mut batch.tables, &append.tenant)?;
         let failed = preconditions::first_failing(&batch.tables, (before.head.seq, term), append)?;
         if let Some(failed) = failed {
             return Ok(Err(Rejection(failed)));

@@ -1,8 +1,7 @@
 //! Whether what an append requires holds, in the very transaction that it would be folded in.
 
-use crate::DATA_TENANT;
 use crate::error::ViewError;
-use crate::tables::Read;
+use crate::tables::{Read, scope};
 use crate::{config, keys, locks, modules, names, segments};
 use stead_event::Position;
 use stead_log::{Append, Precondition};
@@ -19,10 +18,11 @@ pub(super) fn first_failing(
             return Ok(Some(precondition.clone()));
         }
     }
-    if !modules::revisions_match(read, append)? {
+    let is_closed = scope(&append.tenant).is_some() && names::is_closed(read)?;
+    if is_closed || !modules::revisions_match(read, append)? {
         return Ok(Some(Precondition::LogAt(head)));
     }
-    if append.tenant == *DATA_TENANT {
+    if append.tenant.as_str() != "system" {
         for draft in &append.events {
             if let Some(locked) = names::lock_against(read, draft)? {
                 return Ok(Some(locked));

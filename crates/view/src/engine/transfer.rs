@@ -5,7 +5,7 @@
 use super::{Core, refold};
 use crate::database;
 use crate::error::ViewError;
-use crate::tables::{AnyTable, Read, Snapshot, TableId, Tables};
+use crate::tables::{AnyTable, Read, Snapshot, Tables};
 use bytes::{Buf, BufMut, Bytes};
 use redb::{Database, Durability};
 use std::io;
@@ -14,13 +14,6 @@ use stead_block::CheckedFile;
 use stead_log::StatePages;
 
 const PAGE_BYTES: usize = 4 << 20;
-
-fn all_tables() -> impl Iterator<Item = AnyTable> {
-    TableId::ALL
-        .iter()
-        .map(|table| AnyTable::from(*table))
-        .chain([AnyTable::Modules])
-}
 
 fn put_field(page: &mut Vec<u8>, field: &[u8]) {
     page.put_u32(field.len() as u32);
@@ -67,7 +60,7 @@ impl Core {
     pub(super) fn export(&self) -> Result<StatePages, ViewError> {
         let mut export = Export {
             snapshot: Snapshot::begin(self.shared.database()?, Some(self.shared.clone()))?,
-            tables: all_tables().collect(),
+            tables: AnyTable::all().collect(),
             from: Vec::new(),
         };
         Ok(Box::new(move || export.next_page().map_err(io::Error::other)))
@@ -86,7 +79,7 @@ impl Core {
 
     fn receive(&self, mut pages: StatePages) -> Result<Arc<Database>, ViewError> {
         let database = Arc::new(refold::begin(&self.paths, self.options.cache_bytes)?);
-        let (mut missing, other_release) = (Vec::from_iter(all_tables()), || {
+        let (mut missing, other_release) = (Vec::from_iter(AnyTable::all()), || {
             ViewError::Diverged("the views are of another release".into())
         });
         loop {
@@ -96,7 +89,7 @@ impl Core {
                 break;
             }
             let name = take_field(&mut page)?;
-            let table = all_tables()
+            let table = AnyTable::all()
                 .find(|table| table.name().as_bytes() == name)
                 .ok_or_else(other_release)?;
             missing.retain(|other| *other != table);

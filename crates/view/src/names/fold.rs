@@ -2,8 +2,8 @@
 
 use super::states::to_history;
 use super::stored::{StoredBucket, StoredCounts, StoredObject, StoredPart, StoredUpload};
-use super::{SNAPSHOT_DOCUMENT, prune_moment, rows, snapshots};
-use crate::DATA_TENANT;
+use super::{SNAPSHOT_DOCUMENT, prune_moment, rows, snapshots, tenants};
+
 use crate::error::ViewError;
 use crate::projection::Projection;
 use crate::tables::{Read, TableId, Tables};
@@ -17,7 +17,7 @@ use stead_event::{Body, Event, EventId, Tenant, Timestamp};
 /// How many rows are taken at once where a whole range is removed.
 const CHUNK: usize = 4096;
 
-/// Folds buckets, objects and uploads of the tenant `main`.
+/// Folds buckets, objects and uploads.
 #[derive(Default)]
 pub(crate) struct NamesFold {
     /// Buckets that the transaction has met, so that each is decoded once.
@@ -44,7 +44,7 @@ impl Projection for NamesFold {
     ];
 
     fn fold(&mut self, tables: &mut Tables<'_>, tenant: &Tenant, event: &Event) -> Result<(), ViewError> {
-        if *tenant != *DATA_TENANT {
+        if tenant.as_str() == "system" {
             return Ok(());
         }
         match &event.body {
@@ -84,6 +84,7 @@ impl Projection for NamesFold {
                 Some(bucket) => close_upload(tables, bucket.id, &aborted.key, &aborted.upload),
                 None => Ok(()),
             },
+            Body::Ext(ext) if tenants::is_close(ext) => tenants::close(tables),
             Body::Ext(ext) => match prune_moment(ext) {
                 Some(before) => prune(tables, before, event.at),
                 None => Ok(()),
@@ -104,6 +105,7 @@ impl Projection for NamesFold {
     }
 
     fn finish(&mut self, tables: &mut Tables<'_>) -> Result<(), ViewError> {
+        self.buckets.clear();
         for (bucket, counts) in std::mem::take(&mut self.counts) {
             tables.set(TableId::Counts, &bucket.to_be_bytes(), &counts)?;
         }

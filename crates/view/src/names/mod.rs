@@ -1,4 +1,4 @@
-//! Names: buckets, objects, versions, uploads, and what they were before. Folded from the tenant `main`.
+//! Names: buckets, objects, versions, uploads, and what they were before. Each tenant has its own.
 
 mod fold;
 mod history;
@@ -14,6 +14,7 @@ mod rows;
 mod snapshots;
 mod states;
 mod stored;
+mod tenants;
 mod uploads;
 
 pub(crate) use fold::NamesFold;
@@ -24,6 +25,8 @@ pub use read::Names;
 pub use records::*;
 pub use references::{Reference, ReferenceCursor, ReferenceKind};
 pub use snapshots::{SNAPSHOT_DOCUMENT, SnapshotRecord};
+pub use tenants::close_body;
+pub(crate) use tenants::is_closed;
 
 use crate::error::ViewError;
 use crate::tables::{Read, TableId};

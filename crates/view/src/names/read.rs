@@ -3,7 +3,7 @@
 use super::states::{find_version, newest_version};
 use super::stored::{StoredBucket, StoredCounts, StoredObject};
 use super::{BucketRecord, Counts, ObjectRecord, rows};
-use crate::DATA_TENANT;
+
 use crate::database;
 use crate::error::ViewError;
 use crate::modules::Modules;
@@ -67,9 +67,9 @@ impl Names {
         Ok(bucket(&*self.snapshot, bucket_name)?.map(|bucket| bucket.id))
     }
 
-    /// The position of the main tenant's log that this is the state at.
+    /// The position of the tenant's log that this is the state at.
     pub fn position(&self) -> Result<Position, ViewError> {
-        Ok(database::point(&*self.snapshot, &DATA_TENANT)?.head.seq)
+        Ok(database::point(&*self.snapshot, self.tenant())?.head.seq)
     }
 
     /// The head of every tenant's log in this state.
@@ -146,7 +146,7 @@ impl Names {
 
     /// The last position whose event is not younger than `time`; zero where all are.
     pub fn position_at(&self, time: Timestamp) -> Result<Position, ViewError> {
-        times::position_at(&*self.snapshot, &self.tail, &DATA_TENANT, self.position()?, time)
+        times::position_at(&*self.snapshot, &self.tail, self.tenant(), self.position()?, time)
     }
 
     /// The moment that history has been pruned up to: what was superseded before it is gone.

@@ -5,11 +5,11 @@ use super::stored::{StoredBucket, StoredObject, StoredPart, StoredUpload};
 use super::{Names, rows, snapshots};
 use crate::error::ViewError;
 use crate::segments::StoredSegment;
-use crate::tables::{AnyTable, Read, Row, TableId};
+use crate::tables::{AnyTable, Read, Row, TableId, scope};
 use crate::{modules, published};
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};
-use stead_event::{Cid, Position, Timestamp};
+use stead_event::{Cid, Position, Tenant, Timestamp};
 
 /// In the order in which an object's state moves between tables, so that a paged listing meets a state that moves.
 const TABLES: [(TableId, ReferenceKind); 7] = [
@@ -21,6 +21,10 @@ const TABLES: [(TableId, ReferenceKind); 7] = [
     (TableId::Published, ReferenceKind::Publication),
     (TableId::Sealed, ReferenceKind::Segment),
 ];
+
+/// The parts of a listing that follow the tables of `main`.
+const MODULES: usize = TABLES.len();
+const TENANTS: usize = MODULES + 1;
 
 /// The kind of record that holds a reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,13 +69,13 @@ impl ReferenceKind {
 pub struct Reference {
     /// The kind of record.
     pub kind: ReferenceKind,
-    /// The bucket; empty for a segment, `module:NAME` for a module.
+    /// The bucket, as `TENANT:BUCKET` outside `main`; empty for a segment, `module:NAME` for a module.
     pub bucket: String,
     /// The key or prefix; `TENANT/FIRST-LAST` for a segment, `TENANT/TABLE/KEY` for a module.
     pub key: String,
     /// The version id, or the upload id of a part.
     pub id: Option<String>,
-    /// The log position that stored an object or part.
+    /// The log position that stored an object or part of `main`.
     pub position: Option<Position>,
     /// The root block.
     pub root: Cid,
@@ -79,12 +83,14 @@ pub struct Reference {
     pub stripes: Option<Cid>,
     /// Whether the tree was imported incomplete on purpose.
     pub partial: bool,
-    /// The id of an object's bucket.
+    /// The id of an object's bucket in `main`. Other tenants have the default placement.
     pub(super) bucket_id: Option<u64>,
     /// When an object was overwritten or deleted.
     pub(super) superseded: Option<Timestamp>,
     /// Table, key and value hash of the source row.
     source: (AnyTable, Vec<u8>, u64),
+    /// The owner of the source row, unless it is `main`.
+    tenant: Option<Tenant>,
 }
 
 impl Reference {
@@ -96,6 +102,17 @@ impl Reference {
     /// When an object was overwritten or deleted, unless a snapshot retains it.
     pub fn superseded(&self) -> Option<Timestamp> {
         self.superseded
+    }
+
+    /// Positions and bucket ids mean nothing outside their own log, so they are dropped.
+    fn in_tenant(self, tenant: &Tenant) -> Self {
+        Self {
+            bucket: format!("{tenant}:{}", self.bucket),
+            position: None,
+            bucket_id: None,
+            tenant: Some(tenant.clone()),
+            ..self
+        }
     }
 
     /// The name in backups and their damage reports.
@@ -138,16 +155,77 @@ impl Names {
         cursor: &ReferenceCursor,
         max: usize,
     ) -> Result<(Vec<Reference>, Option<ReferenceCursor>), ViewError> {
+        let mut page = Vec::new();
+        let next = match cursor.table {
+            TENANTS => self.tenant_references(&cursor.from, max, &mut page)?,
+            MODULES => self
+                .module_references(Some(&cursor.from), max, &mut page)?
+                .map(|from| ReferenceCursor { table: MODULES, from }),
+            _ => self
+                .of(&crate::DATA_TENANT)
+                .own_references(cursor, max, &mut page)?,
+        };
+        let following = if cursor.table < MODULES { MODULES } else { TENANTS };
+        if next.is_some() || cursor.table == TENANTS {
+            return Ok((page, next));
+        }
+        let start = ReferenceCursor {
+            table: following,
+            from: Vec::new(),
+        };
+        let (rest, next) = self.references(&start, max.saturating_sub(page.len()))?;
+        page.extend(rest);
+        Ok((page, next))
+    }
+
+    /// Fills the page with the references of other tenants. `from` is a tenant's name, a NUL and its own cursor.
+    fn tenant_references(
+        &self,
+        from: &[u8],
+        max: usize,
+        page: &mut Vec<Reference>,
+    ) -> Result<Option<ReferenceCursor>, ViewError> {
+        let mut parts = from.splitn(2, |byte| *byte == 0);
+        let (first, cursor) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        for names in self.tenants()?.iter().skip(1) {
+            let (name, mut own) = (names.tenant().as_str().as_bytes(), Vec::new());
+            if name < first {
+                continue;
+            }
+            let cursor = ReferenceCursor::from_bytes(if name == first { cursor } else { &[] });
+            let next = names.own_references(&cursor, max.saturating_sub(page.len()), &mut own)?;
+            page.extend(
+                own.into_iter()
+                    .map(|reference| reference.in_tenant(names.tenant())),
+            );
+            if let Some(next) = next {
+                return Ok(Some(ReferenceCursor {
+                    table: TENANTS,
+                    from: [name, &[0], &next.to_bytes()].concat(),
+                }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Fills the page with the references in this tenant's built-in tables.
+    fn own_references(
+        &self,
+        cursor: &ReferenceCursor,
+        max: usize,
+        page: &mut Vec<Reference>,
+    ) -> Result<Option<ReferenceCursor>, ViewError> {
         let buckets = self.bucket_names()?;
         let mut retained = snapshots::Retained::default();
-        let mut page = Vec::new();
-        for (index, (table, kind)) in TABLES.into_iter().enumerate().skip(cursor.table) {
+        // The segments of all logs are listed with `main`.
+        let count = TABLES.len() - usize::from(scope(self.tenant()).is_some());
+        for (index, (table, kind)) in TABLES.into_iter().enumerate().take(count).skip(cursor.table) {
             let from: &[u8] = if index == cursor.table { &cursor.from } else { &[] };
             for row in self.snapshot.rows(table, from, None)? {
                 let row = row?;
                 if page.len() >= max.max(1) {
                     let from = row.key().to_vec();
-                    return Ok((page, Some(ReferenceCursor { table: index, from })));
+                    return Ok(Some(ReferenceCursor { table: index, from }));
                 }
                 let bucket = rows::bucket_of(row.key()).and_then(|id| buckets.get(&id));
                 let bucket = bucket.map_or("", String::as_str);
@@ -164,15 +242,7 @@ impl Names {
                 }
             }
         }
-        let from = (cursor.table == TABLES.len()).then_some(&cursor.from[..]);
-        let next = self.module_references(from, max, &mut page)?;
-        Ok((
-            page,
-            next.map(|from| ReferenceCursor {
-                table: TABLES.len(),
-                from,
-            }),
-        ))
+        Ok(None)
     }
 
     /// Fills the page with references of modules, and returns the key to continue from.
@@ -184,7 +254,7 @@ impl Names {
     ) -> Result<Option<Vec<u8>>, ViewError> {
         for status in self.modules.status(&*self.snapshot)? {
             // Outdated rows may refer to blocks that other nodes have collected.
-            if status.problem.is_some() {
+            if status.problem.is_some() || self.of(&status.tenant).is_closed()? {
                 continue;
             }
             for row in modules::root_rows(&*self.snapshot, &status, from)? {
@@ -199,6 +269,7 @@ impl Names {
                 let template = reference(origin, &row, name, *first);
                 page.extend(roots.into_iter().map(|root| Reference {
                     root,
+                    tenant: scope(&status.tenant).cloned(),
                     ..template.clone()
                 }));
             }
@@ -209,7 +280,8 @@ impl Names {
     /// Whether the record behind a reference from an earlier snapshot still exists unchanged.
     pub fn has_reference(&self, reference: &Reference) -> Result<bool, ViewError> {
         let (table, key, value) = &reference.source;
-        Ok(self.snapshot.get(*table, key, |bytes| Ok(hash(bytes)))? == Some(*value))
+        let names = self.of(reference.tenant.as_ref().unwrap_or(&crate::DATA_TENANT));
+        Ok(!names.is_closed()? && names.snapshot.get(*table, key, |bytes| Ok(hash(bytes)))? == Some(*value))
     }
 
     /// Bucket names by id, including deleted buckets.
@@ -307,6 +379,7 @@ fn reference(
         bucket_id: None,
         superseded: None,
         source,
+        tenant: None,
     }
 }
 

@@ -57,7 +57,7 @@ impl Names {
             .chain(unknown))
     }
 
-    /// Whether history that was superseded before `time` is still stored.
+    /// Whether the tenant still stores history that was superseded before `time`.
     pub fn has_history_before(&self, time: Timestamp) -> Result<bool, ViewError> {
         let end = super::rows::superseded_before(time);
         Ok(self

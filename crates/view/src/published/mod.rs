@@ -214,7 +214,9 @@ pub struct Published {
 impl Published {
     /// The position of the main tenant's log that this is the state at.
     pub fn position(&self) -> Result<Position, ViewError> {
-        Ok(crate::database::point(&self.snapshot, &DATA_TENANT)?.head.seq)
+        Ok(crate::database::point(&self.snapshot, self.snapshot.tenant())?
+            .head
+            .seq)
     }
 
     /// What is public now, by bucket and prefix.

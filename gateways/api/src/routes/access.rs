@@ -2,12 +2,13 @@
 
 use super::Route;
 use crate::{keys, tokens, wire};
-use stead_module::api::{Access, Paging, delete, get, post};
+use stead_module::api::queries::TenantQuery;
+use stead_module::api::{Access, delete, get, post};
 
 pub(super) fn keys() -> Vec<Route> {
     let routes = [
         get("/api/v1/keys", "access", "Lists access keys", keys::list)
-            .query::<Paging>()
+            .query::<keys::ListQuery>()
             .json::<wire::Page<wire::Key>>(),
         post(
             "/api/v1/keys",
@@ -15,6 +16,7 @@ pub(super) fn keys() -> Vec<Route> {
             "Creates an access key; its secret is returned only once",
             keys::create,
         )
+        .query::<TenantQuery>()
         .takes::<wire::CreateKey>()
         .created::<wire::NewKey>(),
         delete(

@@ -147,7 +147,7 @@ fn plan(
         shared
             .context()
             .access()
-            .check_owner(&caller.identity, &wanted.bucket)?;
+            .check_history(&caller.identity, &wanted.bucket)?;
         may.snapshot(&wanted.bucket, at)?;
     }
     let readable = |key: &str, record: &ObjectRecord| match past {

@@ -58,7 +58,20 @@ impl S3Gateway {
     ) -> S3Result<Response<Body>> {
         let mut form = Form::read(&head.headers, body).await?;
         form.expand();
-        let signer = signature::signer(&form, &self.keys)?;
+        let (claimed, via) = (
+            signature::claimed_key(&form),
+            stead_gateway::identity::via(NAME, arrival.peer),
+        );
+        if let Some(key) = claimed {
+            self.context()
+                .check_throttle(key, &via)
+                .map_err(crate::errors::from_object)?;
+        }
+        let signer = signature::signer(&form, &self.keys);
+        if let Some(key) = claimed {
+            self.context().record_attempt(key, &via, signer.is_ok());
+        }
+        let signer = signer?;
         let policy = form.value("policy").map(Policy::parse).transpose()?;
         let key = form
             .value("key")

@@ -17,8 +17,8 @@ use stead_gateway::{sigv2, sigv4};
 /// `SignatureDoesNotMatch`, `InvalidToken`.
 pub fn signer(form: &Form, keys: &Keys) -> S3Result<Option<Arc<Identity>>> {
     let has = |name: &str| form.value(name).is_some();
-    if has("x-amz-security-token") {
-        // There are no temporary credentials here that it could belong to.
+    let key = claimed_key(form).unwrap_or_default();
+    if has("x-amz-security-token") && !key.starts_with(stead_gateway::identity::TEMPORARY_PREFIX) {
         return Err(s3_error!(InvalidToken));
     }
     let version_4 = ["x-amz-signature", "x-amz-algorithm", "x-amz-credential"]
@@ -36,6 +36,14 @@ pub fn signer(form: &Form, keys: &Keys) -> S3Result<Option<Arc<Identity>>> {
     let identity = keys.find(access_key)?;
     sigv2::verify_text(policy, signature, identity.secret()).map_err(|_| s3_error!(SignatureDoesNotMatch))?;
     Ok(Some(identity))
+}
+
+/// The access key that a form names.
+pub fn claimed_key(form: &Form) -> Option<&str> {
+    form.value("x-amz-credential")
+        .or(form.value("awsaccesskeyid"))?
+        .split('/')
+        .next()
 }
 
 /// When Version 4 signed a form; `None` of every other.

@@ -116,8 +116,9 @@ export async function session() {
   return known;
 }
 
-export async function signOut() {
-  await ask('DELETE', '/session');
+// Revoking an account's session also ends its cookie, and signs the user out of applications.
+export async function signOut(me) {
+  await remove(me.has_account ? path('account', 'credentials', me.access_key) : '/session');
   location.assign('/signin?out');
 }
 

@@ -23,7 +23,7 @@ const PAGES = {
 for (const link of document.querySelectorAll('#nav a')) PAGES[link.pathname] ??= [link.dataset.page, link.textContent];
 
 // The session permission that each page needs. This only hides links; the API enforces access.
-const PERMISSIONS = { log: 'may_monitor', cluster: 'may_monitor', health: 'may_monitor', plan: 'may_monitor', keys: 'may_operate' };
+const PERMISSIONS = { log: 'may_read_log', cluster: 'may_monitor', health: 'may_monitor', plan: 'may_monitor', keys: 'may_operate' };
 
 const main = document.getElementById('main');
 let leave = new AbortController();
@@ -104,7 +104,7 @@ function controls(me, labelled) {
   };
   return [
     h('button', { type: 'button', class: 'plain small', 'aria-label': 'Switch theme', title: 'Switch theme', onclick: switchTheme }, icon('sun'), labelled && 'Theme'),
-    h('button', { type: 'button', class: 'plain small', 'aria-label': `Sign out ${me.user}`, title: 'Sign out', onclick: () => attempt(signOut) }, icon('out'), labelled && 'Sign out'),
+    h('button', { type: 'button', class: 'plain small', 'aria-label': `Sign out ${me.user}`, title: 'Sign out', onclick: () => attempt(() => signOut(me)) }, icon('out'), labelled && 'Sign out'),
   ];
 }
 
@@ -114,9 +114,10 @@ async function frame() {
   const me = await who;
   if (!me.user) return;
   for (const [page, permission] of Object.entries(PERMISSIONS)) document.querySelector(`#nav [data-page=${page}]`).hidden = !me[permission];
+  for (const link of document.querySelectorAll('#nav [data-needs]')) link.hidden = !me[link.dataset.needs];
   const nodeName = h('div', { title: me.node }, location.hostname);
   put(document.getElementById('foot'),
-    h('div', {}, 'Signed in as ', h('strong', {}, me.user)),
+    h('div', {}, 'Signed in as ', h('strong', {}, me.user), me.in_main_tenant ? null : ` in ${me.tenant}`),
     nodeName,
     h('div', { class: 'row' }, controls(me, false)));
   // On a phone the side is a bar of pages; the rest stands below the page.

@@ -3,11 +3,18 @@
 
 import * as api from './api.js';
 import { line } from './chart.js';
+import * as controls from './controls.js';
 import * as dom from './dom.js';
 import * as format from './format.js';
+import * as passkeys from './passkeys.js';
 import * as ui from './ui.js';
 
-export const kit = { ...api, ...dom, ...format, ...ui, line };
+export const kit = { ...api, ...controls, ...dom, ...format, ...passkeys, ...ui, line };
+
+/**
+ * @typedef {Record<'user' | 'access_key' | 'tenant', string> & Record<'administrator' | 'may_monitor' | 'may_operate' |
+ *   'may_manage_cluster' | 'has_account' | 'read_only', boolean>} Session
+ */
 
 /**
  * The argument of a page's default export.
@@ -15,7 +22,7 @@ export const kit = { ...api, ...dom, ...format, ...ui, line };
  * @property {HTMLElement} root The element to render into.
  * @property {AbortSignal} signal Fires when the user leaves the page.
  * @property {URLSearchParams} params The query of the page's URL.
- * @property {{user: string, administrator: boolean, may_monitor: boolean, may_operate: boolean, read_only: boolean}} me The signed-in user.
+ * @property {Session} me The signed-in user.
  * @property {(url: string) => Promise<void>} go Opens another page of the console.
  * @property {(text: string) => void} title Sets the window's title.
  * @property {typeof kit} kit

@@ -72,7 +72,7 @@ async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
         );
     }
     let created = restore::node_files(&data, &crate::modules::registry()?).and_then(|files| {
-        let mut source = NodeSource::new(&client);
+        let mut source = NodeSource::new(&client, &data);
         Ok(block_in_place(|| {
             repository.create(&mut source, files, at, &spinner("copying", global))
         })?)

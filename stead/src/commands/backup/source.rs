@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use http::{Method, Response};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 use stead_backup::{BackupError, Root, Source};
@@ -19,12 +20,17 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) struct NodeSource<'a> {
     client: &'a Client,
+    data: &'a Path,
     state: Option<LinesOf>,
 }
 
 impl<'a> NodeSource<'a> {
-    pub fn new(client: &'a Client) -> Self {
-        Self { client, state: None }
+    pub fn new(client: &'a Client, data: &'a Path) -> Self {
+        Self {
+            client,
+            data,
+            state: None,
+        }
     }
 
     async fn get(&self, url: Url) -> Result<Response<Answer>, Failure> {
@@ -61,6 +67,10 @@ impl Source for NodeSource<'_> {
             });
             heads.collect()
         })
+    }
+
+    fn growing_files(&mut self) -> Result<BTreeMap<String, String>, BackupError> {
+        stead_node::restore::growing_files(self.data).map_err(|failure| BackupError::Source(failure.into()))
     }
 
     fn next_root(&mut self) -> Result<Option<Root>, BackupError> {

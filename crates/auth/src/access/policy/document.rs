@@ -19,7 +19,7 @@ fn resource(text: &str) -> Option<&str> {
 }
 
 /// Names the pasted character that makes a policy invalid: in the JSON syntax, or invisible inside a string.
-fn character_hint(text: &str, is_valid: impl Fn(&str) -> bool) -> Option<String> {
+pub(super) fn character_hint(text: &str, is_valid: impl Fn(&str) -> bool) -> Option<String> {
     /// Each candidate costs one parse.
     const MAX_CANDIDATES: usize = 8;
     if let Err(error) = serde_json::from_str::<Json>(text) {
@@ -54,40 +54,7 @@ impl Policy {
     }
 
     fn parse_json(text: &str, bucket: &str, users: &Users) -> Result<Self, PolicyError> {
-        let json: Json = match serde_json::from_str(text) {
-            Ok(json @ Json::Map(_)) => json,
-            Ok(_) => {
-                return Err(fault(
-                    "Policies must be valid JSON and the first byte must be '{'",
-                ));
-            }
-            Err(error) => {
-                return Err(fault(format!(
-                    "Policies must be valid JSON and the first byte must be '{{': {error}"
-                )));
-            }
-        };
-        let Json::Map(fields) = json else {
-            return Err(fault("Invalid policy syntax."));
-        };
-        let mut variables = false;
-        let mut list = None;
-        for (name, value) in fields {
-            match name.as_str() {
-                "Version" => variables = version(&value)?,
-                "Id" if matches!(value, Json::Text(_)) => {}
-                "Statement" => list = Some(value),
-                "Id" => return Err(fault("Invalid policy syntax: Id is not a string.")),
-                _ => return Err(fault(format!("Unknown field {name}"))),
-            }
-        }
-        let list = match list {
-            Some(Json::List(list)) if !list.is_empty() => list,
-            Some(statement @ Json::Map(_)) => vec![statement],
-            Some(Json::List(_)) => return Err(fault("Could not parse the policy: Statement is empty!")),
-            Some(_) => return Err(fault("Invalid policy syntax: Statement is not an object.")),
-            None => return Err(fault("Missing required field Statement")),
-        };
+        let (list, variables) = statements(text)?;
         let reader = Reader {
             bucket,
             users,
@@ -118,6 +85,45 @@ impl Policy {
     }
 }
 
+/// The statements of a document, and whether its version has variables.
+pub(super) fn statements(text: &str) -> Result<(Vec<Json>, bool), PolicyError> {
+    let json: Json = match serde_json::from_str(text) {
+        Ok(json @ Json::Map(_)) => json,
+        Ok(_) => {
+            return Err(fault(
+                "Policies must be valid JSON and the first byte must be '{'",
+            ));
+        }
+        Err(error) => {
+            return Err(fault(format!(
+                "Policies must be valid JSON and the first byte must be '{{': {error}"
+            )));
+        }
+    };
+    let Json::Map(fields) = json else {
+        return Err(fault("Invalid policy syntax."));
+    };
+    let mut variables = false;
+    let mut list = None;
+    for (name, value) in fields {
+        match name.as_str() {
+            "Version" => variables = version(&value)?,
+            "Id" if matches!(value, Json::Text(_)) => {}
+            "Statement" => list = Some(value),
+            "Id" => return Err(fault("Invalid policy syntax: Id is not a string.")),
+            _ => return Err(fault(format!("Unknown field {name}"))),
+        }
+    }
+    let list = match list {
+        Some(Json::List(list)) if !list.is_empty() => list,
+        Some(statement @ Json::Map(_)) => vec![statement],
+        Some(Json::List(_)) => return Err(fault("Could not parse the policy: Statement is empty!")),
+        Some(_) => return Err(fault("Invalid policy syntax: Statement is not an object.")),
+        None => return Err(fault("Missing required field Statement")),
+    };
+    Ok((list, variables))
+}
+
 /// Whether the version of the language has variables.
 fn version(value: &Json) -> Result<bool, PolicyError> {
     match value {
@@ -135,16 +141,16 @@ struct Reader<'a> {
 
 /// The fields of a statement as they are found.
 #[derive(Default)]
-struct Found {
-    allows: Option<bool>,
-    principals: Option<(Json, bool)>,
-    actions: Option<(Json, bool)>,
-    resources: Option<(Json, bool)>,
-    conditions: Option<Json>,
+pub(super) struct Found {
+    pub allows: Option<bool>,
+    pub principals: Option<(Json, bool)>,
+    pub actions: Option<(Json, bool)>,
+    pub resources: Option<(Json, bool)>,
+    pub conditions: Option<Json>,
 }
 
 impl Found {
-    fn of(json: Json) -> Result<Self, PolicyError> {
+    pub fn of(json: Json) -> Result<Self, PolicyError> {
         let Json::Map(fields) = json else {
             return Err(fault("Invalid policy syntax: a statement is not an object."));
         };

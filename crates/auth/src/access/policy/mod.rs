@@ -16,11 +16,13 @@ mod operator;
 mod pattern;
 mod principal;
 mod public;
+mod role;
 #[cfg(test)]
 mod tests;
 
 pub use evaluate::{Subject, Verdict};
 pub use keys::Key;
+pub use role::{BUILT_IN_ROLES, RolePolicy};
 
 use crate::access::Action;
 use condition::Condition;

@@ -71,6 +71,7 @@ async fn who_takes_a_log_over_is_not_proposed_to_lead() {
 #[test]
 fn the_lead_goes_rather_to_one_that_has_the_log_and_stays() {
     let successor = |installing_snapshot, drains, number| Successor {
+        witness: false,
         installing_snapshot,
         drains,
         number,

@@ -59,7 +59,8 @@ async function undrain(node, reload) {
 function letGo(node, reload) {
   const live = 'If it has the only replica of any data, drain it first.';
   const dead = h('strong', {}, 'It is offline. Data stored only on this node will be lost.');
-  form(`Remove ${node.name}`, [h('p', {}, 'The node will be removed from the cluster. ', node.witness ? 'It stores no data.' : node.state === 'away' ? dead : live)],
+  form(`Remove ${node.name}`, [h('p', {}, 'The node will be removed from the cluster. ', node.witness ? 'It stores no data.' : node.state === 'away' ? dead : live),
+    !node.witness && h('p', {}, 'Its disk keeps the cluster’s keys. If you cannot erase it, rotate them afterwards on the Tenants page.')],
     'Remove', async () => { await remove(path('cluster', 'nodes', node.id)); reload(); }, true);
 }
 

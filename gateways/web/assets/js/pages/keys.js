@@ -1,27 +1,23 @@
 // Keys: who may come in through S3 and the API.
 
 import { get, path, post, query, remove } from '../api.js';
+import { showKey } from '../controls.js';
 import { h, icon, put } from '../dom.js';
 import { ago, moment } from '../format.js';
-import { attempt, card, cidText, dialog, empty, failed, field, form, waiting } from '../ui.js';
+import { attempt, card, cidText, empty, failed, field, form, waiting } from '../ui.js';
+
+// The Tenants page links here with a tenant's name.
+const tenant = () => new URLSearchParams(location.search).get('tenant');
 
 async function all(signal) {
   const items = [];
   let cursor;
   do {
-    const page = await get(path('keys') + query({ cursor }), signal);
+    const page = await get(path('keys') + query({ cursor, tenant: tenant() }), signal);
     items.push(...page.items);
     cursor = page.next;
   } while (cursor);
   return items;
-}
-
-function told(key, name) {
-  const lines = `export AWS_ACCESS_KEY_ID=${key.access_key}\nexport AWS_SECRET_ACCESS_KEY=${key.secret_key}`;
-  dialog(`Key for ${name}`, h('div', { class: 'stack' },
-    h('div', { class: 'note' }, icon('warn'), h('p', {}, h('strong', {}, 'The secret key is shown only once.'), ' Copy it now and store it securely.')),
-    h('dl', { class: 'facts' }, h('dt', {}, 'Access key'), h('dd', {}, cidText(key.access_key, 'access key')), h('dt', {}, 'Secret key'), h('dd', {}, cidText(key.secret_key, 'secret key'))),
-    h('pre', { tabindex: '0' }, lines)));
 }
 
 function create(reload) {
@@ -31,8 +27,8 @@ function create(reload) {
     h('label', { class: 'row tight' }, h('input', { type: 'checkbox', name: 'readOnly' }), 'Read-only'),
   ], 'Create key', async ({ name, buckets, readOnly }) => {
     const wanted = { name: name.trim(), scope: { read_only: Boolean(readOnly), buckets: buckets.split(/[\s,]+/).filter(Boolean) } };
-    const key = await post(path('keys'), wanted);
-    queueMicrotask(() => told(key, wanted.name));
+    const key = await post(path('keys') + query({ tenant: tenant() }), wanted);
+    showKey(`Key for ${wanted.name}`, key);
     reload();
   });
 }
@@ -67,7 +63,7 @@ export default async function keys({ root, signal, me }) {
     }
   };
   const reload = () => attempt(load);
-  put(root, h('div', { class: 'row' }, h('h1', {}, 'Keys'), h('button', { class: 'primary end', type: 'button', onclick: () => create(reload) }, icon('plus'), 'New key')),
+  put(root, h('div', { class: 'row' }, h('h1', {}, 'Keys', tenant() && ` of ${tenant()}`), h('button', { class: 'primary end', type: 'button', onclick: () => create(reload) }, icon('plus'), 'New key')),
     h('p', { class: 'quiet' }, 'Clients sign requests with an access key. The log records each change under the key’s user name.'), body);
   await load();
 }

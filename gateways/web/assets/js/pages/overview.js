@@ -56,7 +56,7 @@ async function spare(signal) {
  * @returns {HTMLElement[]}
  */
 function warnings({ health, warnings: list }) {
-  if (!health) return [h('p', { class: 'quiet' }, 'This key may not view health checks.')];
+  if (!health) return [h('p', { class: 'quiet' }, 'You may not view health checks.')];
   const summary = h('p', { class: 'row tight' }, healthBadge(health), h('a', { href: '/health' }, 'View health checks'));
   return [summary, ...list.map((one) => h('div', { class: one.critical ? 'note bad-note' : 'note' }, icon(one.critical ? 'bad' : 'warn'), h('div', { class: 'grow' },
     h('p', {}, h('strong', {}, one.what)), h('p', {}, one.next)), explain(one.code)))];

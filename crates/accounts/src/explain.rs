@@ -1,0 +1,207 @@
+//! Explains whether a user may perform an action.
+
+use crate::errors::not_found;
+use crate::{Accounts, Credential, Directory, Result};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use stead_event::Tenant;
+use stead_module::accounts::PolicyActions;
+use stead_module::api::{ApiError, Endpoint};
+use stead_module::auth::access::{Action, Ask, On, Operation};
+use stead_module::auth::{Caller, Identity};
+
+/// The actions of this module and of the node's own routes.
+pub const ACTIONS: &[&str] = &[
+    "audit:Read",
+    "secrets:Read",
+    "secrets:Write",
+    "node:Read",
+    "node:Write",
+    "cluster:Read",
+    "cluster:Write",
+    "upkeep:Read",
+    "upkeep:Write",
+    "log:Read",
+    "log:Write",
+];
+
+/// The services that tenants other than `main` have, besides S3.
+const TENANT_SERVICES: [&str; 7] = [
+    "audit",
+    "databases",
+    "directory",
+    "files",
+    "quotas",
+    "secrets",
+    "snapshots",
+];
+
+/// A decision and its reason.
+#[derive(Serialize, Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "AccessDecision")]
+pub struct Decision {
+    /// Whether the action is allowed.
+    pub allowed: bool,
+    /// The rule that decides it.
+    pub reason: String,
+}
+
+impl Accounts {
+    /// The actions that a role can name, besides those of S3.
+    pub fn known_actions(&self) -> Vec<String> {
+        let registry = self.host.registry();
+        let declared = registry
+            .declared::<PolicyActions>()
+            .flat_map(|(_, actions)| actions.0)
+            .map(|action| (*action).to_owned());
+        let of_routes = registry
+            .declared::<Endpoint>()
+            .filter_map(|(_, route)| route.action());
+        BTreeSet::from_iter(declared.chain(of_routes))
+            .into_iter()
+            .collect()
+    }
+
+    pub(crate) fn unknown_action(&self, action: &str) -> ApiError {
+        ApiError::invalid(format!("unknown action {action:?}")).next(format!(
+            "use an action of S3, such as s3:GetObject, or one of: {}",
+            self.known_actions().join(", ")
+        ))
+    }
+
+    /// Decides for a user name or an access key id, as if the request had no source address or other conditions.
+    pub async fn explain(
+        &self,
+        caller: &Caller,
+        tenant: Option<&Tenant>,
+        user: &str,
+        action: &str,
+        resource: &str,
+    ) -> Result<Decision> {
+        let tenant = self.manage(caller, tenant)?;
+        let (host, rows) = (self.host.for_tenant(&tenant).await?, self.rows()?);
+        let account = rows
+            .account_named(&tenant, user)?
+            .filter(|account| !account.keys_only);
+        let who = match &account {
+            Some(account) if account.disabled => {
+                return Ok(Decision {
+                    allowed: false,
+                    reason: "the account is disabled".into(),
+                });
+            }
+            Some(account) => Arc::new(self.context().credentials().of_account(&rows, account, None)?),
+            None => self.key_of(&rows, &tenant, user)?,
+        };
+        let name = resource
+            .rsplit(":::")
+            .next()
+            .unwrap_or_default()
+            .trim_start_matches("s3://");
+        let (allowed, reason, role) = match Action::ALL
+            .iter()
+            .find(|known| known.name().eq_ignore_ascii_case(action))
+        {
+            Some(action) => {
+                let (bucket, key) = name
+                    .split_once('/')
+                    .map_or((name, None), |(bucket, key)| (bucket, Some(key)));
+                if key.is_none() && action.on() == On::Object {
+                    return Err(ApiError::invalid(format!("{} applies to objects", action.name()))
+                        .next("give the resource as BUCKET/KEY"));
+                }
+
+                host.context().access().explain(&Ask {
+                    key,
+                    ..Ask::bucket(&who, *action, bucket)
+                })?
+            }
+            None => {
+                let known = self
+                    .known_actions()
+                    .into_iter()
+                    .find(|known| known.eq_ignore_ascii_case(action));
+                explain_module(&who, &known.ok_or_else(|| self.unknown_action(action))?, name)
+            }
+        };
+        let grants = account
+            .map(|account| rows.grants(&account))
+            .transpose()?
+            .unwrap_or_default();
+        let source = grants
+            .into_iter()
+            .find(|(name, _)| Some(&**name) == role)
+            .map(|(_, source)| format!(" (granted {source})"));
+        Ok(Decision {
+            allowed,
+            reason: reason + &source.unwrap_or_default(),
+        })
+    }
+
+    /// The access key of this id, or the only one of a user who has no account.
+    fn key_of(&self, rows: &Directory, tenant: &Tenant, user: &str) -> Result<Arc<Identity>> {
+        let mut ids: Vec<_> = self
+            .context()
+            .views
+            .keys()?
+            .keys()?
+            .into_iter()
+            .filter(|key| key.name == user)
+            .map(|key| key.access_key)
+            .collect();
+        if let Some(holder) = rows.account_named(tenant, user)? {
+            ids.extend(
+                self.credentials(rows, &holder)?
+                    .into_iter()
+                    .map(|Credential { id, .. }| id),
+            );
+        }
+        let credentials = self.context().credentials().limited_to(tenant.clone());
+        let mut keys: Vec<_> = ids
+            .iter()
+            .map(String::as_str)
+            .chain([user])
+            .filter_map(|id| credentials.find(id).ok())
+            .collect();
+        keys.dedup_by(|a, b| a.scope == b.scope);
+        match &keys[..] {
+            [key] => Ok(key.clone()),
+            [] => Err(not_found("user or access key", user)),
+            _ => Err(
+                ApiError::invalid(format!("the keys of {user} have different scopes"))
+                    .next("give an id from `stead key list` instead"),
+            ),
+        }
+    }
+}
+
+fn explain_module<'a>(who: &'a Identity, action: &str, name: &str) -> (bool, String, Option<&'a str>) {
+    let (service, reads) = (
+        action.split(':').next().unwrap_or_default(),
+        action.ends_with(":Read"),
+    );
+    let operation = if reads {
+        Operation::read(action, name)
+    } else {
+        Operation::write(action, name)
+    };
+    let (allowed, reason) = match who.rights().map(|rights| rights.rule_on(who, action, name)) {
+        _ if !who.is_in_main_tenant() && !TENANT_SERVICES.contains(&service) => {
+            (false, "only the main tenant has this service")
+        }
+        Some(Some(ruling)) if !ruling.allows || operation.check(who).is_ok() => {
+            return (ruling.allows, ruling.to_string(), Some(ruling.role));
+        }
+        Some(None) => (false, "no role allows it"),
+        _ if operation.check(who).is_err() => (false, "it is outside the key's scope"),
+        _ if who.is_administrator() => (true, "the user is an administrator"),
+        _ if service == "databases" => (
+            true,
+            "the key's scope allows it, provided that the database is its user's or named in its scope",
+        ),
+        _ if service == "locks" => (true, "the key's scope allows it"),
+        _ => (false, "the key has no roles, and is not an administrator's"),
+    };
+    (allowed, reason.to_owned(), None)
+}

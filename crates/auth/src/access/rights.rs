@@ -1,0 +1,130 @@
+//! The roles of one identity, and their combined verdict.
+
+use super::policy::{Key, RolePolicy, Values, Verdict};
+use super::{Action, users};
+use crate::Identity;
+use std::sync::Arc;
+use stead_event::Timestamp;
+use stead_runtime::Clock;
+
+/// The roles of an identity. A denial by any role wins, except that nothing limits `admin`.
+pub struct Rights {
+    roles: Vec<(String, Arc<RolePolicy>)>,
+    clock: Clock,
+}
+
+/// The statement that decides a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ruling<'a> {
+    /// Whether it allows the request.
+    pub allows: bool,
+    /// Its role.
+    pub role: &'a str,
+    /// Its index in the role's policy.
+    pub statement: usize,
+}
+
+impl Rights {
+    pub(crate) fn new(mut roles: Vec<(String, Arc<RolePolicy>)>, clock: Clock) -> Self {
+        if roles.iter().any(|(name, _)| name == "admin") {
+            roles.retain(|(name, _)| name == "admin");
+        }
+        Self { roles, clock }
+    }
+
+    pub(crate) fn is_administrator(&self) -> bool {
+        self.roles.first().is_some_and(|(name, _)| name == "admin")
+    }
+
+    pub(super) fn has_denials(&self) -> bool {
+        self.roles.iter().any(|(_, policy)| policy.has_denials())
+    }
+
+    /// Whether these rights certainly allow everything that `earlier` did.
+    pub fn include(&self, earlier: &Self) -> bool {
+        let has = |rights: &Self, policy: &RolePolicy| {
+            rights.roles.iter().any(|(_, own)| own.text() == policy.text())
+        };
+        std::ptr::eq(self, earlier)
+            || self.is_administrator()
+            || (earlier.roles.iter().all(|(_, policy)| has(self, policy))
+                && self
+                    .roles
+                    .iter()
+                    .all(|(_, policy)| !policy.has_denials() || has(earlier, policy)))
+    }
+
+    /// Whether the roles allow an action of a module, such as `databases:Read`, on a resource of that module.
+    pub fn allows(&self, who: &Identity, action: &str, resource: &str) -> bool {
+        self.rule_on(who, action, resource)
+            .is_some_and(|ruling| ruling.allows)
+    }
+
+    /// The statement that decides an action of a module, if any does.
+    pub fn rule_on(&self, who: &Identity, action: &str, resource: &str) -> Option<Ruling<'_>> {
+        let service = action.split(':').next().unwrap_or_default();
+        self.rule(
+            Err(action),
+            &format!("arn:stead:{service}:::{resource}"),
+            (&CallerValues(who, &self.clock), true),
+        )
+    }
+
+    /// `resource` is `BUCKET` or `BUCKET/KEY`.
+    pub(super) fn rule_on_s3(
+        &self,
+        action: Action,
+        resource: &str,
+        values: &dyn Values,
+    ) -> Option<Ruling<'_>> {
+        self.rule(Ok(action), &format!("arn:aws:s3:::{resource}"), (values, true))
+    }
+
+    /// Whether the caller may list some part of a bucket.
+    pub(super) fn may_list(&self, who: &Identity, bucket: &str) -> bool {
+        let values = CallerValues(who, &self.clock);
+        self.rule(
+            Ok(Action::ListBucket),
+            &format!("arn:aws:s3:::{bucket}"),
+            (&values, false),
+        )
+        .is_some_and(|ruling| ruling.allows)
+    }
+
+    fn rule(
+        &self,
+        action: Result<Action, &str>,
+        arn: &str,
+        values: (&dyn Values, bool),
+    ) -> Option<Ruling<'_>> {
+        let rulings =
+            self.roles
+                .iter()
+                .filter_map(|(role, policy)| match policy.judge(action, arn, values) {
+                    (Verdict::Silent, _) => None,
+                    (verdict, statement) => Some(Ruling {
+                        allows: verdict == Verdict::Allow,
+                        role,
+                        statement,
+                    }),
+                });
+        rulings.min_by_key(|ruling| ruling.allows)
+    }
+}
+
+/// The condition keys of a request that is not about a bucket.
+struct CallerValues<'a>(&'a Identity, &'a Clock);
+
+impl Values for CallerValues<'_> {
+    fn get(&self, key: &Key) -> Option<Vec<String>> {
+        let (who, now) = (self.0, || Timestamp::from_micros(self.1.now_micros()));
+        Some(vec![match key.name {
+            "aws:username" => who.principal.0.clone(),
+            "aws:userid" => who.canonical_id.clone(),
+            "aws:PrincipalArn" => users::arn(&who.principal.0),
+            "aws:CurrentTime" => now().to_string(),
+            "aws:EpochTime" => now().as_secs().to_string(),
+            _ => return who.get(key),
+        }])
+    }
+}

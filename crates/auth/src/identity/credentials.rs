@@ -1,0 +1,304 @@
+//! Finds the identity behind an access key.
+
+use super::{AccountDetails, CredentialError, Identity, Kind, Origin};
+use crate::access::policy::RolePolicy;
+use crate::access::{ADMINISTRATOR, Rights};
+use crate::directory::{Account, Credential, Directory, Role, TenantRow};
+use crate::keyring::Keyring;
+use crate::{ObjectError, SecretBox};
+use parking_lot::RwLock;
+use std::collections::HashMap;
+use std::sync::Arc;
+use stead_event::body::Scope;
+use stead_event::{Position, Principal, Tenant, Timestamp};
+use stead_runtime::Clock;
+use stead_view::{KeyRecord, Views};
+use subtle::ConstantTimeEq;
+
+/// The limit of each table of the cache.
+const CACHED: usize = 4096;
+
+/// Maps access keys to identities, with a bounded cache of their unsealed secrets.
+///
+/// The cache is emptied whenever the system log advances, so a revocation takes effect with the next request.
+#[derive(Clone)]
+pub struct Credentials {
+    /// The tenant of the keys in `key.created` events.
+    home: Tenant,
+    /// The tenant whose keys [`Self::find`] accepts.
+    tenant: Tenant,
+    views: Views,
+    pub(crate) secrets: SecretBox,
+    keyring: Keyring,
+    clock: Clock,
+    cache: Arc<RwLock<Cache>>,
+}
+
+#[derive(Default)]
+struct Cache {
+    position: Position,
+    identities: HashMap<String, Arc<Identity>>,
+    /// By their text.
+    policies: HashMap<String, Arc<RolePolicy>>,
+    tenants: HashMap<String, Option<Arc<TenantRow>>>,
+}
+
+fn unknown(access_key: &str) -> CredentialError {
+    CredentialError::Unknown(access_key.chars().take(128).collect())
+}
+
+impl Credentials {
+    /// Over the keys view.
+    pub fn new(views: Views, secrets: SecretBox) -> Self {
+        Self {
+            home: Tenant::main(),
+            tenant: Tenant::main(),
+            views,
+            secrets,
+            keyring: Keyring::default(),
+            clock: Clock::system(),
+            cache: Arc::default(),
+        }
+    }
+
+    /// Supplies the keys and the time that the credentials of accounts need.
+    #[must_use]
+    pub fn with_accounts(self, keyring: Keyring, clock: Clock) -> Self {
+        Self {
+            keyring,
+            clock,
+            ..self
+        }
+    }
+
+    /// Issues identities for `tenant` instead of the main tenant.
+    #[must_use]
+    pub fn for_tenant(self, tenant: Tenant) -> Self {
+        Self {
+            home: tenant.clone(),
+            tenant,
+            cache: Arc::default(),
+            ..self
+        }
+    }
+
+    /// Shares the cache, but finds only the keys of another tenant.
+    #[must_use]
+    pub fn limited_to(&self, tenant: Tenant) -> Self {
+        Self {
+            tenant,
+            ..self.clone()
+        }
+    }
+
+    /// Verifies an access key of any tenant and its secret. An unknown key and a wrong secret give the same error.
+    pub fn verify(&self, access_key: &str, secret: &str) -> Result<Arc<Identity>, ObjectError> {
+        match self.find_in_any_tenant(access_key) {
+            Ok(identity) if bool::from(identity.secret.as_bytes().ct_eq(secret.as_bytes())) => Ok(identity),
+            Ok(_) | Err(CredentialError::Unknown(_)) => {
+                Err(Identity::anonymous().denied("authenticate with", "this access key and secret"))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// The identity behind an access key of this tenant.
+    pub fn find(&self, access_key: &str) -> Result<Arc<Identity>, CredentialError> {
+        let identity = self.find_in_any_tenant(access_key)?;
+        Some(identity)
+            .filter(|identity| identity.tenant() == Some(&self.tenant))
+            .ok_or_else(|| unknown(access_key))
+    }
+
+    /// Like [`Self::find`], for a gateway that goes on to serve the request in the identity's tenant.
+    pub fn find_in_any_tenant(&self, access_key: &str) -> Result<Arc<Identity>, CredentialError> {
+        let read = || self.read(access_key).map(Arc::new);
+        let identity = self.cached(
+            access_key,
+            |cache| &cache.identities,
+            |cache| &mut cache.identities,
+            read,
+        )?;
+        match identity.expires() {
+            Some(expires) if Timestamp::from_micros(self.clock.now_micros()) >= expires => {
+                Err(unknown(access_key))
+            }
+            _ => Ok(identity),
+        }
+    }
+
+    /// The row of a tenant, which may have been deleted.
+    pub fn tenant(&self, tenant: &Tenant) -> Result<Option<Arc<TenantRow>>, CredentialError> {
+        let read = || Ok(Directory::open(&self.views)?.get(tenant.as_str())?.map(Arc::new));
+        self.cached(
+            tenant.as_str(),
+            |cache| &cache.tenants,
+            |cache| &mut cache.tenants,
+            read,
+        )
+    }
+
+    /// The current root key if `access_key` is one that a rotation has replaced; otherwise `access_key`.
+    pub fn successor(&self, access_key: &str) -> String {
+        let row = self.tenant(&Tenant::main()).ok().flatten();
+        let keys = row.as_ref().map_or(&[][..], |row| &row.root_keys);
+        let current = keys.last().filter(|_| keys.iter().any(|key| key == access_key));
+        current.map_or(access_key, String::as_str).to_owned()
+    }
+
+    /// The identity that an unrestricted key of an account has, without a secret. It can use only `role`, if given.
+    pub fn of_account(
+        &self,
+        directory: &Directory,
+        account: &Account,
+        role: Option<&str>,
+    ) -> Result<Identity, CredentialError> {
+        let mut roles = Vec::new();
+        for name in directory
+            .roles(account)?
+            .into_iter()
+            .filter(|name| role.is_none_or(|only| only == name))
+        {
+            let policy = match RolePolicy::built_in(&name) {
+                Some(policy) => policy,
+                None => match directory.of_tenant::<Role>(&account.tenant, &name)? {
+                    Some(Role { policy, .. }) => self.policy(&policy)?,
+                    None => continue,
+                },
+            };
+            roles.push((name, policy));
+        }
+        let rights = (!account.keys_only).then(|| Arc::new(Rights::new(roles, self.clock.clone())));
+        Ok(Identity {
+            account: AccountDetails {
+                rights,
+                ..AccountDetails::default()
+            },
+            ..signed(&account.tenant, &account.name, &account.id)
+        })
+    }
+
+    fn policy(&self, text: &str) -> Result<Arc<RolePolicy>, CredentialError> {
+        let parse = || Ok(Arc::new(RolePolicy::stored(text)));
+        self.cached(text, |cache| &cache.policies, |cache| &mut cache.policies, parse)
+    }
+
+    fn cached<T: Clone>(
+        &self,
+        key: &str,
+        table: fn(&Cache) -> &HashMap<String, T>,
+        table_mut: fn(&mut Cache) -> &mut HashMap<String, T>,
+        read: impl FnOnce() -> Result<T, CredentialError>,
+    ) -> Result<T, CredentialError> {
+        // Read before the view, so that an entry is never older than its position says.
+        let position = self.views.position(&Tenant::system());
+        {
+            let cache = self.cache.read();
+            if let Some(found) = table(&cache).get(key).filter(|_| cache.position == position) {
+                return Ok(found.clone());
+            }
+        }
+        let found = read()?;
+        let mut cache = self.cache.write();
+        if cache.position != position || table(&cache).len() >= CACHED {
+            *cache = Cache {
+                position,
+                ..Cache::default()
+            };
+        }
+        table_mut(&mut cache).insert(key.to_owned(), found.clone());
+        Ok(found)
+    }
+
+    fn read(&self, access_key: &str) -> Result<Identity, CredentialError> {
+        let found = match self.views.keys()?.key(access_key)? {
+            Some(record) if record.revoked.is_some() => None,
+            Some(record) => self.read_key(record)?,
+            None => self.read_credential(access_key)?,
+        };
+        found.ok_or_else(|| unknown(access_key))
+    }
+
+    /// A key from a `key.created` event. The root user's do not depend on the directory.
+    fn read_key(&self, record: KeyRecord) -> Result<Option<Identity>, CredentialError> {
+        let mut identity = signed(&self.home, &record.name, &record.canonical_id);
+        if record.name != ADMINISTRATOR {
+            let directory = Directory::open(&self.views)?;
+            match directory.of_tenant::<Account>(&self.home, &record.canonical_id)? {
+                Some(account) if !directory.is_active(&account)? => return Ok(None),
+                Some(account)
+                    if record.scope.buckets.is_empty()
+                        && !account.earlier_keys.contains(&record.access_key) =>
+                {
+                    identity = self.of_account(&directory, &account, None)?;
+                    identity.account.history_start = Some(0);
+                }
+                _ => {}
+            }
+        }
+        let secret = self.secrets.unseal(&record.access_key, &record.sealed_secret);
+        let secret = secret.map_err(|_| CredentialError::Sealed(record.access_key.clone()))?;
+        Ok(Some(identity.with_key(record.access_key, secret, record.scope)))
+    }
+
+    fn read_credential(&self, access_key: &str) -> Result<Option<Identity>, CredentialError> {
+        let directory = Directory::open(&self.views)?;
+        let Some(credential) = directory
+            .get::<Credential>(access_key)?
+            .filter(|found| found.revoked.is_none())
+        else {
+            return Ok(None);
+        };
+        let account = match directory.of_tenant::<Account>(&credential.tenant, &credential.user)? {
+            Some(account) if directory.is_active(&account)? => account,
+            _ => return Ok(None),
+        };
+        let secret = account.unseal(
+            (&self.secrets, &self.keyring),
+            access_key,
+            &credential.sealed_secret,
+        );
+        let secret = secret.map_err(|_| CredentialError::Sealed(access_key.to_owned()))?;
+        let mut identity = self.of_account(&directory, &account, credential.role.as_deref())?;
+        identity.account = AccountDetails {
+            rights: identity
+                .account
+                .rights
+                .take()
+                .filter(|_| !credential.ignores_roles),
+            kind: Some(credential.kind),
+            expires: credential.expires,
+            history_start: Some(credential.history_start),
+            delegated: false,
+        };
+        Ok(Some(identity.with_key(credential.id, secret, credential.scope)))
+    }
+}
+
+fn signed(tenant: &Tenant, name: &str, canonical_id: &str) -> Identity {
+    Identity {
+        principal: Principal(name.to_owned()),
+        access_key: String::new(),
+        canonical_id: canonical_id.to_owned(),
+        scope: Scope::default(),
+        kind: Kind::Signed,
+        user: name.to_owned(),
+        key_scope: Scope::default(),
+        secret: String::new(),
+        tenant: Some(tenant.clone()),
+        origin: Origin::default(),
+        account: AccountDetails::default(),
+    }
+}
+
+impl Identity {
+    fn with_key(self, access_key: String, secret: String, scope: Scope) -> Self {
+        Self {
+            access_key,
+            secret,
+            key_scope: scope.clone(),
+            scope,
+            ..self
+        }
+    }
+}

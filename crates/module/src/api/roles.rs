@@ -1,0 +1,85 @@
+//! Lets roles use the routes that otherwise require the administrator.
+
+use super::endpoint::Spec;
+use super::{Access, ApiContext, ApiError, Endpoint, StatusCode};
+use crate::{Witness, codes};
+use http::Method;
+use percent_encoding::percent_decode_str;
+use stead_auth::{Caller, ObjectError};
+
+/// Tags whose administrator routes reveal keys or data, or send them elsewhere.
+const RESERVED_TAGS: [&str; 7] = ["access", "backup", "config", "import", "mirror", "stores", "tls"];
+
+/// Tags whose routes work without the cluster's keys.
+const WITNESS_TAGS: [&str; 7] = ["", "alerts", "cluster", "config", "log", "node", "upkeep"];
+
+impl<S> Endpoint<S> {
+    /// The policy action that lets a role call an administrator's route: its tag, and `:Read` or `:Write`.
+    pub fn action(&self) -> Option<String> {
+        let Spec {
+            access,
+            operation,
+            reserved,
+            ..
+        } = &self.spec;
+        let is_open = match access {
+            Access::Monitor => true,
+            Access::Administrator => !reserved && !RESERVED_TAGS.contains(&operation.tag),
+            _ => false,
+        };
+        is_open.then(|| {
+            format!(
+                "{}:{}",
+                operation.tag,
+                if self.spec.reads() { "Read" } else { "Write" }
+            )
+        })
+    }
+
+    /// Gives the caller an administrator's rights for this request, if a role allows the route's action. The resource
+    /// is the first parameter in the path.
+    pub fn delegate(&self, caller: Caller, path: &str) -> Caller {
+        let who = &caller.identity;
+        let Some(action) = who.rights().and_then(|_| self.action()) else {
+            return caller;
+        };
+        let mut segments = self.spec.path.split('/').zip(path.split('/'));
+        let resource = segments
+            .find(|(pattern, _)| pattern.starts_with('{'))
+            .map_or("", |(_, value)| value);
+        let allowed = who.role_allows(&action, &percent_decode_str(resource).decode_utf8_lossy());
+        match allowed && (self.spec.reads() || !who.scope.read_only) {
+            true => caller.delegated(),
+            false => caller,
+        }
+    }
+}
+
+impl Spec {
+    fn reads(&self) -> bool {
+        self.access == Access::Monitor || self.method == Method::GET
+    }
+
+    pub(super) fn denied(&self, caller: &Caller, why: &str) -> ApiError {
+        let (who, what) = (
+            caller.identity.principal.0.clone(),
+            format!("call {} {}", self.method, self.path),
+        );
+        ObjectError::Denied {
+            who,
+            what,
+            on: why.to_owned(),
+        }
+        .into()
+    }
+
+    /// A witness would seal data under a key that no other member has.
+    pub(super) fn check_keys(&self, context: &ApiContext) -> Result<(), ApiError> {
+        if WITNESS_TAGS.contains(&self.operation.tag) || context.registry().service::<Witness>().is_none() {
+            return Ok(());
+        }
+        let message = "this node is a witness, which has no keys and serves no data";
+        Err(ApiError::new(StatusCode::CONFLICT, codes::CLUSTER, message)
+            .next("run the command on another member"))
+    }
+}

@@ -1,0 +1,73 @@
+// @ts-check
+// Controls for pages that manage access.
+import { h, icon } from './dom.js';
+import { cidText, dialog, form } from './ui.js';
+
+/**
+ * A small button.
+ * @param {string} text
+ * @param {() => unknown} onclick
+ * @param {string} [subject] Tells screen readers which row it acts on.
+ */
+export function button(text, onclick, subject) {
+  return h('button', { type: 'button', class: 'small', onclick, 'aria-label': subject && `${text} ${subject}` }, text);
+}
+
+/**
+ * Asks before a change that cannot be undone.
+ * @param {string} verb
+ * @param {string} subject
+ * @param {string} consequence
+ * @param {() => Promise<unknown>} work
+ */
+export function confirmButton(verb, subject, consequence, work) {
+  return button(verb, () => form(`${verb} ${subject}?`, [h('p', {}, consequence)], verb, work, true), subject);
+}
+
+/** @param {string} label @param {string} name @param {boolean} [checked] @param {string} [value] */
+export function checkbox(label, name, checked = false, value = 'on') {
+  return h('label', { class: 'row tight' }, h('input', { type: 'checkbox', name, checked, value }), label);
+}
+
+/**
+ * A set of checkboxes. Read it with {@link chosen}.
+ * @param {string} legend
+ * @param {string} name
+ * @param {string[]} options
+ * @param {string[]} [checked]
+ */
+export function choices(legend, name, options, checked = []) {
+  const boxes = options.map((option) => checkbox(option, name, checked.includes(option), option));
+  return options.length > 0 && h('fieldset', { class: 'row' }, h('legend', {}, legend), boxes);
+}
+
+/** @param {HTMLFormElement} element @param {string} name */
+export const chosen = (element, name) => new FormData(element).getAll(name).map(String);
+
+/** @param {string} label @param {string} name @param {string} [value] @param {number} [rows] */
+export function textArea(label, name, value = '', rows = 4) {
+  const id = `f-${name}`;
+  return h('div', { class: 'field' }, h('label', { htmlFor: id }, label), h('textarea', { id, name, value, rows, spellcheck: false }));
+}
+
+/** Splits a list that is separated by commas or spaces. @param {string} text */
+export const words = (text) => text.split(/[\s,]+/).filter(Boolean);
+
+/**
+ * Shows values that cannot be retrieved later.
+ * @param {string} title
+ * @param {Record<string, string>} values
+ * @param {...unknown} more
+ */
+export function showOnce(title, values, ...more) {
+  const facts = Object.entries(values).map(([name, value]) => [h('dt', {}, name), h('dd', {}, cidText(value, name.toLowerCase()))]);
+  const note = h('div', { class: 'note' }, icon('warn'), h('p', {}, h('strong', {}, 'This is shown only once.'), ' Copy it now and store it securely.'));
+  // A form's own dialog closes first.
+  setTimeout(() => dialog(title, h('div', { class: 'stack' }, note, h('dl', { class: 'facts' }, facts), more)));
+}
+
+/** @param {string} title @param {{access_key: string, secret_key: string}} key */
+export function showKey(title, key) {
+  const lines = `export AWS_ACCESS_KEY_ID=${key.access_key}\nexport AWS_SECRET_ACCESS_KEY=${key.secret_key}`;
+  showOnce(title, { 'Access key': key.access_key, 'Secret key': key.secret_key }, h('pre', { tabindex: '0' }, lines));
+}
