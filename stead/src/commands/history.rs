@@ -186,7 +186,14 @@ fn proof(why: &wire::Why, say: &mut impl FnMut(String)) {
         let cid: Cid = object.cid.parse().ok()?;
         (cid.codec() == cids::RAW).then(|| digest(&object.cid)).flatten()
     });
-    if let Some(digest) = raw {
+    let put = why.before.iter().chain([&why.fact]).find(|fact| {
+        why.object
+            .as_ref()
+            .is_some_and(|object| object.position == fact.position)
+    });
+    if put.is_some_and(|fact| !fact.event["body"]["encryption"].is_null()) {
+        say("  The object is encrypted, so its CID covers the ciphertext.".to_owned());
+    } else if let Some(digest) = raw {
         say(format!(
             "  Content digest, as printed by `stead cat {} | sha256sum`:",
             shell(&why.subject)

@@ -1,6 +1,8 @@
 //! The CID of what is sent, computed on this side, so that what was stored can be compared with it.
 
 use bytes::{Bytes, BytesMut};
+use md5::{Digest, Md5};
+use std::io::Read;
 use stead_block::unixfs::{DagBuilder, LEAF_BYTES};
 use stead_event::{Cid, cids};
 
@@ -44,4 +46,20 @@ pub(super) fn of(bytes: &Bytes) -> Cid {
     let mut sum = Sum::default();
     sum.push(bytes);
     sum.finish()
+}
+
+/// Whether `etag` is the MD5 of the content. It verifies an encrypted object, whose CID covers the ciphertext.
+pub(super) async fn has_etag(mut content: impl Read + Send + 'static, etag: &str) -> bool {
+    let digest = stead_runtime::blocking(move || {
+        let (mut md5, mut buffer) = (Md5::new(), vec![0; 1 << 20]);
+        loop {
+            match content.read(&mut buffer).ok()? {
+                0 => return Some(hex::encode(md5.finalize())),
+                length => md5.update(&buffer[..length]),
+            }
+        }
+    });
+    digest
+        .await
+        .is_some_and(|digest| digest == etag.trim_matches('"'))
 }

@@ -135,7 +135,9 @@ async fn fetch(job: &Job<'_>, from: &Place, path: &Path, resume: bool) -> Result
     // one piece is then taken for what was sent; what was joined here is not.
     let unknowable = there == 0 && head.etag.contains('-');
     let complete = out.metadata().is_ok_and(|meta| meta.len() == head.size);
-    if !complete || (ours != head.cid && !unknowable) {
+    let content = File::open(&part).map_err(|e| unwritable(&e))?;
+    if !complete || !(ours == head.cid || unknowable || super::checksum::has_etag(content, &head.etag).await)
+    {
         return Ok(None);
     }
     finish(&out, &part, path, &head).map_err(|e| unwritable(&e))?;

@@ -15,6 +15,7 @@ use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use indicatif::ProgressBar;
 use std::fs::File;
+use std::io::{Cursor, Read, Seek};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -91,6 +92,9 @@ async fn whole(
     place: &Place,
     bar: &ProgressBar,
 ) -> Result<wire::Stored, Failure> {
+    let mut again = file
+        .try_clone()
+        .map_err(|error| Failure::io("cannot read the file", &error))?;
     let sum = Arc::new(Mutex::new(Sum::default()));
     let (summed, shown) = (sum.clone(), bar.clone());
     let pieces = tokio_util::io::ReaderStream::with_capacity(tokio::fs::File::from_std(file), READ);
@@ -109,7 +113,16 @@ async fn whole(
     describe(headers, place, Some(&mtime(meta)));
     let stored: wire::Stored = read(job.client.send(request).await?).await?;
     let sum = std::mem::take(&mut *sum.lock().unwrap_or_else(|poisoned| poisoned.into_inner()));
-    compare(&sum.finish().to_string(), &stored.cid, &place.to_string())?;
+    again
+        .rewind()
+        .map_err(|error| Failure::io("cannot read the file", &error))?;
+    compare(
+        &sum.finish().to_string(),
+        again,
+        (&stored.cid, &stored.etag),
+        &place.to_string(),
+    )
+    .await?;
     Ok(stored)
 }
 
@@ -122,8 +135,13 @@ fn describe(headers: &mut HeaderMap, place: &Place, mtime: Option<&str>) {
     }
 }
 
-fn compare(ours: &str, theirs: &str, what: &str) -> Result<(), Failure> {
-    if ours == theirs {
+async fn compare(
+    ours: &str,
+    content: impl Read + Send + 'static,
+    (theirs, etag): (&str, &str),
+    what: &str,
+) -> Result<(), Failure> {
+    if ours == theirs || checksum::has_etag(content, etag).await {
         return Ok(());
     }
     Err(Failure::new(
@@ -269,7 +287,9 @@ impl Part<'_> {
             std::io::ErrorKind::UnexpectedEof => changed(path),
             _ => Failure::io(format_args!("cannot read {}", path.display()), &e),
         })?;
-        if let Some(known) = known.filter(|known| known.cid == ours) {
+        if let Some(known) = known
+            && (known.cid == ours || checksum::has_etag(Cursor::new(bytes.clone()), &known.etag).await)
+        {
             self.bar.inc(length as u64);
             return Ok((self.number, known.etag.clone()));
         }
@@ -290,10 +310,16 @@ async fn put_part(
     let request = request(
         Method::PUT,
         upload_url(place, upload, Some(number)),
-        body_of(bytes),
+        body_of(bytes.clone()),
     )?;
     let part: wire::Part = read(client.send(request).await?).await?;
-    compare(ours, &part.cid, &format!("part {number} of {place}"))?;
+    compare(
+        ours,
+        Cursor::new(bytes),
+        (&part.cid, &part.etag),
+        &format!("part {number} of {place}"),
+    )
+    .await?;
     Ok(part)
 }
 
@@ -306,10 +332,16 @@ pub(super) async fn stream(
     let first = fill(&mut source).await?;
     if (first.len() as u64) < PART {
         let ours = checksum::of(&first).to_string();
-        let mut request = request(Method::PUT, url(place), body_of(first))?;
+        let mut request = request(Method::PUT, url(place), body_of(first.clone()))?;
         describe(request.headers_mut(), place, None);
         let stored: wire::Stored = read(job.client.send(request).await?).await?;
-        compare(&ours, &stored.cid, &place.to_string())?;
+        compare(
+            &ours,
+            Cursor::new(first),
+            (&stored.cid, &stored.etag),
+            &place.to_string(),
+        )
+        .await?;
         return Ok(copied(stored));
     }
     let wanted = wire::StartUpload {
