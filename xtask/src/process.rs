@@ -132,7 +132,12 @@ pub fn resident(pid: u32) -> Outcome<u64> {
     kib_in(&format!("/proc/{pid}/status"), "VmRSS:")
 }
 
-/// The same without what other processes have in memory as well, such as the program itself where several run it: of that
+/// The highest resident size so far, in bytes.
+pub fn peak_resident(pid: u32) -> Outcome<u64> {
+    kib_in(&format!("/proc/{pid}/status"), "VmHWM:")
+}
+
+/// Like [`resident`], without what other processes have in memory as well, such as the program itself where several run it: of that
 /// only this one's part is counted.
 pub fn own_share(pid: u32) -> Outcome<u64> {
     kib_in(&format!("/proc/{pid}/smaps_rollup"), "Pss:")

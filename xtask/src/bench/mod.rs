@@ -9,6 +9,7 @@ mod copies;
 mod database;
 mod files;
 mod https;
+mod identity;
 mod ipfs;
 mod load;
 mod mirror;
@@ -59,6 +60,7 @@ pub fn run(mut args: Args) -> Outcome {
         Some("copies") => return copies::run(args),
         Some("database") => return database::run(args),
         Some("https") => return https::run(args),
+        Some("identity") => return identity::run(args),
         Some("ipfs") => return ipfs::run(args),
         Some("mirror") => return mirror::run(args),
         Some("nbd") => return nbd::run(args),

@@ -76,11 +76,7 @@ pub fn failover(bench: &Bench, section: &mut Section) -> Outcome {
 }
 
 fn peak_resident_mib(server: &Server) -> Outcome<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid()))?;
-    let kib = status
-        .split_once("VmHWM:")
-        .and_then(|(_, rest)| rest.split_whitespace().next());
-    Ok(kib.ok_or("the process status has no VmHWM")?.parse::<f64>()? / 1024.0)
+    Ok(crate::process::peak_resident(server.pid())? as f64 / f64::from(1 << 20))
 }
 
 /// Fills a database with incompressible rows, scans it, and then reads and updates random rows.
