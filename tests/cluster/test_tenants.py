@@ -105,7 +105,7 @@ def test_the_command_line_verifies_encrypted_copies(node, tmp_path):
         command(*remote, "cp", f"box/{name}", tmp_path / "copy")
         assert (tmp_path / "copy").read_bytes() == content
     command(*remote, "cp", "-", "box/piped", stdin="text")
-    assert "ciphertext" in command(*remote, "why", "box/small").stdout and "box/piped" in command(*remote, "log").stdout
+    assert "ciphertext" in command(*remote, "why", "box/small").stdout and "piped" in command(*remote, "log", "--stream", "bucket/box").stdout
 
 
 def test_quotas_and_usage(node):

@@ -77,14 +77,19 @@ impl NodeState {
         request: wire::SetConfig,
         caller: Caller,
     ) -> Result<wire::ConfigChanged, ApiError> {
-        crate::config::change::set(
+        let dry_run = request.dry_run;
+        let changed = crate::config::change::set(
             self.live.schema(),
             &self.running()?.raft,
             &self.running()?.write,
             request,
             caller,
         )
-        .await
+        .await?;
+        if !dry_run {
+            self.live.wait_for(changed.revision).await;
+        }
+        Ok(changed)
     }
 }
 

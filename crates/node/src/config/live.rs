@@ -15,6 +15,7 @@ use stead_module::settings::{Effective, Scope, Setting, Values};
 use stead_module::{Failure, Registry, codes, health};
 use stead_runtime::{Adjustable, Changes, blocking};
 use stead_view::Views;
+use tokio::sync::{Notify, watch};
 
 /// Poll interval for a new shared document.
 const TICK: Duration = Duration::from_millis(500);
@@ -43,6 +44,9 @@ pub struct Live {
     effective: Adjustable<Arc<Values>>,
     level: Adjustable<LevelOptions>,
     listening: Mutex<Vec<Listening>>,
+    /// The last revision that [`follow`] has taken.
+    taken: watch::Sender<u64>,
+    wake: Arc<Notify>,
 }
 
 impl Live {
@@ -75,12 +79,14 @@ impl Live {
             data: data.to_owned(),
             schema,
             own,
+            taken: watch::Sender::new(document.revision),
             document,
             initial: layers.clone(),
             effective: Adjustable::new(Arc::new(layers.values.clone())),
             level: Adjustable::new(layers.settings.copies.options()),
             now: Adjustable::new(layers),
             listening: Mutex::default(),
+            wake: Arc::default(),
         }))
     }
 
@@ -165,6 +171,16 @@ impl Live {
         Ok(())
     }
 
+    /// Waits briefly until a committed revision is in effect on this node.
+    pub(crate) async fn wait_for(&self, revision: u64) {
+        self.wake.notify_one();
+        _ = tokio::time::timeout(
+            4 * TICK,
+            self.taken.subscribe().wait_for(|taken| *taken >= revision),
+        )
+        .await;
+    }
+
     /// Applies a revision, and returns whether it was saved for the next start.
     fn take(&self, new: &Revision) -> bool {
         if let Err(why) = self.apply(&new.document) {
@@ -174,6 +190,7 @@ impl Live {
                 "the shared settings cannot be used; keeping the previous values"
             );
         }
+        self.taken.send_replace(new.revision);
         new.save(&self.data)
             .inspect_err(|error| tracing::warn!(%error, "cannot save the shared settings"))
             .is_ok()
@@ -225,7 +242,10 @@ impl Live {
 
 /// Applies each new shared document, until shutdown.
 pub async fn follow(live: Weak<Live>, views: Views, mut stop: stead_runtime::Shutdown) {
-    let Some(mut kept) = live.upgrade().map(|live| live.document.clone()) else {
+    let Some((mut kept, wake)) = live
+        .upgrade()
+        .map(|live| (live.document.clone(), live.wake.clone()))
+    else {
         return;
     };
     // The log position at the last read of the view.
@@ -246,7 +266,10 @@ pub async fn follow(live: Weak<Live>, views: Views, mut stop: stead_runtime::Shu
             return;
         }
         // One more pass follows the shutdown signal, so that the next start sees the latest settings.
-        stopping = tokio::time::timeout(TICK, stop.wait()).await.is_ok();
+        stopping = tokio::select! {
+            () = stop.wait() => true,
+            _ = tokio::time::timeout(TICK, wake.notified()) => false,
+        };
     }
 }
 
