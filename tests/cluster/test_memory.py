@@ -13,6 +13,8 @@ import pytest
 from nodes import wait_for
 
 MIB = 1 << 20
+# Twice the resident code of a release build.
+CODE_MIB = 80
 
 
 def fetch(url, method="GET", body=None):
@@ -27,7 +29,10 @@ def metric(node, name):
 
 
 def peak_mib(node):
-    return int(pathlib.Path(f"/proc/{node.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
+    """Without the program's code: a debug build maps 110 to 145 MiB of it, depending on the page cache."""
+    status = pathlib.Path(f"/proc/{node.process.pid}/status").read_text()
+    peak, code = (int(status.split(name)[1].split()[0]) >> 10 for name in ("VmHWM:", "RssFile:"))
+    return peak - code
 
 
 def link(s3, operation, key):
@@ -74,7 +79,7 @@ def test_400_clients_fit_in_256_mib(cluster, stalled, erasure):
     assert etags == [f'"{hashlib.md5(body).hexdigest()}"'] * 201
     peaks = [peak_mib(one) for one in cluster.nodes]
     print("peak resident MiB:", peaks)
-    assert max(peaks) < 256
+    assert max(peaks) < 256 - CODE_MIB
     stalled.close()
     wait_for(lambda: metric(node, "buffer_used_bytes") == 0)
 

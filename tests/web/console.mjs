@@ -250,7 +250,7 @@ await step('a key is made, its secret is shown once and works, and it is revoked
   await page.getByRole('button', { name: 'New key' }).click();
   await page.getByLabel('User name').fill('backup');
   await page.getByRole('button', { name: 'Create key' }).click();
-  await page.getByText('The secret key is shown only once').waitFor();
+  await page.getByText('This is shown only once').waitFor();
   const [access, secret] = await page.locator('dialog .cid').allTextContents();
   holds(access.length > 8 && secret.length === 40, 'both are shown');
   await page.getByRole('dialog').getByRole('button', { name: 'Close' }).click();

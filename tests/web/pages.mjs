@@ -16,6 +16,8 @@ const PAGES = {
   history: '/object?b=photos&k=plan.txt',
   log: '/log',
   keys: '/keys',
+  users: '/identity',
+  audit: '/audit',
   locks: '/locks',
   shares: '/files',
   snapshots: '/snapshots',
