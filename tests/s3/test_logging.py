@@ -5,6 +5,7 @@ import re
 import time
 
 import pytest
+from botocore.exceptions import ClientError
 
 from conftest import ENDPOINT, clear, keys_of, new_bucket, refused
 from test_policy_documents import policy, statement
@@ -24,10 +25,17 @@ LINE = re.compile(
 
 
 @pytest.fixture
-def logs(ana, s3):
-    """A bucket of ana's that logs go to."""
+def logs(ana, s3, home):
+    """A bucket of ana's that the logs of `home` go to."""
     name = new_bucket(ana.s3)
     yield name
+    s3.put_bucket_logging(Bucket=home, BucketLoggingStatus={})
+    # Lines that are already queued can arrive between emptying and deleting the bucket, in at most two batches.
+    for _ in range(2):
+        try:
+            return clear(s3, name)
+        except ClientError as error:
+            assert error.response["Error"]["Code"] == "BucketNotEmpty"
     clear(s3, name)
 
 
