@@ -33,7 +33,8 @@ pub async fn run(databases: Arc<Databases>) {
                 true => databases.role(database.id) == Role::None,
                 false => context.leads() && databases.ping(&writer, database.id).await.is_none(),
             };
-            if abandoned && let Err(error) = databases.sync(&name).await {
+            // Boxed, because every tenant has this worker, and recovery is large.
+            if abandoned && let Err(error) = Box::pin(databases.sync(&name)).await {
                 problems.push(error.message);
             }
         }

@@ -169,7 +169,8 @@ impl Host {
 
     /// Runs a worker on this node. When the module stops, the worker is cancelled at its next await.
     pub fn spawn(&self, name: &str, worker: impl Future<Output = ()> + Send + 'static) {
-        let mut stop = self.tasks.shutdown_signal();
+        // Unboxed, the task would have room for two copies of the worker.
+        let (mut stop, worker) = (self.tasks.shutdown_signal(), Box::pin(worker));
         self.tasks.spawn(TaskKind::Background, name, async move {
             tokio::select! {
                 () = worker => {}
@@ -190,7 +191,7 @@ impl Host {
             loop {
                 wait_for_role(&core, true).await;
                 tokio::select! {
-                    () = worker() => wait_for_role(&core, false).await,
+                    () = Box::pin(worker()) => wait_for_role(&core, false).await,
                     () = wait_for_role(&core, false) => {}
                 }
             }

@@ -41,7 +41,11 @@ where
         async move {
             loop {
                 tokio::time::sleep(scaled(interval)).await;
-                let failure = job(models.clone()).await.err().map(|failure| failure.message);
+                // Boxed, because every tenant has this worker, and the job is large.
+                let failure = Box::pin(job(models.clone()))
+                    .await
+                    .err()
+                    .map(|failure| failure.message);
                 if let Some(failure) = &failure {
                     tracing::warn!("{failure}");
                 }
