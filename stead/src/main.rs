@@ -24,6 +24,9 @@ use stead_module::{Registry, codes, encoding, failure};
 use stead_node::{directory, inventory, machine};
 
 fn main() -> ExitCode {
+    if let Some(code) = stead_engine::shim::run_if_requested() {
+        return code;
+    }
     process::tune_memory();
     codes::register(service::ERROR);
     let modules = modules::registry().expect("the built-in modules have valid manifests");

@@ -139,7 +139,7 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home):
     names = {"bucket": home, "key": "k", "*key": "k", "upload": upload, "number": "1", "id": "none",
              "position": str(position), "access_key": KEY[0], "code": "STEAD-0101", "node": "nobody", "revision": "1"}
     names |= {"name": "none", "project": "none", "job": "check"}
-    names |= dict.fromkeys(["snapshot", "table", "cid", "user", "group", "role", "tenant", "provider"], "none")
+    names |= dict.fromkeys(["snapshot", "table", "cid", "user", "group", "role", "tenant", "provider", "session"], "none")
     ana.post("/api/v1/databases/none", {})
     wrong, seen = [], 0
     for method, path in table(nobody):

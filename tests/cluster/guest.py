@@ -6,8 +6,8 @@ import subprocess
 from pathlib import Path
 
 
-def run_guest(directory, script, modules, programs=()):
-    """Returns the script's output. It runs with busybox and `set -e`; `programs` are copied to /bin with their libraries."""
+def build_initrd(directory, script, modules, programs=()):
+    """Writes `initrd`, and returns its kernel. The script runs with busybox and `set -e`; `programs` are copied to /bin."""
     kernel = max(Path("/boot").glob("vmlinuz-*-cloud-amd64"))
     resolve = ["modprobe", "--set-version", kernel.name.removeprefix("vmlinuz-"), "--show-depends", "--all"]
     needed = subprocess.check_output([*resolve, "virtio_pci", "virtio_net", *modules], text=True)
@@ -27,6 +27,12 @@ def run_guest(directory, script, modules, programs=()):
     (root / "init").write_text("\n".join([*setup, "sh -e /script && echo SCRIPT PASSED", "poweroff -f", ""]))
     (root / "init").chmod(0o755)
     subprocess.run("find . | cpio --quiet -o -H newc >../initrd", shell=True, cwd=root, check=True)
+    return kernel
+
+
+def run_guest(directory, script, modules, programs=()):
+    """Returns the script's output."""
+    kernel = build_initrd(directory, script, modules, programs)
     command = ["qemu-system-x86_64", "-accel", "tcg", "-m", "768", "-nodefaults", "-display", "none", "-serial", "stdio", "-no-reboot"]
     command += ["-nic", "user,model=virtio", "-kernel", kernel, "-initrd", directory / "initrd", "-append", "console=ttyS0 quiet panic=-1"]
     output = subprocess.check_output(command, stdin=subprocess.DEVNULL, text=True, errors="replace", timeout=1200)

@@ -30,6 +30,8 @@ from conftest import made
 from databases import sql
 from shares import Nfs, NfsError
 
+from compute import Registry
+
 CANARY = "canary-of-main"
 CALLERS = ["anonymous", "revoked", "other", "reader", "writer"]
 # The callers that each rule admits. `other` administers another tenant, and must never see or change main.
@@ -261,6 +263,11 @@ def over_http(name, read, write):
     )
 
 
+def probe_registry(node, key):
+    blob = Registry(node).blob("box", CANARY.encode())["digest"]
+    return over_http("registry", f"/v2/box/blobs/{blob}", ("POST", "/v2/box/blobs/uploads/"))(node, key)
+
+
 def probe_nfs(node, _):
     with pytest.raises(NfsError):
         Nfs(node).mount("/box")
@@ -298,9 +305,16 @@ PROTOCOLS = {
     # Attaching a volume is a write. Readers get only its snapshots.
     "nbd": (probe_nbd, "main-writer", "main-writer"),
     "ldap": (probe_ldap, "main-reader", "main-admin"),
+    "registry": (probe_registry, "main-reader", "main-writer"),
+    "functions": (
+        lambda node, key: (False, http(node, "functions", key, "POST", "/box").status == 404),
+        "main-admin",
+        "main-admin",
+    ),
     # These have no credentials, and serve only what an administrator has exported or published.
     "nfs": (probe_nfs, "main-admin", "main-admin"),
     "ipfs": (over_http("ipfs", "/ipfs/{cid}", ("PUT", "/ipfs/", "x")), "main-admin", "main-admin"),
+    "ingress": (over_http("ingress", "/box/key", ("PUT", "/box/key", "x")), "main-admin", "main-admin"),
     "mirror": (over_http("mirror", "/box/key", ("PUT", "/box/key", "x")), "main-admin", "main-admin"),
 }
 # test_access_ipfs.py fetches unpublished blocks over Bitswap, which has no credentials either.

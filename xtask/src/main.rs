@@ -79,6 +79,8 @@ Benchmarks (complete runs update docs/benchmarks.md):
       NFS against nfs-ganesha, and FUSE against rclone mount
   bench https [--rounds N] [--smoke]
       S3 over TLS against MinIO
+  bench compute [--smoke]
+      the registry, container starts, the ingress, functions and failover; needs root
   bench identity [--rounds N] [--smoke]
       1,000 users and 100 tenants against an empty node; simultaneous sign-ins
   bench release [--from REV] [--rounds N]

@@ -154,6 +154,14 @@ impl Table {
     }
 }
 
+/// Prints a value as JSON if `--json` was given, and otherwise with `text`.
+pub fn report<T: serde::Serialize>(global: &crate::Global, value: T, text: impl FnOnce(T)) {
+    match global.json {
+        true => json(&value),
+        false => text(value),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -18,6 +18,7 @@ pub use stead_view::modules::{EventKind, Reader, Recorded, Schema, StateError, T
 pub use transaction::Transaction;
 
 use crate::{Failure, Host, Manifest, codes};
+use std::time::Duration;
 use stead_auth::Caller;
 use stead_event::Tenant;
 use stead_objects::ObjectError;
@@ -81,6 +82,24 @@ impl State {
             .module(self.host.name(), self.tenant(caller))
     }
 
+    /// Returns once this node has applied an event of `subject` after `revision`.
+    pub async fn changed(&self, caller: &Caller, subject: &str, revision: Position) {
+        let (tail, tenant) = (&self.host.context().tail, self.tenant(caller));
+        loop {
+            let head = tail.head(tenant).seq;
+            if self
+                .read_local(caller)
+                .and_then(|tables| tables.revision(subject))
+                .is_ok_and(|now| now != revision)
+            {
+                return;
+            }
+            tail.wait_past(tenant, head).await;
+            // Limits the reads while other writes keep the log busy.
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
     /// Starts an atomic change to the state of the caller's tenant.
     pub fn transaction(&self, caller: &Caller) -> Transaction {
         Transaction::new(self.clone(), caller.clone())
@@ -107,4 +126,18 @@ impl From<StateError> for Failure {
         };
         Self::new(code, message)
     }
+}
+
+/// Declares event structs: `"kind" Name { field: Type }`. The calling crate must depend on `serde`.
+#[macro_export]
+macro_rules! events {
+    ($($(#[$doc:meta])* $kind:literal $name:ident { $($field:ident: $type:ty),* })*) => {$(
+        $(#[$doc])*
+        #[derive(::serde::Serialize, ::serde::Deserialize)]
+        pub struct $name { $(pub $field: $type),* }
+
+        impl $crate::state::EventKind for $name {
+            const KIND: &'static str = $kind;
+        }
+    )*};
 }

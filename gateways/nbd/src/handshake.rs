@@ -6,6 +6,7 @@ use std::io;
 use std::time::Duration;
 use stead_module::auth::identity::via;
 use stead_module::auth::{Caller, Identity};
+use stead_module::net::listen::Duplex;
 use stead_module::net::{Peer, Stream};
 use stead_module::{Failure, codes};
 use stead_volumes::{Export, ExportInfo, ExportName};
@@ -44,22 +45,15 @@ pub async fn negotiate(
         peer,
         option: 0,
     };
-    session
-        .send(&[GREETING, &(FIXED_NEWSTYLE | NO_ZEROES).to_be_bytes()])
-        .await?;
-    let flags = timeout(TIMEOUT, session.stream.read_u32()).await??;
-    if flags & !u32::from(NO_ZEROES) != u32::from(FIXED_NEWSTYLE) {
-        return Err(protocol_error(
-            "the client does not use fixed newstyle negotiation",
-        ));
-    }
+    let flags = timeout(TIMEOUT, greet(&mut session.stream)).await??;
     let limit = if session.trusted().is_some() {
         usize::MAX
     } else {
         MAX_UNTRUSTED_OPTIONS
     };
     for _ in 0..limit {
-        let data = timeout(TIMEOUT, session.read_option()).await??;
+        let data;
+        (session.option, data) = timeout(TIMEOUT, read_option(&mut session.stream)).await??;
         let pending_tls = server
             .tls
             .as_ref()
@@ -107,8 +101,44 @@ pub async fn negotiate(
     Err(protocol_error("too many options"))
 }
 
+/// Sends the greeting, and returns the client's flags.
+pub async fn greet(stream: &mut impl Duplex) -> io::Result<u32> {
+    stream
+        .write_all(&[GREETING, &(FIXED_NEWSTYLE | NO_ZEROES).to_be_bytes()].concat())
+        .await?;
+    let flags = stream.read_u32().await?;
+    match flags & !u32::from(NO_ZEROES) == u32::from(FIXED_NEWSTYLE) {
+        true => Ok(flags),
+        false => Err(protocol_error(
+            "the client does not use fixed newstyle negotiation",
+        )),
+    }
+}
+
+/// Unbuffered, so that no plaintext can be injected ahead of the TLS handshake.
+pub async fn read_option(stream: &mut impl Duplex) -> io::Result<(u32, Vec<u8>)> {
+    let (magic, option, length) = (
+        stream.read_u64().await?,
+        stream.read_u32().await?,
+        stream.read_u32().await?,
+    );
+    if magic != OPTION_MAGIC || length > MAX_OPTION_BYTES {
+        return Err(protocol_error("malformed option"));
+    }
+    let mut data = vec![0; length as usize];
+    stream.read_exact(&mut data).await?;
+    Ok((option, data))
+}
+
+/// The reply to an option.
+pub fn frame(option: u32, kind: u32, data: &[&[u8]]) -> Vec<u8> {
+    let data = data.concat();
+    let fields = [option, kind, data.len() as u32].map(u32::to_be_bytes);
+    [&OPTION_REPLY_MAGIC.to_be_bytes(), fields.as_flattened(), &data].concat()
+}
+
 /// The size and the transmission flags.
-fn describe(info: ExportInfo) -> Vec<u8> {
+pub fn describe(info: ExportInfo) -> Vec<u8> {
     let flags = match info.read_only {
         true => FLAG_READ_ONLY | FLAG_CAN_MULTI_CONN,
         false => {
@@ -123,29 +153,13 @@ fn describe(info: ExportInfo) -> Vec<u8> {
 }
 
 impl Session<'_> {
-    /// Unbuffered, so that no plaintext can be injected ahead of the TLS handshake.
-    async fn read_option(&mut self) -> io::Result<Vec<u8>> {
-        let magic = self.stream.read_u64().await?;
-        self.option = self.stream.read_u32().await?;
-        let length = self.stream.read_u32().await?;
-        if magic != OPTION_MAGIC || length > MAX_OPTION_BYTES {
-            return Err(protocol_error("malformed option"));
-        }
-        let mut data = vec![0; length as usize];
-        self.stream.read_exact(&mut data).await?;
-        Ok(data)
-    }
-
     async fn send(&mut self, parts: &[&[u8]]) -> io::Result<()> {
         timeout(TIMEOUT, self.stream.write_all(&parts.concat())).await??;
         timeout(TIMEOUT, self.stream.flush()).await?
     }
 
     async fn reply(&mut self, kind: u32, data: &[&[u8]]) -> io::Result<()> {
-        let data = data.concat();
-        let fields = [self.option, kind, data.len() as u32].map(u32::to_be_bytes);
-        self.send(&[&OPTION_REPLY_MAGIC.to_be_bytes(), fields.as_flattened(), &data])
-            .await
+        self.send(&[&frame(self.option, kind, data)]).await
     }
 
     async fn refuse(&mut self, failure: Failure) -> io::Result<()> {

@@ -3,9 +3,11 @@
 //! The gateway only translates. The volume service authenticates, authorizes and fences.
 
 mod handshake;
+mod private;
 mod transmission;
 mod wire;
 
+pub use private::serve_private;
 pub use wire::fuzz_messages;
 
 use rustix::net::sockopt;

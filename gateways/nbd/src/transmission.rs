@@ -5,7 +5,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, StreamExt, stream};
 use std::io;
-use stead_module::net::Stream;
+use stead_module::net::listen::Duplex;
 use stead_module::{Failure, codes};
 use stead_volumes::{Completion, Export};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
@@ -21,7 +21,7 @@ struct Reply<'a> {
     _memory: Option<SemaphorePermit<'a>>,
 }
 
-pub async fn serve(stream: Stream, export: Export) -> io::Result<()> {
+pub async fn serve(stream: impl Duplex, export: Export) -> io::Result<()> {
     let (reader, writer) = tokio::io::split(stream);
     let memory = Semaphore::new(MAX_PAYLOAD_BYTES as usize);
     let (sender, receiver) = mpsc::channel(MAX_IN_FLIGHT);

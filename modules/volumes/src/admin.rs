@@ -161,6 +161,7 @@ impl Volumes {
             return grow.await;
         }
         self.current(name).await?.volume.require_blocks("shrinking")?;
+        self.require_unreserved(name)?;
         if !shrink {
             return Err(invalid("shrinking a volume discards the data at its end")
                 .next("shrink its file system first, then repeat the command with --shrink"));
@@ -195,6 +196,7 @@ impl Volumes {
             ),
         };
         check(self.current(name).await?.volume.snapshots)?;
+        self.require_unreserved(name)?;
         let claim = self.claim(name).await?;
         let (fenced, _) = self.fence(&claim, true).await?;
         if let Some(rbd) = fenced.rbd.clone() {

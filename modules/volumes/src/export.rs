@@ -76,6 +76,8 @@ pub struct Export {
     caller: Caller,
     name: String,
     source: Source,
+    /// Overrides write-back.
+    durable: bool,
 }
 
 impl Volumes {
@@ -149,13 +151,29 @@ impl Volumes {
         let image = self.image(&caller, name).await?;
         let source = match name.snapshot {
             Some(_) => Source::Snapshot(self.tree(), image),
-            None => Source::Volume(self.attach(&caller, name.volume).await?),
+            None => {
+                self.require_unreserved(name.volume)?;
+                Source::Volume(self.attach(&caller, name.volume).await?)
+            }
         };
         Ok(Export {
             volumes: self.clone(),
             caller,
             name: name.volume.to_owned(),
             source,
+            durable: false,
+        })
+    }
+
+    /// Attaches a volume for the workload that has [reserved](crate::Reservations) it. Every write is durable.
+    pub async fn open_reserved(self: &Arc<Self>, name: &str) -> Result<Export, Failure> {
+        let source = Source::Volume(self.attach(&self.system, name).await?);
+        Ok(Export {
+            volumes: self.clone(),
+            caller: self.system.clone(),
+            name: name.to_owned(),
+            source,
+            durable: true,
         })
     }
 }
@@ -246,7 +264,7 @@ impl Export {
             }));
         }
         disk.write(change).await?;
-        Ok(if durable || !disk.write_back {
+        Ok(if durable || self.durable || !disk.write_back {
             self.flush()
         } else {
             done()

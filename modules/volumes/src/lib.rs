@@ -17,6 +17,7 @@ mod export;
 mod monitor;
 
 mod rbd;
+mod reserved;
 mod service;
 mod snapshots;
 mod state;
@@ -24,8 +25,10 @@ mod transfer;
 
 mod worker;
 
+pub use cli::image::upload;
 pub use export::{Completion, Export, ExportInfo, ExportName};
 pub use overlay::fuzz_record;
+pub use reserved::Reservations;
 pub use service::Volumes;
 
 use stead_image::{overlay, tree};

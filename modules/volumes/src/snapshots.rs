@@ -138,6 +138,7 @@ impl Volumes {
         snapshot: &str,
     ) -> Result<(), Failure> {
         self.current(name).await?.image(Some(snapshot))?;
+        self.require_unreserved(name)?;
         let claim = self.claim(name).await?;
         self.recover(&claim, false).await?;
         let change = self.change(caller, name, |current, transaction| {

@@ -81,19 +81,7 @@ pub struct Schedule {
     pub keep: u32,
 }
 
-macro_rules! events {
-    ($($(#[$doc:meta])* $kind:literal $name:ident { $($field:ident: $type:ty),* })*) => {$(
-        $(#[$doc])*
-        #[derive(Serialize, Deserialize)]
-        pub struct $name { $(pub $field: $type),* }
-
-        impl EventKind for $name {
-            const KIND: &'static str = $kind;
-        }
-    )*};
-}
-
-events! {
+stead_module::events! {
     "created" Created { image: Image, write_back: bool, rbd: Option<Rbd> }
     "configured" Configured { write_back: bool, schedule: Option<Schedule> }
     /// A resize or a restore.

@@ -3,6 +3,7 @@
 //! modules say. Each owns its section of docs/benchmarks.md.
 
 mod cluster;
+mod compute;
 mod console;
 mod content;
 mod copies;
@@ -57,6 +58,7 @@ pub fn run(mut args: Args) -> Outcome {
         Some("sse") => return sse::run(args),
         Some("console") => return console::run(args),
         Some("cluster") => return cluster::run(args),
+        Some("compute") => return compute::run(args),
         Some("copies") => return copies::run(args),
         Some("database") => return database::run(args),
         Some("https") => return https::run(args),

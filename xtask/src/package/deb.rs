@@ -25,6 +25,11 @@ pub(super) fn build(package: &Package) -> Outcome<String> {
         &root.join("lib/systemd/system/stead.service"),
         0o644,
     )?;
+    install(
+        &sources.join("compute.conf"),
+        &share.join("stead/compute.conf"),
+        0o644,
+    )?;
     let usage = output(Command::new("du").args(["-sk", "--apparent-size"]).arg(&root))?;
     let size_kib = usage.split_whitespace().next().unwrap_or_default();
     for script in ["postinst", "prerm", "postrm"] {

@@ -11,6 +11,9 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("alerts", &["ntfy", "promtool"]),
     ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
     ("compatibility", &["nbdinfo", "oathtool"]),
+    ("apps_console", &["chromium"]),
+    ("compose", &["docker-compose"]),
+    ("registry", &["docker-registry", "podman", "skopeo"]),
     ("database_docs", &["curl", "psql", "valkey-server"]),
     ("deploy", &["minio", "runc", "systemd-analyze"]),
     ("fuse", &["flock", "git"]),
@@ -80,6 +83,36 @@ fn run(session: &Session) -> Outcome {
     {
         need(&["curl", "psql", "valkey-server"])?;
         super::tools::database_clients()?;
+    }
+    if ["apps", "ci", "registry", "vms"]
+        .iter()
+        .any(|name| subject.starts_with(name))
+    {
+        need(&[
+            "arping",
+            "curl",
+            "git",
+            "mkfs.ext4",
+            "nft",
+            "qemu-img",
+            "qemu-system-x86_64",
+            "runc",
+            "skopeo",
+        ])?;
+        need(&[
+            "wg",
+            "wireguard-go",
+            super::tools::BUSYBOX,
+            "psql",
+            "/usr/lib/postgresql/15/bin/pgbench",
+        ])?;
+    }
+    if subject == "vms" && session.full {
+        need(&super::tools::GUEST.map(|(program, _)| program))?;
+        need(&["mformat", "syslinux"])?;
+    }
+    if subject == "functions" || subject == "apps_console" {
+        super::tools::wasm_tools()?;
     }
     if subject == "identity_oidc" {
         super::tools::identity_peers()?;

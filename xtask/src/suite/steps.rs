@@ -233,7 +233,8 @@ const FIXED: &[Step] = &[
         "pictures",
         "the planner's pictures and page to print in Chromium: texts apart, inside, readable",
         console::pictures,
-    ),
+    )
+    .full_only(),
     client(
         "ipfs",
         "the gateway specifications' cases over their CAR fixtures",

@@ -24,6 +24,7 @@ pub fn install_all() -> Outcome {
     helia::scripts()?;
     database_clients()?;
     identity_peers()?;
+    wasm_tools()?;
     npm(&paths::root().join("xtask/js")).map(drop)
 }
 
@@ -41,6 +42,14 @@ pub const IDENTITY_PEERS: &str = "identity-js";
 /// Installs the OpenID Connect provider and client that test single sign-on.
 pub fn identity_peers() -> Outcome<PathBuf> {
     npm_below(IDENTITY_PEERS, &paths::root().join("tests/identity"))
+}
+
+/// The directory below the target directory that [`wasm_tools`] installs into.
+pub const WASM_TOOLS: &str = "compute-js";
+
+/// Installs the tools that build the test functions and drive their console pages.
+pub fn wasm_tools() -> Outcome<PathBuf> {
+    npm_below(WASM_TOOLS, &paths::root().join("tests/compute"))
 }
 
 /// Programs, and Debian's packages that bring them.
@@ -92,9 +101,20 @@ const PACKAGES: &[(&str, &str)] = &[
     ("skopeo", "skopeo"),
     ("systemd-analyze", "systemd"),
     ("umoci", "umoci"),
+    ("podman", "podman"),
+    ("docker-registry", "docker-registry"),
+    ("nft", "nftables"),
+    ("wg", "wireguard-tools"),
+    ("wireguard-go", "wireguard-go"),
+    ("arping", "iputils-arping"),
+    ("qemu-system-x86_64", "qemu-system-x86"),
+    (BUSYBOX, "busybox-static"),
     ("/lib/nut/upsd", "nut-server"),
     ("/lib/nut/dummy-ups", "nut-server"),
 ];
+
+/// A shell and a web server for test images.
+pub const BUSYBOX: &str = "/usr/share/doc/busybox-static/copyright";
 
 /// Apache's OpenID Connect client.
 pub const MOD_AUTH_OPENIDC: &str = "/usr/lib/apache2/modules/mod_auth_openidc.so";
@@ -135,6 +155,7 @@ pub const GUEST: [(&str, &str); 6] = [
 const CONDA: &[(&str, &str)] = &[
     ("minio", "minio-server=2025.01.20.14.49.07"),
     ("ntfy", "ntfy=2.21.0"),
+    ("docker-compose", "docker-compose=5.5.1"),
     ("ipfs", "kubo=0.40"),
     ("valkey-server", "valkey-server=9.1.0"),
 ];
@@ -211,8 +232,13 @@ pub fn programs(wanted: &[&str]) -> Outcome {
     debian(&from_debian)
 }
 
+/// Tries twice, because installing one package can remove another version of a related one, as QEMU's do.
 fn debian(wanted: &[&str]) -> Outcome {
     let _held = lock("apt")?;
+    install_debian(wanted).or_else(|_| install_debian(wanted))
+}
+
+fn install_debian(wanted: &[&str]) -> Outcome {
     let missing: Vec<&str> = wanted
         .iter()
         .copied()

@@ -14,6 +14,7 @@ const DOCUMENTS: &[&str] = &[
 
 /// A word in backticks that begins like this is a path of ours.
 const TREES: &[&str] = &[
+    "compute/",
     "crates/",
     "gateways/",
     "sim/",

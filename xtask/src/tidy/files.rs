@@ -10,7 +10,7 @@ const FAIL_LINES: usize = 1_000;
 
 /// Where our own code is.
 const ROOMS: &[&str] = &[
-    "crates", "modules", "gateways", "examples", "sim", "stead", "xtask", "fuzz", "tests",
+    "compute", "crates", "modules", "gateways", "examples", "sim", "stead", "xtask", "fuzz", "tests",
 ];
 
 /// What only these directories may write: words of a library that more than one room links.

@@ -14,10 +14,18 @@ const LAYERS: &[&[&str]] = &[
         "crates/codes",
         "crates/checksum",
         "crates/ldap",
+        "compute/model",
         "patches/",
         "xtask",
     ],
-    &["crates/log", "crates/block", "crates/metrics", "crates/sigv4"],
+    &[
+        "crates/log",
+        "crates/block",
+        "crates/metrics",
+        "crates/sigv4",
+        "compute/compose",
+        "compute/engine",
+    ],
     &[
         "crates/view",
         "crates/cluster",
@@ -53,7 +61,15 @@ const LAYERS: &[&[&str]] = &[
     &["crates/database"],
     &["modules/"],
     &["crates/gateway"],
-    &["gateways/"],
+    &["gateways/", "compute/images"],
+    &["compute/registry", "compute/scheduler"],
+    &[
+        "compute/apps",
+        "compute/functions",
+        "compute/ingress",
+        "compute/vms",
+    ],
+    &["compute/ci"],
     &["stead", "examples/", "tests/"],
 ];
 
@@ -69,10 +85,17 @@ const FENCES: &[(&str, &[&str])] = &[
     ("axum", &["crates/module", "gateways/api"]),
     ("libp2p", &["gateways/bitswap"]),
     ("redb", &["crates/block", "crates/view"]),
-    ("zstd", &["crates/log", "crates/mirror-sync"]),
+    ("zstd", &["crates/log", "crates/mirror-sync", "compute/engine"]),
     (
         "clap",
-        &["stead", "crates/cli", "crates/location", "modules/", "gateways/"],
+        &[
+            "stead",
+            "crates/cli",
+            "crates/location",
+            "modules/",
+            "gateways/",
+            "compute/",
+        ],
     ),
     ("opendal", &["stores/opendal"]),
     ("pulldown-cmark", &["crates/guide"]),
@@ -95,6 +118,7 @@ const FENCES: &[(&str, &[&str])] = &[
     ("argon2", &["crates/accounts"]),
     ("jsonwebtoken", &["modules/sso"]),
     ("aws-lc-rs", &["modules/oidc"]),
+    ("wasmtime", &["compute/functions"]),
 ];
 
 /// A package of the workspace.

@@ -93,6 +93,24 @@ impl Caller {
         }
     }
 
+    /// The caller with only its own rights, for decisions that a route's action does not cover.
+    #[must_use]
+    pub fn undelegated(&self) -> Self {
+        let Origin {
+            address, conditions, ..
+        } = &self.identity.origin;
+        let mut identity = self.identity.with_origin(Origin {
+            address: *address,
+            conditions: conditions.clone(),
+            permits: None,
+        });
+        identity.account.delegated = false;
+        Self {
+            identity: Arc::new(identity),
+            via: self.via.clone(),
+        }
+    }
+
     fn build(identity: &Identity, via: Via, conditions: Conditions, permits: Option<Permits>) -> Self {
         let address = address(&via);
         let identity = Arc::new(identity.with_origin(Origin {

@@ -119,7 +119,7 @@ impl From<Failure> for ApiError {
         let status = match codes::find(&failure.code).map(|page| page.code) {
             Some(codes::USAGE | codes::INVALID | codes::SETTINGS) => StatusCode::BAD_REQUEST,
             Some(codes::ACCESS_DENIED) => StatusCode::FORBIDDEN,
-            Some(codes::CLUSTER | codes::MODULE_STATE) => StatusCode::CONFLICT,
+            Some(codes::CLUSTER | codes::MODULE_STATE | codes::CONFLICT) => StatusCode::CONFLICT,
             Some(codes::PRECONDITION) => StatusCode::PRECONDITION_FAILED,
             Some(codes::DISK_FULL) => StatusCode::INSUFFICIENT_STORAGE,
             Some(codes::NOT_RUNNING | codes::UNAVAILABLE | codes::NO_LEADER | codes::MODULE_DISABLED) => {

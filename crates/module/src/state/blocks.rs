@@ -2,10 +2,11 @@
 
 use super::{State, StateError, Transaction};
 use bytes::Bytes;
+use futures::stream::{self, BoxStream, StreamExt};
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
 use std::ops::Range;
-use stead_block::unixfs::{DagBuilder, LEAF_BYTES, Leaves};
+use stead_block::unixfs::{DagBuilder, LEAF_BYTES, Leaf, Leaves};
 use stead_block::{Block, BlockError, BlockWriter, ipld};
 use stead_event::{Cid, Position, cids};
 use stead_log::command::INLINE_MAX;
@@ -52,7 +53,11 @@ impl Transaction {
     pub async fn put_blob(&mut self, mut content: impl AsyncRead + Unpin) -> Result<Blob, StateError> {
         let mut tree = DagBuilder::new();
         loop {
-            let mut bytes = Vec::new();
+            let mut bytes = Vec::with_capacity(if self.blocks.writer.is_some() {
+                LEAF_BYTES
+            } else {
+                0
+            });
             let read = (&mut content)
                 .take(LEAF_BYTES as u64)
                 .read_to_end(&mut bytes)
@@ -130,18 +135,32 @@ impl State {
         Ok(store.or_elsewhere(&cid, local).await?)
     }
 
-    /// Reads a blob, or the part of it within `range`, into memory.
-    pub async fn read_blob(&self, blob: Blob, range: Option<Range<u64>>) -> Result<Vec<u8>, StateError> {
+    /// Streams a blob, or the part of it within `range`, reading one block ahead.
+    pub async fn stream_blob(
+        &self,
+        blob: Blob,
+        range: Option<Range<u64>>,
+    ) -> Result<BoxStream<'static, Result<Bytes, StateError>>, StateError> {
         let store = self.host.context().store.clone();
         let list = move || Leaves::new(|cid: &Cid| store.read(cid), blob.cid, blob.size, range).collect();
-        let leaves: Result<Vec<_>, _> = blocking(list).await;
-        let mut content = Vec::new();
-        for leaf in leaves? {
-            let bytes = self.read_block(leaf.cid).await?;
-            let part = bytes.get(leaf.slice.start as usize..leaf.slice.end as usize);
-            content.extend_from_slice(
-                part.ok_or_else(|| StateError::invalid("the blob is shorter than its size"))?,
-            );
+        let (leaves, state): (Result<Vec<_>, _>, _) = (blocking(list).await, self.clone());
+        let read = move |leaf: Leaf| {
+            let state = state.clone();
+            async move {
+                let bytes = state.read_block(leaf.cid).await?;
+                let part = bytes.get(leaf.slice.start as usize..leaf.slice.end as usize);
+                Ok(bytes
+                    .slice_ref(part.ok_or_else(|| StateError::invalid("the blob is shorter than its size"))?))
+            }
+        };
+        Ok(stream::iter(leaves?).map(read).buffered(2).boxed())
+    }
+
+    /// Reads a blob, or the part of it within `range`, into memory.
+    pub async fn read_blob(&self, blob: Blob, range: Option<Range<u64>>) -> Result<Vec<u8>, StateError> {
+        let (mut parts, mut content) = (self.stream_blob(blob, range).await?, Vec::new());
+        while let Some(part) = parts.next().await {
+            content.extend_from_slice(&part?);
         }
         Ok(content)
     }

@@ -34,6 +34,8 @@ pub(super) struct Marks {
     writing: AtomicBool,
     /// Whether the end of a response is still in the write buffer. hyper drops a body before it sends the last frame.
     unflushed: AtomicBool,
+    /// Set by a response that switches protocols.
+    pub(super) upgrade: std::sync::OnceLock<super::Upgrade>,
 }
 
 /// How long each state may last.
@@ -55,6 +57,7 @@ impl Marks {
             moved: AtomicU64::new(0),
             writing: AtomicBool::new(false),
             unflushed: AtomicBool::new(false),
+            upgrade: Default::default(),
         })
     }
 

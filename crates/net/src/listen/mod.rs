@@ -17,6 +17,7 @@ mod proxy;
 mod serve;
 mod source;
 mod tcp;
+mod upgrade;
 
 pub use address::parse_address;
 pub use allow::AllowList;
@@ -26,7 +27,8 @@ pub(crate) use linger::linger;
 pub use loopback::loopback;
 pub use proxy::{SECURE_TRANSPORT, TrustedProxies, is_secure, scheme};
 pub use serve::serve;
-pub use tcp::{Stream, serve_raw_tcp, serve_tcp};
+pub use tcp::{Stream, serve_raw_tcp, serve_tcp, serve_unix};
+pub use upgrade::{Duplex, Upgrade};
 
 use bytes::Bytes;
 use http::{Request, Response};

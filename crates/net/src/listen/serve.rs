@@ -250,16 +250,26 @@ where
         // On the heap while it is answered: hyper keeps room for it otherwise, tens of KiB in every idle connection.
         Box::pin(async move {
             let _in_request = answering.marks.request();
-            let response = answering.answer(request.map(Source::Http1)).await;
+            let marks = answering.marks.clone();
+            let mut response = answering.answer(request.map(Source::Http1)).await;
+            if let Some(upgrade) = response.extensions_mut().remove() {
+                let _ = marks.upgrade.set(upgrade);
+            }
             Ok::<_, Infallible>(response.map(|inner| Tracked { inner, _in_request }))
         })
     });
-    http1::Builder::new()
+    let mut connection = http1::Builder::new()
         .max_buf_size(head_bytes)
         .max_headers(HEADERS_MAX)
         .header_read_timeout(None) // it would end idle connections, too; the sweep knows the difference
-        .serve_connection(TokioIo::new(&mut io), service)
-        .await?;
+        .serve_connection(TokioIo::new(&mut io), service);
+    (&mut connection).await?;
+    let read = connection.into_parts().read_buf;
+    if let Some(upgrade) = io.marks.upgrade.get().cloned() {
+        let _in_request = io.marks.request();
+        upgrade.run(Box::new(io), read).await;
+        return Ok(());
+    }
     Box::pin(linger(io.inner)).await;
     Ok(())
 }

@@ -89,3 +89,27 @@ where
     let _ = tokio::time::timeout(options.drain, open.count()).await;
     gauge.dec_by(remaining);
 }
+
+/// Runs `handler` in its own task for each connection of a Unix listener. Shutdown cancels all of them.
+pub async fn serve_unix<F>(
+    listener: Listener,
+    runtime: Runtime,
+    mut handler: impl FnMut(tokio::net::UnixStream) -> F,
+) where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let (mut shutdown, mut open) = (runtime.tasks.shutdown_signal(), FuturesUnordered::new());
+    loop {
+        tokio::select! {
+            () = shutdown.wait() => return,
+            Some(_) = open.next() => {}
+            accepted = listener.accept() => match accepted {
+                Ok(Accepted::Unix(stream)) => {
+                    open.push(AbortOnDropHandle::new(runtime.tasks.spawn(TaskKind::Connection, "unix", handler(stream))));
+                }
+                Ok(Accepted::Tcp(..)) => tracing::error!("serve_unix requires a Unix listener"),
+                Err(error) => back_off(&error).await,
+            },
+        }
+    }
+}

@@ -83,3 +83,8 @@ pub async fn export(global: &Global, client: &Client, data: Url, path: &Path) ->
         .map_err(|error| failed(error.error))?;
     Ok(offset)
 }
+
+/// Creates a volume from a raw image, for the commands of other modules.
+pub async fn upload(global: &Global, client: &Client, name: &str, path: &Path) -> Result<(), Failure> {
+    import(global, client, super::url(name), path).await.map(drop)
+}

@@ -1,7 +1,7 @@
 //! `stead volume`.
 
 mod args;
-mod image;
+pub mod image;
 
 use crate::api::{
     CloneVolume, ConfigureVolume, CreateVolume, DetachVolume, ResizeVolume, VolumeDiff, VolumeInfo,
@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::json;
 use stead_cli::Global;
 use stead_cli::client::{self, Client, Needs, Url, find};
-use stead_cli::output::{self, Align, Table, count, duration, moment, size};
+use stead_cli::output::{self, Align, Table, count, duration, moment, report as print, size};
 use stead_module::failure::{self, Failure};
 
 fn url(name: &str) -> Url {
@@ -32,13 +32,6 @@ fn split(name: &str) -> (&str, Option<&str>) {
 
 async fn put(client: &Client, url: Url, body: &impl Serialize) -> Result<VolumeInfo, Failure> {
     client::read(client.send(client::json_request(Method::PUT, url, body)?).await?).await
-}
-
-fn print<T: Serialize>(global: &Global, value: T, text: impl FnOnce(T)) {
-    match global.json {
-        true => output::json(&value),
-        false => text(value),
-    }
 }
 
 fn confirm(global: &Global, action: &str, volume: VolumeInfo) {

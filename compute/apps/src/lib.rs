@@ -1,0 +1,70 @@
+//! Compose apps and batch jobs: the container driver, and the `app` and `job` commands.
+
+mod app;
+mod job;
+
+pub use app::deploy;
+
+use clap::Subcommand;
+use stead_cli::{Commands, Global};
+use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, async_trait};
+use stead_scheduler::{CONSOLE_SCRIPT, Driver, Scheduler, api};
+use stead_workload::Kind;
+
+#[derive(Subcommand)]
+enum Command {
+    /// Run Compose apps on the cluster
+    #[command(
+        subcommand,
+        after_help = "Examples:\n  stead app up -f compose.yaml\n  stead app ls\n\nApps run on the nodes that were started with `--enable apps`."
+    )]
+    App(app::Action),
+    /// Run batch jobs on the cluster
+    #[command(subcommand, after_help = "Example:\n  stead job run debian:12 uname -a")]
+    Job(job::Action),
+}
+
+async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
+    match command {
+        Command::App(action) => app::run(global, action).await,
+        Command::Job(action) => job::run(global, action).await,
+    }
+}
+
+struct Containers;
+
+impl Driver for Containers {
+    fn module(&self) -> &'static str {
+        Kind::App.module()
+    }
+
+    fn programs(&self) -> Vec<(&'static str, &'static str)> {
+        vec![
+            ("qemu-storage-daemon", "qemu-system-common"),
+            ("mkfs.ext4", "e2fsprogs"),
+        ]
+    }
+}
+
+/// The `apps` module. Register it after `compute`.
+pub struct AppsModule;
+
+#[async_trait]
+impl Module for AppsModule {
+    fn manifest(&self) -> Manifest {
+        Manifest::new("apps", "Runs the containers of apps and jobs")
+            .needs_keys()
+            .routes([Kind::App, Kind::Job].into_iter().flat_map(api::routes))
+            .declare(Commands::new(run))
+            .declare(ConsolePage {
+                title: "Apps",
+                icon: "cluster",
+                script: CONSOLE_SCRIPT,
+            })
+            .declare(ConsoleNeeds("may_manage_cluster"))
+    }
+
+    async fn start(&self, host: &Host) -> Result<(), Failure> {
+        Scheduler::add_driver(host, Containers)
+    }
+}

@@ -1,0 +1,46 @@
+//! Pipelines in the step syntax of Drone and Woodpecker.
+//!
+//! There is one runner, in the `stead ci run` command. A run on the cluster is a workload whose instance is that
+//! command, so it is scheduled, logged and restarted like any other.
+
+mod api;
+mod builtin;
+mod cli;
+mod driver;
+mod output;
+mod runner;
+mod state;
+
+use std::sync::Arc;
+use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, async_trait};
+use stead_scheduler::{CONSOLE_SCRIPT, Scheduler};
+use stead_workload::Kind;
+
+/// The `ci` module. Register it after `compute`.
+pub struct CiModule;
+
+#[async_trait]
+impl Module for CiModule {
+    fn manifest(&self) -> Manifest {
+        Manifest::new("ci", "Runs pipelines, and accepts their webhooks")
+            .needs_keys()
+            .state(state::schema())
+            .routes(
+                stead_scheduler::api::routes(Kind::Run)
+                    .into_iter()
+                    .chain(api::routes()),
+            )
+            .declare(stead_cli::Commands::new(cli::run))
+            .declare(ConsolePage {
+                title: "Pipelines",
+                icon: "plan",
+                script: CONSOLE_SCRIPT,
+            })
+            .declare(ConsoleNeeds("may_manage_cluster"))
+    }
+
+    async fn start(&self, host: &Host) -> Result<(), Failure> {
+        host.provide(Arc::new(state::Pipelines::new(host)?));
+        Scheduler::add_driver(host, driver::Runs(host.clone()))
+    }
+}

@@ -1,0 +1,213 @@
+//! Volumes, devices, secrets and configs of a service.
+
+use crate::document::{Item, Result};
+use crate::project::Context;
+use std::collections::BTreeMap;
+use stead_workload::units::parse_bytes;
+use stead_workload::{File, Mount, MountKind};
+
+pub fn mounts(context: &Context<'_>, service: &Item<'_>) -> Result<Vec<Mount>> {
+    let mut mounts = Vec::new();
+    for item in service.get("volumes").items() {
+        let mut mount = if item.value.is_object() {
+            long_form(&item)?
+        } else {
+            short_form(&item)?
+        };
+        match mount.kind {
+            MountKind::Volume if mount.source.is_empty() => {
+                item.warn("anonymous volumes are not supported, so this data ends with the container");
+                continue;
+            }
+            MountKind::Volume => name_volume(context, &item, &mut mount)?,
+            MountKind::Bind => mount.source = context.resolve(&mount.source).to_string_lossy().into_owned(),
+            MountKind::Tmpfs => {}
+        }
+        mounts.push(mount);
+    }
+    for item in service.get("tmpfs").items() {
+        let text = item.required()?;
+        let (target, options) = text.split_once(':').unwrap_or((&text, ""));
+        let mut mount = Mount {
+            kind: MountKind::Tmpfs,
+            target: target.into(),
+            ..Mount::default()
+        };
+        for option in options.split_terminator(',') {
+            match option.strip_prefix("size=") {
+                Some(size) => {
+                    mount.size_bytes = Some(parse_bytes(size).or_else(|problem| item.error(problem))?)
+                }
+                None => item.warn(&format!("the option {option} is not supported")),
+            }
+        }
+        mounts.push(mount);
+    }
+    Ok(mounts)
+}
+
+fn short_form(item: &Item<'_>) -> Result<Mount> {
+    let text = item.required()?;
+    let (source, target, options) = match text.split(':').collect::<Vec<_>>()[..] {
+        [target] => ("", target, ""),
+        [source, target] => (source, target, ""),
+        [source, target, options] => (source, target, options),
+        _ => return item.error("expected [SOURCE:]TARGET[:OPTIONS]"),
+    };
+    for option in options
+        .split_terminator(',')
+        .filter(|option| !["ro", "rw"].contains(option))
+    {
+        item.warn(&format!("the option {option} is not supported"));
+    }
+    let kind = if source.starts_with(['/', '.', '~']) {
+        MountKind::Bind
+    } else {
+        MountKind::Volume
+    };
+    Ok(Mount {
+        kind,
+        source: source.into(),
+        target: target.into(),
+        read_only: options.split(',').any(|option| option == "ro"),
+        ..Mount::default()
+    })
+}
+
+fn long_form(item: &Item<'_>) -> Result<Mount> {
+    let kinds = [
+        ("volume", MountKind::Volume),
+        ("bind", MountKind::Bind),
+        ("tmpfs", MountKind::Tmpfs),
+    ];
+    if item.section("volume")?.get("subpath").exists() {
+        return item.error("volume.subpath is not supported");
+    }
+    Ok(Mount {
+        kind: item.get("type").choice(&kinds)?.unwrap_or_default(),
+        source: item.get("source").text()?.unwrap_or_default(),
+        target: item.get("target").required()?,
+        read_only: item.get("read_only").flag()?,
+        size_bytes: item.section("tmpfs")?.get("size").parse(parse_bytes)?,
+        external: false,
+    })
+}
+
+/// The top-level declaration that `user` refers to.
+fn declaration<'a>(context: &Context<'a>, user: &Item<'_>, section: &str, name: &str) -> Result<Item<'a>> {
+    match context
+        .root
+        .get(section)
+        .entries()?
+        .into_iter()
+        .find(|(key, _)| key == name)
+    {
+        Some((_, item)) => item.entries().map(|_| item),
+        None => user.error(format!("{name:?} is not declared in the top-level `{section}`")),
+    }
+}
+
+fn name_volume(context: &Context<'_>, user: &Item<'_>, mount: &mut Mount) -> Result<()> {
+    let volume = declaration(context, user, "volumes", &mount.source)?;
+    // These would put the data somewhere else, such as on an NFS server.
+    if volume
+        .get("driver")
+        .text()?
+        .is_some_and(|driver| driver != "local")
+        || !volume.get("driver_opts").entries()?.is_empty()
+    {
+        return volume.error("volume drivers and their options are not supported");
+    }
+    mount.external = volume.get("external").flag()?;
+    mount.size_bytes = volume.section("x-stead")?.get("size").parse(parse_bytes)?;
+    mount.source = match volume.get("name").text()? {
+        Some(name) => name,
+        None if mount.external => mount.source.clone(),
+        None => format!("{}.{}", context.name, mount.source),
+    };
+    Ok(())
+}
+
+pub fn files(context: &Context<'_>, service: &Item<'_>) -> Result<Vec<File>> {
+    let mut files = Vec::new();
+    for (section, directory) in [("secrets", "/run/secrets"), ("configs", "")] {
+        for item in service.get(section).items() {
+            let name = if item.value.is_object() {
+                item.get("source").required()?
+            } else {
+                item.required()?
+            };
+            let (source, target) = (
+                declaration(context, &item, section, &name)?,
+                item.get("target").text()?.unwrap_or(name.clone()),
+            );
+            let mode = item.get("mode");
+            let octal = |text: &str| {
+                u32::from_str_radix(text.trim_start_matches("0o"), 8)
+                    .map_err(|_| "expected an octal mode".to_owned())
+            };
+            let mut file = File {
+                target: if target.starts_with('/') {
+                    target
+                } else {
+                    format!("{directory}/{target}")
+                },
+                mode: if mode.value.is_number() {
+                    mode.number()?
+                } else {
+                    mode.parse(octal)?
+                }
+                .unwrap_or(0o444),
+                uid: item.get("uid").number()?.unwrap_or(0),
+                gid: item.get("gid").number()?.unwrap_or(0),
+                ..File::default()
+            };
+            let (own_name, variable) = (source.get("name").text()?, source.get("environment").text()?);
+            match (
+                source.get("external").flag()?,
+                variable,
+                source.get("content").text()?,
+            ) {
+                (true, ..) => file.secret = Some(own_name.unwrap_or(name)),
+                (_, Some(variable), _) => {
+                    file.content = context
+                        .variables
+                        .get(&variable)
+                        .cloned()
+                        .map_or_else(|| source.error(format!("the variable {variable} is not set")), Ok)?
+                }
+                (_, _, Some(content)) => file.content = content,
+                _ => file.content = context.read(&source.get("file"), true)?,
+            }
+            files.push(file);
+        }
+    }
+    Ok(files)
+}
+
+pub fn devices(list: &Item<'_>) -> Result<BTreeMap<String, String>> {
+    let device = |item: Item<'_>| {
+        let text = match item.value.is_object() {
+            true => format!(
+                "{}:{}",
+                item.get("source").required()?,
+                item.get("target").text()?.unwrap_or_default()
+            ),
+            false => item.required()?,
+        };
+        let (paths, permissions): (Vec<_>, Vec<_>) =
+            text.split_terminator(':').partition(|part| part.starts_with('/'));
+        if permissions
+            .iter()
+            .any(|permissions| !permissions.starts_with("rw"))
+        {
+            item.warn("device permissions are not supported, so it is writable");
+        }
+        match paths[..] {
+            [source] => Ok((source.to_owned(), source.to_owned())),
+            [source, target] => Ok((target.to_owned(), source.to_owned())),
+            _ => item.error("expected HOST_PATH[:CONTAINER_PATH]"),
+        }
+    };
+    list.items().into_iter().map(device).collect()
+}

@@ -1,0 +1,268 @@
+//! One service of a Compose file.
+
+use crate::document::{Item, Result};
+use crate::environment::parse_file;
+use crate::project::Context;
+use crate::{mounts, network};
+use std::collections::BTreeMap;
+use stead_workload::units::{parse_bytes, parse_cores, parse_millis};
+use stead_workload::{Condition, Constraint, Definition, HealthCheck, Needs, Restart, Service, Task};
+
+pub fn parse(context: &Context<'_>, item: &Item<'_>) -> Result<Definition> {
+    let (deploy, extension) = (item.section("deploy")?, item.section("x-stead")?);
+    let (task, resources) = (
+        task(context, item, &deploy),
+        deploy.section("resources")?.section("reservations")?,
+    );
+    let platform = item.get("platform").text()?;
+    let needs = Needs {
+        cpu_millis: resources.get("cpus").parse(parse_cores)?.unwrap_or(0),
+        memory_bytes: resources
+            .get("memory")
+            .or(item.get("mem_reservation"))
+            .parse(parse_bytes)?
+            .unwrap_or(0),
+        watts: extension.get("watts").number()?,
+        architectures: platform
+            .iter()
+            .filter_map(|platform| platform.split('/').nth(1))
+            .map(str::to_owned)
+            .collect(),
+        constraints: deploy
+            .section("placement")?
+            .get("constraints")
+            .items()
+            .iter()
+            .filter_map(|rule| rule.parse(constraint).transpose())
+            .collect::<Result<_>>()?,
+        ..Needs::default()
+    };
+    let order = deploy
+        .section("update_config")?
+        .get("order")
+        .choice(&[("start-first", false), ("stop-first", true)])?;
+    let service = Service {
+        replicas: deploy
+            .get("replicas")
+            .or(item.get("scale"))
+            .number()?
+            .unwrap_or(1),
+        needs,
+        depends_on: dependencies(context, &item.get("depends_on"))?,
+        ports: network::ports(&item.get("ports"))?,
+        routes: network::routes(&extension.get("ingress"))?,
+        aliases: network::aliases(item)?,
+        stop_first: order.unwrap_or(false),
+        ..Service::default()
+    };
+    // Every port is reachable within the app.
+    item.get("expose");
+    Ok(Definition { service, task: task? })
+}
+
+fn task(context: &Context<'_>, item: &Item<'_>, deploy: &Item<'_>) -> Result<Task> {
+    for key in ["extends", "volumes_from"]
+        .map(|key| item.get(key))
+        .iter()
+        .filter(|key| key.exists())
+    {
+        key.error::<()>("not supported, and the service would be incomplete without it")?;
+    }
+    if item.value.get("build").is_some() && !item.get("image").exists() {
+        return item.error("Stead does not run Dockerfiles; push the image to its registry, and set `image`");
+    }
+    let limits = deploy.section("resources")?.section("limits")?;
+    let (restart, max_restarts) = restart(item, &deploy.section("restart_policy")?)?;
+    let capabilities = |key| {
+        Ok::<_, String>(
+            item.get(key)
+                .texts()?
+                .iter()
+                .map(|name| name.to_uppercase().trim_start_matches("CAP_").to_owned())
+                .collect(),
+        )
+    };
+    Ok(Task {
+        image: item.get("image").required()?,
+        entrypoint: item.get("entrypoint").command()?,
+        command: item.get("command").command()?,
+        environment: environment(context, item)?,
+        user: item.get("user").text()?,
+        working_dir: item.get("working_dir").text()?,
+        hostname: item.get("hostname").text()?,
+        mounts: mounts::mounts(context, item)?,
+        files: mounts::files(context, item)?,
+        devices: mounts::devices(&item.get("devices"))?,
+        cpu_millis: limits
+            .get("cpus")
+            .or(item.get("cpus"))
+            .parse(parse_cores)?
+            .filter(|limit| *limit > 0),
+        memory_bytes: limits
+            .get("memory")
+            .or(item.get("mem_limit"))
+            .parse(parse_bytes)?
+            .filter(|limit| *limit > 0),
+        pids: limits.get("pids").or(item.get("pids_limit")).number()?,
+        shm_bytes: item.get("shm_size").parse(parse_bytes)?,
+        ulimits: item
+            .get("ulimits")
+            .entries()?
+            .into_iter()
+            .map(|(name, limit)| Ok((name, ulimit(&limit)?)))
+            .collect::<Result<_>>()?,
+        health: health(&item.section("healthcheck")?)?,
+        restart,
+        max_restarts,
+        stop_signal: item.get("stop_signal").text()?,
+        stop_millis: item.get("stop_grace_period").parse(parse_millis)?,
+        read_only: item.get("read_only").flag()?,
+        privileged: item.get("privileged").flag()?,
+        host_network: item
+            .get("network_mode")
+            .choice(&[("host", true), ("bridge", false)])?
+            .unwrap_or(false),
+        cap_add: capabilities("cap_add")?,
+        cap_drop: capabilities("cap_drop")?,
+        extra_hosts: network::extra_hosts(&item.get("extra_hosts"))?,
+        sysctls: item
+            .get("sysctls")
+            .pairs()?
+            .into_iter()
+            .map(|(key, value)| (key, value.unwrap_or_default()))
+            .collect(),
+        ..Task::default()
+    })
+}
+
+fn environment(context: &Context<'_>, item: &Item<'_>) -> Result<BTreeMap<String, String>> {
+    let mut variables = BTreeMap::new();
+    for file in item.get("env_file").items() {
+        let text = match file.value.is_object() {
+            true => context.read(
+                &file.get("path"),
+                !file.get("required").exists() || file.get("required").flag()?,
+            )?,
+            false => context.read(&file, true)?,
+        };
+        let mut visible = variables.clone();
+        visible.extend(context.variables.clone());
+        variables.extend(parse_file(&text, &visible).or_else(|problem| file.error(problem))?);
+    }
+    for (name, value) in item.get("environment").pairs()? {
+        match value.or_else(|| context.variables.get(&name).cloned()) {
+            Some(value) => variables.insert(name, value),
+            None => variables.remove(&name),
+        };
+    }
+    Ok(variables)
+}
+
+fn restart(item: &Item<'_>, policy: &Item<'_>) -> Result<(Restart, Option<u32>)> {
+    let short =
+        item.get("restart").parse(
+            |text| match (text, text.strip_prefix("on-failure:").map(str::parse)) {
+                ("no" | "false", _) => Ok((Restart::Never, None)),
+                ("always" | "unless-stopped", _) => Ok((Restart::Always, None)),
+                ("on-failure", _) => Ok((Restart::Failure, None)),
+                (_, Some(Ok(limit))) => Ok((Restart::Failure, Some(limit))),
+                _ => Err("expected no, always, unless-stopped or on-failure[:N]".into()),
+            },
+        )?;
+    let condition = policy.get("condition").choice(&[
+        ("none", Restart::Never),
+        ("on-failure", Restart::Failure),
+        ("any", Restart::Always),
+    ])?;
+    let long = (
+        condition.unwrap_or(Restart::Always),
+        policy.get("max_attempts").number()?,
+    );
+    Ok(if policy.exists() {
+        long
+    } else {
+        short.unwrap_or_default()
+    })
+}
+
+fn health(item: &Item<'_>) -> Result<Option<HealthCheck>> {
+    let test = item.get("test");
+    let command = match test.value.as_str() {
+        _ if item.get("disable").flag()? => Some(Vec::new()),
+        Some(script) => Some(HealthCheck::command_of(&["CMD-SHELL".into(), script.into()])?),
+        None if test.exists() => {
+            Some(HealthCheck::command_of(&test.texts()?).or_else(|problem| test.error(problem))?)
+        }
+        None => None,
+    };
+    let check = HealthCheck {
+        command,
+        interval_millis: item.get("interval").parse(parse_millis)?,
+        timeout_millis: item.get("timeout").parse(parse_millis)?,
+        start_millis: item.get("start_period").parse(parse_millis)?,
+        retries: item.get("retries").number()?,
+    };
+    Ok(item.exists().then_some(check))
+}
+
+fn ulimit(item: &Item<'_>) -> Result<[u64; 2]> {
+    let [soft, hard] = ["soft", "hard"].map(|key| {
+        if item.value.is_object() {
+            item.get(key)
+        } else {
+            item.clone()
+        }
+    });
+    // A negative limit means none.
+    let read = |limit: Item<'_>| {
+        limit.number::<i64>()?.map_or_else(
+            || limit.error("a value is required"),
+            |limit| Ok(u64::try_from(limit).unwrap_or(u64::MAX)),
+        )
+    };
+    Ok([read(soft)?, read(hard)?])
+}
+
+fn dependencies(context: &Context<'_>, item: &Item<'_>) -> Result<BTreeMap<String, Condition>> {
+    if !item.value.is_object() {
+        return Ok(item
+            .texts()?
+            .into_iter()
+            .map(|name| (name, Condition::Started))
+            .collect());
+    }
+    let conditions = [
+        ("service_started", Condition::Started),
+        ("service_healthy", Condition::Healthy),
+        ("service_completed_successfully", Condition::Completed),
+    ];
+    let mut found = BTreeMap::new();
+    for (name, entry) in item.entries()? {
+        let (condition, required) = (entry.get("condition").choice(&conditions)?, entry.get("required"));
+        if !required.exists() || required.flag()? || context.root.value["services"].get(&name).is_some() {
+            found.insert(name, condition.unwrap_or_default());
+        }
+    }
+    Ok(found)
+}
+
+fn constraint(text: &str) -> Result<Constraint> {
+    let invalid = || {
+        "expected node.hostname or node.labels.site, rack, circuit or switch, then == or !=, and a value"
+            .to_owned()
+    };
+    let (key, value) = text
+        .split_once("==")
+        .or(text.split_once("!="))
+        .ok_or_else(invalid)?;
+    let label = match (key.trim(), key.trim().strip_prefix("node.labels.")) {
+        ("node.hostname", _) => "name",
+        (_, Some(label @ ("site" | "rack" | "circuit" | "switch"))) => label,
+        _ => return Err(invalid()),
+    };
+    Ok(Constraint {
+        label: label.into(),
+        value: value.trim().into(),
+        negated: !text.contains("=="),
+    })
+}

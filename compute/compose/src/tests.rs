@@ -1,0 +1,99 @@
+//! Parser tests. `tests/cluster/test_compose.py` compares the results with `docker compose config`.
+
+use crate::environment::{interpolate, parse_file};
+use crate::pipeline;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use std::collections::BTreeMap;
+
+const PIPELINE: &str = "
+services:
+  db: {image: postgres}
+steps:
+  test:
+    image: base
+    commands: ['echo ${CI_COMMIT_SHA:0:4} $${HOME} ${OTHER}']
+    environment: {TOKEN: {from_secret: token}}
+  deploy:
+    image: stead/deploy
+    settings: {copy: [a, b]}
+    when: [{branch: 'release/*'}]
+  alert:
+    commands: [mail]
+    when: {status: failure}
+";
+
+const COMPOSE: &str = "
+x-base: &base {image: 'a:${TAG:-1}', restart: 'on-failure:3'}
+services:
+  web: {<<: *base, ports: ['127.0.0.1:80-81:90-91/udp'], volumes: ['data:/data:ro'], mem_limit: 1.5g}
+volumes: {data: }
+";
+
+#[test]
+fn steps_keep_the_order_of_the_file() {
+    let parsed = pipeline::parse(PIPELINE, &[("CI_COMMIT_SHA".into(), "abcdef".into())].into()).unwrap();
+    let [_, test, deploy, alert] = &parsed.steps[..] else {
+        panic!("{parsed:?}")
+    };
+    assert_eq!(
+        [&test.depends_on[0], &deploy.depends_on[0], &alert.depends_on[0]],
+        ["db", "test", "deploy"]
+    );
+    assert_eq!(test.commands, ["echo abcd ${HOME} ${OTHER}"]);
+    assert_eq!(
+        [&test.secrets["TOKEN"], &deploy.environment["PLUGIN_COPY"]],
+        ["token", "a,b"]
+    );
+    let runs = |branch, has_failed| {
+        [test, deploy, alert].map(|step| pipeline::admits(&step.when, branch, "push", has_failed))
+    };
+    assert_eq!(
+        [
+            runs("main", false),
+            runs("release/1", false),
+            runs("release/1", true)
+        ],
+        [[true, false, false], [true, true, false], [false, false, true]]
+    );
+}
+
+#[test]
+fn expansion_is_bounded() {
+    let doubling: String = (0..40).map(|n| format!("A{}=$A{n}$A{n}-\n", n + 1)).collect();
+    assert!(
+        parse_file(&doubling, &BTreeMap::new())
+            .unwrap_err()
+            .starts_with("line 19")
+    );
+    assert!(
+        interpolate(
+            &format!("{}{}", "${A:-".repeat(10_000), "}".repeat(10_000)),
+            &mut |_| None
+        )
+        .is_err()
+    );
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(24), failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn quoted_values_survive(value in "[ -~\n\u{e9}]{0,30}") {
+        let escaped = value.replace('\\', r"\\").replace('"', "\\\"").replace('$', r"\$");
+        let parsed = parse_file(&format!("\u{feff}export A=\"{escaped}\" # note\r\nB=$A\r\n"), &BTreeMap::new()).unwrap();
+        prop_assert_eq!([&parsed["A"], &parsed["B"]], [&value, &value]);
+    }
+
+    #[test]
+    fn damaged_files_do_not_panic(edits in prop::collection::vec((any::<prop::sample::Index>(), "[-:$*&{}'\"\\[\\]\n 0a\u{e9}]{0,3}"), 0..4)) {
+        for sample in [PIPELINE, COMPOSE] {
+            let mut bytes = sample.as_bytes().to_vec();
+            for (index, text) in &edits {
+                let index = index.index(bytes.len());
+                bytes.splice(index..=index, text.bytes());
+            }
+            crate::fuzz(&bytes);
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! The life of one container: its directory, root file system and process.
+
+use crate::programs::{self, command, output};
+use crate::{archive, context, ignore_missing, layers, list, oci, shim};
+use rustix::process::{Pid, Signal, kill_process};
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use stead_runtime::blocking;
+use stead_workload::{Image, Task};
+use tokio::process::Command;
+
+/// A directory with unpacked layers and containers.
+#[derive(Clone)]
+pub struct Engine {
+    pub(crate) root: PathBuf,
+}
+
+/// A container, which need not exist.
+#[derive(Clone)]
+pub struct Container {
+    /// The directory that holds its state.
+    pub directory: PathBuf,
+    id: String,
+    root: PathBuf,
+}
+
+/// What a container is started with.
+pub struct Setup<'a> {
+    /// Its settings.
+    pub task: &'a Task,
+    /// Its image, whose layers are unpacked.
+    pub image: &'a Image,
+    /// A network namespace to join. Without one, it shares the caller's.
+    pub network: Option<PathBuf>,
+    /// The content of `/etc/resolv.conf`.
+    pub resolver: String,
+    /// The directory of each of its volumes.
+    pub volumes: BTreeMap<String, PathBuf>,
+}
+
+impl Engine {
+    /// Uses an absolute directory, which only root may read.
+    pub fn new(root: PathBuf) -> Self {
+        Self { root }
+    }
+
+    /// The container with this id, which must be a plain file name.
+    pub fn container(&self, id: &str) -> Container {
+        // The runtime's name also names the cgroup, which all engines on the machine share.
+        let engine = hex::encode(<sha2::Sha256 as sha2::Digest>::digest(
+            self.root.as_os_str().as_encoded_bytes(),
+        ));
+        Container {
+            directory: self.root.join("containers").join(id),
+            id: format!("stead-{engine:.8}-{id}"),
+            root: self.root.clone(),
+        }
+    }
+
+    /// The ids of all containers.
+    pub fn containers(&self) -> Vec<String> {
+        list(&self.root.join("containers"))
+    }
+}
+
+impl Container {
+    /// Its root file system, once it is mounted.
+    pub fn rootfs(&self) -> PathBuf {
+        self.directory.join("rootfs")
+    }
+
+    /// A name that is unique on this machine.
+    pub fn name(&self) -> &str {
+        &self.id
+    }
+
+    fn runtime(&self, arguments: &[&str]) -> Command {
+        let mut runtime = command(programs::runtime(), ["--root"]);
+        runtime.arg(self.root.join("runtime")).args(arguments);
+        runtime
+    }
+
+    fn is_mounted(&self) -> bool {
+        let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
+        device(&self.rootfs()).is_some_and(|own| Some(own) != device(&self.directory))
+    }
+
+    /// Mounts the image with a writable layer, which lasts until [`Self::remove`].
+    pub async fn mount(&self, image: &Image) -> io::Result<()> {
+        fs::create_dir_all(&self.directory)?;
+        fs::set_permissions(&self.root, Permissions::from_mode(0o700))?;
+        if self.is_mounted() {
+            return Ok(());
+        }
+        for name in ["rootfs", "upper", "work"] {
+            archive::create_public(&self.directory.join(name))?;
+        }
+        let mut lower = Vec::new();
+        for layer in image.layers.iter().rev() {
+            // overlayfs refuses a directory twice.
+            lower.extend(Some(layers::relative_path(layer)?).filter(|path| !lower.contains(path)));
+        }
+        if lower.is_empty() {
+            return Ok(());
+        }
+        let (lower, own) = (
+            lower.join(":"),
+            self.directory
+                .strip_prefix(&self.root)
+                .unwrap_or(&self.directory)
+                .display(),
+        );
+        fs::write(self.directory.join("layers"), &lower)?;
+        let options = format!("lowerdir={lower},upperdir={own}/upper,workdir={own}/work");
+        let mut mount = command("mount", ["-t", "overlay", "-o", &options, "overlay"]);
+        output(mount.arg(self.rootfs()).current_dir(&self.root), "")
+            .await
+            .map(drop)
+    }
+
+    /// Writes the runtime's configuration, and returns the command that runs the container in the foreground.
+    pub async fn prepare(&self, setup: &Setup<'_>) -> io::Result<Command> {
+        self.delete().await;
+        fs::write(
+            self.directory.join("config.json"),
+            oci::configuration(self, setup)?.to_string(),
+        )?;
+        let mut run = self.runtime(&["run", "--bundle"]);
+        run.arg(&self.directory).arg(&self.id);
+        Ok(run)
+    }
+
+    /// Runs a command under a [`shim`], which logs to the directory `log`.
+    pub fn start(&self, command: &Command, log: &Path) -> io::Result<()> {
+        let (command, lock) = (command.as_std(), File::create(self.directory.join("lock"))?);
+        lock.try_lock()?;
+        fs::write(self.directory.join("exit"), "    ")?;
+        ignore_missing(fs::remove_file(self.directory.join("pid")))?;
+        let arguments = [
+            OsString::from(shim::ARGUMENT),
+            self.directory.clone().into(),
+            log.into(),
+            command.get_program().into(),
+        ];
+        // This path still works after an upgrade has replaced the program.
+        let mut shim = Command::new("/proc/self/exe");
+        shim.arg0("stead")
+            .args(arguments)
+            .args(command.get_args())
+            .current_dir("/");
+        shim.env_clear().envs(
+            command
+                .get_envs()
+                .filter_map(|(name, value)| Some((name, value?))),
+        );
+        shim.stdin(lock)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .map(drop)
+            .map_err(context("cannot start the shim"))
+    }
+
+    /// Whether its shim runs.
+    pub fn is_running(&self) -> bool {
+        File::open(self.directory.join("lock")).is_ok_and(|lock| lock.try_lock_shared().is_err())
+    }
+
+    fn number(&self, file: &str) -> Option<i32> {
+        fs::read_to_string(self.directory.join(file))
+            .ok()?
+            .trim()
+            .parse()
+            .ok()
+    }
+
+    /// The exit code of its last run. `None` while it runs, and after a reboot.
+    pub fn exit_code(&self) -> Option<i32> {
+        self.number("exit")
+    }
+
+    /// Returns when its shim has ended.
+    pub async fn wait(&self) {
+        let mut pause = Duration::from_millis(5);
+        while self.is_running() {
+            tokio::time::sleep(pause).await;
+            pause = (pause + pause / 8).min(Duration::from_millis(500));
+        }
+    }
+
+    /// Sends a signal such as `TERM` to its main process. A command that is not a container gets `TERM` or `KILL`.
+    pub async fn signal(&self, signal: &str) {
+        if self.directory.join("config.json").exists() {
+            // This fails if the container has already ended.
+            let _ = output(&mut self.runtime(&["kill", "--", &self.id, signal]), "").await;
+        } else if let Some(pid) = self
+            .number("pid")
+            .and_then(Pid::from_raw)
+            .filter(|_| self.is_running())
+        {
+            let _ = kill_process(
+                pid,
+                if signal == "KILL" {
+                    Signal::KILL
+                } else {
+                    Signal::TERM
+                },
+            );
+        }
+    }
+
+    /// The command that runs a process inside it.
+    pub fn exec(&self, arguments: &[String], terminal: bool) -> Command {
+        let mut exec = self.runtime(if terminal {
+            &["exec", "--tty", "--env", "TERM=xterm"]
+        } else {
+            &["exec"]
+        });
+        exec.arg(&self.id).args(arguments);
+        exec
+    }
+
+    async fn delete(&self) {
+        if self.root.join("runtime").join(&self.id).exists() {
+            // If this fails, the next step reports that the container exists or is busy.
+            let _ = output(&mut self.runtime(&["delete", "--force", &self.id]), "").await;
+        }
+    }
+
+    /// Kills it, and deletes everything in its directory.
+    pub async fn remove(&self) -> io::Result<()> {
+        self.delete().await;
+        if self.is_mounted() {
+            programs::run("umount", &[&"--lazy", &self.rootfs()]).await?;
+        }
+        let directory = self.directory.clone();
+        blocking(move || ignore_missing(fs::remove_dir_all(directory))).await
+    }
+}

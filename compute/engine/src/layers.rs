@@ -1,0 +1,118 @@
+//! The cache of unpacked image layers.
+
+use crate::{Engine, archive, context, list};
+use bytes::Bytes;
+use futures::{Stream, TryStreamExt};
+use sha2::{Digest, Sha256};
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+use stead_runtime::blocking;
+use stead_workload::Layer;
+
+/// How long an unused layer stays.
+const RETENTION: Duration = Duration::from_secs(48 * 3600);
+
+/// Short, because all layers must fit into one page of mount options.
+pub(crate) fn relative_path(layer: &Layer) -> io::Result<String> {
+    let name = layer
+        .digest
+        .strip_prefix("sha256:")
+        .and_then(|hex| hex.get(..24))
+        .filter(|hex| hex.bytes().all(|c| c.is_ascii_hexdigit()));
+    name.map(|name| format!("layers/{name}"))
+        .ok_or_else(|| io::Error::other("invalid layer digest"))
+}
+
+/// Reads a stream on a blocking thread.
+struct Blocking<S>(tokio::runtime::Handle, S, Bytes);
+
+impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Read for Blocking<S> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.2.is_empty() {
+            match self.0.block_on(self.1.try_next())? {
+                Some(bytes) => self.2 = bytes,
+                None => return Ok(0),
+            }
+        }
+        let part = self.2.split_to(buffer.len().min(self.2.len()));
+        buffer[..part.len()].copy_from_slice(&part);
+        Ok(part.len())
+    }
+}
+
+impl Engine {
+    /// Whether a layer is unpacked. This counts as a use.
+    pub fn has_layer(&self, layer: &Layer) -> bool {
+        let touch = || File::open(self.root.join(relative_path(layer)?))?.set_modified(self.now());
+        touch().is_ok()
+    }
+
+    /// Verifies and unpacks a layer, which is plain, gzip or zstd. After an error, nothing of it remains.
+    pub async fn add_layer(
+        &self,
+        layer: &Layer,
+        content: impl Stream<Item = io::Result<Bytes>> + Send + Unpin + 'static,
+    ) -> io::Result<()> {
+        let (target, directory, digest) = (
+            self.root.join(relative_path(layer)?),
+            self.root.join("layers"),
+            layer.digest.clone(),
+        );
+        let runtime = tokio::runtime::Handle::current();
+        let unpack = move || {
+            fs::create_dir_all(&directory)?;
+            let (scratch, mut hash) = (tempfile::tempdir_in(&directory)?, Sha256::new());
+            archive::create_public(scratch.path())?;
+            let mut input = BufReader::with_capacity(
+                64 << 10,
+                Blocking(
+                    runtime,
+                    content.inspect_ok(|bytes| hash.update(bytes)),
+                    Bytes::new(),
+                ),
+            );
+            let mut plain: Box<dyn Read> = match input.fill_buf()? {
+                [0x1f, 0x8b, ..] => Box::new(flate2::bufread::MultiGzDecoder::new(input)),
+                [0x28, 0xb5, 0x2f, 0xfd, ..] => Box::new(zstd::Decoder::with_buffer(input)?),
+                _ => Box::new(input),
+            };
+            archive::unpack(&mut plain, scratch.path(), true)?;
+            io::copy(&mut plain.take(16 << 20), &mut io::sink())?;
+            if digest != format!("sha256:{}", hex::encode(hash.finalize())) {
+                return Err(io::Error::other("the content does not match the digest"));
+            }
+            // After a power cut, a layer that has its name must be complete.
+            rustix::fs::syncfs(File::open(&directory)?)?;
+            fs::rename(scratch.path(), &target)
+                .or_else(|error| if target.exists() { Ok(()) } else { Err(error) })
+        };
+        blocking(unpack)
+            .await
+            .map_err(context(format!("cannot unpack layer {:.19}", layer.digest)))
+    }
+
+    /// Deletes the layers that no container has and that were not used for two days. Blocks.
+    pub fn prune_layers(&self) -> io::Result<()> {
+        let containers = self
+            .containers()
+            .into_iter()
+            .filter_map(|id| fs::read_to_string(self.container(&id).directory.join("layers")).ok());
+        let (used, directory) = (containers.collect::<Vec<_>>().join(":"), self.root.join("layers"));
+        for name in list(&directory).into_iter().filter(|name| !used.contains(name)) {
+            let path: PathBuf = directory.join(name);
+            if path.metadata()?.modified()? + RETENTION < self.now() {
+                // Renamed first, so that an interruption leaves no partial layer.
+                let scratch = tempfile::tempdir_in(&directory)?;
+                fs::rename(path, scratch.path().join("old"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn now(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH
+            + Duration::from_micros(stead_runtime::Clock::system().system_micros().max(0) as u64)
+    }
+}

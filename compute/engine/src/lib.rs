@@ -1,0 +1,51 @@
+//! Runs containers on this machine with runc or crun. It knows nothing about the cluster.
+//!
+//! All state is in files, and a separate [`shim`] process supervises each container. Another process can therefore
+//! take over a running container, which is how containers survive a restart of Stead.
+
+pub mod archive;
+mod container;
+mod layers;
+pub mod logs;
+mod oci;
+pub mod programs;
+pub mod shim;
+#[cfg(test)]
+mod tests;
+
+pub use container::{Container, Engine, Setup};
+
+use std::io;
+
+/// The machine's architecture, as images name it.
+pub fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+}
+
+/// Prefixes an error with what failed.
+pub fn context(what: impl std::fmt::Display) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{what}: {error}"))
+}
+
+/// Treats a missing file as success.
+pub fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| {
+        if error.kind() == io::ErrorKind::NotFound {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
+}
+
+/// The names in a directory. A missing one is empty.
+pub fn list(directory: &std::path::Path) -> Vec<String> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| entry.file_name().into_string().ok())
+        .collect()
+}

@@ -1,0 +1,246 @@
+//! Calls functions on schedules and for log events. Of the reachable nodes that run functions, the lowest id does this.
+
+use crate::api::Request as PeerRequest;
+use crate::outgoing::boxed;
+use crate::runtime::Functions;
+use crate::server::TRIGGER;
+use crate::state::{Delivered, Function, Scheduled};
+use crate::{FAILED, NAME};
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_event::Position;
+use stead_module::state::EventKind;
+use stead_module::{Failure, codes, health};
+use stead_runtime::{TaskKind, blocking};
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+const ELECTION_INTERVAL: Duration = Duration::from_secs(2);
+const TIDY_INTERVAL: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
+const BATCH: usize = 256;
+/// A cursor that has passed this many events without a match is stored, which bounds the work after a restart.
+const MAX_UNSAVED: u64 = 100_000;
+
+pub fn matches(pattern: &str, text: &str) -> bool {
+    pattern
+        .strip_suffix('*')
+        .map_or(pattern == text, |prefix| text.starts_with(prefix))
+}
+
+pub fn start(functions: &Arc<Functions>) {
+    let this = functions.clone();
+    functions.host.health_check(move || {
+        let warn = |(name, problem): (&String, &String)| {
+            (
+                FAILED,
+                health::warn(NAME, problem, format!("run `stead fn logs {name}`")),
+            )
+        };
+        this.problems.lock().iter().map(warn).collect()
+    });
+    functions
+        .host
+        .spawn("function triggers", functions.clone().supervise());
+}
+
+impl Functions {
+    async fn is_elected(&self) -> bool {
+        let responses = self
+            .host
+            .broadcast::<serde_json::Value>(
+                &PeerRequest::FunctionActivity(Some(String::new())),
+                ELECTION_INTERVAL / 2,
+            )
+            .await;
+        responses
+            .iter()
+            .filter(|(_, response)| response.is_ok())
+            .map(|(node, _)| node)
+            .min()
+            == Some(&self.host.context().node)
+    }
+
+    async fn supervise(self: Arc<Self>) {
+        let (context, mut workers) = (self.host.context(), HashMap::new());
+        loop {
+            let (head, all) = (
+                context.tail.head(&context.tenant).seq,
+                self.list().unwrap_or_default(),
+            );
+            self.tidy(&all);
+            let triggered: Vec<_> = all
+                .iter()
+                .filter(|(_, function)| {
+                    function.settings.every_secs.is_some() || !function.settings.events.is_empty()
+                })
+                .collect();
+            let own = if !triggered.is_empty() && self.is_elected().await {
+                &triggered[..]
+            } else {
+                &[]
+            };
+            workers.retain(|(name, deployed), _| {
+                own.iter()
+                    .any(|(own, function)| own == name && function.deployed == *deployed)
+            });
+            self.problems
+                .lock()
+                .retain(|name, _| workers.keys().any(|(own, _)| own == name));
+            for (name, function) in own {
+                let work = || {
+                    AbortOnDropHandle::new(self.host.tasks().spawn(
+                        TaskKind::Background,
+                        "function trigger",
+                        self.clone().work(name.clone(), function.clone()),
+                    ))
+                };
+                workers
+                    .entry((name.clone(), function.deployed))
+                    .or_insert_with(work);
+            }
+            if triggered.is_empty() {
+                let _ = timeout(TIDY_INTERVAL, context.tail.wait_past(&context.tenant, head)).await;
+            }
+            sleep(ELECTION_INTERVAL).await;
+        }
+    }
+
+    async fn work(self: Arc<Self>, name: String, function: Function) {
+        let schedule = async {
+            while let Some(interval) = function.settings.every_secs.map(Duration::from_secs) {
+                let result = self.run_when_due(&name, interval).await;
+                self.note(&name, &result);
+                sleep(if result.is_ok() {
+                    Duration::ZERO
+                } else {
+                    ELECTION_INTERVAL.min(interval)
+                })
+                .await;
+            }
+        };
+        let events = async {
+            let (mut cursor, mut backoff) = (function.cursor, Duration::ZERO);
+            while !function.settings.events.is_empty() {
+                let result = self.deliver(&name, &function, &mut cursor).await;
+                self.note(&name, &result);
+                // Events are never skipped, so a failing one is repeated.
+                backoff = if result.is_ok() {
+                    Duration::ZERO
+                } else {
+                    (2 * backoff).clamp(Duration::from_secs(1), MAX_BACKOFF)
+                };
+                sleep(backoff.max(Duration::from_millis(20))).await;
+            }
+        };
+        tokio::join!(schedule, events);
+    }
+
+    fn note(&self, name: &str, result: &Result<(), Failure>) {
+        match result {
+            Err(failure) if !failure.is(codes::PRECONDITION) => drop(
+                self.problems
+                    .lock()
+                    .insert(name.to_owned(), failure.message.clone()),
+            ),
+            _ => drop(self.problems.lock().remove(name)),
+        }
+    }
+
+    async fn append(
+        &self,
+        name: &str,
+        revision: Option<Position>,
+        event: &(impl EventKind + Sync),
+    ) -> Result<(), Failure> {
+        let mut transaction = self.host.state().transaction(&self.system);
+        revision
+            .into_iter()
+            .for_each(|revision| transaction.expect(name, revision));
+        transaction.append(name, event)?;
+        Ok(transaction.commit().await.map(drop)?)
+    }
+
+    async fn trigger(
+        self: &Arc<Self>,
+        name: &str,
+        function: Function,
+        reason: &'static str,
+        body: Bytes,
+    ) -> Result<(), Failure> {
+        let request = http::Request::post("/")
+            .header("host", "localhost")
+            .header(TRIGGER, reason)
+            .header("content-type", "application/json");
+        let request = request
+            .body(boxed(body.into()))
+            .map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?;
+        let failed = |problem: &dyn std::fmt::Display| {
+            Failure::new(
+                FAILED,
+                format!("function {name} returned {problem} to its {reason} trigger"),
+            )
+        };
+        let (response, mut body) = self.call(name, function, request).await?.into_parts();
+        while let Some(frame) = body.frame().await {
+            frame.map_err(|error| failed(&error))?;
+        }
+        response
+            .status
+            .is_success()
+            .then_some(())
+            .ok_or_else(|| failed(&response.status))
+    }
+
+    /// Records the call first, so that only one node makes it. Missed calls are not made up.
+    async fn run_when_due(self: &Arc<Self>, name: &str, interval: Duration) -> Result<(), Failure> {
+        let since = self.host.context().now().to_datetime() - self.find(name)?.scheduled.to_datetime();
+        let before = self.find(name)?.scheduled;
+        sleep(interval.saturating_sub(since.try_into().unwrap_or_default())).await;
+        let (revision, function) = (
+            self.host.state().read(&self.system).await?.revision(name)?,
+            self.find(name)?,
+        );
+        if function.scheduled != before {
+            return Ok(());
+        }
+        self.append(name, Some(revision), &Scheduled {}).await?;
+        self.trigger(name, function, "schedule", "{}".into()).await
+    }
+
+    /// Delivers the next events in order, and then stores the cursor. After a failover, some may be delivered again.
+    async fn deliver(
+        self: &Arc<Self>,
+        name: &str,
+        function: &Function,
+        cursor: &mut Position,
+    ) -> Result<(), Failure> {
+        let (context, from, mut has_delivered) = (self.host.context().clone(), *cursor + 1, false);
+        context.tail.wait_past(&context.tenant, *cursor).await;
+        let lines = blocking(move || context.tail.read(&context.tenant, from, BATCH))
+            .await
+            .map_err(|error| Failure::new(codes::LOG_DAMAGED, error.to_string()))?;
+        for line in lines {
+            let event = line
+                .event()
+                .map_err(|error| Failure::new(codes::LOG_DAMAGED, error.to_string()))?;
+            let is_wanted = |pattern: &String| {
+                let (kind, stream) = pattern.split_once(':').unwrap_or((pattern, "*"));
+                matches(kind, event.body.kind()) && matches(stream, &event.stream)
+            };
+            // The cursor's own events would trigger it forever.
+            if event.stream != "ext/functions" && function.settings.events.iter().any(is_wanted) {
+                self.trigger(name, function.clone(), "event", line.bytes).await?;
+                has_delivered = true;
+            }
+            *cursor = line.seq;
+        }
+        match has_delivered || cursor.saturating_sub(self.find(name)?.cursor) >= MAX_UNSAVED {
+            true => self.append(name, None, &Delivered { cursor: *cursor }).await,
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Image operations for commands, through the API.
+
+use futures::TryStreamExt;
+use http::Method;
+use http_body_util::BodyExt;
+use std::io::{self, Seek};
+use std::path::{Path, PathBuf};
+use stead_cli::client::{self, Body, Client, Url};
+use stead_engine::{Engine, archive};
+use stead_module::Failure;
+use stead_runtime::blocking;
+use stead_workload::Image;
+use tokio_util::io::ReaderStream;
+
+pub(crate) fn url(action: &str) -> Url {
+    Url::new("/api/v1/images").segment(action)
+}
+
+/// Packs files below `root` into a request body. See [`archive::pack`].
+pub async fn pack(root: &Path, paths: Vec<(PathBuf, PathBuf)>, times: bool) -> Result<(Body, u64), Failure> {
+    let root = root.to_owned();
+    let pack = move || {
+        let mut file = tempfile::tempfile()?;
+        archive::pack(&root, &paths, &file, times)?;
+        let length = file.stream_position()?;
+        file.rewind().map(|()| (file, length))
+    };
+    let (file, length) = blocking(pack)
+        .await
+        .map_err(|error| Failure::io("cannot pack the files", &error))?;
+    Ok((
+        client::streamed(ReaderStream::with_capacity(
+            tokio::fs::File::from_std(file),
+            1 << 20,
+        )),
+        length,
+    ))
+}
+
+/// Builds `tag` from a base image and `SOURCE:DESTINATION` copies below `root`. Returns the digest.
+pub async fn build(
+    client: &Client,
+    root: &Path,
+    from: &str,
+    copies: &[String],
+    tag: &str,
+) -> Result<String, Failure> {
+    let split = |copy: &String| {
+        copy.rsplit_once(':')
+            .filter(|(_, to)| to.starts_with('/'))
+            .map(|(from, to)| (from.into(), to.into()))
+    };
+    let paths = copies
+        .iter()
+        .map(split)
+        .collect::<Option<_>>()
+        .ok_or_else(|| Failure::usage("a copy must be SOURCE:/DESTINATION"))?;
+    let url = url("build")
+        .with("from", from)
+        .with("tag", tag)
+        .with("architecture", stead_engine::architecture());
+    client::read(
+        client
+            .send(client::request(
+                Method::POST,
+                url,
+                pack(root, paths, false).await?.0,
+            )?)
+            .await?,
+    )
+    .await
+}
+
+/// Unpacks an image for this machine.
+pub async fn pull(client: &Client, engine: &Engine, reference: &str) -> Result<Image, Failure> {
+    let image: Image = client
+        .get(
+            url("resolve")
+                .with("reference", reference)
+                .with("architecture", stead_engine::architecture()),
+        )
+        .await?;
+    for layer in image.layers.iter().filter(|layer| !engine.has_layer(layer)) {
+        let url = url("blob").with("reference", &format!("{}@{}", image.repository, layer.digest));
+        let response = client
+            .send(client::request(Method::GET, url, client::empty())?)
+            .await?;
+        let content = response
+            .into_body()
+            .into_data_stream()
+            .map_err(|error| io::Error::other(error.to_string()));
+        engine
+            .add_layer(layer, content)
+            .await
+            .map_err(|error| Failure::io(reference, &error))?;
+    }
+    Ok(image)
+}

@@ -1,0 +1,192 @@
+//! Turns an image reference into everything that a node needs to run it.
+
+use crate::invalid;
+use crate::manifest::Document;
+use crate::reference::split;
+use crate::state::REPOSITORIES;
+use crate::store::{Images, not_found};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use stead_module::Failure;
+use stead_module::auth::Caller;
+use stead_module::state::Blob;
+use stead_workload::{HealthCheck, Image, Layer};
+
+/// More layers do not fit into the options of an overlay mount.
+const MAX_LAYERS: usize = 120;
+
+/// One architecture of an image.
+pub struct Variant {
+    pub repository: String,
+    pub digest: String,
+    pub manifest: Document,
+    pub configuration: Value,
+}
+
+fn texts(value: &Value) -> Vec<String> {
+    value
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|text| Some(text.as_str()?.to_owned()))
+        .collect()
+}
+
+impl Images {
+    /// A name means a cached upstream, else a repository of the cluster with or without its host, else Docker Hub.
+    async fn repository_of(&self, name: &str) -> Result<String, Failure> {
+        let (host, path) = name
+            .split_once('/')
+            .filter(|(host, _)| host.contains(['.', ':']) || *host == "localhost")
+            .unwrap_or(("", name));
+        let tables = self.tables().await?;
+        let hub = format!(
+            "docker.io/{}{path}",
+            if path.contains('/') { "" } else { "library/" }
+        );
+        let exists = |name: &str| tables.get(&REPOSITORIES, name).map(|row| row.is_some());
+        Ok(match host {
+            "docker.io" => hub,
+            _ if self.upstream(name)?.is_some() || exists(name)? => name.to_owned(),
+            _ if exists(path)? => path.to_owned(),
+            "" if self.upstream(&hub)?.is_some() || exists(&hub)? => hub,
+            "" => return Err(not_found(format_args!("image {name:.255}"))),
+            _ => {
+                return Err(not_found(format_args!("image {path:.255}")).next(format!(
+                    "push it to the cluster, or add {host:.255} to images.upstreams"
+                )));
+            }
+        })
+    }
+
+    async fn document(
+        &self,
+        caller: &Caller,
+        repository: &str,
+        version: &str,
+    ) -> Result<(String, Document), Failure> {
+        let (digest, content) = self.manifest(caller, repository, version).await?;
+        Ok((digest, Document::parse(&self.read_small(content.blob).await?)?))
+    }
+
+    /// The Linux images for the wanted architectures. A reference without an index gives its only image.
+    pub(crate) async fn variants(
+        &self,
+        caller: &Caller,
+        reference: &str,
+        wanted: &BTreeSet<String>,
+    ) -> Result<Vec<Variant>, Failure> {
+        let (name, version) = split(reference)?;
+        let repository = self.repository_of(name).await?;
+        let (mut manifests, mut variants) = (
+            vec![self.document(caller, &repository, version).await?],
+            Vec::new(),
+        );
+        if let Some(children) = manifests[0].1.manifests.take() {
+            manifests.clear();
+            for architecture in wanted {
+                if let Some(child) = children.iter().find(|child| {
+                    child.platform["os"] == "linux" && child.platform["architecture"] == **architecture
+                }) {
+                    manifests.push(self.document(caller, &repository, &child.digest).await?);
+                }
+            }
+        }
+        for (digest, manifest) in manifests {
+            let link = manifest
+                .config
+                .as_ref()
+                .ok_or_else(|| invalid(format!("{reference} has a nested index")))?;
+            let bytes = self
+                .read_small(self.blob(caller, &repository, &link.digest).await?)
+                .await?;
+            let configuration = serde_json::from_slice::<Value>(&bytes)
+                .ok()
+                .filter(|configuration| configuration["os"] == "linux");
+            let configuration =
+                configuration.ok_or_else(|| invalid(format!("{reference} is not a Linux image")))?;
+            variants.push(Variant {
+                repository: repository.clone(),
+                digest,
+                manifest,
+                configuration,
+            });
+        }
+        match variants.is_empty() {
+            true => Err(not_found(format_args!(
+                "image {reference} for {}",
+                Vec::from_iter(wanted.iter().cloned()).join(" or ")
+            ))),
+            false => Ok(variants),
+        }
+    }
+
+    /// Resolves a reference for each architecture, and caches its layers in the block store.
+    pub async fn resolve(
+        &self,
+        caller: &Caller,
+        reference: &str,
+        architectures: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, Image>, Failure> {
+        let mut images = BTreeMap::new();
+        for Variant {
+            repository,
+            digest,
+            manifest,
+            configuration,
+        } in self.variants(caller, reference, architectures).await?
+        {
+            let (links, mut layers) = (manifest.layers.unwrap_or_default(), Vec::new());
+            if links.len() > MAX_LAYERS {
+                return Err(invalid(format!(
+                    "{reference} exceeds the limit of {MAX_LAYERS} layers"
+                )));
+            }
+            for link in links {
+                let Blob { cid, size } = self.blob(caller, &repository, &link.digest).await?;
+                layers.push(Layer {
+                    digest: link.digest,
+                    cid: cid.to_string(),
+                    size,
+                });
+            }
+            let (settings, text) = (&configuration["config"], |value: &Value| {
+                value.as_str().unwrap_or_default().to_owned()
+            });
+            let (check, variables) = (&settings["Healthcheck"], texts(&settings["Env"]));
+            let millis = |key| {
+                check[key]
+                    .as_u64()
+                    .filter(|nanos| *nanos > 0)
+                    .map(|nanos| nanos / 1_000_000)
+            };
+            let health = HealthCheck {
+                command: HealthCheck::command_of(&texts(&check["Test"])).ok(),
+                interval_millis: millis("Interval"),
+                timeout_millis: millis("Timeout"),
+                start_millis: millis("StartPeriod"),
+                retries: check["Retries"]
+                    .as_u64()
+                    .and_then(|retries| retries.try_into().ok()),
+            };
+            let image = Image {
+                repository,
+                digest,
+                layers,
+                health,
+                entrypoint: texts(&settings["Entrypoint"]),
+                command: texts(&settings["Cmd"]),
+                environment: variables
+                    .iter()
+                    .filter_map(|pair| pair.split_once('='))
+                    .map(|(name, value)| (name.into(), value.into()))
+                    .collect(),
+                user: text(&settings["User"]),
+                working_dir: text(&settings["WorkingDir"]),
+                stop_signal: text(&settings["StopSignal"]),
+            };
+            images.insert(text(&configuration["architecture"]), image);
+        }
+        Ok(images)
+    }
+}

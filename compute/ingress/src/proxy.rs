@@ -1,0 +1,243 @@
+//! Forwards one request.
+
+use crate::NAME;
+use crate::routes::{Backend, Routes};
+use crate::sign_in::USER_HEADERS;
+use arc_swap::ArcSwap;
+use futures::FutureExt;
+use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::request::Parts;
+use http::{Request, Response, StatusCode, Version};
+use http_body::Body as _;
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use stead_metrics::Answered;
+use stead_module::Host;
+use stead_module::api::Body;
+use stead_module::net::client::HttpError;
+use stead_module::net::listen::{self, SECURE_TRANSPORT, Upgrade};
+use stead_module::net::{Peer, Service};
+use tokio::io::AsyncWriteExt;
+
+const HOP_BY_HOP: [&str; 6] = [
+    "connection",
+    "keep-alive",
+    "proxy-connection",
+    "te",
+    "transfer-encoding",
+    "upgrade",
+];
+/// Instances that one request may try.
+const MAX_ATTEMPTS: usize = 3;
+
+#[derive(Clone)]
+pub struct Proxy(pub Arc<Inner>);
+
+pub struct Inner {
+    pub host: Host,
+    pub routes: ArcSwap<Routes>,
+}
+
+pub fn plain(status: StatusCode, message: &'static str) -> Response<Body> {
+    let mut response = Response::new(Body::from(format!("{message}\n")));
+    *response.status_mut() = status;
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+    response
+}
+
+/// Removes the headers of one connection, and those that `is_unwanted` selects.
+fn strip(headers: &mut HeaderMap, is_unwanted: impl Fn(&str) -> bool) {
+    let is_listed = |name: &str| {
+        headers
+            .get_all(header::CONNECTION)
+            .iter()
+            .filter_map(|value| value.to_str().ok())
+            .flat_map(|list| list.split(','))
+            .any(|token| token.trim().eq_ignore_ascii_case(name))
+    };
+    let is_removed = |name: &&HeaderName| {
+        HOP_BY_HOP.contains(&name.as_str()) || is_unwanted(name.as_str()) || is_listed(name.as_str())
+    };
+    for name in headers.keys().filter(is_removed).cloned().collect::<Vec<_>>() {
+        headers.remove(name);
+    }
+}
+
+/// Headers that only the ingress may set. Many frameworks read `_` as `-`.
+fn is_forged(name: &str) -> bool {
+    let matches = |name: &str| {
+        name.starts_with("x-forwarded-")
+            || ["forwarded", "x-real-ip", "expect", "proxy"].contains(&name)
+            || USER_HEADERS.contains(&name)
+    };
+    matches(name) || (name.contains('_') && matches(&name.replace('_', "-")))
+}
+
+/// Turns a client's request into the one for the app.
+fn rewrite(request: &mut Parts, peer: Peer, authority: HeaderValue) {
+    let (scheme, headers) = (listen::scheme(&request.headers), &mut request.headers);
+    let websocket = headers
+        .get(header::UPGRADE)
+        .filter(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
+        .cloned();
+    strip(headers, |name| is_forged(name) || name == SECURE_TRANSPORT);
+    if let Some(address) = peer
+        .remote
+        .and_then(|remote| HeaderValue::try_from(remote.ip().to_canonical().to_string()).ok())
+    {
+        headers.insert(HeaderName::from_static("x-forwarded-for"), address.clone());
+        headers.insert(HeaderName::from_static("x-real-ip"), address);
+    }
+    headers.insert(
+        HeaderName::from_static("x-forwarded-proto"),
+        HeaderValue::from_static(scheme),
+    );
+    headers.insert(HeaderName::from_static("x-forwarded-host"), authority.clone());
+    headers.insert(header::HOST, authority);
+    if let Some(protocol) = websocket.filter(|_| request.version == Version::HTTP_11) {
+        headers.extend([
+            (header::UPGRADE, protocol),
+            (header::CONNECTION, HeaderValue::from_static("upgrade")),
+        ]);
+    }
+    // HTTP/2 splits cookies, which HTTP/1.1 does not allow.
+    if headers.get_all(header::COOKIE).iter().nth(1).is_some() {
+        let cookies = headers
+            .get_all(header::COOKIE)
+            .iter()
+            .map(HeaderValue::as_bytes)
+            .collect::<Vec<_>>()
+            .join(&b"; "[..]);
+        HeaderValue::try_from(cookies)
+            .ok()
+            .map(|cookies| headers.insert(header::COOKIE, cookies));
+    }
+    request.uri = request
+        .uri
+        .path_and_query()
+        .cloned()
+        .map(Into::into)
+        .unwrap_or_default();
+    request.version = Version::HTTP_11;
+    request.extensions.clear();
+}
+
+impl Service for Proxy {
+    type Body = Body;
+
+    async fn call(&self, peer: Peer, request: Request<listen::Body>) -> Response<Body> {
+        let context = self.0.host.context();
+        let (started, response) = (context.clock.instant(), self.forward(peer, request).await);
+        context.metrics.answered(Answered {
+            gateway: NAME,
+            operation: "Proxy",
+            status: response.status().as_u16(),
+            took: context.clock.instant() - started,
+        });
+        response
+    }
+}
+
+impl Proxy {
+    async fn forward(&self, peer: Peer, request: Request<listen::Body>) -> Response<Body> {
+        let ((mut request, body), routes) = (request.into_parts(), self.0.routes.load_full());
+        let authority = request
+            .uri
+            .authority()
+            .and_then(|authority| HeaderValue::try_from(authority.as_str()).ok())
+            .or_else(|| request.headers.get(header::HOST).cloned());
+        let name = authority.as_ref().and_then(|authority| {
+            Some(
+                authority
+                    .to_str()
+                    .ok()?
+                    .split(':')
+                    .next()?
+                    .trim_end_matches('.')
+                    .to_ascii_lowercase(),
+            )
+        });
+        let Some((target, authority)) = name.and_then(|name| routes.hosts.get(&name)).zip(authority) else {
+            return plain(StatusCode::NOT_FOUND, "No app has this host name.");
+        };
+        rewrite(&mut request, peer, authority);
+        if let Some(application) = &target.sign_in
+            && let Err(response) = Box::pin(self.sign_in(application, peer, &mut request)).await
+        {
+            return *response;
+        }
+        if target.backends.is_empty() {
+            return plain(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "The app has no instance that is ready.",
+            );
+        }
+        // A body can be sent only once.
+        let (mut body, first) = (
+            (!body.is_end_stream()).then(|| Body::new(body)),
+            target.next.fetch_add(1, Ordering::Relaxed),
+        );
+        for attempt in 0..if body.is_some() { 1 } else { MAX_ATTEMPTS } {
+            let backend = &target.backends[(first % target.backends.len() + attempt) % target.backends.len()];
+            let sent = backend.client.send(Request::from_parts(
+                request.clone(),
+                body.take().unwrap_or_default(),
+            ));
+            match backend.gone.run_until_cancelled(sent).await {
+                Some(Ok(response)) => {
+                    return self.respond(response, backend, request.headers.contains_key(header::UPGRADE));
+                }
+                Some(Err(HttpError::Connect(_))) => {}
+                _ if request.method.is_safe() => {}
+                _ => break,
+            }
+        }
+        plain(StatusCode::BAD_GATEWAY, "The app did not respond.")
+    }
+
+    fn respond(
+        &self,
+        mut response: Response<Incoming>,
+        backend: &Backend,
+        may_upgrade: bool,
+    ) -> Response<Body> {
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            strip(response.headers_mut(), |_| false);
+            *response.version_mut() = Version::HTTP_11;
+            return response.map(Body::new);
+        }
+        if !may_upgrade {
+            return plain(
+                StatusCode::BAD_GATEWAY,
+                "The app switched protocols without a request.",
+            );
+        }
+        let (upgraded, gone, mut shutdown) = (
+            hyper::upgrade::on(&mut response),
+            backend.gone.clone(),
+            self.0.host.tasks().shutdown_signal(),
+        );
+        response
+            .extensions_mut()
+            .insert(Upgrade::new(move |mut client, read| {
+                let relay = async move {
+                    let mut app = TokioIo::new(upgraded.await.map_err(std::io::Error::other)?);
+                    app.write_all(&read).await?;
+                    tokio::io::copy_bidirectional(&mut client, &mut app).await
+                };
+                async move {
+                    tokio::select! {
+                        _ = relay => {}
+                        () = gone.cancelled() => {}
+                        () = shutdown.wait() => {}
+                    }
+                }
+                .boxed()
+            }));
+        response.map(|_| Body::empty())
+    }
+}

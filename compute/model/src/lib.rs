@@ -1,0 +1,50 @@
+//! Workloads and their scheduling. This crate does no I/O.
+//!
+//! A *workload* is an app, a job, a virtual machine or a pipeline run. Each deployment adds a *revision* of its
+//! services, and each replica of a service is an *instance* on one node. [`plan`] decides the next [`Change`].
+
+mod node;
+mod place;
+mod plan;
+mod spec;
+mod task;
+#[cfg(test)]
+mod tests;
+pub mod units;
+mod workload;
+
+pub use node::{Capacity, Node, Observed, State};
+pub use place::{Placement, Usage, place};
+pub use plan::plan;
+pub use spec::*;
+pub use task::*;
+pub use workload::*;
+
+/// Declares a struct whose fields all have defaults, so that later releases can add some.
+macro_rules! record {
+    ($($(#[$meta:meta])* pub struct $name:ident { $($(#[$doc:meta])* $field:ident: $type:ty,)* })*) => {$(
+        #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+        #[serde(default)]
+        $(#[$meta])*
+        pub struct $name { $($(#[$doc])* pub $field: $type,)* }
+    )*};
+}
+
+/// Declares an enum without data. The first variant is the default.
+macro_rules! choice {
+    ($($(#[$meta:meta])* pub enum $name:ident { $($body:tt)* })*) => {$(
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+        #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+        #[serde(rename_all = "lowercase")]
+        $(#[$meta])*
+        pub enum $name { #[default] $($body)* }
+
+        impl std::fmt::Display for $name {
+            fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                serde::Serialize::serialize(self, formatter)
+            }
+        }
+    )*};
+}
+
+pub(crate) use {choice, record};

@@ -1,0 +1,313 @@
+//! The node's side of the overlay network: a WireGuard tunnel to the other nodes, and a routed link to each instance.
+
+use super::firewall::{Firewall, LINK_PREFIX};
+use super::{Agent, REFRESH};
+use crate::state::Peer;
+use crate::{Snapshot, missing_programs};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use ed25519_dalek::SigningKey;
+use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
+use std::fs;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::sync::Arc;
+use stead_engine::Container;
+use stead_engine::programs::{command, find, ip, output, run};
+use stead_module::Host;
+use stead_workload::{Port, Protocol};
+use tokio::time::Instant;
+
+/// WireGuard's default.
+const MTU: u32 = 1420;
+
+pub struct Overlay {
+    /// Unique, because the control sockets of `wireguard-go` are shared by all network namespaces.
+    tunnel: String,
+    key: SigningKey,
+    state: Mutex<Applied>,
+}
+
+#[derive(Default)]
+struct Applied {
+    peer: Option<Peer>,
+    dns_port: Option<u16>,
+    /// The scripts for WireGuard and nftables that are in effect, and since when.
+    scripts: Option<([String; 2], Instant)>,
+    failure: Option<String>,
+    conflicts: Vec<String>,
+}
+
+impl Overlay {
+    pub fn new(host: &Host) -> Self {
+        let seed = Sha256::digest([b"stead overlay key".as_slice(), &host.node_key()].concat());
+        Self {
+            tunnel: format!("stead{:.8}", host.context().node.0),
+            key: SigningKey::from_bytes(&seed.into()),
+            state: Mutex::default(),
+        }
+    }
+
+    pub fn peer(&self) -> Option<Peer> {
+        self.state.lock().peer.clone()
+    }
+
+    pub fn failure(&self) -> Option<String> {
+        self.state.lock().failure.clone()
+    }
+
+    pub fn conflicts(&self) -> Vec<String> {
+        self.state.lock().conflicts.clone()
+    }
+}
+
+/// Forwarding a port would take it away from the program that listens on it.
+fn is_free(port: &Port) -> bool {
+    let address = SocketAddr::from((port.address.unwrap_or(Ipv4Addr::UNSPECIFIED), port.published));
+    let bound = match port.protocol {
+        Protocol::Udp => std::net::UdpSocket::bind(address).map(drop),
+        Protocol::Tcp => tokio::net::TcpSocket::new_v4()
+            .and_then(|socket| socket.set_reuseaddr(true).and(socket.bind(address))),
+    };
+    !bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
+}
+
+/// Lets replies to connections from loopback return. The firewall drops all other packets to loopback.
+fn allow_loopback(interface: &str) -> io::Result<()> {
+    fs::write(format!("/proc/sys/net/ipv4/conf/{interface}/route_localnet"), "1")
+}
+
+fn link(container: &Container) -> String {
+    format!(
+        "{LINK_PREFIX}{:.12}",
+        hex::encode(Sha256::digest(container.name()))
+    )
+}
+
+impl Agent {
+    async fn own_peer(&self) -> io::Result<Peer> {
+        let member = self
+            .host()
+            .cluster()
+            .nodes()
+            .await
+            .into_iter()
+            .find(|member| member.node.0 == self.scheduler.node());
+        let member = member.ok_or_else(|| io::Error::other("it is not a member"))?;
+        let addresses = member
+            .addresses
+            .iter()
+            .filter_map(|address| Some(address.parse::<SocketAddr>().ok()?.ip()));
+        let is_usable = |address: &IpAddr| {
+            !address.is_loopback()
+                && !matches!(address, IpAddr::V4(address) if self.scheduler.addresses.contains(*address))
+        };
+        let address = self
+            .settings
+            .overlay_address
+            .or(addresses.filter(is_usable).min_by_key(IpAddr::is_ipv6));
+        Ok(Peer {
+            node: member.node.0,
+            public_key: BASE64_STANDARD.encode(self.overlay.key.verifying_key().to_montgomery().as_bytes()),
+            endpoint: address.map(|address| SocketAddr::new(address, self.settings.overlay_port).to_string()),
+            number: member.number,
+        })
+    }
+
+    fn node_address(&self) -> Ipv4Addr {
+        self.scheduler
+            .addresses
+            .node(self.overlay.peer().map_or(0, |peer| peer.number))
+    }
+
+    /// Empty on a single node. A peer may send only from the addresses of its own instances.
+    fn wireguard_script(&self, snapshot: &Snapshot) -> String {
+        let (addresses, mut peers) = (self.scheduler.addresses, String::new());
+        for peer in snapshot
+            .peers
+            .iter()
+            .filter(|peer| peer.node != self.scheduler.node())
+        {
+            let instances = snapshot
+                .instances_on(&peer.node)
+                .filter(|(_, instance)| instance.is_live());
+            let allowed: String = instances
+                .map(|(workload, instance)| format!(", {}", addresses.instance(workload, instance)))
+                .collect();
+            peers += &format!(
+                "[Peer]\nPublicKey = {}\nAllowedIPs = {}{allowed}\n",
+                peer.public_key,
+                addresses.node(peer.number)
+            );
+            peers.extend(
+                peer.endpoint
+                    .iter()
+                    .map(|endpoint| format!("Endpoint = {endpoint}\n")),
+            );
+        }
+        let key = BASE64_STANDARD.encode(self.overlay.key.to_scalar_bytes());
+        if peers.is_empty() {
+            peers
+        } else {
+            format!(
+                "[Interface]\nPrivateKey = {key}\nListenPort = {}\n{peers}",
+                self.settings.overlay_port
+            )
+        }
+    }
+
+    async fn update_tunnel(&self, script: &str) -> io::Result<()> {
+        let (tunnel, base) = (&self.overlay.tunnel, self.scheduler.addresses.0);
+        let exists = fs::metadata(format!("/proc/sys/net/ipv4/conf/{tunnel}")).is_ok();
+        if script.is_empty() {
+            return if exists {
+                ip(&format!("link delete {tunnel}")).await
+            } else {
+                Ok(())
+            };
+        }
+        if !exists && ip(&format!("link add {tunnel} type wireguard")).await.is_err() {
+            find("wireguard-go").ok_or_else(|| {
+                io::Error::other("the kernel has no WireGuard; run `apt install wireguard-go`")
+            })?;
+            // It continues in the background, and outlives this process as a kernel interface would.
+            command("wireguard-go", [tunnel])
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .process_group(0)
+                .status()
+                .await?;
+        }
+        output(&mut command("wg", ["syncconf", tunnel, "/dev/stdin"]), script).await?;
+        allow_loopback(tunnel)?;
+        ip(&format!(
+            "link set {tunnel} mtu {MTU} up\nroute replace {base}/16 dev {tunnel} src {}",
+            self.node_address()
+        ))
+        .await
+    }
+
+    async fn apply(self: &Arc<Self>, snapshot: &Snapshot) -> io::Result<()> {
+        let (overlay, addresses) = (&self.overlay, self.scheduler.addresses);
+        let previous = overlay
+            .state
+            .lock()
+            .scripts
+            .take()
+            .filter(|(_, since)| since.elapsed() < REFRESH);
+        if previous.is_none() {
+            let peer = self.own_peer().await?;
+            if overlay.state.lock().peer.replace(peer).is_none() {
+                self.wake_coordinator();
+            }
+            let (gateway, node, base) = (addresses.gateway(), self.node_address(), addresses.0);
+            ip(&format!("address replace {gateway}/32 dev lo\naddress replace {node}/32 dev lo\nroute replace unreachable {base}/16 metric 1000")).await?;
+            fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
+        }
+        let known = overlay.state.lock().dns_port;
+        let dns_port = match known {
+            Some(port) => port,
+            None => self.serve_dns().await?,
+        };
+        let (firewall, mut conflicts) = (
+            Firewall {
+                addresses,
+                node: self.node_address(),
+                tunnel: &overlay.tunnel,
+                dns_port,
+            },
+            Vec::new(),
+        );
+        let rules = firewall.script(snapshot, self.scheduler.node(), |port| {
+            let is_free = is_free(port);
+            conflicts.extend((!is_free).then(|| {
+                format!(
+                    "this node does not publish port {}/{}, because a program listens on it",
+                    port.published, port.protocol
+                )
+            }));
+            is_free
+        });
+        let scripts = [self.wireguard_script(snapshot), rules];
+        let has_changed = |index: usize| {
+            previous
+                .as_ref()
+                .is_none_or(|(old, _)| old[index] != scripts[index])
+        };
+        overlay.state.lock().dns_port = Some(dns_port);
+        if has_changed(1) {
+            output(&mut command("nft", ["-f", "-"]), &scripts[1]).await?;
+        }
+        if has_changed(0) {
+            self.update_tunnel(&scripts[0]).await?;
+        }
+        let mut state = overlay.state.lock();
+        (state.conflicts, state.scripts) = (
+            conflicts,
+            Some((scripts, previous.map_or_else(Instant::now, |(_, since)| since))),
+        );
+        Ok(())
+    }
+
+    /// Returns whether the network matches the snapshot.
+    pub(super) async fn update_network(self: &Arc<Self>, snapshot: &Snapshot) -> bool {
+        let failure = match missing_programs(Vec::new(), snapshot.peers.len() > 1) {
+            None => self
+                .apply(snapshot)
+                .await
+                .err()
+                .map(|error| format!("cannot set up the overlay network: {error}")),
+            missing => missing,
+        };
+        self.overlay.state.lock().failure.clone_from(&failure);
+        failure.is_none()
+    }
+
+    /// Gives a container a new network namespace, and returns its path.
+    pub(super) async fn connect(&self, container: &Container, address: Ipv4Addr) -> io::Result<PathBuf> {
+        self.disconnect(container).await?;
+        let (namespace, link, gateway) = (
+            container.directory.join("network"),
+            link(container),
+            self.scheduler.addresses.gateway(),
+        );
+        fs::write(&namespace, "")?;
+        let option = format!("--net={}", namespace.display());
+        run("unshare", &[&option, &"true"]).await?;
+        let outside = format!(
+            "link add {link} mtu {MTU} type veth peer name eth0 mtu {MTU} netns ./network\naddress add {gateway}/32 dev {link}\nlink set {link} addrgenmode none\nlink set {link} up\nroute replace {address}/32 dev {link} src {}",
+            self.node_address()
+        );
+        output(
+            command("ip", ["-batch", "-"]).current_dir(&container.directory),
+            &outside,
+        )
+        .await?;
+        allow_loopback(&link)?;
+        let inside = format!(
+            "link set lo up\naddress add {address}/32 dev eth0\nlink set eth0 up\nroute add default via {gateway} dev eth0 onlink"
+        );
+        output(&mut command("nsenter", [&option, "ip", "-batch", "-"]), &inside)
+            .await
+            .map(|_| namespace)
+    }
+
+    pub(super) async fn disconnect(&self, container: &Container) -> io::Result<()> {
+        let (namespace, link) = (container.directory.join("network"), link(container));
+        if fs::metadata(format!("/proc/sys/net/ipv4/conf/{link}")).is_ok() {
+            ip(&format!("link delete {link}")).await?;
+        }
+        if namespace.metadata().is_ok_and(|own| {
+            container
+                .directory
+                .metadata()
+                .is_ok_and(|parent| parent.dev() != own.dev())
+        }) {
+            run("umount", &[&"--lazy", &namespace]).await?;
+        }
+        Ok(())
+    }
+}

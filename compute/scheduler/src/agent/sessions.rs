@@ -1,0 +1,264 @@
+//! Commands inside instances, and consoles. A client exchanges bytes by long polling, which passes every proxy.
+
+use super::Agent;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use futures::future::{BoxFuture, FutureExt, join_all};
+use parking_lot::Mutex;
+use rustix::pty::{self, OpenptFlags};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::io;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_engine::Container;
+use stead_runtime::TaskKind;
+use stead_workload::Kind;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+const MAX_SESSIONS: usize = 64;
+/// A session that nobody polls for this long is ended.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+pub const POLL_TIMEOUT: Duration = Duration::from_secs(3);
+const CHUNK_BYTES: usize = 32 << 10;
+const QUEUED_CHUNKS: usize = 8;
+
+/// Starts a session.
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SessionRequest {
+    /// A service, or one replica as `SERVICE.N`. Empty selects any instance.
+    pub target: String,
+    /// The command. Empty connects to a machine's console.
+    pub command: Vec<String>,
+    /// The rows and columns of a terminal for the command.
+    pub terminal: Option<[u16; 2]>,
+}
+
+/// Either sends input, or waits a few seconds for output.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct SessionInput {
+    /// Base64. An empty text ends the input.
+    pub input: Option<String>,
+    /// Ends the session.
+    pub close: bool,
+}
+
+/// The response to a [`SessionInput`].
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub struct SessionOutput {
+    /// Standard output and standard error, in base64.
+    pub output: [String; 2],
+    /// The input was not accepted, and must be sent again.
+    pub busy: bool,
+    /// Set in the last response.
+    pub exit: Option<i32>,
+}
+
+enum Chunk {
+    Output(usize, Vec<u8>),
+    Exit(i32),
+}
+
+struct Session {
+    owner: String,
+    input: mpsc::Sender<Vec<u8>>,
+    output: tokio::sync::Mutex<mpsc::Receiver<Chunk>>,
+    used: Mutex<Instant>,
+    _task: AbortOnDropHandle<()>,
+}
+
+#[derive(Default)]
+pub struct Sessions(Mutex<HashMap<String, Arc<Session>>>);
+
+impl Sessions {
+    pub fn expire(&self) {
+        self.0
+            .lock()
+            .retain(|_, session| session.used.lock().elapsed() < IDLE_TIMEOUT);
+    }
+}
+
+/// The input, the outputs, and the exit code.
+struct Streams(
+    Box<dyn AsyncWrite + Send + Unpin>,
+    Vec<Box<dyn AsyncRead + Send + Unpin>>,
+    BoxFuture<'static, i32>,
+);
+
+fn spawn(container: &Container, request: &SessionRequest) -> io::Result<Streams> {
+    let mut command = container.exec(&request.command, request.terminal.is_some());
+    let wait = |mut child: tokio::process::Child| {
+        async move { child.wait().await.map_or(-1, stead_engine::shim::exit_code) }.boxed()
+    };
+    let Some([rows, columns]) = request.terminal else {
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()?;
+        let ((stdin, stdout), stderr) = child
+            .stdin
+            .take()
+            .zip(child.stdout.take())
+            .zip(child.stderr.take())
+            .ok_or(io::ErrorKind::BrokenPipe)?;
+        return Ok(Streams(
+            Box::new(stdin),
+            vec![Box::new(stdout), Box::new(stderr)],
+            wait(child),
+        ));
+    };
+    let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
+    let master = pty::openpt(flags)?;
+    pty::unlockpt(&master)?;
+    rustix::termios::tcsetwinsize(
+        &master,
+        rustix::termios::Winsize {
+            ws_row: rows,
+            ws_col: columns,
+            ws_xpixel: 0,
+            ws_ypixel: 0,
+        },
+    )?;
+    let slave = pty::ioctl_tiocgptpeer(&master, flags)?;
+    let child = command
+        .stdin(slave.try_clone()?)
+        .stdout(slave.try_clone()?)
+        .stderr(slave)
+        .spawn()?;
+    let [input, output] = [master.try_clone()?, master].map(|end| tokio::fs::File::from_std(end.into()));
+    Ok(Streams(Box::new(input), vec![Box::new(output)], wait(child)))
+}
+
+async fn pump(
+    Streams(mut writer, readers, exit): Streams,
+    mut input: mpsc::Receiver<Vec<u8>>,
+    output: mpsc::Sender<Chunk>,
+) {
+    let write = async move {
+        while let Some(bytes) = input.recv().await.filter(|bytes| !bytes.is_empty()) {
+            if writer.write_all(&bytes).await.and(writer.flush().await).is_err() {
+                break;
+            }
+        }
+        drop((writer, input));
+        std::future::pending().await
+    };
+    let mut copies = Vec::new();
+    for (index, mut reader) in readers.into_iter().enumerate() {
+        let output = output.clone();
+        copies.push(async move {
+            let mut buffer = vec![0; CHUNK_BYTES];
+            while let Ok(length @ 1..) = reader.read(&mut buffer).await {
+                let _ = output.send(Chunk::Output(index, buffer[..length].to_vec())).await;
+            }
+        });
+    }
+    tokio::select! {
+        () = write => {}
+        _ = join_all(copies) => drop(output.send(Chunk::Exit(exit.await)).await),
+    }
+}
+
+impl Agent {
+    pub async fn open_session(
+        &self,
+        owner: String,
+        kind: Kind,
+        instance: &str,
+        request: SessionRequest,
+    ) -> io::Result<String> {
+        let container = self.engine.container(instance);
+        self.sessions.expire();
+        if !container.is_running() || self.sessions.0.lock().len() >= MAX_SESSIONS {
+            return Err(io::Error::other(format!(
+                "the instance is not running, or its node has {MAX_SESSIONS} sessions"
+            )));
+        }
+        let streams = match self
+            .driver(kind)
+            .filter(|_| request.command.is_empty() || kind == Kind::Vm)
+        {
+            Some(driver) => {
+                let (reader, writer) = driver.console(&container).await?.into_split();
+                // A console has one client, so a new session replaces the last one.
+                self.sessions
+                    .0
+                    .lock()
+                    .retain(|id, _| !id.starts_with(&format!("{instance}-")));
+                Streams(Box::new(writer), vec![Box::new(reader)], async { 0 }.boxed())
+            }
+            None => spawn(&container, &request)?,
+        };
+        let ((input, receiver), (sender, output)) =
+            (mpsc::channel(QUEUED_CHUNKS), mpsc::channel(QUEUED_CHUNKS));
+        let task = AbortOnDropHandle::new(self.host().tasks().spawn(
+            TaskKind::Background,
+            "session",
+            pump(streams, receiver, sender),
+        ));
+        let id = format!(
+            "{instance}-{}",
+            hex::encode(self.host().context().rng.bytes::<16>())
+        );
+        let session = Session {
+            owner,
+            input,
+            output: output.into(),
+            used: Mutex::new(Instant::now()),
+            _task: task,
+        };
+        self.sessions.0.lock().insert(id.clone(), Arc::new(session));
+        Ok(id)
+    }
+
+    pub async fn exchange(&self, owner: &str, id: &str, request: SessionInput) -> io::Result<SessionOutput> {
+        let session = self
+            .sessions
+            .0
+            .lock()
+            .get(id)
+            .filter(|session| session.owner == owner)
+            .cloned();
+        let (session, mut response) = (
+            session.ok_or_else(|| io::Error::other("the session has ended"))?,
+            SessionOutput::default(),
+        );
+        *session.used.lock() = Instant::now();
+        if let Some(input) = request.input {
+            // Input for a command that has closed its own is discarded.
+            response.busy = timeout(
+                POLL_TIMEOUT,
+                session
+                    .input
+                    .send(BASE64_STANDARD.decode(input).map_err(io::Error::other)?),
+            )
+            .await
+            .is_err();
+        } else if !request.close {
+            let (mut chunks, mut output) = (Vec::new(), [Vec::new(), Vec::new()]);
+            let _ = timeout(
+                POLL_TIMEOUT,
+                session.output.lock().await.recv_many(&mut chunks, QUEUED_CHUNKS),
+            )
+            .await;
+            for chunk in chunks {
+                match chunk {
+                    Chunk::Output(index, bytes) => output[index].extend(bytes),
+                    Chunk::Exit(code) => response.exit = Some(code),
+                }
+            }
+            response.output = output.map(|bytes| BASE64_STANDARD.encode(bytes));
+        }
+        if request.close || response.exit.is_some() {
+            self.sessions.0.lock().remove(id);
+        }
+        Ok(response)
+    }
+}

@@ -1,0 +1,419 @@
+//! Starts, restarts and stops one instance. Every step can be repeated, so a restarted node simply continues.
+
+use super::Agent;
+use crate::Launch;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_engine::{Container, Setup, logs};
+use stead_images::Images;
+use stead_module::Failure;
+use stead_module::state::Blob;
+use stead_workload::{Image, Instance, MountKind, Restart, State, Task, Workload};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+const RETRY: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// The time for every node to stop sending requests to an instance, and for those in flight to finish.
+const DRAIN: Duration = Duration::from_secs(2);
+const DEFAULT_STOP_MILLIS: u64 = 10_000;
+/// A job whose container cannot be created this often ends with [`CANNOT_START`], which is Docker's code for it.
+const MAX_JOB_ATTEMPTS: u32 = 3;
+const CANNOT_START: i32 = 125;
+
+/// What the log says about an instance.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Wanted {
+    Running,
+    Stopped,
+    /// It has ended or was given up, so it gets no grace period.
+    Gone,
+}
+
+enum StartError {
+    /// Something that is not the instance's fault, such as a volume that another node still has.
+    Waiting(String),
+    Failed(io::Error),
+}
+
+impl From<io::Error> for StartError {
+    fn from(error: io::Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<Failure> for StartError {
+    fn from(failure: Failure) -> Self {
+        Self::Waiting(failure.message)
+    }
+}
+
+pub struct Supervisor {
+    pub(super) agent: Arc<Agent>,
+    pub(super) id: String,
+    pub(super) container: Container,
+}
+
+/// An instance with its decrypted task.
+pub struct Assignment {
+    pub workload: Workload,
+    pub instance: Instance,
+    pub task: Task,
+    pub image: Image,
+}
+
+impl Supervisor {
+    pub fn new(agent: Arc<Agent>, id: String) -> Self {
+        Self {
+            container: agent.engine.container(&id),
+            agent,
+            id,
+        }
+    }
+
+    /// The exit code, from the removal of the container until the log has it.
+    fn result_file(&self) -> PathBuf {
+        self.agent.root.join("results").join(&self.id)
+    }
+
+    pub(super) fn report(&self, state: State, message: impl Into<String>) {
+        self.agent.observe(&self.id, |observed| {
+            (observed.state, observed.message) = (state, message.into())
+        });
+    }
+
+    pub async fn supervise(
+        self,
+        assignment: Option<(Workload, Instance)>,
+        mut wanted: watch::Receiver<Wanted>,
+    ) {
+        if let Some((workload, instance)) = assignment {
+            let mut gone = wanted.clone();
+            tokio::select! {
+                () = Box::pin(self.live(workload, instance, &mut wanted)) => {}
+                _ = gone.wait_for(|wanted| *wanted == Wanted::Gone) => {}
+            }
+        }
+        self.clean_up().await;
+        let _ = std::fs::remove_file(self.result_file());
+    }
+
+    /// Runs the instance to its end. It never returns, because the result must stay until the log has it.
+    async fn live(&self, workload: Workload, instance: Instance, wanted: &mut watch::Receiver<Wanted>) {
+        let (mut exit, mut assignment) = (
+            std::fs::read_to_string(self.result_file())
+                .ok()
+                .and_then(|text| text.parse().ok()),
+            None,
+        );
+        if exit.is_none() {
+            let run = async {
+                let loaded = assignment.insert(self.load(workload, instance).await);
+                self.run(loaded).await
+            };
+            let is_stopped = *wanted.borrow() != Wanted::Running;
+            // An instance that was already stopping when the node started still gets its grace period.
+            let stopped = async {
+                sleep(if is_stopped && self.container.is_running() {
+                    RETRY
+                } else {
+                    Duration::ZERO
+                })
+                .await;
+                drop(wanted.wait_for(|wanted| *wanted != Wanted::Running).await);
+            };
+            exit = tokio::select! {
+                code = run => Some(code),
+                () = stopped => None,
+            };
+        }
+        match (exit, &assignment) {
+            (Some(code), _) => {
+                let stored = std::fs::create_dir_all(self.agent.root.join("results"))
+                    .and_then(|()| std::fs::write(self.result_file(), code.to_string()));
+                stored.unwrap_or_else(|error| tracing::warn!(%error, "cannot store an exit code"));
+            }
+            (None, Some(assignment)) => self.stop(assignment).await,
+            (None, None) => {}
+        }
+        self.clean_up().await;
+        self.agent.observe(&self.id, |observed| {
+            (observed.state, observed.exit) = (
+                if exit.is_some() {
+                    State::Exited
+                } else {
+                    State::Stopped
+                },
+                exit,
+            )
+        });
+        std::future::pending().await
+    }
+
+    async fn load(&self, workload: Workload, instance: Instance) -> Assignment {
+        loop {
+            match self.agent.scheduler.task(&workload, &instance).await {
+                Ok(mut task) => {
+                    let image = task
+                        .images
+                        .remove(stead_engine::architecture())
+                        .unwrap_or_default();
+                    task.stop_signal = task
+                        .stop_signal
+                        .or(Some(image.stop_signal.clone()).filter(|signal| !signal.is_empty()));
+                    task.hostname
+                        .get_or_insert_with(|| instance.label().replace(['.', '_'], "-"));
+                    let count = workload
+                        .service_of(&instance)
+                        .map_or(0, |service| service.replicas);
+                    let variables = [("STEAD_JOB_INDEX", instance.index), ("STEAD_JOB_COUNT", count)]
+                        .into_iter()
+                        .filter(|_| workload.kind.is_batch());
+                    task.environment
+                        .extend(variables.map(|(name, value)| (name.to_owned(), value.to_string())));
+                    return Assignment {
+                        workload,
+                        instance,
+                        task,
+                        image,
+                    };
+                }
+                Err(failure) => self
+                    .agent
+                    .observe(&self.id, |observed| observed.message = failure.message),
+            }
+            sleep(RETRY).await;
+        }
+    }
+
+    /// Returns the final exit code.
+    async fn run(&self, assignment: &Assignment) -> i32 {
+        let (task, mut restarts, mut backoff) = (&assignment.task, 0, RETRY / 2);
+        let mut is_started = self.container.is_running() || self.container.exit_code().is_some();
+        loop {
+            let began = Instant::now();
+            let problem = match if std::mem::take(&mut is_started) {
+                Ok(())
+            } else {
+                self.start(assignment).await
+            } {
+                Err(StartError::Waiting(reason)) => {
+                    self.report(State::Preparing, reason);
+                    sleep(RETRY).await;
+                    continue;
+                }
+                Err(StartError::Failed(error)) => {
+                    let _ = logs::Writer::open(&self.agent.log_directory(assignment))
+                        .map(|mut log| log.line(&format!("stead: {error}")));
+                    if assignment.workload.kind.is_batch() && restarts + 1 >= MAX_JOB_ATTEMPTS {
+                        return CANNOT_START;
+                    }
+                    error.to_string()
+                }
+                Ok(()) => match self.watch(assignment).await {
+                    Err(problem) => problem.to_owned(),
+                    Ok(code) => {
+                        let may_restart = task.restart == Restart::Always
+                            || (task.restart == Restart::Failure && code != 0);
+                        if !may_restart || task.max_restarts.is_some_and(|limit| restarts >= limit) {
+                            self.report(State::Stopping, "");
+                            return code;
+                        }
+                        format!("exited with code {code}")
+                    }
+                },
+            };
+            restarts += 1;
+            backoff = if began.elapsed() > MAX_BACKOFF {
+                RETRY
+            } else {
+                MAX_BACKOFF.min(backoff * 2)
+            };
+            self.agent.observe(&self.id, |observed| {
+                (observed.state, observed.restarts, observed.message) = (State::Restarting, restarts, problem)
+            });
+            sleep(backoff).await;
+        }
+    }
+
+    /// Returns the exit code, or why the instance was interrupted.
+    async fn watch(&self, assignment: &Assignment) -> Result<i32, &'static str> {
+        tokio::select! {
+            biased;
+            () = self.container.wait() => return self.container.exit_code().ok_or("its shim was killed"),
+            () = self.check_health(assignment) => {}
+            () = self.agent.volume_failure(&self.id) => {}
+        }
+        self.container.signal("KILL").await;
+        self.container.wait().await;
+        Err("the process that serves its volume has ended")
+    }
+
+    async fn pull(&self, image: &Image) -> Result<(), StartError> {
+        for layer in &image.layers {
+            if !self.agent.engine.has_layer(layer) {
+                self.report(State::Preparing, "unpacking its image");
+                let blob = Blob {
+                    cid: layer.cid.parse().map_err(|_| io::Error::other("invalid layer"))?,
+                    size: layer.size,
+                };
+                let content = self.agent.host().require::<Images>()?.stream(blob, None).await?;
+                self.agent.engine.add_layer(layer, content).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn start(&self, assignment: &Assignment) -> Result<(), StartError> {
+        let (
+            agent,
+            Assignment {
+                workload,
+                instance,
+                task,
+                image,
+            },
+        ) = (&self.agent, assignment);
+        let driver = agent.driver(workload.kind).ok_or_else(|| {
+            StartError::Waiting(format!("its node does not run `{}`", workload.kind.module()))
+        })?;
+        agent.overlay.failure().map_or(Ok(()), |problem| {
+            Err(StartError::Waiting(format!("its node {problem}")))
+        })?;
+        self.remove_children().await?;
+        self.pull(image).await?;
+        self.container.mount(image).await?;
+        let (mut volumes, mut disk) = (BTreeMap::new(), None);
+        for mount in task
+            .mounts
+            .iter()
+            .filter(|mount| mount.kind == MountKind::Volume)
+            .cloned()
+            .collect::<Vec<_>>()
+        {
+            let lease = agent.lease(workload, instance, &mount.source);
+            match task.machine {
+                Some(_) => disk = Some(agent.export(&lease, &self.id)?),
+                None => drop(
+                    volumes.insert(
+                        mount.source.clone(),
+                        agent
+                            .mount_volume(lease, self.id.clone(), mount, self.container.rootfs())
+                            .await?,
+                    ),
+                ),
+            }
+        }
+        let addresses = agent.scheduler.addresses;
+        let (network, resolver) = match task.host_network {
+            true => (
+                None,
+                std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default(),
+            ),
+            false => (
+                Some(
+                    agent
+                        .connect(&self.container, addresses.instance(workload, instance))
+                        .await?,
+                ),
+                format!("nameserver {}\noptions ndots:0\n", addresses.gateway()),
+            ),
+        };
+        let mut task = task.clone();
+        task.extra_hosts.extend(task.hostname.clone().map(|name| {
+            (
+                name,
+                if task.host_network {
+                    "127.0.0.1".into()
+                } else {
+                    addresses.instance(workload, instance).to_string()
+                },
+            )
+        }));
+        let setup = Setup {
+            task: &task,
+            image,
+            network,
+            resolver,
+            volumes,
+        };
+        let command = driver
+            .command(Launch {
+                container: &self.container,
+                engine: &agent.root,
+                id: &self.id,
+                setup,
+                disk,
+            })
+            .await?;
+        self.container.start(&command, &agent.log_directory(assignment))?;
+        agent.observe(&self.id, |observed| observed.state = State::Starting);
+        Ok(())
+    }
+
+    async fn stop(
+        &self,
+        Assignment {
+            workload,
+            instance,
+            task,
+            ..
+        }: &Assignment,
+    ) {
+        self.report(State::Stopping, "");
+        if !self.container.is_running() {
+            return;
+        }
+        if workload
+            .service_of(instance)
+            .is_some_and(|service| !service.stop_first)
+            && !workload.kind.is_batch()
+        {
+            sleep(DRAIN).await;
+        }
+        match self.agent.driver(workload.kind) {
+            Some(driver) => driver.shut_down(&self.container, task).await,
+            None => self.container.signal("TERM").await,
+        }
+        let _ = timeout(
+            Duration::from_millis(task.stop_millis.unwrap_or(DEFAULT_STOP_MILLIS)),
+            self.container.wait(),
+        )
+        .await;
+    }
+
+    async fn remove_children(&self) -> io::Result<()> {
+        for child in self.agent.engine.containers() {
+            if child.starts_with(&format!("{}.", self.id)) {
+                self.agent.engine.container(&child).remove().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes everything but its log. The container's directory goes last, because it marks unfinished work.
+    async fn clean_up(&self) {
+        loop {
+            let steps = async {
+                if self.container.is_running() {
+                    self.container.signal("KILL").await;
+                    // A process that waits for a fenced volume cannot die before the volume does.
+                    self.agent.abandon_volumes(&self.id).await?;
+                    self.container.wait().await;
+                }
+                self.remove_children().await?;
+                self.agent.release_volumes(&self.id).await?;
+                self.agent.disconnect(&self.container).await?;
+                self.container.remove().await
+            };
+            match steps.await {
+                Ok(()) => return,
+                Err(error) => self.report(State::Stopping, error.to_string()),
+            }
+            sleep(RETRY).await;
+        }
+    }
+}

@@ -1,0 +1,386 @@
+//! Attaches volumes for instances.
+//!
+//! QEMU's NBD client connects to a private socket, and holds all I/O while the node restarts. For a container,
+//! `qemu-storage-daemon` presents the volume as a file, which is mounted as ext4. The socket serves an export only
+//! while the log grants its lease to this node, so a stale page cache can never write to a volume that has moved.
+
+use super::Agent;
+use crate::Snapshot;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rustix::fs::{SeekFrom, seek};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::json;
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use stead_engine::programs::run;
+use stead_engine::{archive, ignore_missing, list};
+use stead_module::net::{Listener, listen};
+use stead_module::{Failure, codes};
+use stead_runtime::{TaskKind, blocking};
+use stead_volumes::{Export, Volumes};
+use stead_workload::{Instance, Mount, Workload};
+use subtle::ConstantTimeEq;
+use tokio::sync::OwnedMutexGuard;
+
+const DEFAULT_SIZE: u64 = 10 << 30;
+const CHUNK_BYTES: u64 = 4 << 20;
+const POLL: Duration = Duration::from_secs(2);
+/// The directory in the file system that containers see, which hides `lost+found` from them.
+const DATA: &str = "data";
+
+/// Serializes the work on each lease.
+#[derive(Default)]
+pub struct Locks(Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>);
+
+impl Locks {
+    async fn lock(&self, lease: &str) -> OwnedMutexGuard<()> {
+        self.0.lock().retain(|_, lock| Arc::strong_count(lock) > 1);
+        let lock = self.0.lock().entry(lease.to_owned()).or_default().clone();
+        lock.lock_owned().await
+    }
+}
+
+/// The process that serves the file in a lease's directory.
+fn daemon(directory: &Path) -> Option<Pid> {
+    let (pid, token) = (
+        fs::read_to_string(directory.join("pid")).ok()?,
+        fs::read_to_string(directory.join("token")).ok()?,
+    );
+    let is_ours = fs::read_to_string(format!("/proc/{}/cmdline", pid.trim()))
+        .ok()?
+        .contains(&token);
+    Pid::from_raw(pid.trim().parse().ok()?).filter(|_| is_ours)
+}
+
+fn is_mounted(directory: &Path) -> bool {
+    let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
+    daemon(directory).is_some()
+        && device(&directory.join("mount")).is_some_and(|own| Some(own) != device(directory))
+}
+
+/// A file system that Stead did not create is used whole.
+fn visible_directory(root: PathBuf) -> PathBuf {
+    let is_own = root.join(DATA).symlink_metadata().is_ok_and(|data| data.is_dir())
+        && list(&root)
+            .iter()
+            .all(|name| name == DATA || name == "lost+found");
+    if is_own { root.join(DATA) } else { root }
+}
+
+/// Ends the daemon, and detaches both mounts without waiting for their writes.
+async fn disconnect(directory: &Path) -> io::Result<()> {
+    daemon(directory).map(|pid| kill_process(pid, Signal::KILL));
+    for name in ["mount", "disk"] {
+        // Nothing may be mounted. If something stays, the removal below fails.
+        let _ = run(
+            "umount",
+            &[&"--lazy", &"--no-canonicalize", &directory.join(name)],
+        )
+        .await;
+    }
+    ignore_missing(fs::remove_dir(directory.join("mount")))
+        .and(ignore_missing(fs::remove_file(directory.join("disk"))))
+}
+
+/// The data of a sparse file.
+fn extents(file: &File) -> impl Iterator<Item = Result<(u64, Bytes), Failure>> {
+    let mut offset = 0;
+    std::iter::from_fn(move || {
+        let start = match seek(file, SeekFrom::Data(offset)) {
+            Err(rustix::io::Errno::NXIO) => return None,
+            start => start,
+        };
+        let read = start.map_err(io::Error::from).and_then(|start| {
+            offset = seek(file, SeekFrom::Hole(start))?.min(start + CHUNK_BYTES);
+            let mut data = vec![0; (offset - start) as usize];
+            file.read_exact_at(&mut data, start)
+                .map(|()| (start, data.into()))
+        });
+        Some(read.map_err(|error| Failure::io("cannot read the new file system", &error)))
+    })
+}
+
+impl Agent {
+    /// `VOLUME@WORKLOAD-SERIAL`.
+    pub(super) fn lease(&self, workload: &Workload, instance: &Instance, volume: &str) -> String {
+        format!(
+            "{volume}@{}-{}",
+            workload.id,
+            instance.leases.get(volume).unwrap_or(&0)
+        )
+    }
+
+    fn holds(&self, snapshot: &Snapshot, lease: &str) -> bool {
+        let mut instances = snapshot
+            .instances_on(self.scheduler.node())
+            .filter(|(_, instance)| instance.is_live());
+        instances.any(|(workload, instance)| {
+            instance
+                .leases
+                .keys()
+                .any(|volume| self.lease(workload, instance, volume) == lease)
+        })
+    }
+
+    fn directory(&self, lease: &str) -> PathBuf {
+        self.root.join("volumes").join(lease)
+    }
+
+    fn socket(&self) -> PathBuf {
+        self.root.join("nbd/socket")
+    }
+
+    pub(super) async fn serve_volumes(self: &Arc<Self>) -> io::Result<()> {
+        fs::create_dir_all(self.root.join("nbd"))?;
+        let (listener, this) = (Listener::unix(&self.socket()).await?, self.clone());
+        let handler = move |stream| {
+            let this = this.clone();
+            async move {
+                let result = stead_gateway_nbd::serve_private(stream, |name| this.open_export(name)).await;
+                result.unwrap_or_else(|error| tracing::debug!(%error, "a volume's connection ended"));
+            }
+        };
+        self.host().serve(
+            "volume socket",
+            listen::serve_unix(listener, self.host().runtime(), handler),
+        );
+        Ok(())
+    }
+
+    async fn open_export(&self, name: String) -> Result<Export, Failure> {
+        let (lease, token) = name.split_once(':').unwrap_or_default();
+        let is_known = || {
+            fs::read(self.directory(lease).join("token")).is_ok_and(|own| own.ct_eq(token.as_bytes()).into())
+        };
+        let check = |snapshot: Arc<Snapshot>| {
+            (self.holds(&snapshot, lease) && is_known())
+                .then_some(())
+                .ok_or_else(|| Failure::new(codes::ACCESS_DENIED, "the volume has moved"))
+        };
+        check(self.scheduler.current().await?)?;
+        let export = self
+            .host()
+            .require::<Volumes>()?
+            .open_reserved(lease.split('@').next().unwrap_or_default())
+            .await?;
+        // Another node may have had the volume while this one waited to attach it.
+        check(self.scheduler.current().await?).map(|()| export)
+    }
+
+    /// Registers an instance as a user of a lease. Returns the socket and the export name.
+    pub(super) fn export(&self, lease: &str, user: &str) -> io::Result<(PathBuf, String)> {
+        let directory = self.directory(lease);
+        fs::create_dir_all(directory.join("users"))?;
+        fs::write(directory.join("users").join(user), "")?;
+        if !directory.join("token").exists() {
+            stead_module::files::write_private(
+                &directory.join("token"),
+                hex::encode(self.host().context().rng.bytes::<16>()).as_bytes(),
+            )?;
+        }
+        Ok((
+            self.socket(),
+            format!("{lease}:{}", fs::read_to_string(directory.join("token"))?),
+        ))
+    }
+
+    /// Creates a volume with a file system that has the image's files at the mount's target, as Docker does. The volume
+    /// appears complete or not at all, so an existing one is never formatted.
+    async fn create_volume(
+        &self,
+        volumes: &Volumes,
+        directory: &Path,
+        mount: &Mount,
+        rootfs: &Path,
+    ) -> Result<(), Failure> {
+        let size = mount.size_bytes.unwrap_or(DEFAULT_SIZE) & !4095;
+        let format = async {
+            let scratch = tempfile::tempdir_in(directory)?;
+            let (files, image) = (scratch.path().join("files"), scratch.path().join("image"));
+            archive::create_public(&files.join(DATA))?;
+            if let Ok(source) = archive::locate(rootfs, mount.target.as_ref())
+                && source.metadata()?.is_dir()
+            {
+                run(
+                    "cp",
+                    &[
+                        &"--archive",
+                        &"--no-target-directory",
+                        &fs::read_link(archive::proc_path(&source))?,
+                        &files.join(DATA),
+                    ],
+                )
+                .await?;
+            }
+            File::create(&image)?.set_len(size)?;
+            run(
+                "mkfs.ext4",
+                &[
+                    &"-q",
+                    &"-m0",
+                    &"-b4096",
+                    &"-Elazy_journal_init=1",
+                    &"-d",
+                    &files,
+                    &image,
+                ],
+            )
+            .await?;
+            File::open(image)
+        };
+        let image = format
+            .await
+            .map_err(|error| Failure::io(format_args!("cannot create volume {}", mount.source), &error))?;
+        volumes.create_sparse(&mount.source, size, extents(&image)).await
+    }
+
+    async fn attach(&self, directory: &Path, export: &str) -> io::Result<()> {
+        let (disk, target) = (directory.join("disk"), directory.join("mount"));
+        disconnect(directory).await?;
+        fs::write(&disk, "").and(fs::create_dir(&target))?;
+        let client = json!({ "driver": "nbd", "node-name": "disk", "server": { "type": "unix", "path": self.socket() }, "export": export, "reconnect-delay": u32::MAX, "discard": "unmap" });
+        let file = json!({ "type": "fuse", "id": "file", "node-name": "disk", "mountpoint": disk, "writable": true, "allow-other": "off" });
+        run(
+            "qemu-storage-daemon",
+            &[
+                &"--daemonize",
+                &"--pidfile",
+                &directory.join("pid"),
+                &"--blockdev",
+                &client.to_string(),
+                &"--export",
+                &file.to_string(),
+            ],
+        )
+        .await?;
+        run(
+            "mount",
+            &[
+                &"-t",
+                &"ext4",
+                &"-o",
+                &"loop,noatime,nodev,nosuid,discard",
+                &disk,
+                &target,
+            ],
+        )
+        .await?;
+        // Follows `stead volume resize`. If it fails, the file system keeps its size.
+        let _ = run(
+            "resize2fs",
+            &[&run("findmnt", &[&"--noheadings", &"--output=SOURCE", &target]).await?],
+        )
+        .await;
+        Ok(())
+    }
+
+    /// Mounts a volume unless another instance has, and returns its directory.
+    pub(super) async fn mount_volume(
+        self: &Arc<Self>,
+        lease: String,
+        user: String,
+        mount: Mount,
+        rootfs: PathBuf,
+    ) -> Result<PathBuf, Failure> {
+        let (this, guard) = (self.clone(), self.volumes.lock(&lease).await);
+        // A task of its own, because a cancelled start could leave a daemon behind.
+        let task = self
+            .host()
+            .tasks()
+            .spawn(TaskKind::Background, "mount", async move {
+                let (_guard, directory) = (guard, this.directory(&lease));
+                let failed = |error: io::Error| {
+                    Failure::io(format_args!("cannot mount volume {}", mount.source), &error)
+                };
+                let ((_, export), target) = (
+                    this.export(&lease, &user).map_err(failed)?,
+                    directory.join("mount"),
+                );
+                // These calls can wait for this node's own NBD server, so they must not block its threads.
+                let path = directory.clone();
+                if !blocking(move || is_mounted(&path)).await {
+                    let volumes = this.host().require::<Volumes>()?;
+                    if !mount.external && !volumes.exists(&mount.source).await? {
+                        this.create_volume(&volumes, &directory, &mount, &rootfs).await?;
+                    }
+                    this.attach(&directory, &export).await.map_err(|error| {
+                        failed(io::Error::other(error.to_string().replace(&export, &lease)))
+                    })?;
+                }
+                Ok(blocking(move || visible_directory(target)).await)
+            });
+        task.await
+            .map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?
+    }
+
+    fn leases_of(&self, user: &str) -> Vec<String> {
+        list(&self.root.join("volumes"))
+            .into_iter()
+            .filter(|lease| self.directory(lease).join("users").join(user).exists())
+            .collect()
+    }
+
+    /// Returns if the daemon of one of the instance's volumes ends.
+    pub(super) async fn volume_failure(&self, user: &str) {
+        let directories: Vec<_> = self
+            .leases_of(user)
+            .iter()
+            .map(|lease| self.directory(lease))
+            .filter(|directory| directory.join("pid").exists())
+            .collect();
+        let daemons: Vec<_> = directories.iter().map(|directory| daemon(directory)).collect();
+        if daemons.is_empty() {
+            return std::future::pending().await;
+        }
+        while directories
+            .iter()
+            .zip(&daemons)
+            .all(|(directory, first)| first.is_some() && daemon(directory) == *first)
+        {
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Fails all I/O of the instance's volumes whose leases have ended.
+    pub(super) async fn abandon_volumes(&self, user: &str) -> io::Result<()> {
+        let snapshot = self.scheduler.snapshot().map_err(io::Error::other)?;
+        for lease in self
+            .leases_of(user)
+            .iter()
+            .filter(|lease| !self.holds(&snapshot, lease))
+        {
+            daemon(&self.directory(lease)).map(|pid| kill_process(pid, Signal::KILL));
+        }
+        Ok(())
+    }
+
+    /// Writes back and unmounts the volumes of which the instance was the last user.
+    pub(super) async fn release_volumes(&self, user: &str) -> io::Result<()> {
+        self.abandon_volumes(user).await?;
+        for lease in self.leases_of(user) {
+            let (_guard, directory) = (self.volumes.lock(&lease).await, self.directory(&lease));
+            if list(&directory.join("users")).len() > 1 {
+                fs::remove_file(directory.join("users").join(user))?;
+                continue;
+            }
+            if daemon(&directory).is_some() {
+                // Without a quorum this times out, and is repeated. Other errors leave nothing to wait for.
+                if let Err(error) = run("sync", &[&"--file-system", &directory.join("mount")]).await
+                    && error.kind() == io::ErrorKind::TimedOut
+                {
+                    return Err(error);
+                }
+                let _ = run("umount", &[&directory.join("mount")]).await;
+            }
+            disconnect(&directory).await?;
+            fs::remove_dir_all(directory)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,535 @@
+//! The API routes that all kinds of workloads share. A role needs `TAG:Read` or `TAG:Write` on the workload's name.
+
+pub use crate::agent::sessions::{SessionInput, SessionOutput, SessionRequest};
+
+use crate::agent::logs::Excerpt;
+use crate::agent::sessions::POLL_TIMEOUT;
+use crate::rpc::Request;
+use crate::service::check_access;
+use crate::{NO_NODE, NOT_FOUND, Scheduler, Submission, invalid};
+use futures::future::join_all;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_images::Images;
+use stead_module::Failure;
+use stead_module::api::{
+    ApiContext, ApiError, Endpoint, Extension, Json, JsonBody, Path, Query, Service, State, StatusCode,
+    delete, get, post, put,
+};
+use stead_module::auth::Caller;
+use stead_workload::{Instance, Kind, Node, Phase, Spec, Usage, Workload};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A workload and its instances.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct WorkloadInfo {
+    /// Its name.
+    pub name: String,
+    /// Its overall state.
+    pub phase: Phase,
+    /// What it waits for, or why it has failed.
+    pub message: String,
+    /// Why the latest rollout was rolled back.
+    pub rollback: Option<String>,
+    /// The revision that should run.
+    pub revision: u32,
+    /// The wanted instances of each service.
+    pub replicas: BTreeMap<String, u32>,
+    /// Its published ports and host names.
+    pub endpoints: Vec<String>,
+    /// Its instances.
+    pub instances: Vec<InstanceInfo>,
+    /// The retained revisions, oldest first.
+    pub revisions: Vec<RevisionInfo>,
+}
+
+/// An instance.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct InstanceInfo {
+    /// `SERVICE.REPLICA`.
+    pub name: String,
+    /// The id of its node.
+    pub node: String,
+    /// The name of its node.
+    pub node_name: String,
+    /// Why it is on that node.
+    pub reason: String,
+    /// Its overlay address.
+    pub address: String,
+    /// Whether it receives traffic.
+    pub ready: bool,
+    /// Its node's report. Null if the node is offline or has not seen it yet.
+    pub state: Option<stead_workload::State>,
+    /// Its restarts since the node started.
+    pub restarts: u32,
+    /// Its final exit code.
+    pub exit: Option<i32>,
+    /// Its latest problem.
+    pub message: String,
+}
+
+/// A revision.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "WorkloadRevision")]
+pub struct RevisionInfo {
+    /// Its number.
+    pub number: u32,
+    /// When it was submitted.
+    pub at: String,
+    /// Who submitted it.
+    pub actor: String,
+    /// Its images or its source.
+    pub summary: String,
+    /// Whether it was ever rolled out completely.
+    pub completed: bool,
+}
+
+/// A node and its reservations.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(crate) struct NodeUsage {
+    pub node: Node,
+    pub instances: usize,
+    pub reserved_cpu_millis: u64,
+    pub reserved_memory_bytes: u64,
+    pub reserved_milliwatts: u64,
+}
+
+/// Log lines in the order of their nodes' clocks.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct WorkloadLogs {
+    /// The lines.
+    pub lines: Vec<WorkloadLine>,
+    /// Pass this to get the lines that follow.
+    pub cursor: String,
+    /// Nodes with instances whose logs are missing, because they are offline.
+    pub offline: Vec<String>,
+}
+
+/// A line of standard output or standard error.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct WorkloadLine {
+    /// Microseconds since the Unix epoch.
+    pub micros: i64,
+    /// `SERVICE.REPLICA`.
+    pub instance: String,
+    /// The text.
+    pub text: String,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct LogQuery {
+    /// A service, or one replica as `SERVICE.N`.
+    service: Option<String>,
+    /// From the previous response, or `start`. Without it, the response has the latest lines.
+    cursor: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct RollbackQuery {
+    /// Defaults to the previous revision that was rolled out completely.
+    to: Option<u32>,
+}
+
+/// Gives a failure its HTTP status.
+pub fn refusal(failure: Failure) -> ApiError {
+    let statuses = [
+        (NOT_FOUND, StatusCode::NOT_FOUND),
+        (stead_volumes::NOT_FOUND, StatusCode::NOT_FOUND),
+        (NO_NODE, StatusCode::CONFLICT),
+    ];
+    let (status, error) = (
+        statuses.into_iter().find(|(code, _)| failure.is(*code)),
+        Images::to_api(failure),
+    );
+    status
+        .into_iter()
+        .fold(error, |error, (_, status)| error.status(status))
+}
+
+/// The path of a kind's routes.
+pub fn base(kind: Kind) -> &'static str {
+    match kind {
+        Kind::App => "/api/v1/apps",
+        Kind::Job => "/api/v1/jobs",
+        Kind::Vm => "/api/v1/vms",
+        Kind::Run => "/api/v1/runs",
+    }
+}
+
+#[derive(Clone)]
+struct Scope(ApiContext, Kind);
+
+type Reply<T> = Result<Json<T>, ApiError>;
+type Name = Path<String>;
+
+/// The routes of one kind. Machines and pipeline runs are created by their own modules' routes.
+#[rustfmt::skip]
+pub fn routes(kind: Kind) -> Vec<Endpoint> {
+    let (tag, path) = (if kind == Kind::Run { "ci" } else { &base(kind)[8..] }, |rest: &str| &*format!("{}/{{name}}{rest}", base(kind)).leak());
+    let mut routes = vec![
+        get(base(kind), tag, "Lists the workloads, oldest first", list).json::<Vec<WorkloadInfo>>(),
+        get(path(""), tag, "Describes a workload", show).json::<WorkloadInfo>(),
+        get(path("/logs"), tag, "Reads a workload's logs", logs).query::<LogQuery>().json::<WorkloadLogs>(),
+        delete(path(""), tag, "Stops and deletes a workload in the background; its volumes stay", remove).status(202),
+    ];
+    if kind.module() == "apps" {
+        routes.push(put(path(""), tag, "Creates a workload, or starts an app's update", submit).takes::<Spec>().json::<WorkloadInfo>());
+    }
+    if !kind.is_batch() {
+        routes.extend([
+            post(path("/scale"), tag, "Sets the replicas of services", scale).takes::<BTreeMap<String, u32>>().json::<WorkloadInfo>(),
+            post(path("/sessions"), tag, "Starts a command or opens a console, and returns the session", open).takes::<SessionRequest>().json::<String>(),
+            post(path("/sessions/{session}"), tag, "Exchanges data with a session", exchange).takes::<SessionInput>().json::<SessionOutput>(),
+        ]);
+    }
+    if kind == Kind::App {
+        routes.push(post(path("/rollback"), tag, "Rolls out an earlier revision", roll_back).query::<RollbackQuery>().json::<WorkloadInfo>());
+    }
+    routes.into_iter().map(|route| route.with_state_from(move |context| Scope(context, kind))).collect()
+}
+
+pub(crate) fn nodes_route() -> Endpoint {
+    get(
+        "/api/v1/compute/nodes",
+        "compute",
+        "Lists the nodes' capacity and reservations",
+        nodes,
+    )
+    .json::<Vec<NodeUsage>>()
+}
+
+impl Scheduler {
+    fn describe(&self, workload: &Workload, nodes: &[Node]) -> WorkloadInfo {
+        let describe = |instance: &Instance| {
+            let node = nodes.iter().find(|node| node.id == instance.node);
+            let observed = node.and_then(|node| node.instances.get(&workload.instance_id(instance)));
+            InstanceInfo {
+                name: instance.label(),
+                node: instance.node.clone(),
+                node_name: node.map_or("removed", Node::name).to_owned(),
+                reason: instance.reason.clone(),
+                address: self.addresses.instance(workload, instance).to_string(),
+                ready: instance.ready,
+                state: instance
+                    .exit
+                    .map(|_| stead_workload::State::Exited)
+                    .or(observed.map(|observed| observed.state)),
+                restarts: observed.map_or(0, |observed| observed.restarts),
+                exit: instance.exit,
+                message: observed
+                    .map(|observed| observed.message.clone())
+                    .unwrap_or_default(),
+            }
+        };
+        let endpoints = |service: &stead_workload::Service| {
+            let ports = service
+                .ports
+                .iter()
+                .map(|port| format!("{}/{}", port.published, port.protocol));
+            service
+                .routes
+                .iter()
+                .map(|route| route.host.clone())
+                .chain(ports)
+                .collect::<Vec<_>>()
+        };
+        let revision = |one: &stead_workload::Revision| RevisionInfo {
+            number: one.number,
+            at: one.at.clone(),
+            actor: one.actor.clone(),
+            summary: one.summary.clone(),
+            completed: one.completed,
+        };
+        WorkloadInfo {
+            name: workload.name.clone(),
+            phase: workload.status.phase,
+            message: workload.status.message.clone(),
+            rollback: workload.status.rollback.clone(),
+            revision: workload.status.current,
+            replicas: workload
+                .services()
+                .map(|(name, service)| (name.clone(), service.replicas))
+                .collect(),
+            endpoints: workload
+                .services()
+                .flat_map(|(_, service)| endpoints(service))
+                .collect(),
+            instances: workload.instances.iter().map(describe).collect(),
+            revisions: workload.revisions.iter().map(revision).collect(),
+        }
+    }
+
+    /// Describes a workload, with the latest reports of its nodes.
+    pub async fn info(self: &Arc<Self>, kind: Kind, name: &str) -> Reply<WorkloadInfo> {
+        let (nodes, snapshot) = (self.survey(Default::default()).await.nodes, self.snapshot()?);
+        Ok(Json(
+            self.describe(snapshot.find(kind, name).map_err(refusal)?, &nodes),
+        ))
+    }
+}
+
+impl Scope {
+    fn scheduler(&self) -> Result<Arc<Scheduler>, ApiError> {
+        self.0.service()
+    }
+
+    fn workload(&self, name: &str) -> Result<Workload, ApiError> {
+        self.scheduler()?
+            .snapshot()?
+            .find(self.1, name)
+            .cloned()
+            .map_err(refusal)
+    }
+}
+
+async fn nodes(Service(scheduler): Service<Scheduler>) -> Reply<Vec<NodeUsage>> {
+    let (nodes, mut usage) = (scheduler.survey(Default::default()).await.nodes, Usage::default());
+    scheduler
+        .snapshot()?
+        .active()
+        .for_each(|workload| usage.add(workload, &workload.instances));
+    let describe = |node: Node| {
+        let (instances, [reserved_cpu_millis, reserved_memory_bytes, reserved_milliwatts]) =
+            usage.of(&node.id, &node.capacity.clone().unwrap_or_default());
+        NodeUsage {
+            node,
+            instances,
+            reserved_cpu_millis,
+            reserved_memory_bytes,
+            reserved_milliwatts,
+        }
+    };
+    Ok(Json(nodes.into_iter().map(describe).collect()))
+}
+
+async fn list(State(scope): State<Scope>) -> Reply<Vec<WorkloadInfo>> {
+    let scheduler = scope.scheduler()?;
+    let (nodes, snapshot) = (
+        scheduler.survey(Default::default()).await.nodes,
+        scheduler.snapshot()?,
+    );
+    Ok(Json(
+        snapshot
+            .workloads
+            .iter()
+            .filter(|workload| workload.kind == scope.1)
+            .map(|workload| scheduler.describe(workload, &nodes))
+            .collect(),
+    ))
+}
+
+async fn show(State(scope): State<Scope>, Path(name): Name) -> Reply<WorkloadInfo> {
+    scope.scheduler()?.info(scope.1, &name).await
+}
+
+async fn submit(
+    State(scope): State<Scope>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Name,
+    JsonBody(spec): JsonBody<Spec>,
+) -> Reply<WorkloadInfo> {
+    let (scheduler, submission) = (
+        scope.scheduler()?,
+        Submission {
+            kind: scope.1,
+            name: name.clone(),
+            spec,
+            ..Submission::default()
+        },
+    );
+    scheduler.submit(&caller, submission).await.map_err(refusal)?;
+    scheduler.info(scope.1, &name).await
+}
+
+async fn scale(
+    State(scope): State<Scope>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Name,
+    JsonBody(replicas): JsonBody<BTreeMap<String, u32>>,
+) -> Reply<WorkloadInfo> {
+    scope
+        .scheduler()?
+        .scale(&caller, scope.1, &name, &replicas)
+        .await
+        .map_err(refusal)?;
+    scope.scheduler()?.info(scope.1, &name).await
+}
+
+async fn roll_back(
+    State(scope): State<Scope>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Name,
+    Query(query): Query<RollbackQuery>,
+) -> Reply<WorkloadInfo> {
+    scope
+        .scheduler()?
+        .roll_back(&caller, scope.1, &name, query.to)
+        .await
+        .map_err(refusal)?;
+    scope.scheduler()?.info(scope.1, &name).await
+}
+
+async fn remove(
+    State(scope): State<Scope>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Name,
+) -> Result<StatusCode, ApiError> {
+    scope
+        .scheduler()?
+        .remove(&caller, scope.1, &name)
+        .await
+        .map(|()| StatusCode::ACCEPTED)
+        .map_err(refusal)
+}
+
+async fn logs(
+    State(scope): State<Scope>,
+    Path(name): Name,
+    Query(query): Query<LogQuery>,
+) -> Reply<WorkloadLogs> {
+    let (scheduler, workload) = (scope.scheduler()?, scope.workload(&name)?);
+    if let Some(service) = query.service.as_ref().filter(|wanted| {
+        !workload
+            .services()
+            .any(|(name, _)| wanted.starts_with(name.as_str()))
+    }) {
+        return Err(refusal(Failure::new(
+            NOT_FOUND,
+            format!("{} {name} has no service {service:?}", scope.1),
+        )));
+    }
+    let parse = |pair: &str| {
+        pair.split_once('-')
+            .and_then(|(serial, offset)| serial.parse().ok().zip(offset.parse().ok()))
+    };
+    let offsets: Option<BTreeMap<u32, u64>> = query
+        .cursor
+        .map(|cursor| cursor.split('.').filter_map(parse).collect());
+    let (members, mut requests) = (scheduler.host.cluster().nodes().await, Vec::new());
+    for member in members.iter().filter(|member| member.up != Some(false)) {
+        let request = Request::ComputeLogs {
+            workload: workload.id,
+            service: query.service.clone(),
+            offsets: offsets.clone(),
+        };
+        requests.push(async {
+            (
+                &member.node.0,
+                scheduler
+                    .request::<Vec<Excerpt>>(&member.node.0, request, TIMEOUT)
+                    .await,
+            )
+        });
+    }
+    let (mut offsets, mut lines, mut online) = (offsets.unwrap_or_default(), Vec::new(), Vec::new());
+    for (node, excerpts) in join_all(requests).await {
+        online.extend(excerpts.is_ok().then_some(node));
+        for excerpt in excerpts.unwrap_or_default() {
+            offsets.insert(excerpt.serial, excerpt.next);
+            lines.extend(excerpt.lines.into_iter().map(|(micros, text)| WorkloadLine {
+                micros,
+                instance: excerpt.label.clone(),
+                text,
+            }));
+        }
+    }
+    lines.sort_by_key(|line| line.micros);
+    let is_missing = |node: &String| {
+        !online.contains(&node) && workload.instances.iter().any(|instance| instance.node == *node)
+    };
+    let offline = members
+        .iter()
+        .filter(|member| is_missing(&member.node.0))
+        .map(|member| member.label.clone())
+        .collect();
+    let cursor = offsets
+        .iter()
+        .fold("start".to_owned(), |cursor, (serial, offset)| {
+            format!("{cursor}.{serial}-{offset}")
+        });
+    Ok(Json(WorkloadLogs {
+        lines,
+        cursor,
+        offline,
+    }))
+}
+
+/// Binds a session to its caller and its workload.
+fn owner(caller: &Caller, workload: &Workload) -> Result<String, ApiError> {
+    check_access(caller, workload)?;
+    Ok(format!("{}/{}", workload.id, caller.identity.principal.0))
+}
+
+async fn open(
+    State(scope): State<Scope>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Name,
+    JsonBody(request): JsonBody<SessionRequest>,
+) -> Reply<String> {
+    let workload = scope.workload(&name)?;
+    let is_target = |instance: &&Instance| {
+        instance.is_live()
+            && !instance.stopping
+            && ["", &instance.service, &instance.label()].contains(&request.target.as_str())
+    };
+    let instance = workload
+        .instances
+        .iter()
+        .filter(is_target)
+        .min_by_key(|instance| !instance.ready);
+    let instance = instance.ok_or_else(|| {
+        refusal(Failure::new(
+            NOT_FOUND,
+            format!("{} {name} has no such running instance", scope.1),
+        ))
+    })?;
+    tracing::info!(
+        user = caller.identity.principal.0,
+        workload = name,
+        instance = instance.label(),
+        "opened a session"
+    );
+    let request = Request::ComputeOpen {
+        owner: owner(&caller, &workload)?,
+        kind: scope.1,
+        instance: workload.instance_id(instance),
+        request,
+    };
+    Ok(Json(format!(
+        "{}.{}",
+        instance.node,
+        scope
+            .scheduler()?
+            .request::<String>(&instance.node, request, TIMEOUT)
+            .await?
+    )))
+}
+
+async fn exchange(
+    State(scope): State<Scope>,
+    Extension(caller): Extension<Caller>,
+    Path((name, session)): Path<(String, String)>,
+    JsonBody(input): JsonBody<SessionInput>,
+) -> Reply<SessionOutput> {
+    let (owner, (node, session)) = (
+        owner(&caller, &scope.workload(&name)?)?,
+        session
+            .split_once('.')
+            .ok_or_else(|| invalid("invalid session"))?,
+    );
+    let request = Request::ComputeExchange {
+        owner,
+        session: session.to_owned(),
+        input,
+    };
+    Ok(Json(
+        scope
+            .scheduler()?
+            .request(node, request, TIMEOUT + POLL_TIMEOUT)
+            .await?,
+    ))
+}

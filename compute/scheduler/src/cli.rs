@@ -1,0 +1,450 @@
+//! `stead compute`, and the parts that the commands of all kinds of workloads share.
+
+use crate::api::{NodeUsage, WorkloadInfo, WorkloadLogs, base};
+use crate::{FAILED, NOT_FOUND};
+use clap::{Args, Subcommand};
+use http::Method;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use stead_cli::Global;
+use stead_cli::client::{self, Client, Needs, Url, find};
+use stead_cli::output::{self, Align, Table, report, size};
+use stead_module::codes;
+use stead_module::failure::{self, Failure};
+use stead_workload::units::cores;
+use stead_workload::{Kind, Phase};
+use tokio::time::{Instant, sleep};
+
+const MAX_POLL: Duration = Duration::from_millis(500);
+/// A command that waits tolerates an election or a restart of its node for this long.
+const OUTAGE: Duration = Duration::from_secs(60);
+
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Inspect the nodes that run apps, jobs and virtual machines
+    #[command(subcommand, after_help = "Example:\n  stead compute nodes")]
+    Compute(Action),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Action {
+    /// List each node's reservations, and what it lacks
+    #[command(after_help = "Example:\n  stead compute nodes")]
+    Nodes,
+}
+
+/// A table whose columns are all aligned left.
+pub fn table(headings: &[&'static str], none: &'static str, rows: impl IntoIterator<Item = Vec<String>>) {
+    let mut table = Table::new(
+        &headings
+            .iter()
+            .map(|heading| (*heading, Align::Left))
+            .collect::<Vec<_>>(),
+    )
+    .or(none);
+    rows.into_iter().for_each(|row| table.row(row));
+    table.print();
+}
+
+pub(crate) async fn run(global: &Global, Command::Compute(Action::Nodes): Command) -> Result<u8, Failure> {
+    let row = |usage: NodeUsage| {
+        let Some(capacity) = &usage.node.capacity else {
+            return vec![
+                usage.node.name().to_owned(),
+                usage.instances.to_string(),
+                "-".into(),
+                "-".into(),
+                "-".into(),
+                "offline".into(),
+            ];
+        };
+        let engines = capacity.engines.iter().map(|(module, problem)| {
+            if problem.is_empty() {
+                module.clone()
+            } else {
+                format!("{module}: {problem}")
+            }
+        });
+        let engines: Vec<_> = usage
+            .node
+            .draining
+            .then(|| "draining".to_owned())
+            .into_iter()
+            .chain(engines)
+            .collect();
+        vec![
+            usage.node.name().to_owned(),
+            usage.instances.to_string(),
+            format!(
+                "{} of {} ({})",
+                cores(usage.reserved_cpu_millis),
+                cores(capacity.cpu_millis),
+                capacity.architecture
+            ),
+            format!(
+                "{} of {}",
+                size(usage.reserved_memory_bytes),
+                size(capacity.memory_bytes)
+            ),
+            format!(
+                "{}{} W",
+                cores(usage.reserved_milliwatts),
+                capacity
+                    .watts
+                    .map(|watts| format!(" of {watts}"))
+                    .unwrap_or_default()
+            ),
+            if engines.is_empty() {
+                "nothing".into()
+            } else {
+                engines.join(", ")
+            },
+        ]
+    };
+    let nodes: Vec<NodeUsage> = find(global, Needs::Node)
+        .await?
+        .get(Url::new("/api/v1/compute/nodes"))
+        .await?;
+    report(global, nodes, |nodes| {
+        table(
+            &["Node", "Instances", "CPUs", "Memory", "Power", "Runs"],
+            "no nodes",
+            nodes.into_iter().map(row),
+        )
+    });
+    Ok(failure::OK)
+}
+
+/// The options of a `logs` command.
+#[derive(Args, Default)]
+pub struct LogOptions {
+    /// Keep printing new lines
+    #[arg(short, long)]
+    pub follow: bool,
+    /// Print only the last N lines of the existing log
+    #[arg(short = 'n', long, value_name = "N")]
+    pub tail: Option<usize>,
+}
+
+/// Parses `NAME=VALUE`.
+pub fn pair(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=')
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .ok_or("expected NAME=VALUE")
+}
+
+/// The workloads of one kind, through a node's API.
+pub struct Remote<'a> {
+    /// The common options.
+    pub global: &'a Global,
+    /// The connection.
+    pub client: Client,
+    kind: Kind,
+}
+
+impl<'a> Remote<'a> {
+    /// Finds the node.
+    pub async fn connect(global: &'a Global, kind: Kind) -> Result<Self, Failure> {
+        Ok(Self {
+            global,
+            client: find(global, Needs::Node).await?,
+            kind,
+        })
+    }
+
+    /// A workload's URL.
+    pub fn url(&self, name: &str) -> Url {
+        Url::new(base(self.kind)).segment(name)
+    }
+
+    /// Creates or updates a workload.
+    pub async fn put(&self, name: &str, body: &impl Serialize) -> Result<WorkloadInfo, Failure> {
+        client::read(
+            self.client
+                .send(client::json_request(Method::PUT, self.url(name), body)?)
+                .await?,
+        )
+        .await
+    }
+
+    /// Sets the replicas of services.
+    pub async fn scale(&self, name: &str, replicas: &BTreeMap<String, u32>) -> Result<WorkloadInfo, Failure> {
+        self.client.post(self.url(name).segment("scale"), replicas).await
+    }
+
+    async fn poll<T: DeserializeOwned>(&self, url: impl Fn() -> Url) -> Result<T, Failure> {
+        let began = Instant::now();
+        loop {
+            let is_outage = |failure: &Failure| {
+                [
+                    codes::NOT_RUNNING,
+                    codes::UNAVAILABLE,
+                    codes::NO_LEADER,
+                    codes::SHUTTING_DOWN,
+                ]
+                .into_iter()
+                .any(|code| failure.is(code))
+            };
+            match self.client.get(url()).await {
+                Err(failure) if is_outage(&failure) && began.elapsed() < OUTAGE => sleep(MAX_POLL).await,
+                result => return result,
+            }
+        }
+    }
+
+    /// Prints all workloads.
+    pub async fn list(&self) -> Result<(), Failure> {
+        let row = |info: WorkloadInfo| {
+            let done = info
+                .instances
+                .iter()
+                .filter(|instance| instance.ready || instance.exit == Some(0))
+                .count();
+            let current = info
+                .revisions
+                .iter()
+                .find(|revision| revision.number == info.revision);
+            let note = [
+                info.rollback.unwrap_or_default(),
+                info.message,
+                current
+                    .map(|revision| revision.summary.clone())
+                    .unwrap_or_default(),
+            ];
+            let note = note.into_iter().find(|note| !note.is_empty()).unwrap_or_default();
+            vec![
+                info.name,
+                info.phase.to_string(),
+                format!("{done}/{}", info.replicas.values().sum::<u32>()),
+                info.endpoints.join(" "),
+                note,
+            ]
+        };
+        let headings = [
+            "Name",
+            "State",
+            if self.kind.is_batch() { "Done" } else { "Ready" },
+            "Endpoints",
+            "Details",
+        ];
+        report(
+            self.global,
+            self.client.get(Url::new(base(self.kind))).await?,
+            |all: Vec<WorkloadInfo>| table(&headings, "none", all.into_iter().map(row)),
+        );
+        Ok(())
+    }
+
+    /// Prints a workload's instances and revisions.
+    pub async fn show(&self, name: &str) -> Result<(), Failure> {
+        report(
+            self.global,
+            self.client.get(self.url(name)).await?,
+            |info: WorkloadInfo| {
+                output::line(format_args!(
+                    "{} {name}: {}, revision {}",
+                    self.kind, info.phase, info.revision
+                ));
+                [Some(info.message), info.rollback]
+                    .into_iter()
+                    .flatten()
+                    .filter(|note| !note.is_empty())
+                    .for_each(output::line);
+                let rows = info.instances.into_iter().map(|one| {
+                    let state = one
+                        .exit
+                        .map(|code| format!("exited ({code})"))
+                        .or(one.state.map(|state| state.to_string()))
+                        .unwrap_or("unknown".into());
+                    vec![
+                        one.name,
+                        state,
+                        one.restarts.to_string(),
+                        one.address,
+                        one.node_name,
+                        if one.message.is_empty() {
+                            one.reason
+                        } else {
+                            one.message
+                        },
+                    ]
+                });
+                table(
+                    &["Instance", "State", "Restarts", "Address", "Node", "Why"],
+                    "no instances",
+                    rows,
+                );
+                let rows = info.revisions.into_iter().map(|one| {
+                    vec![
+                        one.number.to_string(),
+                        format!("{:.19}", one.at.replace('T', " ")),
+                        one.actor,
+                        one.summary,
+                    ]
+                });
+                table(&["Revision", "Submitted", "By", "Source"], "", rows);
+            },
+        );
+        Ok(())
+    }
+
+    /// Prints the lines after the cursor, or the `last` ones, and returns whether there were any.
+    async fn print_logs(
+        &self,
+        name: &str,
+        service: Option<&str>,
+        cursor: &mut Option<String>,
+        last: Option<usize>,
+    ) -> Result<bool, Failure> {
+        let logs: WorkloadLogs = self
+            .poll(|| {
+                self.url(name)
+                    .segment("logs")
+                    .maybe("service", service)
+                    .maybe("cursor", cursor.as_deref())
+            })
+            .await?;
+        if cursor.replace(logs.cursor).is_none_or(|old| old == "start") && !logs.offline.is_empty() {
+            output::aside(format_args!(
+                "warning: the logs on {} are unavailable",
+                logs.offline.join(", ")
+            ));
+        }
+        for line in &logs.lines[logs.lines.len().saturating_sub(last.unwrap_or(usize::MAX))..] {
+            match self.kind {
+                _ if self.global.json => output::line(serde_json::json!(line)),
+                Kind::Vm | Kind::Run => output::line(&line.text),
+                _ => output::line(format_args!("{} | {}", line.instance, line.text)),
+            }
+        }
+        Ok(!logs.lines.is_empty())
+    }
+
+    /// Prints a workload's log. Following a job ends with the job.
+    pub async fn logs(&self, name: &str, service: Option<&str>, options: &LogOptions) -> Result<(), Failure> {
+        let (mut cursor, mut last) = (options.tail.is_none().then(|| "start".to_owned()), options.tail);
+        loop {
+            let is_over = !options.follow
+                || (self.kind.is_batch() && is_finished(&self.poll(|| self.url(name)).await?));
+            let has_more = self.print_logs(name, service, &mut cursor, last.take()).await?;
+            match (has_more && options.tail.is_none(), is_over) {
+                (true, _) => {}
+                (false, true) => return Ok(()),
+                (false, false) => sleep(MAX_POLL).await,
+            }
+        }
+    }
+
+    /// Waits for the end of a rollout or a job, and fails if it does. A job's log is printed meanwhile.
+    pub async fn wait(&self, name: &str) -> Result<WorkloadInfo, Failure> {
+        let (kind, mut shown, mut cursor, mut pause) = (
+            self.kind,
+            BTreeMap::new(),
+            Some("start".to_owned()),
+            MAX_POLL / 50,
+        );
+        let info = loop {
+            let info: WorkloadInfo = self.poll(|| self.url(name)).await?;
+            let is_over = if kind.is_batch() {
+                is_finished(&info)
+            } else {
+                info.phase != Phase::Pending
+            };
+            let states = info
+                .instances
+                .iter()
+                .filter(|_| !kind.is_batch())
+                .filter_map(|one| {
+                    Some((
+                        format!("{} on {} ({})", one.name, one.node_name, one.address),
+                        format!("{} {}", one.state?, one.message),
+                    ))
+                });
+            for (subject, note) in states
+                .chain([(name.to_owned(), info.message.clone())])
+                .filter(|(_, note)| !note.is_empty() && !self.global.json && !is_over)
+            {
+                if shown.insert(subject.clone(), note.clone()).as_ref() != Some(&note) {
+                    output::aside(format_args!("{subject}: {}", note.trim_end()));
+                }
+            }
+            while kind.is_batch()
+                && !self.global.json
+                && self.print_logs(name, None, &mut cursor, None).await?
+                && is_over
+            {}
+            if is_over {
+                break info;
+            }
+            pause = MAX_POLL.min(pause + pause / 6);
+            sleep(pause).await;
+        };
+        let problem = match (&info.rollback, info.phase) {
+            (Some(reason), _) => format!(
+                "{kind} {name} was rolled back to revision {}: {reason}",
+                info.revision
+            ),
+            (_, Phase::Failed | Phase::Degraded) => format!("{kind} {name} has failed: {}", info.message),
+            (_, Phase::Removing) => format!("{kind} {name} is being removed"),
+            _ => return Ok(info),
+        };
+        Err(Failure::new(FAILED, problem).next(format!(
+            "run `stead {} logs {name}`",
+            if kind == Kind::Run {
+                "ci".into()
+            } else {
+                kind.to_string()
+            }
+        )))
+    }
+
+    /// Waits unless `detach` is set, and prints the outcome.
+    pub async fn finish(&self, submitted: WorkloadInfo, detach: bool) -> Result<(), Failure> {
+        let info = if detach {
+            submitted
+        } else {
+            self.wait(&submitted.name).await?
+        };
+        report(self.global, info, |info| {
+            let at = if info.endpoints.is_empty() {
+                String::new()
+            } else {
+                format!(" at {}", info.endpoints.join(", "))
+            };
+            output::line(format_args!("{} {}: {}{at}", self.kind, info.name, info.phase));
+        });
+        Ok(())
+    }
+
+    /// Stops and deletes a workload, and waits until it is gone.
+    pub async fn remove(&self, name: &str) -> Result<(), Failure> {
+        self.client.call(Method::DELETE, self.url(name)).await?;
+        loop {
+            match self.poll::<WorkloadInfo>(|| self.url(name)).await {
+                Ok(info) if info.phase == Phase::Removing => sleep(MAX_POLL / 2).await,
+                Err(failure) if !failure.is(NOT_FOUND) => return Err(failure),
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    /// Reports a removal.
+    pub fn removed(&self, name: &str, deleted_volumes: &[String]) {
+        report(
+            self.global,
+            serde_json::json!({ "removed": name, "deleted_volumes": deleted_volumes }),
+            |_| {
+                deleted_volumes
+                    .iter()
+                    .for_each(|volume| output::line(format_args!("deleted volume {volume}")));
+                output::line(format_args!("removed {} {name}", self.kind));
+            },
+        );
+    }
+}
+
+fn is_finished(info: &WorkloadInfo) -> bool {
+    !matches!(info.phase, Phase::Pending | Phase::Running)
+}

@@ -1,0 +1,112 @@
+//! Schedules workloads across the cluster, and runs them on each node.
+//!
+//! The log holds the workloads and their instances. The leader's *coordinator* polls the nodes and commits the
+//! decisions of [`stead_workload::plan`]. Each node's *agent* makes its containers, volumes and network match the log.
+//! The modules for apps, virtual machines and pipelines each add a [`Driver`].
+
+mod agent;
+pub mod api;
+pub mod cli;
+mod coordinator;
+mod driver;
+mod monitor;
+mod rpc;
+mod service;
+mod state;
+mod submit;
+mod terminal;
+
+pub use agent::addresses::Addresses;
+pub use driver::{Driver, Launch, missing_programs};
+pub use service::{Scheduler, Snapshot};
+pub use submit::Submission;
+
+use std::net::{IpAddr, Ipv4Addr};
+use stead_module::codes::{Code, Page};
+use stead_module::{Failure, Host, Manifest, Module, async_trait};
+
+/// The workload does not exist.
+pub const NOT_FOUND: Code = Code(830);
+/// No node can run the workload.
+pub const NO_NODE: Code = Code(831);
+/// A workload has failed or is degraded.
+pub const FAILED: Code = Code(832);
+
+const PAGES: [Page; 3] = [
+    Page {
+        code: NOT_FOUND,
+        title: "Workload not found",
+        meaning: "No app, job, virtual machine or pipeline has this name, or it has no running instance.",
+        next: "list them with `stead app ls`, `stead job ls`, `stead vm ls` or `stead ci ls`",
+    },
+    Page {
+        code: NO_NODE,
+        title: "No node can run the workload",
+        meaning: "Each node lacks a module, a program, a device or capacity, or its network setup failed.",
+        next: "run `stead compute nodes`, and see docs/apps.md",
+    },
+    Page {
+        code: FAILED,
+        title: "A workload has failed",
+        meaning: "An instance crashes, fails its health check or fits on no node.",
+        next: "run `stead app show NAME` and `stead app logs NAME`, or the same with `job` or `vm`",
+    },
+];
+
+/// The console page of all kinds of workloads. It tells them apart by its path.
+pub const CONSOLE_SCRIPT: &str = include_str!("../console.js");
+
+stead_module::settings! {
+    /// Scheduling and the overlay network.
+    pub(crate) struct Settings in "compute" {
+        /// How long a node may be unavailable before its workloads move ([apps.md](apps.md#failures)).
+        live failover_seconds: u64 = 10, range(3, 86_400);
+        /// The /16 of the overlay network. Change it only while nothing is deployed.
+        shared network: Ipv4Addr = Ipv4Addr::new(10, 213, 0, 0), format("`A.B.0.0`");
+        /// The UDP port of the overlay's WireGuard interface.
+        local overlay_port: u16 = 7310, range(1, 65_535);
+        /// The address at which other nodes reach that port. Defaults to one of the node's cluster addresses.
+        local overlay_address: Option<IpAddr> = None, format("IP address");
+        /// The cores that workloads may reserve. Defaults to all.
+        local cpus: Option<u64> = None;
+        /// The memory that workloads may reserve. Defaults to all but 512 MiB.
+        local memory_mib: Option<u64> = None;
+        /// The power that this node's workloads may draw together. Unlimited by default.
+        local budget_watts: Option<u64> = None;
+        /// The estimated draw of one reserved core.
+        local watts_per_cpu: u64 = 5;
+    }
+    check |settings: &Self| match settings.network.octets() {
+        [_, _, 0, 0] => Ok(()),
+        _ => Err("compute.network must end in .0.0".to_owned()),
+    };
+}
+
+/// The `compute` module. It runs on every node, because any of them may become the leader, and is idle without
+/// workloads. Register it after `volumes` and `images`.
+pub struct ComputeModule;
+
+#[async_trait]
+impl Module for ComputeModule {
+    fn manifest(&self) -> Manifest {
+        let manifest = Manifest::new(
+            "compute",
+            "The scheduler of apps, jobs, virtual machines and pipelines",
+        )
+        .always_on()
+        .settings::<Settings>()
+        .state(state::schema())
+        .routes([api::nodes_route()])
+        .declare(stead_cli::Commands::new(cli::run));
+        PAGES.into_iter().fold(manifest, Manifest::error_page)
+    }
+
+    async fn start(&self, host: &Host) -> Result<(), Failure> {
+        Scheduler::start(host)
+    }
+}
+
+/// A request that is not valid.
+pub fn invalid(message: impl Into<String>) -> Failure {
+    Failure::new(stead_module::codes::INVALID, message).next("correct it, and repeat the command")
+}

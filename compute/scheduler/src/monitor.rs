@@ -1,0 +1,93 @@
+//! The health check and metrics.
+
+use crate::{FAILED, NO_NODE, Scheduler};
+use std::sync::Arc;
+use stead_metrics::prometheus_client::metrics::gauge::Gauge;
+use stead_module::codes::Code;
+use stead_module::health::{self, Check};
+use stead_module::machine::SleepInhibitor;
+use stead_module::text::count;
+use stead_workload::Phase;
+
+pub fn register(scheduler: &Arc<Scheduler>) {
+    let (host, gauges) = (&scheduler.host, <[Gauge; 3]>::default());
+    host.context().metrics.register(host.name(), |registry| {
+        registry.register(
+            "instances",
+            "Instances that are assigned to this node",
+            gauges[0].clone(),
+        );
+        registry.register(
+            "ready_instances",
+            "Instances on this node that receive traffic",
+            gauges[1].clone(),
+        );
+        registry.register(
+            "degraded_workloads",
+            "Apps and virtual machines in the cluster that are degraded or have failed",
+            gauges[2].clone(),
+        );
+    });
+    let this = scheduler.clone();
+    host.health_check(move || checks(&this, &gauges));
+    let this = scheduler.clone();
+    let is_busy = move || {
+        this.snapshot().is_ok_and(|snapshot| {
+            snapshot
+                .instances_on(this.node())
+                .any(|(_, instance)| instance.is_live())
+        })
+    };
+    host.provide(Arc::new(SleepInhibitor(Box::new(is_busy))));
+}
+
+fn checks(scheduler: &Scheduler, gauges: &[Gauge; 3]) -> Vec<(Code, Check)> {
+    // Another check reports unreadable tables.
+    let (snapshot, mut checks) = (scheduler.snapshot().unwrap_or_default(), Vec::new());
+    for workload in snapshot
+        .active()
+        .filter(|workload| matches!(workload.status.phase, Phase::Degraded | Phase::Failed))
+    {
+        let (kind, name, message) = (workload.kind, &workload.name, &workload.status.message);
+        let message = format!(
+            "{kind} {name} is not ready{}{message}",
+            if message.is_empty() { "" } else { ": " }
+        );
+        checks.push((
+            FAILED,
+            health::warn("workloads", message, format!("run `stead {kind} show {name}`")),
+        ));
+    }
+    let own: Vec<_> = snapshot
+        .instances_on(scheduler.node())
+        .filter(|(_, instance)| instance.is_live())
+        .collect();
+    let counts = [
+        own.len(),
+        own.iter().filter(|(_, instance)| instance.ready).count(),
+        checks.len(),
+    ];
+    gauges
+        .iter()
+        .zip(counts)
+        .for_each(|(gauge, count)| _ = gauge.set(count as i64));
+    if checks.is_empty() && snapshot.active().next().is_some() {
+        checks.push((
+            FAILED,
+            health::ok(
+                "workloads",
+                format!(
+                    "{} active, and none degraded",
+                    count(snapshot.active().count() as u64, "workload")
+                ),
+            ),
+        ));
+    }
+    let problems = scheduler
+        .agent
+        .get()
+        .into_iter()
+        .flat_map(|agent| agent.problems());
+    checks.extend(problems.map(|problem| (NO_NODE, health::warn("compute", problem, "see docs/apps.md"))));
+    checks
+}

@@ -1,0 +1,357 @@
+//! The scheduler service: its view of the state, and the changes that users request.
+
+use crate::agent::Agent;
+use crate::state::{PAYLOADS, PEERS, Peer, Removing, Rolled, SUBJECT, Scaled, WORKLOADS, key};
+use crate::{Addresses, Driver, NOT_FOUND, Settings, coordinator, invalid, monitor, rpc};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use stead_module::auth::{Caller, Identity};
+use stead_module::state::{Position, StateError, Transaction};
+use stead_module::{Failure, Host, codes};
+use stead_volumes::Reservations;
+use stead_workload::{Instance, Kind, MAX_RUNNING, Phase, Revision, Task, Workload};
+use tokio::sync::Notify;
+
+/// The label that a revision's tasks are sealed under.
+pub const SEAL: &str = "workload tasks";
+
+/// Workloads and their instances. Modules get it with [`Host::require`].
+pub struct Scheduler {
+    pub(crate) host: Host,
+    pub(crate) system: Caller,
+    /// Set once this node takes part in the overlay network.
+    pub(crate) agent: OnceLock<Arc<Agent>>,
+    /// Tells the coordinator that an instance has changed.
+    pub(crate) wake: Notify,
+    cached: Mutex<Arc<Snapshot>>,
+    /// The overlay network.
+    pub addresses: Addresses,
+}
+
+/// The state at one revision.
+#[derive(Default)]
+pub struct Snapshot {
+    /// The position of the last change.
+    pub revision: Position,
+    /// All workloads, oldest first.
+    pub workloads: Vec<Workload>,
+    pub(crate) peers: Vec<Peer>,
+}
+
+impl Snapshot {
+    /// Looks up a workload.
+    pub fn find(&self, kind: Kind, name: &str) -> Result<&Workload, Failure> {
+        let found = self
+            .workloads
+            .iter()
+            .find(|workload| workload.kind == kind && workload.name == name);
+        found.ok_or_else(|| Failure::new(NOT_FOUND, format!("{kind} {name:?} does not exist")))
+    }
+
+    /// The workloads that have not finished.
+    pub fn active(&self) -> impl Iterator<Item = &Workload> {
+        self.workloads.iter().filter(|workload| !workload.is_finished())
+    }
+
+    pub(crate) fn instances_on(&self, node: &str) -> impl Iterator<Item = (&Workload, &Instance)> {
+        let all = self.workloads.iter().flat_map(|workload| {
+            workload
+                .instances
+                .iter()
+                .map(move |instance| (workload, instance))
+        });
+        all.filter(move |(_, instance)| instance.node == node)
+    }
+
+    /// Fails if another workload has one of the revision's ports, host names or volumes.
+    pub(crate) fn check_claims(&self, kind: Kind, name: &str, revision: &Revision) -> Result<(), Failure> {
+        let claims = |service: &stead_workload::Service| {
+            service
+                .claims()
+                .chain(service.volumes.iter().map(|volume| format!("volume {volume}")))
+                .collect::<Vec<_>>()
+        };
+        let wanted: Vec<_> = revision.services.values().flat_map(claims).collect();
+        for other in self
+            .active()
+            .filter(|other| (other.kind, other.name.as_str()) != (kind, name))
+        {
+            if let Some(claim) = other
+                .active_services()
+                .flat_map(claims)
+                .find(|claim| wanted.contains(claim))
+            {
+                return Err(Failure::new(
+                    codes::CONFLICT,
+                    format!("{claim} belongs to {} {}", other.kind, other.name),
+                )
+                .next("choose another one"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a caller whom only a role has admitted to the route.
+pub fn require_administrator(caller: &Caller, reason: &str) -> Result<(), Failure> {
+    let denied = || {
+        Failure::new(
+            codes::ACCESS_DENIED,
+            format!("this needs an administrator, because {reason}"),
+        )
+        .next("ask an administrator")
+    };
+    caller
+        .undelegated()
+        .identity
+        .is_administrator()
+        .then_some(())
+        .ok_or_else(denied)
+}
+
+/// A workload that the caller may change or enter.
+pub fn check_access(caller: &Caller, workload: &Workload) -> Result<(), Failure> {
+    match workload.revisions.iter().any(|revision| revision.privileged) {
+        true => require_administrator(
+            caller,
+            &format!("{} {} has privileges", workload.kind, workload.name),
+        ),
+        false => Ok(()),
+    }
+}
+
+pub fn check_not_removing(workload: &Workload) -> Result<(), Failure> {
+    let busy = || {
+        Failure::new(
+            codes::CONFLICT,
+            format!("{} {} is being removed", workload.kind, workload.name),
+        )
+        .next("try again when it is gone")
+    };
+    (workload.status.phase != Phase::Removing)
+        .then_some(())
+        .ok_or_else(busy)
+}
+
+impl Scheduler {
+    pub(crate) fn start(host: &Host) -> Result<(), Failure> {
+        let scheduler = Arc::new(Self {
+            host: host.clone(),
+            system: Caller::new(Identity::local(host.name()), Default::default()),
+            agent: OnceLock::new(),
+            wake: Notify::new(),
+            cached: Mutex::default(),
+            addresses: Addresses(host.settings::<Settings>()?.network),
+        });
+        let this = scheduler.clone();
+        host.on_rpc(move |request| rpc::handle(this.clone(), request));
+        let this = scheduler.clone();
+        host.spawn_on_leader("coordinator", move || coordinator::run(this.clone()));
+        let this = scheduler.clone();
+        host.provide(Arc::new(Reservations(Box::new(move |volume| {
+            this.user_of(volume)
+        }))));
+        monitor::register(&scheduler);
+        // Containers may have outlived a start with other modules.
+        if !Agent::engine(host).containers().is_empty() {
+            scheduler.join_overlay()?;
+        }
+        host.provide(scheduler);
+        Ok(())
+    }
+
+    /// Connects this node to the overlay network. Nothing on the machine changes until there is a workload.
+    pub fn join_overlay(self: &Arc<Self>) -> Result<(), Failure> {
+        if self.agent.get().is_none() {
+            let _ = self.agent.set(Agent::start(self)?);
+        }
+        Ok(())
+    }
+
+    /// Lets this node run a module's workloads, for as long as `host` runs.
+    pub fn add_driver(host: &Host, driver: impl Driver + 'static) -> Result<(), Failure> {
+        host.provide::<Box<dyn Driver>>(Arc::new(Box::new(driver)));
+        host.require::<Self>()?.join_overlay()
+    }
+
+    pub(crate) fn node(&self) -> &str {
+        &self.host.context().node.0
+    }
+
+    /// The state as this node has applied it.
+    pub fn snapshot(&self) -> Result<Arc<Snapshot>, Failure> {
+        let (mut cached, tables) = (self.cached.lock(), self.host.state().read_local(&self.system)?);
+        let revision = tables.revision(SUBJECT)?;
+        if revision != cached.revision {
+            let mut workloads: Vec<_> = tables
+                .scan(&WORKLOADS, b"", None, usize::MAX)?
+                .into_iter()
+                .map(|(_, workload)| workload)
+                .collect();
+            workloads.sort_by_key(|workload| workload.id);
+            *cached = Arc::new(Snapshot {
+                revision,
+                workloads,
+                peers: tables.get(&PEERS, SUBJECT)?.unwrap_or_default(),
+            });
+        }
+        Ok(cached.clone())
+    }
+
+    /// The state with every acknowledged change. Requires a quorum.
+    pub async fn current(&self) -> Result<Arc<Snapshot>, Failure> {
+        self.host.context().caught_up().await?;
+        self.snapshot()
+    }
+
+    /// Returns once the state has changed since `revision`.
+    pub async fn changed(&self, revision: Position) {
+        self.host.state().changed(&self.system, SUBJECT, revision).await;
+    }
+
+    fn user_of(&self, volume: &str) -> Result<Option<String>, Failure> {
+        let uses = |workload: &&Workload| {
+            let is_wanted = workload
+                .active_services()
+                .any(|service| service.replicas > 0 && service.volumes.contains(volume));
+            is_wanted
+                || workload
+                    .instances
+                    .iter()
+                    .any(|instance| instance.is_live() && instance.leases.contains_key(volume))
+        };
+        Ok(self
+            .snapshot()?
+            .active()
+            .find(uses)
+            .map(|workload| format!("{} {}", workload.kind, workload.name)))
+    }
+
+    /// Decrypts an instance's task.
+    pub(crate) async fn task(&self, workload: &Workload, instance: &Instance) -> Result<Task, Failure> {
+        let (state, missing) = (self.host.state(), || {
+            Failure::new(NOT_FOUND, "the instance's revision no longer exists")
+        });
+        let payload = state.read_local(&self.system)?.get(
+            &PAYLOADS,
+            format!("{}@{}", key(workload.kind, &workload.name), instance.revision),
+        )?;
+        let sealed = state.read_blob(payload.ok_or_else(missing)?.tasks, None).await?;
+        let text = self
+            .host
+            .context()
+            .secrets
+            .unseal(SEAL, &String::from_utf8_lossy(&sealed));
+        let text = text.map_err(|error| Failure::new(codes::UNAVAILABLE, error.to_string()))?;
+        // The parser's message could quote a secret.
+        let tasks = serde_json::from_str::<BTreeMap<String, Task>>(&text)
+            .map_err(|_| Failure::new(codes::MODULE_STATE, "this release cannot read the task"));
+        tasks?.remove(&instance.service).ok_or_else(missing)
+    }
+
+    /// Commits the events that `decide` appends. If another change came first, it decides again.
+    async fn change(
+        &self,
+        caller: &Caller,
+        kind: Kind,
+        name: &str,
+        decide: impl Fn(&Snapshot, &Workload, &mut Transaction) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        loop {
+            let (snapshot, mut transaction) = (self.current().await?, self.host.state().transaction(caller));
+            let workload = snapshot.find(kind, name)?;
+            check_access(caller, workload)?;
+            transaction.expect(SUBJECT, snapshot.revision);
+            decide(&snapshot, workload, &mut transaction)?;
+            match transaction.commit().await {
+                Err(StateError::Conflict) => {}
+                result => return Ok(result.map(drop)?),
+            }
+        }
+    }
+
+    /// Sets the replicas of services, until the next deployment.
+    pub(crate) async fn scale(
+        &self,
+        caller: &Caller,
+        kind: Kind,
+        name: &str,
+        replicas: &BTreeMap<String, u32>,
+    ) -> Result<(), Failure> {
+        let change = self.change(caller, kind, name, |_, workload, transaction| {
+            check_not_removing(workload)?;
+            let limit = if kind == Kind::Vm { 1 } else { MAX_RUNNING };
+            let total: u64 = workload
+                .services()
+                .map(|(name, service)| u64::from(*replicas.get(name).unwrap_or(&service.replicas)))
+                .sum();
+            if total > limit.into() || replicas.is_empty() {
+                return Err(invalid(format!(
+                    "name at least one service; the limit is {limit} instances"
+                )));
+            }
+            replicas.iter().try_for_each(|(service, &replicas)| {
+                match workload.services().any(|(known, _)| known == service) {
+                    true => Ok(transaction.append(
+                        SUBJECT,
+                        &Scaled {
+                            key: key(kind, name),
+                            service: service.clone(),
+                            replicas,
+                        },
+                    )?),
+                    false => Err(Failure::new(
+                        NOT_FOUND,
+                        format!("{kind} {name} has no service {service:?}"),
+                    )),
+                }
+            })
+        });
+        change.await
+    }
+
+    /// Rolls out a retained revision: by default, the latest earlier one that was rolled out completely.
+    pub(crate) async fn roll_back(
+        &self,
+        caller: &Caller,
+        kind: Kind,
+        name: &str,
+        to: Option<u32>,
+    ) -> Result<(), Failure> {
+        let change = self.change(caller, kind, name, |snapshot, workload, transaction| {
+            check_not_removing(workload)?;
+            let is_wanted = |revision: &&Revision| {
+                to.map_or(
+                    revision.completed && revision.number < workload.status.current,
+                    |to| revision.number == to,
+                )
+            };
+            let missing = || {
+                Failure::new(
+                    NOT_FOUND,
+                    format!("{kind} {name} has no such revision to roll back to"),
+                )
+                .next(format!("run `stead {kind} show {name}`"))
+            };
+            let revision = workload.revisions.iter().rfind(is_wanted).ok_or_else(missing)?;
+            snapshot.check_claims(kind, name, revision)?;
+            Ok(transaction.append(
+                SUBJECT,
+                &Rolled {
+                    key: key(kind, name),
+                    revision: revision.number,
+                },
+            )?)
+        });
+        change.await
+    }
+
+    /// Stops and deletes a workload in the background. Its volumes stay.
+    pub(crate) async fn remove(&self, caller: &Caller, kind: Kind, name: &str) -> Result<(), Failure> {
+        self.change(caller, kind, name, |_, _, transaction| {
+            Ok(transaction.append(SUBJECT, &Removing { key: key(kind, name) })?)
+        })
+        .await
+    }
+}

@@ -1,0 +1,124 @@
+//! Events and tables. All events have one subject, so every decision sees all reservations, ports and addresses.
+
+use serde::{Deserialize, Serialize};
+use stead_module::state::{Blob, Cid, Schema, StateError, Table, Writer};
+use stead_workload::{Change, Kind, Phase, Revision, Workload};
+
+pub const SUBJECT: &str = "workloads";
+/// By [`key`].
+pub const WORKLOADS: Table<Workload> = Table::new("workloads");
+/// By `KEY@REVISION`.
+pub const PAYLOADS: Table<Payload> = Table::new("payloads");
+/// One row, under [`SUBJECT`].
+pub const PEERS: Table<Vec<Peer>> = Table::new("peers");
+
+pub fn key(kind: Kind, name: &str) -> String {
+    format!("{kind}/{name}")
+}
+
+/// The blocks of a revision.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Payload {
+    /// The sealed JSON of each service's task.
+    pub tasks: Blob,
+    /// Keeps its images, whatever happens to their tags.
+    pub layers: Vec<Cid>,
+}
+
+/// A node's end of the overlay network.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Peer {
+    pub node: String,
+    pub public_key: String,
+    pub endpoint: Option<String>,
+    pub number: u64,
+}
+
+stead_module::events! {
+    "deployed" Deployed { kind: Kind, name: String, network: u8, revision: Revision, payload: Payload }
+    "rolled" Rolled { key: String, revision: u32 }
+    "scaled" Scaled { key: String, service: String, replicas: u32 }
+    "planned" Planned { key: String, change: Change }
+    "removing" Removing { key: String }
+    "deleted" Deleted { key: String }
+    "peers-changed" PeersChanged { peers: Vec<Peer> }
+}
+
+fn change(
+    tables: &mut Writer<'_, '_>,
+    key: &str,
+    change: impl FnOnce(&mut Workload),
+) -> Result<(), StateError> {
+    let mut workload = tables
+        .get(&WORKLOADS, key)?
+        .ok_or_else(|| StateError::invalid("the workload does not exist"))?;
+    change(&mut workload);
+    tables.put(&WORKLOADS, key, &workload)
+}
+
+/// Removes the payloads of all revisions but `kept`.
+fn prune(tables: &mut Writer<'_, '_>, key: &str, kept: &[Revision]) -> Result<(), StateError> {
+    for (row, _) in tables.scan(&PAYLOADS, format!("{key}@").as_bytes(), None, usize::MAX)? {
+        if !kept
+            .iter()
+            .any(|revision| row == format!("{key}@{}", revision.number).as_bytes())
+        {
+            tables.remove(&PAYLOADS, row)?;
+        }
+    }
+    Ok(())
+}
+
+pub fn schema() -> Schema {
+    Schema::new(1)
+        .on::<Deployed>(|tables, event| {
+            let Deployed {
+                kind,
+                name,
+                network,
+                revision,
+                payload,
+            } = event.data;
+            let key = key(kind, &name);
+            let mut workload = tables.get(&WORKLOADS, &key)?.unwrap_or(Workload {
+                kind,
+                name,
+                network,
+                id: event.position,
+                ..Workload::default()
+            });
+            workload.deploy(Revision {
+                at: event.at.to_string(),
+                actor: event.actor.0,
+                ..revision
+            });
+            tables.put(&PAYLOADS, format!("{key}@{}", workload.status.current), &payload)?;
+            prune(tables, &key, &workload.revisions)?;
+            tables.put(&WORKLOADS, key, &workload)
+        })
+        .on::<Rolled>(|tables, event| {
+            change(tables, &event.data.key, |workload| {
+                workload.roll_to(event.data.revision)
+            })
+        })
+        .on::<Scaled>(|tables, event| {
+            change(tables, &event.data.key, |workload| {
+                workload.scale(&event.data.service, event.data.replicas)
+            })
+        })
+        .on::<Planned>(|tables, event| {
+            change(tables, &event.data.key, |workload| {
+                workload.apply(event.data.change)
+            })
+        })
+        .on::<Removing>(|tables, event| {
+            change(tables, &event.data.key, |workload| {
+                workload.status.phase = Phase::Removing
+            })
+        })
+        .on::<Deleted>(|tables, event| {
+            prune(tables, &event.data.key, &[])?;
+            tables.remove(&WORKLOADS, event.data.key)
+        })
+        .on::<PeersChanged>(|tables, event| tables.put(&PEERS, SUBJECT, &event.data.peers))
+}

@@ -1,0 +1,279 @@
+//! Accepts a new revision: checks it, resolves its images and secrets, and commits it.
+
+use crate::service::{SEAL, Scheduler, Snapshot, check_access, check_not_removing, require_administrator};
+use crate::state::{Deployed, Payload, Rolled, SUBJECT, key};
+use crate::{NO_NODE, invalid};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use stead_accounts::Accounts;
+use stead_images::Images;
+use stead_module::api::StatusCode;
+use stead_module::auth::Caller;
+use stead_module::state::{Cid, StateError};
+use stead_module::{Failure, codes};
+use stead_volumes::Volumes;
+use stead_workload::{Definition, Kind, MountKind, Node, Restart, Revision, Spec, Usage, check_name, place};
+
+const DEFAULT_TIMEOUT_SECS: u64 = 300;
+/// The lower networks hold the nodes' addresses.
+const FIRST_NETWORK: u8 = 4;
+const MAX_QUEUED: usize = 10;
+
+/// A request to run a workload.
+#[derive(Default)]
+pub struct Submission {
+    /// Its kind.
+    pub kind: Kind,
+    /// Its name.
+    pub name: String,
+    /// Its services.
+    pub spec: Spec,
+    /// Workloads with the same queue run one after another.
+    pub queue: Option<String>,
+    /// A description for lists. It defaults to the images.
+    pub summary: Option<String>,
+}
+
+fn check_fit(kind: Kind, spec: &Spec, nodes: &[Node]) -> Result<(), Failure> {
+    for (name, Definition { service, .. }) in &spec.services {
+        let placement = place(kind, &service.needs, nodes, &Usage::default(), &[], None);
+        placement.map_err(|reason| Failure::new(NO_NODE, format!("cannot run {name}: {reason}")))?;
+    }
+    Ok(())
+}
+
+/// The network of a new or updated workload, if the revision may be added.
+fn admit(
+    snapshot: &Snapshot,
+    caller: &Caller,
+    kind: Kind,
+    name: &str,
+    revision: &Revision,
+) -> Result<u8, Failure> {
+    snapshot.check_claims(kind, name, revision)?;
+    if let Ok(workload) = snapshot.find(kind, name) {
+        check_access(caller, workload).and(check_not_removing(workload))?;
+        return match kind {
+            Kind::App => Ok(workload.network),
+            _ => Err(
+                Failure::new(codes::CONFLICT, format!("{kind} {name} already exists"))
+                    .next("choose another name, or remove it first"),
+            ),
+        };
+    }
+    if revision.queue.is_some()
+        && snapshot
+            .active()
+            .filter(|other| other.current().is_some_and(|other| other.queue == revision.queue))
+            .count()
+            >= MAX_QUEUED
+    {
+        return Err(
+            Failure::new(codes::CONFLICT, format!("{MAX_QUEUED} runs are already waiting"))
+                .next("try again later"),
+        );
+    }
+    let free =
+        (FIRST_NETWORK..=u8::MAX).find(|network| !snapshot.active().any(|other| other.network == *network));
+    free.ok_or_else(|| invalid("the limit of 252 active workloads is reached"))
+}
+
+impl Scheduler {
+    async fn resolve_images(
+        &self,
+        caller: &Caller,
+        spec: &mut Spec,
+        available: &BTreeSet<String>,
+    ) -> Result<(), Failure> {
+        for (name, Definition { service, task }) in &mut spec.services {
+            let wanted = if service.needs.architectures.is_empty() {
+                available
+            } else {
+                &service.needs.architectures
+            };
+            let images = self
+                .host
+                .require::<Images>()?
+                .resolve(caller, &task.image, wanted)
+                .await;
+            task.images = images.map_err(|failure| Failure {
+                message: format!("service {name}: {}", failure.message),
+                ..failure
+            })?;
+            service.needs.architectures = task.images.keys().cloned().collect();
+        }
+        Ok(())
+    }
+
+    /// Fills in the secrets and hashes, and checks that external volumes exist.
+    async fn complete(&self, caller: &Caller, spec: &mut Spec) -> Result<(), Failure> {
+        let secret = |name: &str| {
+            self.host
+                .require::<Accounts>()?
+                .secret(caller, None, name)
+                .map_err(|error| match error.status {
+                    StatusCode::NOT_FOUND => invalid(format!("secret {name:?} does not exist"))
+                        .next("create it with `stead secret set`"),
+                    _ => error.into(),
+                })
+        };
+        for Definition { service, task } in spec.services.values_mut() {
+            for (variable, name) in &task.secret_environment {
+                task.environment.insert(variable.clone(), secret(name)?);
+            }
+            for file in &mut task.files {
+                file.content = file
+                    .secret
+                    .as_deref()
+                    .map_or(Ok(std::mem::take(&mut file.content)), secret)?;
+            }
+            for mount in &task.mounts {
+                if mount.kind == MountKind::Volume
+                    && mount.external
+                    && !self.host.require::<Volumes>()?.exists(&mount.source).await?
+                {
+                    return Err(Failure::new(
+                        stead_volumes::NOT_FOUND,
+                        format!("the external volume {} does not exist", mount.source),
+                    ));
+                }
+            }
+            let ports: BTreeSet<_> = service.routes.iter().map(|route| route.port).collect();
+            // Keyed, because the log is plain text and a task may hold a weak password.
+            let text = serde_json::json!([task, service.needs, ports]).to_string();
+            service.hash =
+                hex::encode(&self.host.context().secrets.sign("service hash", text.as_bytes())[..16]);
+        }
+        Ok(())
+    }
+
+    /// Creates a workload or updates an app. The route must have authorized the caller for this name.
+    pub async fn submit(self: &Arc<Self>, caller: &Caller, submission: Submission) -> Result<(), Failure> {
+        let (
+            Submission {
+                kind,
+                name,
+                mut spec,
+                queue,
+                summary,
+            },
+            own,
+        ) = (submission, caller.undelegated());
+        check_name(&name).and(spec.normalize()).map_err(invalid)?;
+        if spec.services.values().any(|one| {
+            (kind.is_batch() && one.task.restart == Restart::Always)
+                || one.task.machine.is_some() != (kind == Kind::Vm)
+        }) {
+            return Err(invalid(
+                "a job cannot always restart, and only a virtual machine has `machine`",
+            ));
+        }
+        // A job owns no volumes.
+        let privilege = spec
+            .privilege(if kind == Kind::App { &name } else { "" })
+            .filter(|_| kind != Kind::Vm);
+        privilege
+            .iter()
+            .try_for_each(|reason| require_administrator(caller, reason))?;
+        let paths = spec
+            .services
+            .values()
+            .flat_map(|one| one.service.needs.paths.clone())
+            .collect();
+        let nodes = self.survey(paths).await.nodes;
+        check_fit(kind, &spec, &nodes)?;
+        if kind.module() == "apps" {
+            let available = nodes
+                .iter()
+                .filter_map(|node| Some(node.offer(kind).ok()?.architecture.clone()))
+                .collect();
+            self.resolve_images(&own, &mut spec, &available).await?;
+            check_fit(kind, &spec, &nodes)?;
+        }
+        self.complete(&own, &mut spec).await?;
+        let images: BTreeSet<_> = spec.services.values().map(|one| one.task.image.clone()).collect();
+        let revision = Revision {
+            services: spec
+                .services
+                .iter()
+                .map(|(name, one)| (name.clone(), one.service.clone()))
+                .collect(),
+            timeout_secs: spec.timeout_secs.unwrap_or(DEFAULT_TIMEOUT_SECS),
+            privileged: privilege.is_some(),
+            summary: format!(
+                "{:.200}",
+                summary.unwrap_or_else(|| Vec::from_iter(images).join(", "))
+            ),
+            queue,
+            ..Revision::default()
+        };
+        self.commit(caller, kind, &name, revision, spec).await
+    }
+
+    async fn commit(
+        &self,
+        caller: &Caller,
+        kind: Kind,
+        name: &str,
+        revision: Revision,
+        spec: Spec,
+    ) -> Result<(), Failure> {
+        let (context, tasks) = (
+            self.host.context(),
+            BTreeMap::from_iter(spec.services.into_iter().map(|(name, one)| (name, one.task))),
+        );
+        let layers = tasks
+            .values()
+            .flat_map(|task| task.images.values())
+            .flat_map(|image| &image.layers);
+        let layers = Vec::from_iter(
+            layers
+                .filter_map(|layer| layer.cid.parse::<Cid>().ok())
+                .collect::<BTreeSet<_>>(),
+        );
+        let sealed = context
+            .secrets
+            .seal(SEAL, &serde_json::json!(tasks).to_string(), &context.rng);
+        loop {
+            let (snapshot, mut transaction) = (self.current().await?, self.host.state().transaction(caller));
+            let network = admit(&snapshot, caller, kind, name, &revision)?;
+            // The layers were resolved moments ago, and image GC removes nothing within its grace period.
+            transaction.reuse(SUBJECT, snapshot.revision, layers.iter().copied());
+            let current = snapshot
+                .find(kind, name)
+                .ok()
+                .and_then(|workload| workload.current());
+            match current.filter(|current| {
+                current.services == revision.services && current.timeout_secs == revision.timeout_secs
+            }) {
+                Some(current) => transaction.append(
+                    SUBJECT,
+                    &Rolled {
+                        key: key(kind, name),
+                        revision: current.number,
+                    },
+                )?,
+                None => {
+                    let payload = Payload {
+                        tasks: transaction.put_blob(sealed.as_bytes()).await?,
+                        layers: layers.clone(),
+                    };
+                    transaction.append(
+                        SUBJECT,
+                        &Deployed {
+                            kind,
+                            name: name.to_owned(),
+                            network,
+                            revision: revision.clone(),
+                            payload,
+                        },
+                    )?;
+                }
+            }
+            match transaction.commit().await {
+                Err(StateError::Conflict) => {}
+                result => return Ok(result.map(drop)?),
+            }
+        }
+    }
+}

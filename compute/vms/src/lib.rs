@@ -1,0 +1,57 @@
+//! QEMU virtual machines. A machine is a workload with one instance, whose disk is the volume `vm-NAME`.
+
+mod api;
+mod cli;
+mod qemu;
+
+use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, async_trait};
+use stead_scheduler::{CONSOLE_SCRIPT, Scheduler};
+use stead_workload::Kind;
+
+/// The name of a machine's only service.
+const SERVICE: &str = "vm";
+
+stead_module::settings! {
+    /// Virtual machines.
+    struct Settings in "vms" {
+        /// Whether to use KVM where `/dev/kvm` works. Otherwise QEMU emulates the CPU, which is much slower.
+        local kvm: bool = true;
+    }
+}
+
+/// The `vms` module. Register it after `compute`.
+pub struct VmsModule;
+
+#[async_trait]
+impl Module for VmsModule {
+    fn manifest(&self) -> Manifest {
+        Manifest::new("vms", "Runs virtual machines")
+            .needs_keys()
+            .settings::<Settings>()
+            .routes(
+                stead_scheduler::api::routes(Kind::Vm)
+                    .into_iter()
+                    .chain([api::route()]),
+            )
+            .declare(stead_cli::Commands::new(cli::run))
+            .declare(ConsolePage {
+                title: "Virtual machines",
+                icon: "cluster",
+                script: CONSOLE_SCRIPT,
+            })
+            .declare(ConsoleNeeds("may_manage_cluster"))
+    }
+
+    async fn start(&self, host: &Host) -> Result<(), Failure> {
+        Scheduler::add_driver(
+            host,
+            qemu::Qemu {
+                kvm: host.settings::<Settings>()?.kvm,
+            },
+        )
+    }
+}
+
+fn disk_of(machine: &str) -> String {
+    format!("vm-{machine}")
+}

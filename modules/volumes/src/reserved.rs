@@ -1,0 +1,66 @@
+//! Volumes that a workload owns. Its client reconnects transparently, so nobody else may change them in between.
+
+use crate::admin::check_size;
+use crate::overlay::{Extent, Overlay};
+use crate::service::{Volumes, block_failure};
+use crate::state::{Created, Image};
+use crate::{IN_USE, NOT_FOUND};
+use bytes::Bytes;
+use stead_module::Failure;
+
+/// A service that names the workload that uses a volume, if any.
+#[allow(clippy::type_complexity)]
+pub struct Reservations(pub Box<dyn Fn(&str) -> Result<Option<String>, Failure> + Send + Sync>);
+
+impl Volumes {
+    /// The caller must have made a linearizable read.
+    pub(crate) fn require_unreserved(&self, name: &str) -> Result<(), Failure> {
+        let Some(reservations) = self.host.registry().service::<Reservations>() else {
+            return Ok(());
+        };
+        match (reservations.0)(name)? {
+            Some(user) => Err(Failure::new(IN_USE, format!("volume {name} is in use by {user}"))
+                .next(format!("stop {user} first"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether a volume exists. The calling module authorizes its user.
+    pub async fn exists(&self, name: &str) -> Result<bool, Failure> {
+        match self.current(name).await {
+            Err(failure) if failure.is(NOT_FOUND) => Ok(false),
+            current => current.map(|_| true),
+        }
+    }
+
+    /// Creates a volume from data at offsets. It exists only once all of it is stored.
+    pub async fn create_sparse(
+        &self,
+        name: &str,
+        size: u64,
+        parts: impl Iterator<Item = Result<(u64, Bytes), Failure>>,
+    ) -> Result<(), Failure> {
+        check_size(size)?;
+        let (tree, mut writer, mut root) = (self.tree(), self.host.context().store.writer(), None);
+        for part in parts {
+            let ((offset, data), mut overlay) = (part?, Overlay::default());
+            overlay.insert(Extent::new(offset..offset + data.len() as u64, Some(data)));
+            (root, writer) = tree
+                .clone()
+                .merge(root, overlay, writer)
+                .await
+                .map_err(block_failure)?;
+        }
+        let _pins = writer.finish().await.map_err(block_failure)?;
+        self.commit_new(
+            &self.system,
+            name,
+            Created {
+                image: Image { size, root },
+                write_back: false,
+                rbd: None,
+            },
+        )
+        .await
+    }
+}

@@ -1,0 +1,140 @@
+"""Compose parsing against `docker compose config`, and errors for bad files."""
+
+import json
+import os
+import subprocess
+
+import pytest
+from nodes import BINARY
+
+ENVIRONMENT = r"""
+# A comment
+export TAG=1.2
+EMPTY=
+SPACED = padded value # a comment
+HASH=a#b
+SINGLE='$TAG \n stays'
+DOUBLE="v$TAG\t\"quoted\" \$TAG"
+LINES="one
+two"
+NESTED=${MISSING:-${TAG}-x}
+SHADOWED=from-the-file
+"""
+FILE = """
+name: shop
+x-base: &base
+  image: web:${TAG}
+  environment: &variables
+    DEFAULT: ${MISSING:-a}/${EMPTY:-b}/${EMPTY-c}/${TAG:+d}/${MISSING:+e}/$$TAG/$TAG
+    NUMBER: 5
+    FLAG: yes
+    SPACED:
+    MISSING:
+services:
+  web:
+    <<: *base
+    command: sh -c 'echo "a b" $$HOME'
+    entrypoint: []
+    env_file: [.env, {path: absent.env, required: false}]
+    environment:
+      <<: *variables
+      NUMBER: 6
+      SHADOWED: $SHADOWED
+    ports: ["80:8080", "127.0.0.1:53-54:5353-5354/udp", {target: 443, published: "8443"}]
+    volumes: [data:/data, "./site/../conf:/conf:ro", {type: volume, source: data, target: /again, read_only: true}]
+    secrets: [token, {source: token, target: other}]
+    devices: ["/dev/null:/dev/sink"]
+    depends_on: {db: {condition: service_healthy}}
+    deploy: {replicas: 3, resources: {limits: {cpus: "0.5", memory: 1.5G}, reservations: {memory: 64M}}}
+  db:
+    <<: *base
+    command: [serve, "1"]
+    healthcheck: {test: pg_isready, interval: 1m30s, retries: 5}
+    mem_limit: 512m
+    user: "70"
+  tools:
+    image: tools
+    profiles: [debug]
+volumes: {data: }
+secrets: {token: {environment: TAG}}
+"""
+
+
+def run(directory, *command):
+    environment = {"PATH": os.environ["PATH"], "HOME": str(directory), "SHADOWED": "from-the-shell"}
+    return subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, timeout=60, check=False)
+
+
+def of_docker(service):
+    resources = service.get("deploy", {}).get("resources", {})
+    unescape = lambda text: text.replace("$$", "$")
+    return {
+        "image": service["image"],
+        "command": [unescape(word) for word in service["command"]],
+        "entrypoint": service.get("entrypoint"),
+        "user": service.get("user"),
+        "environment": {name: unescape(value) for name, value in service["environment"].items() if value is not None},
+        "ports": [(port.get("host_ip"), int(port["published"]), port["target"], port["protocol"]) for port in service.get("ports", [])],
+        "mounts": [(mount["type"], mount["source"], mount["target"], mount.get("read_only", False)) for mount in service.get("volumes", [])],
+        "secrets": [os.path.join("/run/secrets", secret["target"]) for secret in service.get("secrets", [])],
+        "devices": {device["target"]: device["source"] for device in service.get("devices", [])},
+        "depends_on": {name: one["condition"] for name, one in service.get("depends_on", {}).items()},
+        "replicas": service.get("deploy", {}).get("replicas", 1),
+        "limits": (float(resources.get("limits", {}).get("cpus", 0)), int(resources.get("limits", {}).get("memory") or service["mem_limit"])),
+    }
+
+
+def of_stead(service, task):
+    return {
+        **{key: task[key] for key in ("image", "command", "entrypoint", "user", "environment", "devices")},
+        "ports": [(port["address"], port["published"], port["target"], port["protocol"]) for port in service["ports"]],
+        "mounts": [(mount["kind"], mount["source"].removeprefix("shop."), mount["target"], mount["read_only"]) for mount in task["mounts"]],
+        "secrets": [file["target"] for file in task["files"]],
+        "depends_on": {name: f"service_{condition}" for name, condition in service["depends_on"].items()},
+        "replicas": service["replicas"],
+        "limits": ((task["cpu_millis"] or 0) / 1000, task["memory_bytes"]),
+    }
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
+def test_the_result_matches_docker(tmp_path, newline):
+    (tmp_path / "compose.yaml").write_text(FILE, newline=newline, encoding="utf-8-sig" if newline == "\r\n" else "utf-8")
+    (tmp_path / ".env").write_text(ENVIRONMENT)
+    theirs, ours = run(tmp_path, "docker-compose", "config", "--format=json"), run(tmp_path, BINARY, "app", "config", "--strict")
+    assert theirs.returncode == ours.returncode == 0, (theirs.stderr, ours.stderr)
+    theirs, ours = json.loads(theirs.stdout), json.loads(ours.stdout)
+    assert ours["name"] == theirs["name"]
+    assert {name: of_stead(**one) for name, one in ours["spec"]["services"].items()} == {name: of_docker(one) for name, one in theirs["services"].items()}
+    assert ours["spec"]["services"]["db"]["task"]["health"]["interval_millis"] == 90_000
+
+
+def test_every_unsupported_key_is_reported(tmp_path):
+    service = {"image": "a", "init": True, "labels": {"a": "b"}, "x-note": 1, "deploy": {"mode": "global"}, "ports": [{"target": 1, "published": 1, "mode": "host"}]}
+    (tmp_path / "compose.yaml").write_text(json.dumps({"name": "a", "services": {"web": service}, "networks": {"back": None}}))
+    paths = ["networks", *(f"services.web.{key}" for key in ("deploy.mode", "init", "labels", "ports.0.mode"))]
+    assert json.loads(run(tmp_path, BINARY, "app", "config").stdout)["warnings"] == [f"{path}: not supported" for path in paths]
+    assert run(tmp_path, BINARY, "app", "config", "--strict").returncode == 1
+
+
+BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40))
+
+
+@pytest.mark.parametrize(
+    "text, message",
+    [
+        ("services:\n\tweb: 1", "line 2"),
+        ("", "must be a YAML mapping"),
+        ("services: {web: {build: .}}", "does not run Dockerfiles"),
+        ("services: {web: {image: a, ports: ['99999:1']}}", "services.web.ports.0: expected"),
+        ("services: {web: {image: a, volumes: [data:/data]}}", "not declared"),
+        ("services: {web: {image: '${TAG:?set it}'}}", "services.web.image: the variable TAG is required: set it"),
+        ("services: {a: {image: a, depends_on: [b]}, b: {image: a, depends_on: [a]}}", "form a cycle"),
+        ("services: {web: {image: a, x-stead: {ingress: {host: a, login: b}}}}", "login: unknown key"),
+        pytest.param(BOMB, "invalid YAML", id="aliases"),
+        pytest.param("a: " + "[" * 100_000, "invalid YAML", id="nesting"),
+    ],
+)
+def test_bad_files(tmp_path, text, message):
+    (tmp_path / "compose.yaml").write_text(text)
+    done = run(tmp_path, BINARY, "app", "config", "--name", "a")
+    assert done.returncode == 1 and message in done.stderr, done.stderr

@@ -1,0 +1,84 @@
+"""WebAssembly functions: requests, limits, grants, schedules and events."""
+
+import json
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+from access import fetch
+from accounts import ok
+from conftest import made
+from nodes import wait_for
+
+from compute import basic, build_probe
+
+
+@pytest.fixture(scope="module")
+def probe(tmp_path_factory):
+    return build_probe(tmp_path_factory.mktemp("probe"))
+
+
+@pytest.fixture(scope="module")
+def node():
+    for cluster in made():
+        cluster.settings = '[modules]\nenable = ["functions"]\n'
+        yield cluster.found()
+
+
+def invoke(node, path, body=None, key=None):
+    response = fetch(f"{node.ready['endpoints']['functions']}/{path}", "POST", body, {"authorization": basic(key)} if key else {})
+    return response.status, response.read().decode()
+
+
+def test_a_function_serves_requests_within_its_limits(node, probe):
+    node.run("fn", "deploy", probe, "--timeout", "3s", "--memory", "8M")
+    assert invoke(node, "probe/echo", "hello")[0] == 401 and invoke(node, "probe/echo", "hello", node.ready) == (200, "hello")
+    for path, message in [("spin", "exceeded its time limit"), ("grow", "exceeded its memory limit")]:
+        status, text = invoke(node, f"probe/{path}", key=node.ready)
+        assert status == 502 and message in text and message in node.run("fn", "logs", "probe").stdout
+    node.stop()
+    for file in Path(node.data).glob("functions/*"):
+        file.write_bytes(b"not machine code")
+    node.start()
+    assert node.run("fn", "call", "probe", "--body", "again").stdout == "again\n"
+    node.run("fn", "rm", "probe")
+    assert invoke(node, "probe/echo", key=node.ready)[0] == 404
+
+
+def test_only_components_are_accepted(node, tmp_path):
+    for content in (b"\0asm\1\0\0\0", b"\0asm\x0d\0\1\0", b"\x7fELF"):
+        (tmp_path / "bad.wasm").write_bytes(content)
+        assert "not a usable wasi:http component" in node.run("fn", "deploy", str(tmp_path / "bad.wasm"), check=False).stderr
+
+
+def test_a_function_reaches_only_what_it_was_granted(node, probe):
+    for bucket in ("granted", "private"):
+        node.s3().create_bucket(Bucket=bucket)
+        node.s3().put_object(Bucket=bucket, Key="a", Body=b"x")
+    key, api = node.json("key", "create", "function", "--bucket", "granted")["access_key"], node.ready["endpoints"]["api"]
+    paths = [f"{urlsplit(api).netloc}/healthz", f"{urlsplit(node.ready['endpoints']['s3']).netloc}/", "stead/api/v1/objects/granted/a", "stead/api/v1/objects/private/a"]
+    statuses = lambda: [invoke(node, f"client/fetch/{path}")[0] for path in paths]
+    node.run("fn", "deploy", probe, "--name", "client", "--public")
+    assert statuses() == [599] * 4
+    node.run("fn", "deploy", probe, "--name", "client", "--public", "--allow", api, "--key", key)
+    assert statuses() == [200, 599, 200, 403]
+    node.run("key", "revoke", key)
+    assert statuses() == [200, 599, 599, 599]
+
+
+def test_triggers_continue_on_another_node(cluster, probe):
+    cluster.settings = '[modules]\nenable = ["functions"]\n'
+    elected, *others = sorted(cluster.of(3).nodes, key=lambda node: node.status()["node"])
+    node = others[0]
+    node.run("fn", "deploy", probe, "--name", "timer", "--every", "1s")
+    node.run("fn", "deploy", probe, "--name", "watcher", "--on", "object.put:bucket/watched*")
+    lines = lambda name: [text for _, text in ok(node, node.ready, "GET", f"functions/{name}")["activity"]["lines"]]
+    keys = lambda: [json.loads(line)["body"]["key"] for line in lines("watcher")]
+    for bucket in ("ignored", "watched"):
+        node.s3().create_bucket(Bucket=bucket)
+        node.s3().put_object(Bucket=bucket, Key=f"in-{bucket}", Body=b"x")
+    assert wait_for(keys) == ["in-watched"]
+    elected.kill()
+    cluster.settle(voters=3)
+    node.s3().put_object(Bucket="watched", Key="later", Body=b"x")
+    wait_for(lambda: keys()[-1:] == ["later"] and len(lines("timer")) >= 2)

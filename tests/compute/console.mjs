@@ -1,0 +1,51 @@
+// Usage: console.mjs SIGN_IN_LINK [SCREENSHOTS]. Uses the pages of apps, machines, functions and pipelines.
+import assert from 'node:assert/strict';
+import { execSync } from 'node:child_process';
+import { chromium } from 'playwright-core';
+
+const [link, screenshots] = process.argv.slice(2);
+const browser = await chromium.launch({
+  executablePath: execSync('command -v chromium').toString().trim(),
+  args: ['--disable-background-networking', '--no-proxy-server'],
+});
+const page = await browser.newPage();
+const errors = [];
+page.on('pageerror', (error) => errors.push(error));
+page.setDefaultTimeout(90_000);
+const open = (name) => page.getByRole('link', { name, exact: true }).click();
+const press = (name) => page.getByRole('button', { name, exact: true }).last().click();
+const see = async (text, picture) => {
+  await page.getByText(text).first().waitFor();
+  if (screenshots && picture) await page.screenshot({ path: `${screenshots}/${picture}.png`, fullPage: true });
+};
+
+try {
+  await page.goto(link);
+  await open('Apps');
+  await open('site');
+  await see('web.1 | <b>markup</b>');
+  await press('Scale');
+  await page.getByLabel('web').fill('2');
+  await press('Scale');
+  await see('web.2 | <b>markup</b>', 'app');
+
+  await open('Virtual machines');
+  await open('tiny');
+  await press('Connect');
+  await page.getByLabel('Console input').fill('typed in a browser');
+  await page.keyboard.press('Enter');
+  await page.getByRole('log', { name: 'Console output' }).getByText('typed in a browser').waitFor();
+
+  await open('Functions');
+  await press('Call probe');
+  await see('probe returned 200', 'functions');
+  await page.keyboard.press('Escape');
+
+  await open('Pipelines');
+  await press('Run site');
+  await see('[greet] hello');
+  await see('State: succeeded', 'run');
+  assert.deepEqual(errors, []);
+} finally {
+  await browser.close();
+}
