@@ -180,6 +180,24 @@ def populate_accounts(node):
     Path(node.data, "sample.json").write_text(json.dumps(sample))
 
 
+def populate_compute(node):
+    """An app without replicas, its image, a job, a function and a pipeline. Run it as root under `unshare --net`."""
+    import compute
+
+    directory = Path(node.data).parent
+    node.stop()
+    node.start("--enable", "apps,ci,functions,registry")
+    compute.Registry(node).push("shop:1", [compute.layer({"hello": b"world"})])
+    service = {"image": "shop:1", "scale": 0, "ports": ["8080:80"], "x-stead": {"ingress": {"host": "shop.test"}}}
+    for version in "12":
+        compute.up(node, directory, "shop", {"web": service | {"environment": {"VERSION": version}}})
+    node.run("job", "run", "--name", "missing", "shop:1", "/missing", check=False)
+    node.run("fn", "deploy", compute.build_probe(directory), "--on", "object.put")
+    node.run("ci", "add", "shop", "--repo", "/srv/shop.git", "--app", "shop")
+    for cache in ("compute", "functions"):
+        shutil.rmtree(Path(node.data, cache))
+
+
 def record(name, node):
     if name.startswith("interface"):
         (FIXTURES / f"{name}.txt").write_text("\n".join(sorted(set(interface(node)))) + "\n")
@@ -192,6 +210,8 @@ def record(name, node):
         populate_journals(node)
     elif name.startswith("accounts"):
         populate_accounts(node)
+    elif name.startswith("compute"):
+        populate_compute(node)
     else:
         populate(node)
     if name.startswith("backup"):

@@ -122,6 +122,17 @@ def test_containers_and_their_volumes_survive_a_restart_of_the_node(node, tmp_pa
     assert shell(node, "kept", "writer", "wget -qO- web").stdout == "one" and get(node, "kept.test") == (200, "one")
 
 
+def test_a_volume_is_mounted_again_after_it_has_failed(node, tmp_path):
+    service = {"image": "web:1", "volumes": ["data:/data"]}
+    up(node, tmp_path, "broken", json.dumps({"services": {"web": service}, "volumes": {"data": {"x-stead": {"size": "64M"}}}}))
+    shell(node, "broken", "web", "echo kept > /data/file && sync /data/file /data")
+    (mount,) = Path(node.data).glob("compute/volumes/broken.data*/mount")
+    # What ext4 does after an I/O error in its journal.
+    subprocess.run(["mount", "-o", "remount,abort", mount], check=False)
+    wait_for(lambda: node.json("app", "show", "broken")["instances"][0]["restarts"] > 0, otherwise="the failure went unnoticed")
+    assert wait_for(lambda: shell(node, "broken", "web", "touch /data/new && cat /data/file", check=False).stdout) == "kept\n"
+
+
 def test_the_ingress_passes_addresses_and_websockets_and_asks_for_a_sign_in(node, tmp_path):
     echo = r"while read -r line && [ $${#line} -gt 1 ]; do :; done; printf 'HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\nhello'; cat"
     node.run("oidc", "add", "films", "--origin", "http://films.test")

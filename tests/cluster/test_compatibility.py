@@ -109,6 +109,18 @@ def test_accounts_and_tenants_of_format_2_open_whole(cluster):
     node.s3().list_buckets()
 
 
+def test_workloads_images_and_functions_of_format_2_open_whole(cluster):
+    node = empty_node(cluster)
+    unpack("compute-2", node.data)
+    node.start("--enable", "ci,functions").run("gc", "--free-now")
+    node.run("scrub")
+    app = node.json("app", "show", "shop")
+    assert (app["phase"], app["endpoints"], [one["number"] for one in app["revisions"]]) == ("stopped", ["shop.test", "8080/tcp"], [1, 2])
+    assert node.json("job", "show", "missing")["phase"] == "failed" and node.json("ci", "pipelines")[0]["apps"] == ["shop"]
+    assert [image["tag"] for image in node.json("image", "ls")] == ["1"]
+    assert node.run("fn", "call", "probe", "--body", "echo").stdout == "echo\n"
+
+
 def test_databases_volumes_and_journals_of_format_2_open_whole(cluster):
     node = empty_node(cluster)
     unpack("journals-2", node.data)

@@ -73,7 +73,7 @@ def test_chunks_ranges_pages_and_referrers(registry):
     assert registry.send("PATCH", location, b"x", content_range="5-5").status == 416
     assert registry.send("PUT", f"{location}?digest={digest(content)}", content[1000:]).status == 201
     assert registry.send("GET", f"app/blobs/{digest(content)}", range="bytes=1048570-2097160").body == content[1048570:2097161]
-    subject = [registry.push(f"app:{tag}", [content]) for tag in "abc"][0]
+    (subject,) = {registry.push(f"app:{tag}", [content]) for tag in "abc"}
     page = registry.send("GET", "app/tags/list?n=2")
     assert json.loads(page.body)["tags"] == ["a", "b"] and "last=b" in page.getheader("link")
     signature = registry.manifest("app", [b"signature"]) | {"artifactType": "test/signature", "subject": {"mediaType": MANIFEST, "digest": subject, "size": 1}}

@@ -249,7 +249,7 @@ impl Supervisor {
         }
         self.container.signal("KILL").await;
         self.container.wait().await;
-        Err("the process that serves its volume has ended")
+        Err("its volume has failed; check the free disk space")
     }
 
     async fn pull(&self, image: &Image) -> Result<(), StartError> {

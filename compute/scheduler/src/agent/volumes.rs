@@ -30,7 +30,7 @@ use tokio::sync::OwnedMutexGuard;
 
 const DEFAULT_SIZE: u64 = 10 << 30;
 const CHUNK_BYTES: u64 = 4 << 20;
-const POLL: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_secs(5);
 /// The directory in the file system that containers see, which hides `lost+found` from them.
 const DATA: &str = "data";
 
@@ -56,6 +56,13 @@ fn daemon(directory: &Path) -> Option<Pid> {
         .ok()?
         .contains(&token);
     Pid::from_raw(pid.trim().parse().ok()?).filter(|_| is_ours)
+}
+
+/// False once ext4 has stopped writing after an I/O error, such as a full disk. Blocks while the volume does.
+fn is_writable(directory: &Path) -> bool {
+    File::open(directory.join("mount"))
+        .and_then(|root| root.sync_all())
+        .is_ok()
 }
 
 fn is_mounted(directory: &Path) -> bool {
@@ -265,7 +272,7 @@ impl Agent {
                 &"-t",
                 &"ext4",
                 &"-o",
-                &"loop,noatime,nodev,nosuid,discard",
+                &"loop,noatime,nodev,nosuid,discard,errors=remount-ro",
                 &disk,
                 &target,
             ],
@@ -304,7 +311,7 @@ impl Agent {
                 );
                 // These calls can wait for this node's own NBD server, so they must not block its threads.
                 let path = directory.clone();
-                if !blocking(move || is_mounted(&path)).await {
+                if !blocking(move || is_mounted(&path) && is_writable(&path)).await {
                     let volumes = this.host().require::<Volumes>()?;
                     if !mount.external && !volumes.exists(&mount.source).await? {
                         this.create_volume(&volumes, &directory, &mount, &rootfs).await?;
@@ -326,7 +333,7 @@ impl Agent {
             .collect()
     }
 
-    /// Returns if the daemon of one of the instance's volumes ends.
+    /// Returns if one of the instance's volumes must be mounted again.
     pub(super) async fn volume_failure(&self, user: &str) {
         let directories: Vec<_> = self
             .leases_of(user)
@@ -344,6 +351,10 @@ impl Agent {
             .all(|(directory, first)| first.is_some() && daemon(directory) == *first)
         {
             tokio::time::sleep(POLL).await;
+            let directories = directories.clone();
+            if !blocking(move || directories.iter().all(|directory| is_writable(directory))).await {
+                return;
+            }
         }
     }
 
