@@ -122,15 +122,21 @@ def test_containers_and_their_volumes_survive_a_restart_of_the_node(node, tmp_pa
     assert shell(node, "kept", "writer", "wget -qO- web").stdout == "one" and get(node, "kept.test") == (200, "one")
 
 
-def test_a_volume_is_mounted_again_after_it_has_failed(node, tmp_path):
+def test_a_volume_is_mounted_again_after_a_failure_and_can_grow(node, tmp_path):
     service = {"image": "web:1", "volumes": ["data:/data"]}
-    up(node, tmp_path, "broken", json.dumps({"services": {"web": service}, "volumes": {"data": {"x-stead": {"size": "64M"}}}}))
+    deploy = lambda size: up(node, tmp_path, "broken", json.dumps({"services": {"web": service}, "volumes": {"data": {"x-stead": {"size": size}}}}))
+    deploy("64M")
     shell(node, "broken", "web", "echo kept > /data/file && sync /data/file /data")
     (mount,) = Path(node.data).glob("compute/volumes/broken.data*/mount")
     # What ext4 does after an I/O error in its journal.
     subprocess.run(["mount", "-o", "remount,abort", mount], check=False)
     wait_for(lambda: node.json("app", "show", "broken")["instances"][0]["restarts"] > 0, otherwise="the failure went unnoticed")
     assert wait_for(lambda: shell(node, "broken", "web", "touch /data/new && cat /data/file", check=False).stdout) == "kept\n"
+    deploy("200M")
+    assert node.json("volume", "show", "broken.data")["size_bytes"] == 200 << 20
+    # The kernel grows a mounted file system only for a process with CAP_SYS_RESOURCE, which some sandboxes lack.
+    has_grown = int(shell(node, "broken", "web", "stat -fc %b /data").stdout) * 4096 > 150 << 20
+    assert has_grown or "Permission denied to resize filesystem" in Path(f"{node.data}.log").read_text()
 
 
 def test_the_ingress_passes_addresses_and_websockets_and_asks_for_a_sign_in(node, tmp_path):

@@ -180,7 +180,13 @@ async fn down(remote: &Remote<'_>, name: &str, with_volumes: bool) -> Result<(),
         result => result?,
     }
     for volume in &own {
-        remote.client.call(Method::DELETE, url().segment(volume)).await?;
+        let deleted = remote.client.call(Method::DELETE, url().segment(volume)).await;
+        deleted.map_err(|failure| match failure.is(codes::CONFLICT) {
+            true => failure.next(format!(
+                "to delete them too, run `stead volume delete {volume} --snapshots`"
+            )),
+            false => failure,
+        })?;
     }
     remote.removed(name, &own);
     Ok(())
@@ -191,7 +197,10 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
     match action {
         Action::Config(options) => {
             let (Project { name, spec, warnings }, _) = load(&options)?;
-            output::json(&json!({ "name": name, "spec": spec, "warnings": warnings }));
+            let result = json!({ "name": name, "spec": spec, "warnings": warnings });
+            output::report(global, result, |result| {
+                format!("{result:#}").lines().for_each(output::line)
+            });
         }
         Action::Up { options, detach } => {
             let ((project, directory), remote) = (load(&options)?, connect().await?);

@@ -50,7 +50,7 @@ pub struct RunOptions {
 pub enum Action {
     /// Run a container to completion, and print its output
     #[command(
-        after_help = "Example:\n  stead job run --count 20 --parallel 6 encoder:1 sh -c 'encode part-$STEAD_JOB_INDEX'"
+        after_help = "Example:\n  stead job run --count 20 encoder:1 sh -c 'encode part-$STEAD_JOB_INDEX'"
     )]
     Run(RunOptions),
     /// List the running and recent jobs

@@ -103,7 +103,7 @@ pub enum Action {
     Run(RunOptions),
     /// Register or change a repository's pipeline, and print its webhook
     #[command(
-        after_help = "Example:\n  stead ci add blog --repo https://git.example.org/blog.git --app blog --secret db-password"
+        after_help = "Example:\n  stead ci add blog --repo https://git.example.org/blog.git --app blog"
     )]
     Add(AddOptions),
     /// List the registered pipelines

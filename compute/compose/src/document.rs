@@ -68,7 +68,7 @@ impl Document {
         }
     }
 
-    /// The paths of the keys that nothing has read, except extensions.
+    /// The paths of the keys that nothing has read, except the extensions of other programs.
     pub fn unread(&self) -> Vec<String> {
         let (read, opened) = (self.read.borrow(), self.opened.borrow());
         let (mut found, mut pending) = (Vec::new(), vec![self.root()]);
@@ -78,7 +78,7 @@ impl Document {
                 let child = item.child(key, value);
                 if read.contains(&child.path) || !opened.contains(&item.path) {
                     pending.push(child);
-                } else if !key.starts_with("x-") {
+                } else if !key.starts_with("x-") || strsim::damerau_levenshtein(key, "x-stead") <= 1 {
                     found.push(child.path);
                 }
             }

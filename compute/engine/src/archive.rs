@@ -128,7 +128,10 @@ pub fn unpack(input: impl Read, root: &Path, is_layer: bool) -> io::Result<()> {
             ));
         }
         if stead_runtime::free_bytes(root)? < entry.size() + RESERVE_BYTES {
-            return Err(io::ErrorKind::StorageFull.into());
+            return Err(io::Error::new(
+                io::ErrorKind::StorageFull,
+                "unpacking must leave 512 MiB of the disk free",
+            ));
         }
         let name = format!("{:.200}", entry.path()?.to_string_lossy());
         unpack_entry(&mut entry, root, is_layer).map_err(crate::context(name))?;

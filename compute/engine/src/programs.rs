@@ -80,7 +80,7 @@ pub async fn output(command: &mut Command, input: &str) -> io::Result<String> {
             (true, _) => Ok(text),
             (false, true) => Err(io::Error::other(output.status.to_string())),
             (false, false) => Err(io::Error::other(
-                errors[..errors.floor_char_boundary(300)].replace('\n', " "),
+                errors[..errors.floor_char_boundary(800)].replace('\n', " "),
             )),
         }
     };

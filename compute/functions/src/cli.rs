@@ -63,7 +63,7 @@ pub struct DeployOptions {
 pub enum Action {
     /// Create or replace a function, with all its settings
     #[command(
-        after_help = "Examples:\n  stead fn deploy hello.wasm --public\n  stead fn deploy thumbnails.wasm --on 'object.put:bucket/photos*' --key ACCESS_KEY"
+        after_help = "Examples:\n  stead fn deploy hello.wasm --public\n  stead fn deploy resize.wasm --on 'object.put:bucket/photos*' --key ACCESS_KEY"
     )]
     Deploy(Box<DeployOptions>),
     /// List the functions

@@ -16,7 +16,7 @@ pub enum Command {
     /// Manage container images
     #[command(
         subcommand,
-        after_help = "Example:\n  stead image ls\n\nNodes that run with `--enable registry` accept pushes from podman, skopeo and Docker."
+        after_help = "Example:\n  stead image ls\n\nNodes that run with `--enable registry` accept pushes."
     )]
     Image(Action),
 }

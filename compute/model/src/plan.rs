@@ -366,7 +366,15 @@ impl<'a> Planner<'a> {
             (Some(_), Some(observed)) if !observed.message.is_empty() => observed.message.clone(),
             (Some(code), _) => format!("exited with code {code}"),
             _ if instance.ready || instance.stopping => return None,
-            _ if self.is_lost(instance) => "its node is unavailable, and no other node fits".into(),
+            _ if self.is_lost(instance) => {
+                let reason = self
+                    .node(instance)
+                    .and_then(|node| node.offer(self.before.kind).err());
+                format!(
+                    "its node {}, and no other node fits",
+                    reason.as_deref().unwrap_or("is unavailable")
+                )
+            }
             (_, Some(observed))
                 if observed.state == State::Unhealthy || observed.restarts >= MAX_ROLLOUT_RESTARTS =>
             {

@@ -5,7 +5,7 @@ pub use crate::agent::sessions::{SessionInput, SessionOutput, SessionRequest};
 use crate::agent::logs::Excerpt;
 use crate::agent::sessions::POLL_TIMEOUT;
 use crate::rpc::Request;
-use crate::service::check_access;
+use crate::service::{check_access, no_such_service};
 use crate::{NO_NODE, NOT_FOUND, Scheduler, Submission, invalid};
 use futures::future::join_all;
 use schemars::JsonSchema;
@@ -397,10 +397,7 @@ async fn logs(
             .services()
             .any(|(name, _)| wanted.starts_with(name.as_str()))
     }) {
-        return Err(refusal(Failure::new(
-            NOT_FOUND,
-            format!("{} {name} has no service {service:?}", scope.1),
-        )));
+        return Err(refusal(no_such_service(&workload, service)));
     }
     let parse = |pair: &str| {
         pair.split_once('-')

@@ -359,7 +359,7 @@ impl<'a> Remote<'a> {
                 .filter_map(|one| {
                     Some((
                         format!("{} on {} ({})", one.name, one.node_name, one.address),
-                        format!("{} {}", one.state?, one.message),
+                        format!("{}, {}", one.state?, one.message),
                     ))
                 });
             for (subject, note) in states
@@ -367,7 +367,7 @@ impl<'a> Remote<'a> {
                 .filter(|(_, note)| !note.is_empty() && !self.global.json && !is_over)
             {
                 if shown.insert(subject.clone(), note.clone()).as_ref() != Some(&note) {
-                    output::aside(format_args!("{subject}: {}", note.trim_end()));
+                    output::aside(format_args!("{subject}: {}", note.trim_end_matches(", ")));
                 }
             }
             while kind.is_batch()
@@ -413,7 +413,15 @@ impl<'a> Remote<'a> {
             } else {
                 format!(" at {}", info.endpoints.join(", "))
             };
-            output::line(format_args!("{} {}: {}{at}", self.kind, info.name, info.phase));
+            let revision = if self.kind == Kind::App {
+                format!(" (revision {})", info.revision)
+            } else {
+                String::new()
+            };
+            output::line(format_args!(
+                "{} {}: {}{at}{revision}",
+                self.kind, info.name, info.phase
+            ));
         });
         Ok(())
     }

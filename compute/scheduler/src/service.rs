@@ -121,6 +121,15 @@ pub fn check_access(caller: &Caller, workload: &Workload) -> Result<(), Failure>
     }
 }
 
+pub fn no_such_service(workload: &Workload, service: &str) -> Failure {
+    let known: Vec<_> = workload.services().map(|(name, _)| name.as_str()).collect();
+    Failure::new(
+        NOT_FOUND,
+        format!("{} {} has no service {service:?}", workload.kind, workload.name),
+    )
+    .next(format!("use one of {}", known.join(", ")))
+}
+
 pub fn check_not_removing(workload: &Workload) -> Result<(), Failure> {
     let busy = || {
         Failure::new(
@@ -301,10 +310,7 @@ impl Scheduler {
                             replicas,
                         },
                     )?),
-                    false => Err(Failure::new(
-                        NOT_FOUND,
-                        format!("{kind} {name} has no service {service:?}"),
-                    )),
+                    false => Err(no_such_service(workload, service)),
                 }
             })
         });

@@ -21,7 +21,7 @@ pub enum Command {
     /// Run virtual machines on the cluster
     #[command(
         subcommand,
-        after_help = "Example:\n  stead vm create web --image debian.qcow2 --ssh-key id_ed25519.pub --publish 2222:22\n\nMachines run on the nodes that were started with `--enable vms`."
+        after_help = "Example:\n  stead vm create web --image debian.qcow2 --ssh-key key.pub -p 2222:22\n\nMachines run on the nodes that were started with `--enable vms`."
     )]
     Vm(Action),
 }

@@ -20,7 +20,7 @@ impl Volumes {
         };
         match (reservations.0)(name)? {
             Some(user) => Err(Failure::new(IN_USE, format!("volume {name} is in use by {user}"))
-                .next(format!("stop {user} first"))),
+                .next("stop it first, with `stead app down` or `stead vm stop`")),
             None => Ok(()),
         }
     }
@@ -30,6 +30,14 @@ impl Volumes {
         match self.current(name).await {
             Err(failure) if failure.is(NOT_FOUND) => Ok(false),
             current => current.map(|_| true),
+        }
+    }
+
+    /// Grows a volume that is smaller than `size`.
+    pub async fn grow(self: &std::sync::Arc<Self>, name: &str, size: u64) -> Result<(), Failure> {
+        match self.current(name).await?.volume.image.size < size {
+            true => self.resize(&self.system, name, size, false).await,
+            false => Ok(()),
         }
     }
 

@@ -278,12 +278,11 @@ impl Agent {
             ],
         )
         .await?;
-        // Follows `stead volume resize`. If it fails, the file system keeps its size.
-        let _ = run(
-            "resize2fs",
-            &[&run("findmnt", &[&"--noheadings", &"--output=SOURCE", &target]).await?],
-        )
-        .await;
+        // Follows a volume that has grown. Unlike an offline resize, this is safe in a crash.
+        let device = run("findmnt", &[&"--noheadings", &"--output=SOURCE", &target]).await?;
+        if let Err(error) = run("resize2fs", &[&device]).await {
+            tracing::warn!(%error, path = %target.display(), "a volume's file system keeps its size");
+        }
         Ok(())
     }
 
@@ -316,8 +315,15 @@ impl Agent {
                     if !mount.external && !volumes.exists(&mount.source).await? {
                         this.create_volume(&volumes, &directory, &mount, &rootfs).await?;
                     }
+                    volumes
+                        .grow(&mount.source, mount.size_bytes.unwrap_or(0) & !4095)
+                        .await?;
                     this.attach(&directory, &export).await.map_err(|error| {
-                        failed(io::Error::other(error.to_string().replace(&export, &lease)))
+                        // QEMU repeats its whole command line before the reason.
+                        let text = error.to_string().replace(&export, &lease);
+                        failed(io::Error::other(
+                            text.rsplit("server reported: ").next().unwrap_or_default(),
+                        ))
                     })?;
                 }
                 Ok(blocking(move || visible_directory(target)).await)
