@@ -15,6 +15,8 @@ from conftest import KEY, Api, put
 OPEN = {
     ("GET", "/api/v1/quotas"),
     ("GET", "/api/v1/databases"),
+    ("GET", "/api/v1/images"),
+    ("POST", "/api/v1/pipelines/{name}/webhook"),
     ("GET", "/healthz"),
     ("GET", "/readyz"),
     ("GET", "/metrics"),

@@ -33,6 +33,8 @@ def invoke(node, path, body=None, key=None):
 def test_a_function_serves_requests_within_its_limits(node, probe):
     node.run("fn", "deploy", probe, "--timeout", "3s", "--memory", "8M")
     assert invoke(node, "probe/echo", "hello")[0] == 401 and invoke(node, "probe/echo", "hello", node.ready) == (200, "hello")
+    keys = [node.json("key", "create", "stranger"), node.json("key", "create", "caller", "--bucket", "probe")]
+    assert [invoke(node, "probe/echo", key=key)[0] for key in keys] == [403, 200]
     for path, message in [("spin", "exceeded its time limit"), ("grow", "exceeded its memory limit")]:
         status, text = invoke(node, f"probe/{path}", key=node.ready)
         assert status == 502 and message in text and message in node.run("fn", "logs", "probe").stdout

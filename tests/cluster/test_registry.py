@@ -90,7 +90,10 @@ def test_bad_input_is_refused(node, registry):
     assert code(registry.send("GET", "Bad/tags/list")) == (400, "NAME_INVALID")
     assert code(registry.send("GET", "bad/manifests/1")) == (404, "MANIFEST_UNKNOWN")
     assert code(registry.send("POST", "up.test/a/blobs/uploads/")) == (403, "DENIED")
-    reader = Registry(node, node.json("key", "create", "puller", "--read-only"))
+    stranger = Registry(node, node.json("key", "create", "stranger"))
+    assert code(stranger.put("bad", "1", manifest)) == code(stranger.send("GET", "bad/tags/list")) == (403, "DENIED")
+    assert json.loads(stranger.send("GET", "_catalog").body)["repositories"] == []
+    reader = Registry(node, node.json("key", "create", "puller", "--read-only", "--bucket", "bad"))
     assert code(reader.put("bad", "1", manifest)) == (403, "DENIED") and reader.send("HEAD", f"bad/blobs/{digest(b'layer')}").status == 200
 
 

@@ -30,6 +30,12 @@ async function signIn(user, password = given.password) {
   await click('Sign in');
 }
 
+// An open console page would notice the missing cookie, and its redirect would abort the next navigation.
+async function forgetSession() {
+  await page.goto('about:blank');
+  await context.clearCookies();
+}
+
 async function signOut() {
   await page.getByRole('button', { name: /^Sign out / }).first().click();
   await see('Signed out.');
@@ -167,12 +173,12 @@ const scenarios = {
     await see('Signed in as');
     assert.equal(page.url(), `${given.console}/buckets?view=all`);
 
-    await context.clearCookies();
+    await forgetSession();
     await page.goto(`${given.console}/signin?provider=authentik&next=//example.org`);
     await signInAtProvider('guest+strangers');
     await see('received [strangers]');
 
-    await context.clearCookies();
+    await forgetSession();
     const login = spawn(process.env.STEAD_BIN, ['login', '--server', given.api, '--provider', 'authentik'], { stdio: ['ignore', 'ignore', 'pipe'] });
     const [exited, [line]] = [once(login, 'exit'), await once(createInterface(login.stderr), 'line')];
     try {

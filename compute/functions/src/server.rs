@@ -70,8 +70,7 @@ impl Server {
                 )
             };
             let caller = host.authenticate(peer, &request, &[]).await?.ok_or_else(denied)?;
-            host.context()
-                .authorize(&caller, Operation::write(INVOKE, name))?;
+            stead_images::authorize_granted(host, &caller, Operation::write(INVOKE, name))?;
             // The function must not learn the caller's secret.
             request.headers.remove(header::AUTHORIZATION);
             user = HeaderValue::try_from(&caller.identity.principal.0).ok();

@@ -7,9 +7,9 @@ use crate::state::REPOSITORIES;
 use crate::store::{Images, not_found};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use stead_module::Failure;
 use stead_module::auth::Caller;
 use stead_module::state::Blob;
+use stead_module::{Failure, codes};
 use stead_workload::{HealthCheck, Image, Layer};
 
 /// More layers do not fit into the options of an overlay mount.
@@ -77,7 +77,13 @@ impl Images {
         wanted: &BTreeSet<String>,
     ) -> Result<Vec<Variant>, Failure> {
         let (name, version) = split(reference)?;
-        let repository = self.repository_of(name).await?;
+        // Only a caller who may read a name learns that it does not exist.
+        let repository = self.repository_of(name).await.map_err(|missing| {
+            self.authorize_read(caller, name)
+                .err()
+                .filter(|refusal| refusal.is(codes::ACCESS_DENIED))
+                .unwrap_or(missing)
+        })?;
         let (mut manifests, mut variants) = (
             vec![self.document(caller, &repository, version).await?],
             Vec::new(),
