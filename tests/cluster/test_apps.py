@@ -128,7 +128,7 @@ def test_a_volume_is_mounted_again_after_a_failure_and_can_grow(node, tmp_path):
     deploy("64M")
     shell(node, "broken", "web", "echo kept > /data/file && sync /data/file /data")
     (mount,) = Path(node.data).glob("compute/volumes/broken.data*/mount")
-    # What ext4 does after an I/O error in its journal.
+    # Simulate the reaction of ext4 to a journal I/O error.
     subprocess.run(["mount", "-o", "remount,abort", mount], check=False)
     wait_for(lambda: node.json("app", "show", "broken")["instances"][0]["restarts"] > 0, otherwise="the failure went unnoticed")
     assert wait_for(lambda: shell(node, "broken", "web", "touch /data/new && cat /data/file", check=False).stdout) == "kept\n"

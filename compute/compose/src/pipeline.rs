@@ -11,7 +11,7 @@ const MAX_STEPS: usize = 100;
 pub struct Pipeline {
     /// The services, and then the steps.
     pub steps: Vec<Step>,
-    /// When the pipeline runs at all.
+    /// Trigger conditions for the whole pipeline.
     pub when: Vec<Filter>,
     /// Every key that has no effect.
     pub warnings: Vec<String>,

@@ -1,4 +1,4 @@
-//! The life of one container: its directory, root file system and process.
+//! Container lifecycle: directory, root file system and process.
 
 use crate::programs::{self, command, output};
 use crate::{archive, context, ignore_missing, layers, list, oci, shim};
@@ -30,7 +30,7 @@ pub struct Container {
     root: PathBuf,
 }
 
-/// What a container is started with.
+/// Start parameters of a container.
 pub struct Setup<'a> {
     /// Its settings.
     pub task: &'a Task,

@@ -37,7 +37,7 @@ const MAX_LINE_BYTES: usize = 1024;
 /// Compiled code is unmapped after this long without a call.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a function has done on this node since the node started.
+/// Statistics of a function on this node since startup.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct FunctionActivity {
     pub calls: u64,
@@ -275,7 +275,7 @@ impl Functions {
             .collect()
     }
 
-    /// Returns once the function has started its response. It goes on writing the body until its timeout.
+    /// Returns once the function has started its response. The body can stream until the timeout.
     pub async fn call(
         self: &Arc<Self>,
         name: &str,

@@ -18,7 +18,7 @@ pub struct Content {
     pub blob: Blob,
     /// Set for a manifest.
     pub manifest: Option<Manifest>,
-    /// When it was last pushed.
+    /// Time of the last push.
     pub at: Timestamp,
     /// When GC found it unreferenced. Readers no longer see it, but a manifest can still revive it.
     pub condemned: Option<Timestamp>,

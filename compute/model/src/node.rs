@@ -1,4 +1,4 @@
-//! What the planner knows about a node.
+//! Node information for the planner.
 
 use crate::{Kind, choice, record};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ record! {
         message: String,
     }
 
-    /// What a node offers.
+    /// The capacity and capabilities of a node.
     #[schemars(rename = "NodeCapacity")]
     pub struct Capacity {
         /// The architecture, as images name it.

@@ -27,7 +27,7 @@ choice! {
         Run,
     }
 
-    /// What a service waits for in another one.
+    /// The start condition of a service dependency.
     #[schemars(rename = "DependencyCondition")]
     pub enum Condition {
         /// It has started.
@@ -80,9 +80,9 @@ record! {
     /// Both halves of a service.
     #[schemars(rename = "ServiceDefinition")]
     pub struct Definition {
-        /// Where and how often it runs.
+        /// Scheduling requirements.
         service: Service,
-        /// What it runs.
+        /// The task definition.
         task: Task,
     }
 

@@ -1,4 +1,4 @@
-//! What an instance runs. A task may hold secrets, so it is stored encrypted and the planner never sees it.
+//! Task definitions. A task may hold secrets, so it is stored encrypted and the planner never sees it.
 
 use crate::{choice, record};
 use std::collections::BTreeMap;

@@ -68,9 +68,9 @@ record! {
         summary: String,
         /// Its rollout has completed at least once.
         completed: bool,
-        /// When it was submitted.
+        /// Submission time.
         at: String,
-        /// Who submitted it.
+        /// The submitting user.
         actor: String,
     }
 
@@ -82,9 +82,9 @@ record! {
         current: u32,
         /// The last revision that was rolled out completely.
         stable: Option<u32>,
-        /// What it is waiting for, or why it failed.
+        /// The reason for a pending or failed state.
         message: String,
-        /// Why the latest rollout was rolled back.
+        /// The reason for the latest rollback.
         rollback: Option<String>,
         /// The nodes of pinned services.
         homes: BTreeMap<String, String>,
@@ -102,7 +102,7 @@ record! {
         revision: u32,
         /// Its node.
         node: String,
-        /// Why that node was chosen.
+        /// The reason for the placement.
         reason: String,
         /// The last byte of its address.
         address: u8,

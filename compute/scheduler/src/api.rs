@@ -31,9 +31,9 @@ pub struct WorkloadInfo {
     pub name: String,
     /// Its overall state.
     pub phase: Phase,
-    /// What it waits for, or why it has failed.
+    /// The reason for a pending or failed state.
     pub message: String,
-    /// Why the latest rollout was rolled back.
+    /// The reason for the latest rollback.
     pub rollback: Option<String>,
     /// The revision that should run.
     pub revision: u32,
@@ -56,7 +56,7 @@ pub struct InstanceInfo {
     pub node: String,
     /// The name of its node.
     pub node_name: String,
-    /// Why it is on that node.
+    /// The reason for the placement.
     pub reason: String,
     /// Its overlay address.
     pub address: String,
@@ -78,9 +78,9 @@ pub struct InstanceInfo {
 pub struct RevisionInfo {
     /// Its number.
     pub number: u32,
-    /// When it was submitted.
+    /// Submission time.
     pub at: String,
-    /// Who submitted it.
+    /// The submitting user.
     pub actor: String,
     /// Its images or its source.
     pub summary: String,

@@ -47,7 +47,7 @@ pub trait Driver: Send + Sync {
     }
 }
 
-/// What this machine lacks for the overlay network and the given programs. Only a cluster needs WireGuard.
+/// Lists missing programs and prerequisites of the overlay network. Only a cluster needs WireGuard.
 pub fn missing_programs(mut needed: Vec<(&'static str, &'static str)>, is_cluster: bool) -> Option<String> {
     needed.extend([("ip", "iproute2"), ("nft", "nftables")]);
     needed.extend(is_cluster.then_some(("wg", "wireguard-tools")));

@@ -14,7 +14,7 @@ use tokio::net::UnixStream;
 /// The directory that the guest sees as its cloud-init disk.
 pub const SEED: &str = "/seed";
 const ARM_FIRMWARE: &str = "/usr/share/qemu-efi-aarch64/QEMU_EFI.fd";
-/// What QEMU needs of the node's file system.
+/// Host paths that QEMU needs.
 const SHARED: [&str; 5] = ["/usr", "/lib", "/lib64", "/bin", "/etc/ld.so.cache"];
 const IS_ARM: bool = cfg!(target_arch = "aarch64");
 const PROGRAM: &str = if IS_ARM {
@@ -125,7 +125,7 @@ impl Driver for Qemu {
             .map(|path| bind(path.as_ref(), path, true));
         let task = Task {
             command: Some(arguments(machine, &export, has_kvm)),
-            // The directory, because the socket is created anew when the node restarts.
+            // Mount the parent directory: a node restart recreates the socket.
             mounts: shared
                 .chain([
                     bind(&sockets, "/sockets", false),

@@ -24,7 +24,7 @@ const DEFAULT_STOP_MILLIS: u64 = 10_000;
 const MAX_JOB_ATTEMPTS: u32 = 3;
 const CANNOT_START: i32 = 125;
 
-/// What the log says about an instance.
+/// The state of an instance according to the event log.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Wanted {
     Running,
