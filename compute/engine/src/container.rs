@@ -30,6 +30,12 @@ pub struct Container {
     root: PathBuf,
 }
 
+/// Whether `path` exists and is on another device than its parent directory.
+pub fn is_mount_point(path: &Path) -> bool {
+    let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
+    device(path).is_some_and(|own| Some(own) != path.parent().and_then(device))
+}
+
 /// Start parameters of a container.
 pub struct Setup<'a> {
     /// Its settings.
@@ -87,8 +93,7 @@ impl Container {
     }
 
     fn is_mounted(&self) -> bool {
-        let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
-        device(&self.rootfs()).is_some_and(|own| Some(own) != device(&self.directory))
+        is_mount_point(&self.rootfs())
     }
 
     /// Mounts the image with a writable layer, which lasts until [`Self::remove`].

@@ -13,7 +13,7 @@ pub mod shim;
 #[cfg(test)]
 mod tests;
 
-pub use container::{Container, Engine, Setup};
+pub use container::{Container, Engine, Setup, is_mount_point};
 
 use std::io;
 

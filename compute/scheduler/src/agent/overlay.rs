@@ -11,7 +11,6 @@ use sha2::{Digest, Sha256};
 use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -300,12 +299,7 @@ impl Agent {
         if fs::metadata(format!("/proc/sys/net/ipv4/conf/{link}")).is_ok() {
             ip(&format!("link delete {link}")).await?;
         }
-        if namespace.metadata().is_ok_and(|own| {
-            container
-                .directory
-                .metadata()
-                .is_ok_and(|parent| parent.dev() != own.dev())
-        }) {
+        if stead_engine::is_mount_point(&namespace) {
             run("umount", &[&"--lazy", &namespace]).await?;
         }
         Ok(())

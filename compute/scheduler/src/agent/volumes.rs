@@ -14,7 +14,7 @@ use serde_json::json;
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,9 +66,7 @@ fn is_writable(directory: &Path) -> bool {
 }
 
 fn is_mounted(directory: &Path) -> bool {
-    let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
-    daemon(directory).is_some()
-        && device(&directory.join("mount")).is_some_and(|own| Some(own) != device(directory))
+    daemon(directory).is_some() && stead_engine::is_mount_point(&directory.join("mount"))
 }
 
 /// A file system that Stead did not create is used whole.
