@@ -13,6 +13,7 @@ const LAYERS: &[&[&str]] = &[
         "crates/placement",
         "crates/codes",
         "crates/checksum",
+        "crates/cipher",
         "crates/ldap",
         "compute/model",
         "patches/",

@@ -10,10 +10,9 @@
 //! key is told before any byte is.
 
 use super::ObjectError;
-use aes::Aes256;
-use aes::cipher::{KeyIvInit, StreamCipher, StreamCipherSeek};
+
 use bytes::{Bytes, BytesMut};
-use ctr::Ctr64BE;
+
 use hkdf::Hkdf;
 use sha2::Sha256;
 use std::fmt;
@@ -120,9 +119,7 @@ pub(super) struct Cipher(Arc<[u8; 32]>);
 impl Cipher {
     /// Encrypts or decrypts the bytes that begin at `offset` of the run.
     pub(super) fn apply(&self, offset: u64, bytes: &mut [u8]) {
-        let mut stream = Ctr64BE::<Aes256>::new((&*self.0).into(), &[0; 16].into());
-        stream.seek(offset);
-        stream.apply_keystream(bytes);
+        stead_cipher::apply(&self.0, offset, bytes);
     }
 }
 
