@@ -314,8 +314,9 @@ fn make(
             }
         }
     }
+    let temporary = index.path().parent().unwrap_or(index.path());
     let directories =
-        tree::build_filtered(keys, &include, &mut |block| blocks.push(block)).map_err(failed)?;
+        tree::build_in(temporary, keys, &include, &mut |block| blocks.push(block)).map_err(failed)?;
     let root = directories.get("").copied().flatten();
     let root = root.ok_or_else(|| ObjectError::Internal("a tree without a root".into()))?;
     Ok(Some((directories, root.cid)))

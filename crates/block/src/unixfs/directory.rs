@@ -15,7 +15,7 @@ use stead_event::{Cid, cids};
 /// A directory whose single block would be larger than this is sharded (256 KiB).
 pub const BASIC_MAX: u64 = 256 * 1024;
 /// Bytes of an empty directory's block: its UnixFS data alone.
-const EMPTY_BYTES: u64 = 4;
+pub(super) const EMPTY_BYTES: u64 = 4;
 
 /// One entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         link_bytes(&self.name, &self.cid, self.total_size)
     }
 }
@@ -86,7 +86,7 @@ impl From<BlockError> for DirError {
     }
 }
 
-type Out<'a> = &'a mut dyn FnMut(Block) -> Result<(), DirError>;
+pub(super) type Out<'a> = &'a mut dyn FnMut(Block) -> Result<(), DirError>;
 
 impl Directory {
     /// Whether it is sharded.

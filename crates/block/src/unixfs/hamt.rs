@@ -202,6 +202,20 @@ impl Shard {
         Ok(())
     }
 
+    /// Writes the blocks of all loaded sub-nodes, and frees their memory.
+    pub(super) fn store_children(
+        &mut self,
+        out: &mut dyn FnMut(Block) -> Result<(), DirError>,
+    ) -> Result<(), DirError> {
+        for slot in self.slots.values_mut() {
+            if let Slot::Node(node) = slot {
+                let (cid, size) = node.encode(out)?;
+                *slot = Slot::Stored(cid, size);
+            }
+        }
+        Ok(())
+    }
+
     /// The blocks of every node that was changed, and the root: its CID and the bytes of all below it.
     pub fn encode(&self, out: &mut dyn FnMut(Block) -> Result<(), DirError>) -> Result<(Cid, u64), DirError> {
         let mut bits = [0u8; 32];

@@ -7,6 +7,7 @@
 
 mod build;
 pub mod directory;
+mod directory_builder;
 pub mod hamt;
 mod murmur3;
 pub mod node;
@@ -15,6 +16,7 @@ pub mod pb_message;
 mod read;
 
 pub use build::{DagBuilder, Finished};
+pub use directory_builder::DirectoryBuilder;
 pub use read::{Leaf, Leaves, file_size, links};
 
 /// Bytes of a leaf in profile `unixfs-v1-2025` (1 MiB).

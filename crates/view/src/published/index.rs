@@ -186,6 +186,16 @@ impl Index {
         Ok(roots)
     }
 
+    /// Up to `limit` public blocks, in no particular order.
+    pub fn list(&self, limit: usize) -> Result<Vec<Cid>, ViewError> {
+        let table = self.database.begin_read()?.open_table(COUNTS)?;
+        let mut blocks = Vec::new();
+        for row in table.range::<&[u8]>(..)?.take(limit) {
+            blocks.extend(<&Key>::try_from(row?.0.value()).map(cid_of));
+        }
+        Ok(blocks)
+    }
+
     /// How many blocks are public.
     pub fn blocks(&self) -> Result<u64, ViewError> {
         Ok(self.database.begin_read()?.open_table(COUNTS)?.len()?)

@@ -8,6 +8,8 @@ use super::names;
 use crate::error::ViewError;
 use crate::names::{ListQuery, Names, ObjectRecord};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use stead_block::unixfs::DirectoryBuilder;
 use stead_block::unixfs::directory::{Change, DirError, Directory, Entry};
 use stead_block::unixfs::node::PbNode;
 use stead_block::{Block, BlockStore};
@@ -96,10 +98,9 @@ fn is_public(key: &str, record: &ObjectRecord) -> bool {
 }
 
 /// A directory that is being listed.
-#[derive(Default)]
-struct Open {
+struct Open<'a> {
     prefix: String,
-    entries: BTreeMap<String, Entry>,
+    entries: DirectoryBuilder<'a>,
 }
 
 /// Makes every directory anew, from the first key to the last.
@@ -109,8 +110,21 @@ pub fn build(keys: &Keys<'_>, out: Out<'_>) -> Result<Directories, TreeError> {
 
 /// Like [`build`], with only the objects that `include` selects.
 pub fn build_filtered(keys: &Keys<'_>, include: Include<'_>, out: Out<'_>) -> Result<Directories, TreeError> {
+    build_in(&std::env::temp_dir(), keys, include, out)
+}
+
+/// Like [`build_filtered`], with the temporary files of large directories in `temporary`.
+pub fn build_in(
+    temporary: &Path,
+    keys: &Keys<'_>,
+    include: Include<'_>,
+    out: Out<'_>,
+) -> Result<Directories, TreeError> {
     let mut done = Directories::new();
-    let mut stack = vec![Open::default()];
+    let mut stack = vec![Open {
+        prefix: String::new(),
+        entries: DirectoryBuilder::new(temporary),
+    }];
     let mut query = ListQuery {
         prefix: keys.prefix.to_owned(),
         max: PAGE,
@@ -129,11 +143,11 @@ pub fn build_filtered(keys: &Keys<'_>, include: Include<'_>, out: Out<'_>) -> Re
                 continue;
             };
             let (directory, segment) = names::split(key);
-            close_until(&mut stack, directory, &mut done, out)?;
-            open_until(&mut stack, directory);
+            close_until((keys, include), &mut stack, directory, &mut done, out)?;
+            open_until(&mut stack, directory, temporary);
             let entry = keys.entry(names::name_of(segment), cid, record.size)?;
             if let Some(open) = stack.last_mut() {
-                open.entries.insert(entry.name.clone(), entry);
+                open.entries.insert(entry)?;
             }
         }
         match page.next {
@@ -141,56 +155,51 @@ pub fn build_filtered(keys: &Keys<'_>, include: Include<'_>, out: Out<'_>) -> Re
             None => break,
         }
     }
-    close_until(&mut stack, "", &mut done, out)?;
-    let root = stack.pop().unwrap_or_default();
-    done.insert(String::new(), Some(Directory::build(root.entries, out)?));
+    close_until((keys, include), &mut stack, "", &mut done, out)?;
+    if let Some(root) = stack.pop() {
+        done.insert(root.prefix, Some(root.entries.finish(out)?));
+    }
     Ok(done)
 }
 
 /// Opens the directories down to `directory`.
-fn open_until(stack: &mut Vec<Open>, directory: &str) {
+fn open_until<'a>(stack: &mut Vec<Open<'a>>, directory: &str, temporary: &'a Path) {
     let mut at = stack.last().map_or(0, |open| open.prefix.len());
     while let Some(slash) = directory[at..].find('/') {
         at += slash + 1;
         stack.push(Open {
             prefix: directory[..at].to_owned(),
-            entries: BTreeMap::new(),
+            entries: DirectoryBuilder::new(temporary),
         });
     }
 }
 
 /// Closes directories until the one on top is above `directory` (or is it).
 fn close_until(
-    stack: &mut Vec<Open>,
+    (keys, include): (&Keys<'_>, Include<'_>),
+    stack: &mut Vec<Open<'_>>,
     directory: &str,
     done: &mut Directories,
     out: Out<'_>,
 ) -> Result<(), TreeError> {
     while let Some(top) = stack.pop_if(|top| !directory.starts_with(&top.prefix)) {
-        let closed = Directory::build(top.entries, out)?;
+        let closed = top.entries.finish(out)?;
         if let (Some(above), Some((_, segment))) = (stack.last_mut(), names::parent(&top.prefix)) {
-            put_directory(above, &names::name_of(segment), &closed);
+            let name = names::name_of(segment);
+            // The directory takes the name, and a file with the same one is renamed.
+            let key = top.prefix.strip_suffix('/').unwrap_or_default();
+            if let Some(file) = keys.file(key, [&name, names::BESIDE].concat(), include)? {
+                above.entries.insert(file)?;
+            }
+            above.entries.insert(Entry {
+                name,
+                cid: closed.cid,
+                total_size: closed.total_size,
+            })?;
         }
         done.insert(top.prefix, Some(closed));
     }
     Ok(())
-}
-
-/// A directory takes its name; a file that has it stands beside.
-fn put_directory(above: &mut Open, name: &str, directory: &Directory) {
-    let entry = Entry {
-        name: name.to_owned(),
-        cid: directory.cid,
-        total_size: directory.total_size,
-    };
-    if let Some(file) = above.entries.insert(name.to_owned(), entry) {
-        let beside = [name, names::BESIDE].concat();
-        let file = Entry {
-            name: beside.clone(),
-            ..file
-        };
-        above.entries.insert(beside, file);
-    }
 }
 
 /// What is to be looked at in a directory: segments, and whether a directory of that segment came or went.
