@@ -120,7 +120,7 @@ use `stead cluster stop`.")]
     Log(LogCommand),
     /// Show the history of an object or bucket
     History(History),
-    /// Show the event that created an object, with a proof
+    /// Show the event that created an object, with a proof and its causes
     Why(Why),
     /// Create, verify and restore backups of the whole cluster
     #[command(

@@ -121,6 +121,21 @@ def test_workloads_images_and_functions_of_format_2_open_whole(cluster):
     assert node.run("fn", "call", "probe", "--body", "echo").stdout == "echo\n"
 
 
+def test_streams_types_and_pods_of_format_2_open_whole(cluster):
+    node = empty_node(cluster)
+    unpack("information-2", node.data)
+    node.start("--enable", "solid").run("gc", "--free-now")
+    node.run("scrub")
+    assert node.json("schema", "read", "customers/shop")["value"] == {"title": "Shop"}
+    [letter] = node.json("subscription", "dead-letters", "listener")
+    assert (letter["event"]["data"]["title"], letter["error"]) == ("First", "refused")
+    assert node.json("why", letter["event"]["id"])["chain"][1]["data"]["key"] == "shop"
+    assert [own["path"] for own in node.json("links", "customers/shop")["incoming"]] == ["orders/1", "orders/1"]
+    assert [(own["name"], own["pending"]) for own in node.json("subscription", "list")] == [("hook", 0), ("listener", 0)]
+    assert node.run("stream", "append", "orders/1", "Placed", "{}", "--key", "once", check=False).stderr.startswith("error[STEAD-0867]")
+    assert node.json("pod", "list")[0]["owner"] == "https://id.example.org/ana#me"
+
+
 def test_databases_volumes_and_journals_of_format_2_open_whole(cluster):
     node = empty_node(cluster)
     unpack("journals-2", node.data)

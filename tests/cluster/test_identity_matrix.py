@@ -80,6 +80,8 @@ def node():
         }
         node.callers = {"anonymous": None} | {name: own_key(node, session) for name, session in sessions.items()}
         node.lock = ok(node, node.callers["writer"], "POST", "locks/box", {"ttl_s": 3600})["token"]
+        ok(node, node.callers["writer"], "PUT", "subscriptions/box", {"source": "box"})
+        node.run("stream", "append", "box", "Added", json.dumps(CANARY))
         node.revoked_export = export(node, node.callers["revoked"])
         node.run("key", "revoke", node.callers["revoked"]["access_key"])
         yield node
@@ -108,7 +110,7 @@ def request_for(node, method, path):
         "job": "check",
     }
     names |= {"access_key": node.ready["access_key"], "code": "STEAD-0101", "guide": "outage"}
-    query = f"time=2020-01-01T00%3A00%3A00Z&bucket=box&key=key&path=box%2Fkey&stream=bucket%2Fbox&format=csv&user=box&action=s3%3AListBucket&resource=box&fencing_token={node.lock}"
+    query = f"time=2020-01-01T00%3A00%3A00Z&bucket=box&key=key&path=box%2Fkey&stream=bucket%2Fbox&format=csv&user=box&action=s3%3AListBucket&resource=box&of=box%2Fkey&fencing_token={node.lock}"
     bodies = {
         "copy": {"source_bucket": "box", "source_key": "key", "bucket": "box", "key": "copy"},
         "zip": {"bucket": "box", "keys": ["key"], "prefixes": []},
@@ -117,6 +119,9 @@ def request_for(node, method, path):
         "databases/{name}": {"history_secs": 0} if method == "PUT" else {},
         "locks/{name}": {"token": node.lock} if method == "PUT" else {},
         "secrets/{name}": {"value": "x"},
+        "streams/{stream}": {"events": [{"type": "Added", "data": 1}]},
+        "subscriptions/{name}": {"source": "box"},
+        "subscriptions/{name}/ack": {"receipt": ""},
         "volumes/{name}/token": {"access_key": node.callers["writer"]["access_key"]},
         "account/password": {"password": PASSWORD},
         "account/totp": {"token": "", "code": ""},
@@ -314,6 +319,7 @@ PROTOCOLS = {
     # These have no credentials, and serve only what an administrator has exported or published.
     "nfs": (probe_nfs, "main-admin", "main-admin"),
     "ipfs": (over_http("ipfs", "/ipfs/{cid}", ("PUT", "/ipfs/", "x")), "main-admin", "main-admin"),
+    "solid": (over_http("solid", "/box/key", ("PUT", "/box/key", "x")), "main-admin", "main-admin"),
     "ingress": (over_http("ingress", "/box/key", ("PUT", "/box/key", "x")), "main-admin", "main-admin"),
     "mirror": (over_http("mirror", "/box/key", ("PUT", "/box/key", "x")), "main-admin", "main-admin"),
 }

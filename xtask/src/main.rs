@@ -81,6 +81,8 @@ Benchmarks (complete runs update docs/benchmarks.md):
       S3 over TLS against MinIO
   bench compute [--smoke]
       the registry, container starts, the ingress, functions and failover; needs root
+  bench streams [--smoke]
+      appends against UmaDB, and typed against untyped PUTs
   bench identity [--rounds N] [--smoke]
       1,000 users and 100 tenants against an empty node; simultaneous sign-ins
   bench release [--from REV] [--rounds N]

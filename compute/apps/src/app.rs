@@ -43,6 +43,9 @@ pub enum Action {
         /// Do not wait for the rollout
         #[arg(short, long)]
         detach: bool,
+        /// Only report whether the app would change
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Check a Compose file, and print what it would deploy; this needs no node
     #[command(after_help = "Example:\n  stead app config -f compose.yaml")]
@@ -202,7 +205,32 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
                 format!("{result:#}").lines().for_each(output::line)
             });
         }
-        Action::Up { options, detach } => {
+        Action::Up {
+            options,
+            dry_run: true,
+            ..
+        } => {
+            let ((project, _), remote) = (load(&options)?, connect().await?);
+            let request = stead_cli::client::json_request(
+                Method::PUT,
+                remote.url(&project.name).with("dry_run", "true"),
+                &project.spec,
+            )?;
+            let mut plan: Value = stead_cli::client::read(remote.client.send(request).await?).await?;
+            plan["name"] = project.name.as_str().into();
+            output::report(global, plan, |plan| {
+                output::line(format_args!(
+                    "app {} {}",
+                    project.name,
+                    if plan["changed"] == true {
+                        "would change"
+                    } else {
+                        "is unchanged"
+                    }
+                ))
+            });
+        }
+        Action::Up { options, detach, .. } => {
             let ((project, directory), remote) = (load(&options)?, connect().await?);
             // Like Docker, create missing directories, but only within the project.
             let binds = project

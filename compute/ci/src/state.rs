@@ -234,10 +234,11 @@ impl Pipelines {
             spec,
             queue: Some(queue),
             summary: Some(summary),
+            dry_run: false,
         };
         self.scheduler
             .submit(&self.system, submission)
             .await
-            .map(|()| name)
+            .map(|_| name)
     }
 }

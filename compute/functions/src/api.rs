@@ -171,11 +171,7 @@ async fn deploy(
     headers: HeaderMap,
     code: Body,
 ) -> Reply<FunctionInfo> {
-    let code = Limited::new(code, MAX_CODE_BYTES)
-        .collect()
-        .await
-        .map_err(|_| invalid("the component is incomplete or exceeds 64 MiB"))?
-        .to_bytes();
+    let code = body::limited(&headers, code, MAX_CODE_BYTES).await?;
     let settings: FunctionSettings = serde_json::from_str(query.settings.as_deref().unwrap_or("{}"))
         .map_err(|error| invalid(format!("invalid settings: {error}")))?;
     stead_workload::check_name(&name)
@@ -191,11 +187,6 @@ async fn deploy(
             .credentials()
             .find(key)
             .map_err(|_| invalid("--key must be a valid access key of the main tenant"))?;
-    }
-    if body::signed_hash(&headers)?
-        .is_some_and(|signed| stead_event::cids::digest(&stead_event::cids::raw(&code)) != Some(signed))
-    {
-        return Err(invalid("the request body does not match its signature").into());
     }
     if functions
         .list()?

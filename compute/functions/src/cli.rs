@@ -7,10 +7,10 @@ use http::Method;
 use std::io::Read;
 use std::path::PathBuf;
 use stead_cli::client::{self, Client, Needs, Url, find};
-use stead_cli::output::{self, report, size};
-use stead_cli::{Global, progress};
+use stead_cli::output::{self, report, size, table};
+use stead_cli::{Global, pair, progress};
 use stead_module::failure::{self, Failure};
-use stead_scheduler::cli::{pair, table};
+
 use stead_workload::units::{parse_bytes, parse_millis};
 
 #[derive(Subcommand)]

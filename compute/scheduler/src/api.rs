@@ -16,8 +16,8 @@ use std::time::Duration;
 use stead_images::Images;
 use stead_module::Failure;
 use stead_module::api::{
-    ApiContext, ApiError, Endpoint, Extension, Json, JsonBody, Path, Query, Service, State, StatusCode,
-    delete, get, post, put,
+    ApiContext, ApiError, Endpoint, Extension, IntoResponse, Json, JsonBody, Path, Query, Response, Service,
+    State, StatusCode, delete, get, post, put,
 };
 use stead_module::auth::Caller;
 use stead_workload::{Instance, Kind, Node, Phase, Spec, Usage, Workload};
@@ -160,6 +160,13 @@ pub fn base(kind: Kind) -> &'static str {
     }
 }
 
+#[derive(Deserialize, JsonSchema)]
+struct SubmitQuery {
+    /// Change nothing, and return only `{"changed": BOOL}`.
+    #[serde(default)]
+    dry_run: bool,
+}
+
 #[derive(Clone)]
 struct Scope(ApiContext, Kind);
 
@@ -177,7 +184,7 @@ pub fn routes(kind: Kind) -> Vec<Endpoint> {
         delete(path(""), tag, "Stops and deletes a workload in the background; its volumes stay", remove).status(202),
     ];
     if kind.module() == "apps" {
-        routes.push(put(path(""), tag, "Creates a workload, or starts an app's update", submit).takes::<Spec>().json::<WorkloadInfo>());
+        routes.push(put(path(""), tag, "Creates a workload, or starts an app's update", submit).query::<SubmitQuery>().takes::<Spec>().json::<WorkloadInfo>());
     }
     if !kind.is_batch() {
         routes.extend([
@@ -330,19 +337,24 @@ async fn submit(
     State(scope): State<Scope>,
     Extension(caller): Extension<Caller>,
     Path(name): Name,
+    Query(SubmitQuery { dry_run }): Query<SubmitQuery>,
     JsonBody(spec): JsonBody<Spec>,
-) -> Reply<WorkloadInfo> {
+) -> Result<Response, ApiError> {
     let (scheduler, submission) = (
         scope.scheduler()?,
         Submission {
             kind: scope.1,
             name: name.clone(),
             spec,
+            dry_run,
             ..Submission::default()
         },
     );
-    scheduler.submit(&caller, submission).await.map_err(refusal)?;
-    scheduler.info(scope.1, &name).await
+    let changed = scheduler.submit(&caller, submission).await.map_err(refusal)?;
+    match dry_run {
+        true => Ok(Json(serde_json::json!({ "changed": changed })).into_response()),
+        false => Ok(scheduler.info(scope.1, &name).await.into_response()),
+    }
 }
 
 async fn scale(

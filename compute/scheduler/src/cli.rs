@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_cli::Global;
 use stead_cli::client::{self, Client, Needs, Url, find};
-use stead_cli::output::{self, Align, Table, report, size};
+pub use stead_cli::output::table;
+use stead_cli::output::{self, report, size};
+pub use stead_cli::pair;
 use stead_module::codes;
 use stead_module::failure::{self, Failure};
 use stead_workload::units::cores;
@@ -33,19 +35,6 @@ pub(crate) enum Action {
     /// List each node's reservations, and what it lacks
     #[command(after_help = "Example:\n  stead compute nodes")]
     Nodes,
-}
-
-/// A table whose columns are all aligned left.
-pub fn table(headings: &[&'static str], none: &'static str, rows: impl IntoIterator<Item = Vec<String>>) {
-    let mut table = Table::new(
-        &headings
-            .iter()
-            .map(|heading| (*heading, Align::Left))
-            .collect::<Vec<_>>(),
-    )
-    .or(none);
-    rows.into_iter().for_each(|row| table.row(row));
-    table.print();
 }
 
 pub(crate) async fn run(global: &Global, Command::Compute(Action::Nodes): Command) -> Result<u8, Failure> {
@@ -126,13 +115,6 @@ pub struct LogOptions {
     /// Print only the last N lines of the existing log
     #[arg(short = 'n', long, value_name = "N")]
     pub tail: Option<usize>,
-}
-
-/// Parses `NAME=VALUE`.
-pub fn pair(text: &str) -> Result<(String, String), &'static str> {
-    text.split_once('=')
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .ok_or("expected NAME=VALUE")
 }
 
 /// The workloads of one kind, through a node's API.

@@ -32,6 +32,8 @@ pub struct Submission {
     pub queue: Option<String>,
     /// A description for lists. It defaults to the images.
     pub summary: Option<String>,
+    /// Only check it, and fetch its images.
+    pub dry_run: bool,
 }
 
 fn check_fit(kind: Kind, spec: &Spec, nodes: &[Node]) -> Result<(), Failure> {
@@ -40,6 +42,13 @@ fn check_fit(kind: Kind, spec: &Spec, nodes: &[Node]) -> Result<(), Failure> {
         placement.map_err(|reason| Failure::new(NO_NODE, format!("cannot run {name}: {reason}")))?;
     }
     Ok(())
+}
+
+/// The number of the current revision, if `revision` equals it.
+fn same_revision(snapshot: &Snapshot, kind: Kind, name: &str, revision: &Revision) -> Option<u32> {
+    let current = snapshot.find(kind, name).ok()?.current()?;
+    (current.services == revision.services && current.timeout_secs == revision.timeout_secs)
+        .then_some(current.number)
 }
 
 /// The network of a new or updated workload, if the revision may be added.
@@ -148,7 +157,9 @@ impl Scheduler {
     }
 
     /// Creates a workload or updates an app. The route must have authorized the caller for this name.
-    pub async fn submit(self: &Arc<Self>, caller: &Caller, submission: Submission) -> Result<(), Failure> {
+    ///
+    /// Returns whether it differs from the current revision.
+    pub async fn submit(self: &Arc<Self>, caller: &Caller, submission: Submission) -> Result<bool, Failure> {
         let (
             Submission {
                 kind,
@@ -156,6 +167,7 @@ impl Scheduler {
                 mut spec,
                 queue,
                 summary,
+                dry_run,
             },
             own,
         ) = (submission, caller.undelegated());
@@ -207,7 +219,13 @@ impl Scheduler {
             queue,
             ..Revision::default()
         };
-        self.commit(caller, kind, &name, revision, spec).await
+        let snapshot = self.current().await?;
+        admit(&snapshot, caller, kind, &name, &revision)?;
+        let is_new = same_revision(&snapshot, kind, &name, &revision).is_none();
+        if !dry_run {
+            self.commit(caller, kind, &name, revision, spec).await?;
+        }
+        Ok(is_new)
     }
 
     async fn commit(
@@ -239,18 +257,12 @@ impl Scheduler {
             let network = admit(&snapshot, caller, kind, name, &revision)?;
             // The layers were resolved moments ago, and image GC removes nothing within its grace period.
             transaction.reuse(SUBJECT, snapshot.revision, layers.iter().copied());
-            let current = snapshot
-                .find(kind, name)
-                .ok()
-                .and_then(|workload| workload.current());
-            match current.filter(|current| {
-                current.services == revision.services && current.timeout_secs == revision.timeout_secs
-            }) {
-                Some(current) => transaction.append(
+            match same_revision(&snapshot, kind, name, &revision) {
+                Some(number) => transaction.append(
                     SUBJECT,
                     &Rolled {
                         key: key(kind, name),
-                        revision: current.number,
+                        revision: number,
                     },
                 )?,
                 None => {

@@ -123,6 +123,7 @@ async fn create(
                 spec,
                 summary: Some(summary),
                 queue: None,
+                dry_run: false,
             },
         )
         .await

@@ -29,3 +29,9 @@ pub fn read_text(file: &Path, max_bytes: usize) -> Result<String, Failure> {
         None => Err(Failure::usage(format!("{name} exceeds {} KiB", max_bytes >> 10))),
     }
 }
+
+/// Parses a `NAME=VALUE` argument.
+pub fn pair(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
+}

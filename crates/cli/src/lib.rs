@@ -15,4 +15,4 @@ pub mod when;
 
 pub use commands::{Commands, Group};
 pub use global::{Global, Secret};
-pub use input::read_text;
+pub use input::{pair, read_text};

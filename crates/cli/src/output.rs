@@ -162,6 +162,14 @@ pub fn report<T: serde::Serialize>(global: &crate::Global, value: T, text: impl 
     }
 }
 
+/// Prints left-aligned rows, or `none` on a terminal if there are no rows.
+pub fn table(headings: &[&'static str], none: &'static str, rows: impl IntoIterator<Item = Vec<String>>) {
+    let columns = Vec::from_iter(headings.iter().map(|heading| (*heading, Align::Left)));
+    let mut table = Table::new(&columns).or(none);
+    rows.into_iter().for_each(|row| table.row(row));
+    table.print();
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,11 +3,11 @@
 
 use crate::stores::Stores;
 use crate::transfer::Budget;
-use crate::{ObjectError, Peers};
+use crate::{ContentTypes, ObjectError, Peers};
 use parking_lot::RwLock;
 use std::ops::Deref;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use stead_auth::access::Access;
 use stead_auth::keyring::Keyring;
 use stead_auth::throttle::Throttle;
@@ -104,6 +104,7 @@ struct Inner {
     shared: Arc<Shared>,
     database_bytes: AtomicU64,
     stores: OnceLock<Arc<dyn Stores>>,
+    content_types: RwLock<Option<Weak<dyn ContentTypes>>>,
     credentials: Credentials,
     access: Access,
     published: OnceLock<stead_view::published::Index>,
@@ -194,6 +195,7 @@ impl ReadContext {
             shared,
             database_bytes: AtomicU64::new(0),
             stores: OnceLock::new(),
+            content_types: RwLock::default(),
             credentials,
             access,
             published: OnceLock::new(),
@@ -229,6 +231,15 @@ impl ReadContext {
     pub fn set_stores(&self, stores: Arc<dyn Stores>) {
         let external: Arc<dyn stead_block::External> = self.0.stores.get_or_init(|| stores).clone();
         self.store.set_external(Arc::downgrade(&external));
+    }
+
+    /// Installs the validator of typed buckets. Without one, they refuse writes.
+    pub fn set_content_types(&self, types: Weak<dyn ContentTypes>) {
+        *self.0.content_types.write() = Some(types);
+    }
+
+    pub(crate) fn content_types(&self) -> Option<Arc<dyn ContentTypes>> {
+        self.0.content_types.read().as_ref()?.upgrade()
     }
 
     /// Who may do what.

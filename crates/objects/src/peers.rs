@@ -22,6 +22,10 @@ pub trait Peers: Send + Sync {
     /// Those that are asked where nobody names any.
     fn usual(&self) -> Vec<String>;
 
+    /// Whether [`Self::fetch`] looks up providers when it is given no peers.
+    fn finds_providers(&self) -> bool {
+        false
+    }
     /// A block from the first of the named peers (multiaddresses with a peer id) that gives it; it is what its
     /// CID says, and no larger than what can be kept.
     async fn fetch(&self, cid: &Cid, from: &[String]) -> Result<Bytes, IpfsError>;

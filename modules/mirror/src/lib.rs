@@ -27,3 +27,6 @@ mod upgrade;
 pub mod wire;
 
 pub use module::MirrorModule;
+
+/// The error code of a missing fleet file, project or node.
+pub const NOT_FOUND: stead_module::codes::Code = errors::NOT_FOUND.code;

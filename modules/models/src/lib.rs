@@ -19,7 +19,7 @@ mod service;
 mod state;
 mod store;
 
-pub use documents::fuzz_filter;
+pub use documents::{create as create_collection, fuzz_filter};
 pub use operation::Operation;
 pub use service::Models;
 

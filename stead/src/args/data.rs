@@ -51,7 +51,7 @@ pub enum BucketCommand {
     /// List buckets
     #[command(visible_alias = "ls", after_help = "Example:\n  stead bucket list --json")]
     List,
-    /// Set a bucket's redundancy, write quorum or store
+    /// Set a bucket's redundancy, write quorum, store or type
     #[command(after_help = "\
 Examples:
   stead bucket set photos --copies 5
@@ -60,11 +60,12 @@ Examples:
   stead bucket set films --erasure 4+2       4 data and 2 parity shards
   stead bucket set films --writes local      do not wait for other sites
   stead bucket set films --store main        move it to an external store
+  stead bucket set bills --schema billing:Invoice
 
 Erasure coding requires one node per shard. 4+2 uses 1.5 times the size of the
 data and survives the loss of any two nodes. Existing objects are converted in
 the background.")]
-    #[command(group = clap::ArgGroup::new("how").args(["copies", "erasure", "writes", "store"]).required(true).multiple(true))]
+    #[command(group = clap::ArgGroup::new("how").args(["copies", "erasure", "writes", "store", "schema"]).required(true).multiple(true))]
     Set {
         /// The bucket
         name: String,
@@ -80,6 +81,9 @@ the background.")]
         /// Move the data to this external store, or back to `local`; see `stead store`
         #[arg(long, value_name = "NAME")]
         store: Option<String>,
+        /// Accept only objects of this type, or any with `none`; see `stead schema`
+        #[arg(long, value_name = "NAME:TYPE")]
+        schema: Option<String>,
     },
     /// Delete an empty bucket
     #[command(visible_alias = "rm", after_help = "Example:\n  stead bucket delete photos")]

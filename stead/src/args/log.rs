@@ -84,8 +84,8 @@ Examples:
   stead why photos/cat.jpg
   stead why bafkreifjjcie6lypi6ny7amxnfftagclbuxndqonfipmb64f2km2devei4")]
 pub struct Why {
-    /// BUCKET/KEY, or a CID
-    #[arg(value_name = "PATH|CID")]
+    /// BUCKET/KEY, a CID, or the id of a stream's event
+    #[arg(value_name = "PATH|CID|ID")]
     pub what: String,
     #[command(flatten)]
     pub at: super::AtArg,

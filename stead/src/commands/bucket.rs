@@ -28,9 +28,18 @@ pub(super) async fn run(global: &Global, command: BucketCommand) -> Result<u8, F
             erasure,
             writes,
             store,
+            schema,
         } => {
             let client = find(global, Needs::Node).await?;
             let url = |document| Url::new("/api/v1/buckets").segment(&name).segment(document);
+            if let Some(schema) = schema {
+                let binding = stead_types::Binding {
+                    kind: stead_types::BindingKind::Bucket,
+                    name: name.clone(),
+                    r#type: Some(schema).filter(|text| text != "none"),
+                };
+                client.put(Url::new("/api/v1/bindings"), &binding).await?;
+            }
             if let Some(store) = store {
                 client
                     .put(url("store"), &serde_json::json!({ "store": store }))

@@ -62,6 +62,11 @@ pub(super) async fn history(global: &Global, args: &History) -> Result<u8, Failu
 }
 
 pub(super) async fn why(global: &Global, args: &Why) -> Result<u8, Failure> {
+    if stead_streams::is_event_id(&args.what) {
+        let causes = stead_streams::causes(&find(global, Needs::Node).await?, &args.what).await?;
+        output::report(global, causes, |causes| output::print(&causes.explain(0)));
+        return Ok(failure::OK);
+    }
     let at = when::at(args.at.at.as_deref())?;
     let url = Url::new("/api/v1/why");
     let url = if args.what.parse::<Cid>().is_ok() {
@@ -72,10 +77,24 @@ pub(super) async fn why(global: &Global, args: &Why) -> Result<u8, Failure> {
     };
     let client = find(global, Needs::Read).await?;
     let why: wire::Why = client.get(url).await?;
+    let causes = match stead_streams::caused_put(&why.fact.event) {
+        Some(id) => stead_streams::causes(&client, &id)
+            .await
+            .inspect_err(|failure| {
+                output::aside(format_args!("cannot follow its causes: {}", failure.message))
+            })
+            .ok(),
+        None => None,
+    };
     if global.json {
-        output::json(&why);
+        let mut all = serde_json::json!(why);
+        if let Some(causes) = causes {
+            all["causes"] = serde_json::json!(causes);
+        }
+        output::json(&all);
     } else {
         output::print(&tell(&why, &NodeNames::fetch(&client).await));
+        causes.inspect(|causes| output::print(&format!("\n{}", causes.explain(1))));
     }
     Ok(failure::OK)
 }

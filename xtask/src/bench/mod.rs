@@ -25,6 +25,7 @@ mod scenarios;
 mod socket;
 mod sse;
 mod storage;
+mod streams;
 mod table;
 mod transport;
 mod versus;
@@ -68,6 +69,7 @@ pub fn run(mut args: Args) -> Outcome {
         Some("nbd") => return nbd::run(args),
         Some("notifications") => return notifications::run(args),
         Some("release") => return release::run(args),
+        Some("streams") => return streams::run(args),
         Some("files") => return files::run(args),
         _ => return Err("unknown benchmark; `cargo xtask help` lists them".into()),
     }

@@ -37,6 +37,12 @@ fn command(program: &Path, binary: &Path, files: &Path) -> Command {
         .env("STEAD_DATABASE_JS", paths::target().join(tools::DATABASE_CLIENTS))
         .env("STEAD_IDENTITY_JS", paths::target().join(tools::IDENTITY_PEERS))
         .env("STEAD_COMPUTE_JS", paths::target().join(tools::WASM_TOOLS))
+        .env(
+            "STEAD_INFORMATION_JS",
+            paths::target().join(tools::INFORMATION_PEERS),
+        )
+        .env("STEAD_N8N", paths::target().join(tools::N8N))
+        .env("STEAD_NETBOX", paths::target().join(tools::NETBOX))
         // For other hosts; some clients refuse to start with it.
         .env_remove("AWS_CA_BUNDLE");
     command

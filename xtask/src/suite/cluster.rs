@@ -26,6 +26,8 @@ const PROGRAMS: &[(&str, &[&str])] = &[
         &["apache2", super::tools::MOD_AUTH_OPENIDC, "chromium", "oathtool"],
     ),
     ("import", &["minio"]),
+    ("ipfs_dht", &["ipfs"]),
+    ("types", &["chromium"]),
     ("mirror_edge", &["curl", "pebble"]),
     ("nfs", &["nfs-cp"]),
     ("offsite", &["minio"]),
@@ -84,7 +86,7 @@ fn run(session: &Session) -> Outcome {
         need(&["curl", "psql", "valkey-server"])?;
         super::tools::database_clients()?;
     }
-    if ["apps", "ci", "registry", "vms"]
+    if ["ansible", "apps", "ci", "netbox", "registry", "vms"]
         .iter()
         .any(|name| subject.starts_with(name))
     {
@@ -113,6 +115,17 @@ fn run(session: &Session) -> Outcome {
     }
     if subject == "functions" || subject == "apps_console" {
         super::tools::wasm_tools()?;
+    }
+    if ["process", "solid", "streams", "types"].contains(&subject) {
+        super::tools::information_peers()?;
+    }
+    if subject == "process" && session.full {
+        need(&["/usr/lib/postgresql/15/bin/pgbench"])?;
+        super::tools::n8n()?;
+    }
+    if subject == "netbox" && session.full {
+        need(&["valkey-server"])?;
+        super::tools::netbox()?;
     }
     if subject == "identity_oidc" {
         super::tools::identity_peers()?;

@@ -1,4 +1,4 @@
-//! Lints Python and JavaScript, and type-checks JavaScript outside the tests.
+//! Lints Python and JavaScript, and type-checks them outside the tests.
 
 use super::steps::logged;
 use super::{Session, clients, tools};
@@ -30,6 +30,14 @@ pub fn check(session: &Session) -> Outcome {
         ),
     };
     run(&clients::python()?, "-m ruff check --no-cache", &ending(&[".py"]))?;
+
+    let mut sources = ending(&[".py"]);
+    sources.retain(|file| file.starts_with("integrations/"));
+    run(
+        &clients::python()?,
+        "-m mypy --disallow-untyped-defs --ignore-missing-imports --explicit-package-bases --cache-dir=/dev/null",
+        &sources,
+    )?;
 
     let bin = tools::npm_below("lint-js", &root.join("tests/lint"))?.join("node_modules/.bin");
     let mut scripts = ending(&[".js", ".mjs"]);

@@ -25,6 +25,7 @@ pub fn install_all() -> Outcome {
     database_clients()?;
     identity_peers()?;
     wasm_tools()?;
+    information_peers()?;
     npm(&paths::root().join("xtask/js")).map(drop)
 }
 
@@ -50,6 +51,39 @@ pub const WASM_TOOLS: &str = "compute-js";
 /// Installs the tools that build the test functions and drive their console pages.
 pub fn wasm_tools() -> Outcome<PathBuf> {
     npm_below(WASM_TOOLS, &paths::root().join("tests/compute"))
+}
+
+/// The directories below the target directory that the next three functions install into.
+pub const INFORMATION_PEERS: &str = "information-js";
+/// See [`INFORMATION_PEERS`].
+pub const N8N: &str = "n8n";
+/// See [`INFORMATION_PEERS`].
+pub const NETBOX: &str = "netbox-4.7.3";
+
+/// Installs the reference implementations that test schemas, webhooks and Solid.
+pub fn information_peers() -> Outcome<PathBuf> {
+    npm_below(INFORMATION_PEERS, &paths::root().join("tests/information"))
+}
+
+/// Installs n8n, which takes 2 GB.
+pub fn n8n() -> Outcome<PathBuf> {
+    npm_below(N8N, &paths::root().join("tests/n8n"))
+}
+
+/// Installs NetBox, with the Python that it needs.
+pub fn netbox() -> Outcome {
+    programs(&["/usr/include/postgresql/libpq-fe.h"])?;
+    let (_held, prefix) = (lock("conda")?, paths::target().join(NETBOX));
+    if !prefix.join("bin/netbox").is_file() {
+        println!("{:<NAMES$} installing {NETBOX}", "");
+        conda_create(&prefix, &["python=3.12", "pip"])?;
+        process::output(Command::new(prefix.join("bin/pip")).args([
+            "install",
+            "--quiet",
+            &NETBOX.replace('-', "=="),
+        ]))?;
+    }
+    Ok(())
 }
 
 /// Programs, and Debian's packages that bring them.
@@ -84,6 +118,8 @@ const PACKAGES: &[(&str, &str)] = &[
     (MOD_AUTH_OPENIDC, "libapache2-mod-auth-openidc"),
     ("psql", "postgresql-client"),
     ("/usr/lib/postgresql/15/bin/pgbench", "postgresql-15"),
+    ("/usr/include/postgresql/libpq-fe.h", "libpq-dev"),
+    ("h2load", "nghttp2-client"),
     ("nfs-cp", "libnfs-utils"),
     ("rclone", "rclone"),
     ("restic", "restic"),
@@ -164,6 +200,12 @@ fn conda_prefix(package: &str) -> PathBuf {
     paths::target().join(package.replace('=', "-"))
 }
 
+fn conda_create(prefix: &Path, packages: &[&str]) -> Outcome {
+    let mut command = Command::new("micromamba");
+    command.args(["create", "--yes", "--override-channels", "--channel=conda-forge"]);
+    process::output(command.arg("--prefix").arg(prefix).args(packages)).map(drop)
+}
+
 /// Finds a program in `PATH`, or installs `package` (`NAME=VERSION`) from conda-forge into the target directory.
 pub fn conda(program: &str, package: &str) -> Outcome<PathBuf> {
     if process::installed(program) {
@@ -174,9 +216,7 @@ pub fn conda(program: &str, package: &str) -> Outcome<PathBuf> {
     let path = prefix.join("bin").join(program);
     if !path.is_file() {
         println!("{:<NAMES$} installing {package}", "");
-        let mut command = Command::new("micromamba");
-        command.args(["create", "--yes", "--override-channels", "--channel=conda-forge"]);
-        process::output(command.arg("--prefix").arg(&prefix).arg(package))
+        conda_create(&prefix, &[package])
             .map_err(|why| format!("{program} is not in PATH, and installing {package} failed: {why}"))?;
     }
     Ok(path)

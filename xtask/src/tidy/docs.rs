@@ -17,6 +17,8 @@ const TREES: &[&str] = &[
     "compute/",
     "crates/",
     "gateways/",
+    "information/",
+    "integrations/",
     "sim/",
     "stead/",
     "xtask/",

@@ -25,6 +25,7 @@ const LAYERS: &[&[&str]] = &[
         "crates/metrics",
         "crates/sigv4",
         "compute/compose",
+        "information/schema",
         "compute/engine",
     ],
     &[
@@ -62,8 +63,18 @@ const LAYERS: &[&[&str]] = &[
     &["crates/database"],
     &["modules/"],
     &["crates/gateway"],
-    &["gateways/", "compute/images"],
-    &["compute/registry", "compute/scheduler"],
+    &[
+        "gateways/",
+        "compute/images",
+        "information/types",
+        "information/inventory",
+    ],
+    &[
+        "compute/registry",
+        "compute/scheduler",
+        "information/streams",
+        "information/process",
+    ],
     &[
         "compute/apps",
         "compute/functions",
@@ -96,6 +107,7 @@ const FENCES: &[(&str, &[&str])] = &[
             "modules/",
             "gateways/",
             "compute/",
+            "information/",
         ],
     ),
     ("opendal", &["stores/opendal"]),
@@ -117,7 +129,8 @@ const FENCES: &[(&str, &[&str])] = &[
     ("mlua", &["gateways/redis"]),
     ("async-graphql", &["gateways/rest"]),
     ("argon2", &["crates/accounts"]),
-    ("jsonwebtoken", &["modules/sso"]),
+    ("jsonwebtoken", &["modules/sso", "gateways/solid"]),
+    ("oxrdf", &["gateways/solid"]),
     ("aws-lc-rs", &["modules/oidc"]),
     ("wasmtime", &["compute/functions"]),
 ];

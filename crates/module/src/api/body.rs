@@ -69,10 +69,20 @@ pub fn signed_hash(headers: &HeaderMap) -> Result<Option<[u8; 32]>, ApiError> {
 
 /// A small body, whole, and as it was signed.
 pub async fn whole(headers: &HeaderMap, body: Body) -> Result<Bytes, ApiError> {
+    limited(headers, body, JSON_BYTES).await
+}
+
+/// Reads a body of at most `max_bytes`, a multiple of 1 MiB, and verifies its signed hash.
+pub async fn limited(headers: &HeaderMap, body: Body, max_bytes: usize) -> Result<Bytes, ApiError> {
+    let mib = max_bytes >> 20;
     let signed = signed_hash(headers)?;
-    let bytes = axum::body::to_bytes(body, JSON_BYTES).await.map_err(|e| {
-        ApiError::invalid(format!("the request body is incomplete or exceeds 1 MiB: {e}"))
-            .next("send a document of at most 1 MiB; retry if the connection was interrupted")
+    let bytes = axum::body::to_bytes(body, max_bytes).await.map_err(|e| {
+        ApiError::invalid(format!(
+            "the request body is incomplete or exceeds {mib} MiB: {e}"
+        ))
+        .next(format!(
+            "send at most {mib} MiB; retry if the connection was interrupted"
+        ))
     })?;
     if let Some(signed) = signed
         && cids::digest(&cids::raw(&bytes)) != Some(signed)

@@ -33,6 +33,7 @@ pub struct Transaction {
     events: Vec<Envelope>,
     expect: BTreeSet<(String, Position)>,
     require: Vec<Precondition>,
+    attached: Vec<Draft>,
 }
 
 impl Transaction {
@@ -44,6 +45,7 @@ impl Transaction {
             events: Vec::new(),
             expect: BTreeSet::new(),
             require: Vec::new(),
+            attached: Vec::new(),
         }
     }
 
@@ -55,6 +57,11 @@ impl Transaction {
     /// Requires a core precondition, such as a held lock or the leader's term.
     pub fn require(&mut self, precondition: Precondition) {
         self.require.push(precondition);
+    }
+
+    /// Adds [another transaction's events](Self::into_events), which precede this one's.
+    pub fn attach(&mut self, events: impl IntoIterator<Item = Draft>) {
+        self.attached.extend(events);
     }
 
     /// Adds an event. It may link only to blocks that this transaction has stored or [reused](Self::reuse).
@@ -150,7 +157,7 @@ impl Transaction {
         first.expect.extend(std::mem::take(&mut self.expect));
         let json = serde_json::to_vec(&self.events).map_err(StateError::invalid)?;
         check_limit("bytes of events in a transaction", json.len(), MAX_BYTES)?;
-        let (host, mut events) = (&self.state.host, Vec::new());
+        let (host, mut events) = (&self.state.host, std::mem::take(&mut self.attached));
         for envelope in self.events.drain(..) {
             events.push(Draft {
                 actor: self.caller.identity.principal.clone(),

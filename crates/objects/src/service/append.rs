@@ -41,14 +41,25 @@ impl Objects {
         draft: Draft,
         attached: Attached,
     ) -> Result<Appended, ObjectError> {
-        let Some((record, _upload)) = attached.external else {
-            return self.append(require, vec![draft], attached.blocks).await;
-        };
-        let record = Draft {
+        self.append_with(who, require, (Vec::new(), draft), attached)
+            .await
+    }
+
+    /// Like [`Self::append_attached`], with further events first.
+    pub(super) async fn append_with(
+        &self,
+        who: &Identity,
+        require: Vec<Precondition>,
+        (mut events, draft): (Vec<Draft>, Draft),
+        attached: Attached,
+    ) -> Result<Appended, ObjectError> {
+        let (record, _upload) = attached.external.unzip();
+        events.extend(record.map(|record| Draft {
             at: draft.at,
             ..self.draft(who, record)
-        };
-        self.append(require, vec![record, draft], attached.blocks).await
+        }));
+        events.push(draft);
+        self.append(require, events, attached.blocks).await
     }
 
     /// An append to another tenant's log: the system's, which has the keys.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use stead_auth::Caller;
 use stead_auth::access::{Action, Wanted};
 use stead_event::body::{Checksum, Encryption, Grant, ObjectDeleted, ObjectPut, Part};
-use stead_event::{Cid, Position, TextMap};
+use stead_event::{Body, Cid, Position, TextMap};
 use stead_log::{Draft, Precondition};
 use stead_view::ObjectRecord;
 
@@ -193,7 +193,19 @@ impl Batch {
     }
 
     /// Returns the position of the first event once all are durable.
-    pub async fn commit(self) -> Result<Position, ObjectError> {
+    pub async fn commit(mut self) -> Result<Position, ObjectError> {
+        if let Some(binding) = self.objects.binding(&self.bucket)? {
+            let mut added = Vec::new();
+            for draft in &mut self.events {
+                // File protocols create an empty file before they write to it.
+                if let Body::ObjectPut(put) = &mut draft.body
+                    && put.size > 0
+                {
+                    added.extend(Box::pin(self.objects.check_type(&binding, put, &self.blocks)).await?);
+                }
+            }
+            self.events.extend(added);
+        }
         let sizes = self.sizes.iter().map(|(key, size)| (key.as_str(), *size));
         self.objects.check_quota(&self.bucket, sizes)?;
         Ok(self

@@ -136,7 +136,24 @@ impl Runs {
         secrets: &SecretBox,
         key: Option<&CustomerKey>,
     ) -> Result<Option<Self>, ObjectError> {
-        let Some(encryption) = &record.encryption else {
+        Self::new(
+            record.encryption.as_ref(),
+            &record.parts,
+            record.size,
+            secrets,
+            key,
+        )
+    }
+
+    /// Like [`Self::of`], for an object that is not committed yet.
+    pub(super) fn new(
+        encryption: Option<&Encryption>,
+        parts: &[Part],
+        size: u64,
+        secrets: &SecretBox,
+        key: Option<&CustomerKey>,
+    ) -> Result<Option<Self>, ObjectError> {
+        let Some(encryption) = encryption else {
             return match key {
                 Some(_) => Err(ObjectError::NotEncrypted),
                 None => Ok(None),
@@ -147,8 +164,8 @@ impl Runs {
         let cipher = |salt: &str| -> Result<Cipher, ObjectError> {
             Ok(secret.cipher(&hex::decode(salt).map_err(|_| damaged())?))
         };
-        let runs = if record.parts.iter().all(|part| part.salt.is_none()) {
-            vec![(0..record.size, cipher(&encryption.salt)?)]
+        let runs = if parts.iter().all(|part| part.salt.is_none()) {
+            vec![(0..size, cipher(&encryption.salt)?)]
         } else {
             let mut start = 0;
             let run = |part: &Part| {
@@ -156,7 +173,7 @@ impl Runs {
                 start = range.end;
                 Ok((range, cipher(part.salt.as_deref().ok_or_else(damaged)?)?))
             };
-            record.parts.iter().map(run).collect::<Result<_, ObjectError>>()?
+            parts.iter().map(run).collect::<Result<_, ObjectError>>()?
         };
         Ok(Some(Self { runs, at: 0 }))
     }

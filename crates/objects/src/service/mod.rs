@@ -34,6 +34,7 @@ mod read;
 mod request;
 mod restripe;
 pub mod rules;
+mod typed;
 
 pub use batch::{Batch, Content, Version};
 pub use checksum::{Algorithm, ChecksumSpec, TrailerValue, Verify};
@@ -50,6 +51,7 @@ pub use request::*;
 pub use restripe::Restriping;
 pub use stead_auth::{BodyError, ObjectError};
 pub use stead_block::{Keep, Quorum};
+pub use typed::{ContentTypes, MAX_TYPED_BYTES, TYPE_DOCUMENT};
 
 use crate::{Fence, ReadContext, WriteContext};
 use ingest::Intake;

@@ -2,7 +2,7 @@
 
 use super::cipher::{Cipher, Protect, Secret};
 use super::ingest::{Attached, Incoming, Ingested, ingest};
-use super::{BodyError, Lock, ObjectError, Objects, PutDone, PutRequest, Verify, rules};
+use super::{BodyError, Lock, ObjectError, Objects, PutDone, PutRequest, Verify, rules, typed};
 use crate::Limits;
 use bytes::Bytes;
 use futures::Stream;
@@ -86,16 +86,20 @@ impl Objects {
             self.check_quota(&bucket, [(&*key, verify.content_length)])?;
         }
         let (cipher, encryption) = self.begin(self.secret_for(&bucket, protect)?).unzip();
-        let keeping = self.keeping(&bucket, verify.content_length, cipher)?;
-        let taken = ingest(
-            self.context(),
-            &self.intake,
-            body,
-            verify,
+        let (mut keeping, mut max_bytes) = (
+            self.keeping(&bucket, verify.content_length, cipher)?,
             limits.put_bytes,
-            keeping,
-        )
-        .await?;
+        );
+        if verify
+            .content_length
+            .is_none_or(|length| length > INLINE_MAX as u64)
+            && self.binding(&bucket)?.is_some()
+        {
+            typed::check_size(verify.content_length.unwrap_or(0))?;
+            // Validation reads the blocks back, which an external store allows only after the commit.
+            (keeping.external, max_bytes) = (None, typed::MAX_TYPED_BYTES);
+        }
+        let taken = ingest(self.context(), &self.intake, body, verify, max_bytes, keeping).await?;
         let Ingested {
             cid,
             size,
@@ -157,6 +161,10 @@ impl Objects {
                 expect,
             });
         }
+        let events = match self.binding(&bucket)? {
+            Some(binding) => Box::pin(self.check_type(&binding, &mut put, &attached.blocks)).await?,
+            None => Vec::new(),
+        };
         let asked = Lock {
             retention: put.retention,
             hold: put.hold,
@@ -171,7 +179,7 @@ impl Objects {
             ..self.draft(who, put)
         };
         let event = draft.id;
-        let appended = match self.append_attached(who, require, draft, attached).await {
+        let appended = match self.append_with(who, require, (events, draft), attached).await {
             Err(ObjectError::Precondition(why)) => return Err(self.unmet(&bucket, expected, why)),
             appended => appended?,
         };

@@ -354,6 +354,30 @@ impl http_body::Body for ObjectBody {
     }
 }
 
+impl Reader {
+    /// Reads all bytes of an object whose blocks are stored, but whose event is not committed yet.
+    pub(super) async fn read_uncommitted(
+        &self,
+        cid: Cid,
+        size: u64,
+        runs: Option<Runs>,
+    ) -> Result<Bytes, ObjectError> {
+        let download = self.open(cid, size, 0..size).await?;
+        ObjectBody { download, runs }.into_bytes().await
+    }
+}
+
+impl ObjectBody {
+    /// Reads the remaining bytes into memory, outside the transfer budget. Check their size first.
+    pub async fn into_bytes(mut self) -> Result<Bytes, ObjectError> {
+        let mut all = Vec::with_capacity(self.remaining() as usize);
+        while let Some(bytes) = self.next().await {
+            all.extend_from_slice(&bytes?);
+        }
+        Ok(all.into())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

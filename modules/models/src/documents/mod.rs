@@ -12,7 +12,7 @@ use filter::{Field, Filter, ID};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use stead_database::rusqlite::params_from_iter;
+use stead_database::rusqlite::{Connection, params_from_iter};
 use stead_database::{Error, Value, quote};
 
 const MAX_ID_BYTES: usize = 256;
@@ -29,7 +29,8 @@ fn table(collection: &str) -> Result<String, Error> {
     }
 }
 
-fn create(db: &Store<'_>, collection: &str) -> Result<String, Error> {
+/// Creates a collection unless it exists, and returns the name of its table.
+pub fn create(db: &Connection, collection: &str) -> Result<String, Error> {
     let table = table(collection)?;
     let columns = "id TEXT PRIMARY KEY NOT NULL DEFAULT (lower(hex(randomblob(12)))), \
                    doc TEXT NOT NULL CHECK (json_valid(doc) AND json_type(doc) = 'object')";

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 const CLIENTS: usize = 32;
 const BAR_MS: f64 = 5.0;
+const BAR_MIB: f64 = 64.0;
 /// Bytes of an object.
 const SIZE: u64 = 100;
 /// Puts that are made one at a time.
@@ -104,10 +105,12 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
     );
     say("publication delay of a single PUT, ms", lag.spread());
     let more = highest.saturating_sub(before) as f64 / 1_048_576.0;
-    say(
-        "first publication: seconds; additional resident MiB",
-        format!("{}; {}", number(first), number(more)),
-    );
+    section.row(&Row {
+        what: format!("first publication of {keys} keys: additional resident MiB"),
+        bar: format!("≤ {BAR_MIB}"),
+        figure: format!("**{}**, in {} s", number(more), number(first)),
+        met: Some(more <= BAR_MIB),
+    });
     Ok(())
 }
 

@@ -1,0 +1,159 @@
+//! Errors, limits, compatibility and migrations. `tests/cluster/test_types.py` compares the rest with `@ipld/schema`.
+
+use proptest::prelude::*;
+use proptest::test_runner::{Config, RngSeed};
+use serde_json::{Value, json};
+use stead_schema::{Ipld, Schema, Step, decode, fuzz};
+
+const TREE: &str = "type Node struct { name String  state State  note optional String  children [Node] }
+    type State enum { | new | open }";
+
+fn value(json: &Value) -> Ipld {
+    decode(json.to_string().as_bytes()).unwrap()
+}
+
+fn steps(json: Value) -> Vec<Step> {
+    serde_json::from_value(json).unwrap()
+}
+
+#[test]
+fn errors_name_the_field_and_the_expected_type() {
+    let schema = Schema::parse(TREE).unwrap();
+    for (child, message) in [
+        (
+            json!({ "name": 1 }),
+            "field children[0].name: expected String, found int",
+        ),
+        (
+            json!({ "name": "" }),
+            "field children[0].state: expected State, but it is missing",
+        ),
+        (
+            json!({ "name": "", "state": "x" }),
+            r#"field children[0].state: expected State, one of "new", "open""#,
+        ),
+    ] {
+        let document = value(&json!({ "name": "", "state": "new", "children": [child] }));
+        assert_eq!(
+            schema.validate("Node", &document).unwrap_err().to_string(),
+            message
+        );
+    }
+    assert!(decode(br#"{"a": 1, "a": 2}"#).is_err());
+}
+
+#[test]
+fn recursion_and_size_are_limited() {
+    for (source, message) in [
+        ("type A = B  type B = A".to_owned(), "copy of itself"),
+        (
+            format!("type A {}Int{}", "[".repeat(9000), "]".repeat(9000)),
+            "levels of nesting",
+        ),
+        (
+            (0..501).map(|number| format!("type A{number} int\n")).collect(),
+            "at most 500 types",
+        ),
+        (" ".repeat(70_000), "64 KiB"),
+        (
+            "type A struct {\r\n a Missing }".to_owned(),
+            "type Missing is not defined",
+        ),
+        (
+            "\u{feff}type A struct {\r\n a Int, }".to_owned(),
+            "line 2: expected a field name",
+        ),
+    ] {
+        let error = Schema::parse(&source).unwrap_err().to_string();
+        assert!(error.contains(message), "{error}");
+    }
+    let schema =
+        Schema::parse(r#"type A [A]  type B struct { b B } representation stringjoin { join ":" }"#).unwrap();
+    let nested = |depth| decode(("[".repeat(depth) + &"]".repeat(depth)).as_bytes());
+    assert!(schema.validate("A", &nested(60).unwrap()).is_ok());
+    assert!(schema.validate("A", &nested(70).unwrap()).is_err() && nested(100_000).is_err());
+    assert!(
+        schema
+            .validate("B", &"text".into())
+            .unwrap_err()
+            .to_string()
+            .contains("nesting")
+    );
+}
+
+#[test]
+fn only_widening_changes_are_compatible() {
+    let old = Schema::parse(TREE).unwrap();
+    for (from, to, compatible) in [
+        ("name String", "name optional String", true),
+        ("name String", "name nullable String  age optional Int", true),
+        ("| open", "| open | closed", true),
+        ("state State", "state String", true),
+        ("name String", "name Int", false),
+        ("name String", "name String  age Int", false),
+        ("name String", "", false),
+        ("note optional", "note", false),
+        ("| open", "", false),
+        ("[Node]", "[State]", false),
+    ] {
+        let new = Schema::parse(&TREE.replace(from, to)).unwrap();
+        assert_eq!(
+            old.check_successor(&[], &new).is_ok(),
+            compatible,
+            "{from} -> {to}"
+        );
+    }
+}
+
+fn nodes() -> impl Strategy<Value = Value> {
+    let node = |children: BoxedStrategy<Vec<Value>>| {
+        ("[a-z]{0,3}", any::<bool>(), children).prop_map(|(name, new, children)| json!({ "name": name, "state": if new { "new" } else { "open" }, "note": "", "children": children }))
+    };
+    node(Just(Vec::new()).boxed()).prop_recursive(3, 12, 3, move |inner| {
+        node(prop::collection::vec(inner, 0..3).boxed())
+    })
+}
+
+fn expected(node: &Value) -> Value {
+    let parts = Vec::from_iter(node["children"].as_array().unwrap().iter().map(expected));
+    json!({ "title": node["name"], "state": "open", "size": 0, "parts": parts })
+}
+
+proptest! {
+    #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
+
+    #[test]
+    fn migrations_compose_and_reach_nested_values(node in nodes()) {
+        let second = "type Node struct { title String  state State  parts [Node] }  type State enum { | new | open }";
+        let third = "type Node struct { title String  state State  parts [Node]  size Int }  type State enum { | open }";
+        let [first, second, third] = [TREE, second, third].map(|source| Schema::parse(source).unwrap());
+        let to_second = steps(json!([
+            { "rename": { "type": "Node", "field": "name", "to": "title" } },
+            { "rename": { "type": "Node", "field": "children", "to": "parts" } },
+            { "remove": { "type": "Node", "field": "note" } },
+        ]));
+        let to_third = steps(json!([
+            { "add": { "type": "Node", "field": "size", "value": 0 } },
+            { "replace": { "type": "State", "value": "new", "with": "open" } },
+        ]));
+        let mut document = value(&node);
+        for (old, steps, new) in [(&first, &to_second, &second), (&second, &to_third, &third)] {
+            prop_assert_eq!(old.check_successor(steps, new), Ok(()));
+            prop_assert!(old.check_successor(&steps[1..], new).is_err());
+            old.migrate(steps, "Node", &mut document).unwrap();
+            prop_assert!(new.validate("Node", &document).is_ok());
+        }
+        prop_assert_eq!(document, value(&expected(&node)));
+    }
+
+    #[test]
+    fn edited_sources_keep_the_invariants(edits in prop::collection::vec((any::<prop::sample::Index>(), any::<prop::sample::Index>()), 0..4)) {
+        let source = format!(r#"{TREE} type U union {{ | Node "a" | &U "b" }} representation keyed  type M {{ State : U }} type C = M"#);
+        let original = Vec::from_iter(source.split_whitespace());
+        let mut words = original.clone();
+        for (place, word) in edits {
+            words[place.index(original.len())] = word.get(&original);
+        }
+        fuzz(&(words.join(" ") + "\0{\"new\": {\"a\": {}}}"));
+    }
+}

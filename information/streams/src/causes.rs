@@ -1,0 +1,141 @@
+//! Follows causation across streams and objects. An object names its cause in its user metadata.
+
+use crate::model::{StreamEvent, event_id, position_of};
+use crate::state::EVENTS;
+use crate::{Streams, not_found};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{json, value::to_raw_value};
+use stead_event::{Body, Event, Position};
+use stead_module::api::{ApiError, StatusCode};
+use stead_module::auth::Caller;
+use stead_objects::{GetRequest, ObjectError};
+
+pub const CAUSATION: &str = "causation-id";
+const CORRELATION: &str = "correlation-id";
+const MAX_CAUSES: usize = 100;
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct Causes {
+    /// The event itself, then its cause, then the cause of that.
+    pub chain: Vec<StreamEvent>,
+    /// False if the last event has a cause that is hidden from the caller or missing, or after 100 events.
+    pub complete: bool,
+}
+
+impl Streams {
+    /// A put or delete as an event.
+    pub fn object_event(&self, event: Event) -> Result<Option<StreamEvent>, ApiError> {
+        let id = event_id(event.seq, event.at);
+        let (data, metadata) = match &event.body {
+            Body::ObjectPut(put) => (
+                json!({ "bucket": put.bucket, "key": put.key, "size": put.size, "etag": put.etag, "cid": put.cid.to_string() }),
+                Some(&put.metadata),
+            ),
+            Body::ObjectDeleted(deleted) => (json!({ "bucket": deleted.bucket, "key": deleted.key }), None),
+            _ => return Ok(None),
+        };
+        let text = |name: &str| {
+            metadata?
+                .get(name)
+                .filter(|text| crate::append::check_label(name, text).is_ok())
+                .cloned()
+        };
+        // Causes precede their effects, so chains cannot loop.
+        let causation_id =
+            text(CAUSATION).filter(|id| position_of(id).is_some_and(|position| position < event.seq));
+        Ok(Some(StreamEvent {
+            correlation_id: text(CORRELATION).unwrap_or_else(|| id.clone()),
+            id,
+            stream: event.stream,
+            version: None,
+            position: event.seq,
+            r#type: event.body.kind().into(),
+            data: to_raw_value(&data).map_err(|error| ApiError::internal(error.to_string()))?,
+            schema: text("stead-schema"),
+            causation_id,
+            at: event.at.to_string(),
+            actor: event.actor.0,
+        }))
+    }
+
+    fn logged(&self, position: Position) -> Result<Option<StreamEvent>, ApiError> {
+        let context = self.host.context();
+        let line = context
+            .tail
+            .read(&context.tenant, position, 1)
+            .map_err(ApiError::log_damaged)?
+            .pop();
+        match line.filter(|line| line.seq == position) {
+            Some(line) => self.object_event(line.event().map_err(ApiError::log_damaged)?),
+            None => Ok(None),
+        }
+    }
+
+    /// The event at a position, if the caller may read it.
+    pub fn event_at(&self, caller: &Caller, position: Position) -> Result<Option<StreamEvent>, ApiError> {
+        if let Some(stored) = self.tables()?.get(&EVENTS, position.to_be_bytes())? {
+            return self
+                .may_read(caller, &stored.stream)
+                .then(|| self.present(stored, false))
+                .transpose();
+        }
+        Ok(self.logged(position)?.filter(|event| {
+            self.authorize_source(caller, &event.stream)
+                .is_ok_and(|start| position > start)
+        }))
+    }
+
+    /// The position and CID of an object that the caller may read.
+    pub fn head(&self, caller: &Caller, path: &str) -> Result<(Position, String), ObjectError> {
+        let (bucket, key) = path
+            .split_once('/')
+            .ok_or_else(|| ObjectError::Invalid("expected BUCKET/KEY".into()))?;
+        let reader = stead_objects::Reader::new(self.host.context().read_only().clone());
+        let record = reader.head(&GetRequest {
+            who: &caller.identity,
+            bucket,
+            key,
+            version: None,
+            at: None,
+            range: None,
+        })?;
+        Ok((
+            record.seq,
+            record.cid.map(|cid| cid.to_string()).unwrap_or_default(),
+        ))
+    }
+
+    /// Finds an event by its id, or the put of an object by `BUCKET/KEY`.
+    pub fn find(&self, caller: &Caller, name: &str) -> Result<StreamEvent, ApiError> {
+        let found = match position_of(name) {
+            Some(position) => self.event_at(caller, position)?.filter(|event| event.id == name),
+            None if name.contains('/') => self.logged(self.head(caller, name)?.0)?,
+            None => None,
+        };
+        found.ok_or_else(|| {
+            not_found(format_args!("event {name:.200}"))
+                .next("give an id from `stead stream read`, or BUCKET/KEY")
+        })
+    }
+
+    pub fn causes(&self, caller: &Caller, name: &str) -> Result<Causes, ApiError> {
+        let mut chain = vec![self.find(caller, name)?];
+        while let Some(id) = chain.last().and_then(|last| last.causation_id.as_deref()) {
+            match self.find(caller, id) {
+                Ok(cause) if chain.len() < MAX_CAUSES => chain.push(cause),
+                Err(error) if error.status != StatusCode::NOT_FOUND => return Err(error),
+                _ => {
+                    return Ok(Causes {
+                        chain,
+                        complete: false,
+                    });
+                }
+            }
+        }
+        Ok(Causes {
+            chain,
+            complete: true,
+        })
+    }
+}

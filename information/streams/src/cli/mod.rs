@@ -1,0 +1,104 @@
+//! `stead stream`, `stead subscription` and `stead links`.
+
+mod stream;
+mod subscription;
+pub mod why;
+
+use crate::links::{Links, Related};
+use crate::model::StreamEvent;
+use clap::Subcommand;
+use stead_cli::Global;
+use stead_cli::client::{Needs, Url, find};
+use stead_cli::output::{self, report, table};
+use stead_module::failure::{self, Failure};
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Append and read the events of applications
+    #[command(
+        subcommand,
+        after_help = "Example:\n  stead stream append orders/42 Placed '{\"cents\": 1200}'\n  stead stream read orders/42"
+    )]
+    Stream(stream::Action),
+    /// Deliver events from a stored position, to webhooks or listeners
+    #[command(
+        subcommand,
+        after_help = "Example:\n  stead subscription create billing 'orders/*' --webhook https://billing.example.org/events"
+    )]
+    Subscription(subscription::Action),
+    /// Show the typed links from and to an object or event
+    #[command(after_help = "Example:\n  stead links customers/acme.json")]
+    Links {
+        /// BUCKET/KEY, or an event's id
+        #[arg(value_name = "PATH|ID")]
+        of: String,
+    },
+}
+
+/// One line of JSON or escaped text.
+fn event_line(global: &Global, event: &StreamEvent) -> String {
+    let StreamEvent {
+        id,
+        stream,
+        version,
+        r#type,
+        data,
+        ..
+    } = event;
+    let version = version.map(|version| format!("@{version}")).unwrap_or_default();
+    match global.json {
+        true => serde_json::to_string(event).unwrap_or_default(),
+        false => output::escape_line(&format!("{id}  {stream}{version}  {type}  {data}")).to_string(),
+    }
+}
+
+fn print_event(global: &Global, event: &StreamEvent) {
+    report(global, event, |event| output::line(event_line(global, event)));
+}
+
+fn link_row(
+    direction: &str,
+    Related {
+        field,
+        cid,
+        path,
+        event,
+        superseded,
+    }: Related,
+) -> Vec<String> {
+    let other = path.unwrap_or(cid) + &event.map(|id| format!(" (event {id})")).unwrap_or_default();
+    vec![
+        direction.into(),
+        field,
+        other,
+        if superseded { "earlier" } else { "current" }.into(),
+    ]
+}
+
+pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
+    let client = find(global, Needs::Node).await?;
+    match command {
+        Command::Stream(action) => stream::run(global, &client, action).await?,
+        Command::Subscription(action) => subscription::run(global, &client, action).await?,
+        Command::Links { of } => report(
+            global,
+            client.get(Url::new("/api/v1/links").with("of", &of)).await?,
+            |links: Links| {
+                let rows = links
+                    .outgoing
+                    .into_iter()
+                    .map(|link| link_row("to", link))
+                    .chain(links.incoming.into_iter().map(|link| link_row("from", link)));
+                table(
+                    &["Link", "Field", "Object or event", "Target's version"],
+                    "no links",
+                    rows,
+                );
+                if links.truncated {
+                    output::aside("only the first 1,000 incoming links are shown");
+                }
+            },
+        ),
+    }
+    Ok(failure::OK)
+}

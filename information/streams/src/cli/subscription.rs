@@ -1,0 +1,246 @@
+//! `stead subscription`.
+
+use crate::subscriptions::api::{Acknowledgement, After, DeadLetterInfo, NewSubscription, SubscriptionInfo};
+use clap::Subcommand;
+use http::Method;
+use serde_json::json;
+use std::io::Write;
+use stead_cli::Global;
+use stead_cli::client::{self, Client, LinesOf, Url};
+use stead_cli::output::{self, report, table};
+use stead_module::{Failure, codes};
+
+#[derive(Subcommand)]
+pub enum Action {
+    /// Create a subscription, or change it and keep its position
+    #[command(
+        after_help = "Examples:\n  stead subscription create billing 'orders/*' --webhook https://billing.example.org/events\n  stead subscription create uploads bucket/invoices --type object.put"
+    )]
+    Create {
+        /// The subscription's name
+        name: String,
+        /// A stream, PREFIX* or bucket/NAME
+        source: String,
+        /// Only events of this type; repeat it for several
+        #[arg(long = "type", value_name = "TYPE")]
+        types: Vec<String>,
+        /// Skip the events that exist
+        #[arg(long)]
+        from_now: bool,
+        /// Send each event to this URL, signed
+        #[arg(long, value_name = "URL")]
+        webhook: Option<String>,
+        /// Rejections by the webhook before an event becomes a dead letter [default: 5]
+        #[arg(long, requires = "webhook")]
+        attempts: Option<u32>,
+    },
+    /// List the subscriptions, with their backlog and errors
+    #[command(visible_alias = "ls", after_help = "Example:\n  stead subscription list")]
+    List,
+    /// Print events as they arrive, and acknowledge each
+    #[command(after_help = "Example:\n  stead --json subscription listen uploads")]
+    Listen {
+        /// The subscription
+        name: String,
+        /// Stop after this many events
+        #[arg(long)]
+        count: Option<u64>,
+    },
+    /// Deliver events again
+    #[command(after_help = "Example:\n  stead subscription replay billing --after 1200")]
+    Replay {
+        /// The subscription
+        name: String,
+        /// Start after this log position
+        #[arg(long, value_name = "POSITION", default_value_t = 0)]
+        after: u64,
+    },
+    /// List the events that the subscriber rejected
+    #[command(after_help = "Example:\n  stead subscription dead-letters billing")]
+    DeadLetters {
+        /// The subscription
+        name: String,
+    },
+    /// Deliver the dead letters again
+    #[command(after_help = "Example:\n  stead subscription retry billing")]
+    Retry {
+        /// The subscription
+        name: String,
+    },
+    /// Delete a subscription. Its events remain
+    #[command(
+        visible_alias = "rm",
+        after_help = "Example:\n  stead subscription delete billing"
+    )]
+    Delete {
+        /// The subscription
+        name: String,
+    },
+}
+
+fn url(name: &str) -> Url {
+    Url::new("/api/v1/subscriptions").segment(name)
+}
+
+async fn post(client: &Client, name: &str, verb: &str, body: &impl serde::Serialize) -> Result<(), Failure> {
+    client
+        .send(client::json_request(Method::POST, url(name).segment(verb), body)?)
+        .await
+        .map(drop)
+}
+
+async fn listen(global: &Global, client: &Client, name: &str, mut remaining: u64) -> Result<(), Failure> {
+    // The stream ends when the subscription changes.
+    while remaining > 0 {
+        let mut lines = LinesOf::new(
+            client
+                .send(client::request(
+                    Method::GET,
+                    url(name).segment("events"),
+                    client::empty(),
+                )?)
+                .await?,
+        );
+        let mut receipt = String::new();
+        while remaining > 0
+            && let Some(line) = lines.next().await?
+        {
+            if let Some(id) = line.strip_prefix(b"id: ") {
+                receipt = String::from_utf8_lossy(id).into_owned();
+            } else if let Some(json) = line.strip_prefix(b"data: ") {
+                let event = serde_json::from_slice(json)
+                    .map_err(|error| Failure::new(codes::PROTOCOL, error.to_string()))?;
+                // An event that could not be written must stay unacknowledged.
+                writeln!(std::io::stdout(), "{}", super::event_line(global, &event))
+                    .map_err(|error| Failure::io("standard output", &error))?;
+                remaining -= 1;
+                match post(
+                    client,
+                    name,
+                    "ack",
+                    &Acknowledgement {
+                        receipt: std::mem::take(&mut receipt),
+                        error: None,
+                    },
+                )
+                .await
+                {
+                    Err(failure) if failure.is(codes::CONFLICT) => break,
+                    result => result?,
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn row(own: SubscriptionInfo) -> Vec<String> {
+    vec![
+        own.name,
+        own.source,
+        own.webhook.unwrap_or("listeners".into()),
+        own.position.to_string(),
+        own.pending.to_string(),
+        own.dead_letters.to_string(),
+        own.error.unwrap_or_default(),
+    ]
+}
+
+pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(), Failure> {
+    let done = |name: &str, verb: &str| {
+        report(global, json!({ "subscription": name, verb: true }), |_| {
+            output::line(format_args!("subscription {name} {verb}"))
+        })
+    };
+    match action {
+        Action::Create {
+            name,
+            source,
+            types,
+            from_now,
+            webhook,
+            attempts,
+        } => {
+            let request = client::json_request(
+                Method::PUT,
+                url(&name),
+                &NewSubscription {
+                    source,
+                    types,
+                    from_now,
+                    webhook,
+                    attempts,
+                },
+            )?;
+            report(
+                global,
+                client::read(client.send(request).await?).await?,
+                |own: SubscriptionInfo| {
+                    output::line(format_args!(
+                        "subscription {name} has {} pending",
+                        output::count(own.pending as u64, "event")
+                    ));
+                    own.secret.inspect(|secret| {
+                        output::line(format_args!("signing secret, shown only once: {secret}"))
+                    });
+                },
+            );
+        }
+        Action::List => report(
+            global,
+            client.get(Url::new("/api/v1/subscriptions")).await?,
+            |all: Vec<SubscriptionInfo>| {
+                table(
+                    &[
+                        "Subscription",
+                        "Source",
+                        "Delivers to",
+                        "Position",
+                        "Pending",
+                        "Dead letters",
+                        "Error",
+                    ],
+                    "no subscriptions",
+                    all.into_iter().map(row),
+                );
+            },
+        ),
+        Action::Listen { name, count } => listen(global, client, &name, count.unwrap_or(u64::MAX)).await?,
+        Action::Replay { name, after } => post(client, &name, "replay", &After { after })
+            .await
+            .map(|()| done(&name, "replayed"))?,
+        Action::Retry { name } => post(client, &name, "retry", &json!({}))
+            .await
+            .map(|()| done(&name, "retried"))?,
+        Action::Delete { name } => client
+            .call(Method::DELETE, url(&name))
+            .await
+            .map(|()| done(&name, "deleted"))?,
+        Action::DeadLetters { name } => {
+            let mut all: Vec<DeadLetterInfo> = Vec::new();
+            loop {
+                let after = all.last().map_or(0, |last| last.position).to_string();
+                let page: Vec<DeadLetterInfo> = client
+                    .get(url(&name).segment("dead-letters").with("after", &after))
+                    .await?;
+                if page.is_empty() {
+                    break;
+                }
+                all.extend(page);
+            }
+            report(global, all, |all| {
+                let rows = all.into_iter().map(|own| {
+                    vec![
+                        own.event.map_or(own.position.to_string(), |event| {
+                            format!("{} {} {}", event.id, event.stream, event.r#type)
+                        }),
+                        format!("{:.19}", own.at),
+                        own.error,
+                    ]
+                });
+                table(&["Event", "Failed", "Error"], "no dead letters", rows);
+            });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,302 @@
+//! Reads events by stream, in log order, or by correlation id.
+
+use crate::model::{EventPage, StreamEvent, event_id, position_of};
+use crate::state::{CORRELATED, EVENTS, STREAMS, Stored, VERSIONS, numbered, prefix};
+use crate::{READ, Streams, not_found};
+use serde_json::value::RawValue;
+use std::sync::Arc;
+use stead_event::Position;
+use stead_module::api::ApiError;
+use stead_module::auth::Caller;
+use stead_module::auth::access::{Action, Ask, Operation};
+use stead_module::state::Table;
+use stead_runtime::blocking;
+use stead_types::check_stream_name;
+
+/// A page ends once its data exceeds this.
+const PAGE_BYTES: usize = 2 << 20;
+/// Rows or log lines that are read at a time, and the number of such reads for one page.
+const BATCH: usize = 128;
+const MAX_BATCHES: usize = 64;
+
+/// Selects events in log order.
+#[derive(Clone)]
+pub struct Selection {
+    /// A stream, `PREFIX*` or `bucket/NAME`.
+    pub source: String,
+    /// Empty selects all.
+    pub types: Vec<String>,
+}
+
+impl Selection {
+    fn bucket(&self) -> Option<&str> {
+        self.source.strip_prefix("bucket/")
+    }
+
+    fn has_stream(&self, stream: &str) -> bool {
+        self.source
+            .strip_suffix('*')
+            .map_or(self.source == stream, |prefix| stream.starts_with(prefix))
+    }
+
+    fn has_type(&self, own: &str) -> bool {
+        self.types.is_empty() || self.types.iter().any(|wanted| wanted == own)
+    }
+}
+
+impl EventPage {
+    fn after(next: u64) -> Self {
+        Self {
+            events: Vec::new(),
+            next,
+            more: true,
+        }
+    }
+
+    fn is_full(&self, limit: usize) -> bool {
+        self.events.len() >= limit
+            || self
+                .events
+                .iter()
+                .map(|event| event.data.get().len())
+                .sum::<usize>()
+                > PAGE_BYTES
+    }
+}
+
+impl Streams {
+    pub fn may_read(&self, caller: &Caller, stream: &str) -> bool {
+        self.host
+            .context()
+            .authorize(caller, Operation::read(READ, stream))
+            .is_ok()
+    }
+
+    /// Authorizes reading a source, and returns the position after which the caller may see it.
+    pub fn authorize_source(&self, caller: &Caller, source: &str) -> Result<Position, ApiError> {
+        let context = self.host.context();
+        let Some(bucket) = source.strip_prefix("bucket/") else {
+            context.authorize(caller, Operation::read(READ, source))?;
+            return check_stream_name(source, true).map(|()| 0);
+        };
+        context.authorize_history(&Ask::bucket(&caller.identity, Action::ListBucketVersions, bucket))?;
+        let record = context.views.names()?.bucket(bucket)?;
+        let record = record.ok_or_else(|| stead_module::auth::ObjectError::NoSuchBucket(bucket.into()))?;
+        Ok(record
+            .id
+            .max(context.history_start(&caller.identity)?.saturating_sub(1)))
+    }
+
+    pub fn data(&self, stored: &Stored) -> Result<String, ApiError> {
+        let context = self.host.context();
+        match context.is_main() {
+            true => Ok(stored.event.data.clone()),
+            false => context
+                .secrets
+                .unseal(&stored.stream, &stored.event.data)
+                .map_err(|_| {
+                    stead_module::auth::ObjectError::Behind(
+                        "this node lacks the event's encryption key".into(),
+                    )
+                    .into()
+                }),
+        }
+    }
+
+    /// The event as clients see it. Unless `raw`, its data is converted to the latest version of its type.
+    pub fn present(&self, stored: Stored, raw: bool) -> Result<StreamEvent, ApiError> {
+        let (
+            data,
+            Stored {
+                stream,
+                version,
+                position,
+                at,
+                actor,
+                event,
+            },
+        ) = (self.data(&stored)?, stored);
+        let upcast = event
+            .schema
+            .as_ref()
+            .filter(|_| !raw)
+            .map(|tag| self.types.upcast_event(&tag.parse()?, &event.r#type, &data));
+        let (schema, data) = match upcast.transpose()?.flatten() {
+            Some((tag, data)) => (Some(tag.to_string()), data),
+            None => (
+                event.schema,
+                RawValue::from_string(data).map_err(|error| ApiError::internal(error.to_string()))?,
+            ),
+        };
+        let id = event_id(position, at);
+        let correlation_id = event.correlation.unwrap_or_else(|| id.clone());
+        Ok(StreamEvent {
+            id,
+            stream,
+            version: Some(version),
+            position,
+            r#type: event.r#type,
+            data,
+            schema,
+            correlation_id,
+            causation_id: event.causation,
+            at: at.to_string(),
+            actor,
+        })
+    }
+
+    /// The events of one stream after a version.
+    pub fn read_stream(
+        &self,
+        caller: &Caller,
+        stream: &str,
+        after: u64,
+        limit: usize,
+        raw: bool,
+    ) -> Result<EventPage, ApiError> {
+        self.host
+            .context()
+            .authorize(caller, Operation::read(READ, stream))?;
+        let (last, _) = self
+            .tables()?
+            .get(&STREAMS, stream)?
+            .ok_or_else(|| not_found(format_args!("stream {stream:.200}")))?;
+        let mut page = EventPage::after(after);
+        for stored in self.indexed(&VERSIONS, stream, after, limit)? {
+            page.next = stored.version;
+            page.events.push(self.present(stored, raw)?);
+            if page.is_full(limit) {
+                break;
+            }
+        }
+        page.more = page.next < last;
+        Ok(page)
+    }
+
+    /// Up to one batch of the events that an index lists under `name`.
+    pub fn indexed(
+        &self,
+        index: &Table<Position>,
+        name: &str,
+        after: u64,
+        limit: usize,
+    ) -> Result<Vec<Stored>, ApiError> {
+        let tables = self.tables()?;
+        let positions = tables
+            .scan(
+                index,
+                &prefix(name),
+                Some(&numbered(name, after)),
+                limit.min(BATCH),
+            )?
+            .into_iter();
+        Ok(positions
+            .filter_map(|(_, position)| tables.get(&EVENTS, position.to_be_bytes()).transpose())
+            .collect::<Result<_, _>>()?)
+    }
+
+    /// The selected events after a position that the caller may read.
+    pub async fn select(
+        self: &Arc<Self>,
+        caller: &Caller,
+        selection: &Selection,
+        correlation: Option<String>,
+        after: Position,
+        limit: usize,
+    ) -> Result<EventPage, ApiError> {
+        let after = after.max(self.authorize_source(caller, &selection.source)?);
+        let (this, caller, selection) = (self.clone(), caller.clone(), selection.clone());
+        blocking(move || {
+            let mut page = EventPage::after(after);
+            for _ in 0..MAX_BATCHES {
+                page.more = match selection.bucket() {
+                    Some(bucket) => this.scan_log(bucket, &selection, limit, &mut page)?,
+                    None => {
+                        this.scan_streams(&caller, &selection, correlation.as_deref(), limit, &mut page)?
+                    }
+                };
+                if !page.more || page.is_full(limit) {
+                    break;
+                }
+            }
+            page.events
+                .retain(|event| correlation.as_ref().is_none_or(|id| *id == event.correlation_id));
+            Ok(page)
+        })
+        .await
+    }
+
+    /// Adds one batch to the page. Returns whether more may follow.
+    fn scan_streams(
+        &self,
+        caller: &Caller,
+        selection: &Selection,
+        correlation: Option<&str>,
+        limit: usize,
+        page: &mut EventPage,
+    ) -> Result<bool, ApiError> {
+        let rows = match correlation {
+            None => self
+                .tables()?
+                .scan(&EVENTS, b"", Some(&page.next.to_be_bytes()), BATCH)?
+                .into_iter()
+                .map(|(_, row)| row)
+                .collect(),
+            Some(id) => {
+                // The first event of a chain has its own id, and is not in the index.
+                let first = position_of(id).filter(|position| *position > page.next);
+                let first = first
+                    .map(|position| Ok::<_, ApiError>(self.tables()?.get(&EVENTS, position.to_be_bytes())?))
+                    .transpose()?;
+                Vec::from_iter(first.flatten().into_iter().chain(self.indexed(
+                    &CORRELATED,
+                    id,
+                    page.next,
+                    BATCH,
+                )?))
+            }
+        };
+        let more = rows.len() >= BATCH;
+        for stored in rows {
+            page.next = page.next.max(stored.position);
+            if selection.has_stream(&stored.stream)
+                && selection.has_type(&stored.event.r#type)
+                && self.may_read(caller, &stored.stream)
+            {
+                page.events.push(self.present(stored, false)?);
+                if page.is_full(limit) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(more)
+    }
+
+    fn scan_log(
+        &self,
+        bucket: &str,
+        selection: &Selection,
+        limit: usize,
+        page: &mut EventPage,
+    ) -> Result<bool, ApiError> {
+        let (context, needle) = (self.host.context(), format!("\"stream\":\"bucket/{bucket}\""));
+        let lines = context
+            .tail
+            .read_unparsed(&context.tenant, page.next.saturating_add(1), 8 * BATCH)
+            .map_err(ApiError::log_damaged)?;
+        for line in &lines {
+            page.next = line.seq;
+            if memchr::memmem::find(&line.bytes, needle.as_bytes()).is_some()
+                && let Some(event) = self.object_event(line.event().map_err(ApiError::log_damaged)?)?
+                && event.stream == selection.source
+                && selection.has_type(&event.r#type)
+            {
+                page.events.push(event);
+                if page.is_full(limit) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(page.next < context.tail.head(&context.tenant).seq)
+    }
+}

@@ -1,0 +1,273 @@
+//! Events and tables. A stream's subject is its name, and a subscription's is its name after a slash.
+
+use serde::{Deserialize, Serialize};
+use stead_event::{Position, Timestamp};
+use stead_module::state::{EventKind, Recorded, Schema, StateError, Table, Writer};
+use stead_types::Edge;
+
+/// Events by position.
+pub const EVENTS: Table<Stored> = Table::new("events");
+/// The version and time of each stream's last event.
+pub const STREAMS: Table<(u64, Timestamp)> = Table::new("streams");
+/// Positions by stream and version.
+pub const VERSIONS: Table<Position> = Table::new("versions");
+/// The first and last position of an append, by stream and idempotency key.
+pub const KEYS: Table<(Position, Position)> = Table::new("keys");
+/// Positions by correlation id and position.
+pub const CORRELATED: Table<Position> = Table::new("correlated");
+/// Positions by the CID that the event links to, and position.
+pub const LINKING: Table<Position> = Table::new("linking");
+pub const SUBSCRIPTIONS: Table<Subscription> = Table::new("subscriptions");
+/// By subscription and position.
+pub const DEAD_LETTERS: Table<DeadLetter> = Table::new("dead-letters");
+
+pub fn prefix(name: &str) -> Vec<u8> {
+    [name.as_bytes(), &[0]].concat()
+}
+
+pub fn numbered(name: &str, number: u64) -> Vec<u8> {
+    [name.as_bytes(), &[0], &number.to_be_bytes()].concat()
+}
+
+pub fn idempotency(stream: &str, key: &str) -> String {
+    format!("{stream}\0{key}")
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Appended {
+    pub r#type: String,
+    /// JSON. It is sealed in tenants other than `main`.
+    pub data: String,
+    /// The idempotency key, and the event's index in its append.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<(String, u64)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub causation: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub correlation: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<Edge>,
+}
+
+impl EventKind for Appended {
+    const KIND: &'static str = "appended";
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Stored {
+    pub stream: String,
+    pub version: u64,
+    pub position: Position,
+    pub at: Timestamp,
+    pub actor: String,
+    pub event: Appended,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Webhook {
+    /// The scheme, host and port. The rest of the URL may hold a token.
+    pub origin: String,
+    pub sealed_url: String,
+    pub sealed_secret: String,
+    pub attempts: u32,
+    pub allow_private: bool,
+    /// The access key whose rights it has. An administrator's webhook has none.
+    pub access_key: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct Definition {
+    pub source: String,
+    pub types: Vec<String>,
+    pub webhook: Option<Webhook>,
+    pub owner: String,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Subscription {
+    pub definition: Definition,
+    /// Every event up to here was acknowledged, or is a dead letter.
+    pub position: Position,
+    /// The position of its last change, replay or retry. It invalidates older deliveries.
+    pub epoch: Position,
+    pub dead_letters: u64,
+    /// Dead letters that were recorded before this position are delivered again.
+    pub retried: Position,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct DeadLetter {
+    pub position: Position,
+    pub error: String,
+    pub at: Timestamp,
+    /// The position of the event that recorded the failure.
+    pub recorded: Position,
+}
+
+stead_module::events! {
+    /// `from` applies only to a new subscription.
+    "subscribed" Subscribed { definition: Definition, from: Position }
+    /// With an error, the event becomes a dead letter.
+    "acknowledged" Acknowledged { epoch: Position, position: Position, error: Option<String> }
+    "replayed" Replayed { after: Position }
+    "retried" Retried {}
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Unsubscribed {}
+
+impl EventKind for Unsubscribed {
+    const KIND: &'static str = "unsubscribed";
+    const DELETES: bool = true;
+}
+
+type Folded = Result<(), StateError>;
+
+fn append(tables: &mut Writer<'_, '_>, recorded: Recorded<Appended>) -> Folded {
+    let Recorded {
+        subject: stream,
+        data: event,
+        position,
+        at,
+        actor,
+        ..
+    } = recorded;
+    if let Some((key, index)) = &event.key {
+        // Two requests with one key can both reach the log. The stream gets only the first.
+        let (key, first) = (idempotency(&stream, key), position - index);
+        if tables.get(&KEYS, &key)?.is_some_and(|(known, _)| known != first) {
+            return Ok(());
+        }
+        tables.put(&KEYS, key, &(first, position))?;
+    }
+    let version = tables.get(&STREAMS, &stream)?.map_or(0, |(version, _)| version) + 1;
+    tables.put(&STREAMS, &stream, &(version, at))?;
+    tables.put(&VERSIONS, numbered(&stream, version), &position)?;
+    if let Some(correlation) = &event.correlation {
+        tables.put(&CORRELATED, numbered(correlation, position), &position)?;
+    }
+    for link in &event.links {
+        tables.put(&LINKING, numbered(&link.cid, position), &position)?;
+    }
+    tables.put(
+        &EVENTS,
+        position.to_be_bytes(),
+        &Stored {
+            stream,
+            version,
+            position,
+            at,
+            actor: actor.0,
+            event,
+        },
+    )
+}
+
+fn acknowledge(tables: &mut Writer<'_, '_>, event: Recorded<Acknowledged>) -> Folded {
+    let (
+        name,
+        Acknowledged {
+            epoch,
+            position,
+            error,
+        },
+    ) = (&event.subject[1..], event.data);
+    let Some(mut own) = tables.get(&SUBSCRIPTIONS, name)?.filter(|own| own.epoch == epoch) else {
+        return Ok(());
+    };
+    let key = numbered(name, position);
+    let was_dead = tables.get(&DEAD_LETTERS, &key)?.is_some();
+    own.dead_letters = own.dead_letters + u64::from(error.is_some()) - u64::from(was_dead);
+    own.position = own.position.max(position);
+    match error {
+        Some(error) => tables.put(
+            &DEAD_LETTERS,
+            key,
+            &DeadLetter {
+                position,
+                error,
+                at: event.at,
+                recorded: event.position,
+            },
+        )?,
+        None => tables.remove(&DEAD_LETTERS, key)?,
+    }
+    tables.put(&SUBSCRIPTIONS, name, &own)
+}
+
+/// Removes the dead letters after a position, and returns their number.
+fn drop_dead_letters(tables: &mut Writer<'_, '_>, name: &str, after: Position) -> Result<u64, StateError> {
+    let mut dropped = 0;
+    loop {
+        let rows = tables.scan(&DEAD_LETTERS, &prefix(name), Some(&numbered(name, after)), 1000)?;
+        if rows.is_empty() {
+            return Ok(dropped);
+        }
+        dropped += rows.len() as u64;
+        rows.into_iter()
+            .try_for_each(|(key, _)| tables.remove(&DEAD_LETTERS, key))?;
+    }
+}
+
+pub fn schema() -> Schema {
+    Schema::new(1)
+        .on::<Appended>(append)
+        .on::<Acknowledged>(acknowledge)
+        .on::<Subscribed>(|tables, event| {
+            let (name, Subscribed { definition, from }, epoch) =
+                (&event.subject[1..], event.data, event.position);
+            let own = match tables.get(&SUBSCRIPTIONS, name)? {
+                Some(old) => Subscription {
+                    definition,
+                    epoch,
+                    ..old
+                },
+                None => Subscription {
+                    definition,
+                    epoch,
+                    position: from,
+                    dead_letters: 0,
+                    retried: 0,
+                },
+            };
+            tables.put(&SUBSCRIPTIONS, name, &own)
+        })
+        .on::<Replayed>(|tables, event| {
+            let name = &event.subject[1..];
+            let Some(old) = tables.get(&SUBSCRIPTIONS, name)? else {
+                return Ok(());
+            };
+            let dead_letters = old.dead_letters - drop_dead_letters(tables, name, event.data.after)?;
+            tables.put(
+                &SUBSCRIPTIONS,
+                name,
+                &Subscription {
+                    position: event.data.after,
+                    epoch: event.position,
+                    dead_letters,
+                    ..old
+                },
+            )
+        })
+        .on::<Retried>(|tables, event| {
+            let name = &event.subject[1..];
+            let Some(old) = tables.get(&SUBSCRIPTIONS, name)? else {
+                return Ok(());
+            };
+            tables.put(
+                &SUBSCRIPTIONS,
+                name,
+                &Subscription {
+                    epoch: event.position,
+                    retried: event.position,
+                    ..old
+                },
+            )
+        })
+        .on::<Unsubscribed>(|tables, event| {
+            drop_dead_letters(tables, &event.subject[1..], 0)?;
+            tables.remove(&SUBSCRIPTIONS, &event.subject[1..])
+        })
+}

@@ -1,0 +1,92 @@
+//! Durable subscriptions.
+
+pub mod api;
+mod feed;
+mod webhook;
+
+pub use api::routes;
+
+use crate::state::{Acknowledged, SUBSCRIPTIONS, Subscription};
+use crate::{DELIVERY, Streams};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use stead_event::Position;
+use stead_module::api::ApiError;
+use stead_module::auth::Caller;
+use stead_module::health;
+
+const MAX_SUBSCRIPTIONS: usize = 200;
+
+/// Asks a member for the errors of the webhooks that it is retrying.
+#[derive(Serialize, Deserialize)]
+enum Request {
+    WebhookErrors,
+}
+
+fn subject(name: &str) -> String {
+    format!("/{name}")
+}
+
+pub fn start(streams: &Arc<Streams>) {
+    let this = streams.clone();
+    streams
+        .host
+        .spawn_on_leader("webhooks", move || webhook::supervise(this.clone()));
+    let this = streams.clone();
+    streams
+        .host
+        .on_rpc(move |Request::WebhookErrors| std::future::ready(Ok(this.errors.lock().clone())));
+    let this = streams.clone();
+    streams.host.health_check(move || {
+        let (all, errors) = (this.subscriptions().unwrap_or_default(), this.errors.lock());
+        let problem = |(name, own): (String, Subscription)| match errors.get(&name) {
+            Some(error) => Some(format!("subscription {name} is retrying: {error}")),
+            None => (own.dead_letters > 0).then(|| {
+                format!(
+                    "subscription {name} has {}",
+                    stead_module::text::count(own.dead_letters, "dead letter")
+                )
+            }),
+        };
+        all.into_iter()
+            .filter_map(problem)
+            .map(|message| {
+                (
+                    DELIVERY,
+                    health::warn("subscriptions", message, "run `stead subscription list`"),
+                )
+            })
+            .collect()
+    });
+}
+
+impl Streams {
+    fn subscriptions(&self) -> Result<Vec<(String, Subscription)>, ApiError> {
+        let rows = self
+            .tables()?
+            .scan(&SUBSCRIPTIONS, b"", None, usize::MAX)?
+            .into_iter();
+        Ok(rows
+            .map(|(name, own)| (String::from_utf8_lossy(&name).into_owned(), own))
+            .collect())
+    }
+
+    async fn acknowledge(
+        &self,
+        caller: &Caller,
+        name: &str,
+        (epoch, position): (Position, Position),
+        error: Option<String>,
+    ) -> Result<(), ApiError> {
+        let mut transaction = self.host.state().transaction(caller);
+        transaction.append(
+            &subject(name),
+            &Acknowledged {
+                epoch,
+                position,
+                error: error.map(|text| format!("{text:.500}")),
+            },
+        )?;
+        Ok(transaction.commit().await.map(drop)?)
+    }
+}

@@ -1,0 +1,273 @@
+//! Delivers subscriptions to webhooks, in order, on the leader. Signatures follow <https://www.standardwebhooks.com>.
+
+use super::feed::Feed;
+use crate::model::StreamEvent;
+use crate::state::{SUBSCRIPTIONS, Webhook};
+use crate::{Settings, Streams, invalid};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use hmac::{Hmac, KeyInit, Mac};
+use http::{Request, StatusCode, Uri};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_module::api::ApiError;
+use stead_module::auth::Caller;
+use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};
+
+pub const SECRET_PREFIX: &str = "whsec_";
+const TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// A successful batch is recorded at least this often, which limits repeats after a failover.
+const CHECKPOINT: Duration = Duration::from_secs(1);
+
+/// Runs one worker for each subscription that has a webhook.
+pub async fn supervise(streams: Arc<Streams>) {
+    let (context, mut names, mut workers) =
+        (streams.host.context(), BTreeSet::new(), FuturesUnordered::new());
+    loop {
+        let head = streams.log_head();
+        for (name, own) in streams.subscriptions().unwrap_or_default() {
+            if own.definition.webhook.is_some() && names.insert(name.clone()) {
+                workers.push(Box::pin(work(streams.clone(), name)));
+            }
+        }
+        let changed = async {
+            context.tail.wait_past(&context.tenant, head).await;
+            tokio::time::sleep(Duration::from_millis(250)).await;
+        };
+        tokio::select! {
+            Some(name) = workers.next() => drop(names.remove(&name)),
+            () = changed => {}
+        }
+    }
+}
+
+/// Shows a webhook's error for as long as this node retries it.
+struct Reported<'a>(&'a Streams, &'a str);
+
+impl Reported<'_> {
+    fn set(&self, error: &str) {
+        self.0.errors.lock().insert(self.1.to_owned(), error.to_owned());
+    }
+}
+
+impl Drop for Reported<'_> {
+    fn drop(&mut self) {
+        self.0.errors.lock().remove(self.1);
+    }
+}
+
+/// Delivers until the subscription changes or the node has an error, and returns its name.
+async fn work(streams: Arc<Streams>, name: String) -> String {
+    if let Err(error) = deliver_all(&streams, &name).await {
+        let reported = Reported(&streams, &name);
+        reported.set(&error.body.detail);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+    tokio::task::yield_now().await;
+    name
+}
+
+async fn deliver_all(streams: &Arc<Streams>, name: &str) -> Result<(), ApiError> {
+    let context = streams.host.context();
+    context.caught_up().await?;
+    let Some(own) = streams.tables()?.get(&SUBSCRIPTIONS, name)? else {
+        return Ok(());
+    };
+    let Some(webhook) = own.definition.webhook.clone() else {
+        return Ok(());
+    };
+    let (start, epoch, mut feed) = (
+        own.position,
+        own.epoch,
+        Feed::new(streams.clone(), name.into(), own),
+    );
+    let mut target = Target::new(streams, name, epoch, webhook)?;
+    while let Some(events) = feed.next(&target.caller()?).await? {
+        let (mut recorded, last) = (context.clock.instant(), events.last().map(|event| event.position));
+        for event in events {
+            target.require_current()?;
+            let error = target.deliver(&event).await?;
+            // An acknowledgement covers all earlier events, except dead letters.
+            if error.is_some()
+                || event.position <= start
+                || Some(event.position) == last
+                || recorded.elapsed() > CHECKPOINT
+            {
+                streams
+                    .acknowledge(&streams.system, name, (epoch, event.position), error)
+                    .await?;
+                recorded = context.clock.instant();
+            }
+        }
+    }
+    Ok(())
+}
+
+struct Target<'a> {
+    streams: &'a Streams,
+    name: &'a str,
+    epoch: u64,
+    webhook: Webhook,
+    path: String,
+    signer: Hmac<sha2::Sha256>,
+    /// The client, and whether it may reach private addresses.
+    client: Option<(HttpClient, bool)>,
+}
+
+/// The endpoint and the path of a webhook's URL. Errors omit the URL, which may hold a token.
+pub fn parse(url: &str) -> Result<(TcpEndpoint, String), ApiError> {
+    let path = url
+        .parse::<Uri>()
+        .ok()
+        .and_then(|uri| Some(uri.path_and_query()?.to_string()));
+    let parsed = TcpEndpoint::from_url(url)
+        .ok()
+        .zip(path)
+        .filter(|_| url.len() <= 2000);
+    parsed.ok_or_else(|| {
+        invalid("the webhook must be an http:// or https:// URL of at most 2,000 bytes, without credentials")
+    })
+}
+
+impl<'a> Target<'a> {
+    fn new(streams: &'a Streams, name: &'a str, epoch: u64, webhook: Webhook) -> Result<Self, ApiError> {
+        let unseal = |sealed| {
+            streams
+                .host
+                .context()
+                .secrets
+                .unseal(name, sealed)
+                .map_err(|_| invalid("this node cannot decrypt the webhook's settings"))
+        };
+        let secret = unseal(&webhook.sealed_secret)?;
+        let key = BASE64_STANDARD
+            .decode(secret.trim_start_matches(SECRET_PREFIX))
+            .map_err(|_| invalid("the webhook's secret is damaged"))?;
+        let signer = Hmac::new_from_slice(&key).map_err(|error| ApiError::internal(error.to_string()))?;
+        let (_, path) = parse(&unseal(&webhook.sealed_url)?)?;
+        Ok(Self {
+            streams,
+            name,
+            epoch,
+            webhook,
+            path,
+            signer,
+            client: None,
+        })
+    }
+
+    fn caller(&self) -> Result<Caller, ApiError> {
+        let Some(key) = &self.webhook.access_key else {
+            return Ok(self.streams.system.clone());
+        };
+        let identity = self.streams.host.context().credentials().find(key);
+        Ok(Caller::new(
+            identity.map_err(|_| {
+                invalid("the access key that created it was revoked; create it again under the same name")
+            })?,
+            Default::default(),
+        ))
+    }
+
+    /// Sends an event until the subscriber accepts it, or has rejected it often enough to make it a dead letter.
+    async fn deliver(&mut self, event: &StreamEvent) -> Result<Option<String>, ApiError> {
+        let (reported, mut backoff, mut rejections) =
+            (Reported(self.streams, self.name), Duration::from_millis(250), 0);
+        loop {
+            self.streams.authorize_source(&self.caller()?, &event.stream)?;
+            let error = match self.send(event).await {
+                Ok(status) if status.is_success() => {
+                    self.streams.counters.delivered.inc();
+                    return Ok(None);
+                }
+                Ok(status) => {
+                    // Other statuses come from a subscriber that is down or misconfigured, whatever the event.
+                    rejections += u32::from(matches!(status.as_u16(), 400 | 409 | 413 | 415 | 422 | 500));
+                    format!("the webhook returned {status}")
+                }
+                Err(error) => error,
+            };
+            self.streams.counters.failures.inc();
+            if rejections >= self.webhook.attempts {
+                return Ok(Some(error));
+            }
+            reported.set(&error);
+            self.pause(backoff).await?;
+            backoff = (2 * backoff).min(MAX_BACKOFF);
+        }
+    }
+
+    /// Waits, unless the subscription changes.
+    async fn pause(&self, time: Duration) -> Result<(), ApiError> {
+        for _ in 0..time.as_millis() / 250 {
+            tokio::time::sleep(Duration::from_millis(250)).await;
+            self.require_current()?;
+        }
+        Ok(())
+    }
+
+    fn require_current(&self) -> Result<(), ApiError> {
+        let current = self
+            .streams
+            .tables()?
+            .get(&SUBSCRIPTIONS, self.name)?
+            .filter(|own| own.epoch == self.epoch);
+        current
+            .map(drop)
+            .ok_or_else(|| invalid("it is restarting after a change"))
+    }
+
+    async fn send(&mut self, event: &StreamEvent) -> Result<StatusCode, String> {
+        let host = &self.streams.host;
+        let allow_private = self.webhook.allow_private
+            || host
+                .watch_settings::<Settings>()
+                .is_ok_and(|settings| settings.current().allow_private_webhooks);
+        let (client, _) = match &mut self.client {
+            Some(client) if client.1 == allow_private => client,
+            other => {
+                let (mut endpoint, _) = parse(&self.webhook.origin).map_err(|error| error.body.detail)?;
+                endpoint.allow_private = allow_private;
+                other.insert((
+                    HttpClient::new(Endpoint::Tcp(endpoint), host.tasks().clone()),
+                    allow_private,
+                ))
+            }
+        };
+        let (body, timestamp) = (
+            serde_json::to_string(event).map_err(|error| error.to_string())?,
+            host.context().system_now().as_secs(),
+        );
+        let signature = self
+            .signer
+            .clone()
+            .chain_update(format!("{}.{timestamp}.{body}", event.id))
+            .finalize()
+            .into_bytes();
+        let request = Request::post(&self.path)
+            .header("content-type", "application/json")
+            .header("webhook-id", &event.id)
+            .header("webhook-timestamp", timestamp)
+            .header(
+                "webhook-signature",
+                format!("v1,{}", BASE64_STANDARD.encode(signature)),
+            )
+            .body(body.into());
+        let exchange = async {
+            let response = client
+                .send(request.map_err(|error| error.to_string())?)
+                .await
+                .map_err(|error| error.to_string())?;
+            let status = response.status();
+            // Reading the body keeps the connection open.
+            let _ = read_body(response, 64 << 10).await;
+            Ok(status)
+        };
+        tokio::time::timeout(TIMEOUT, exchange)
+            .await
+            .unwrap_or_else(|_| Err("the webhook did not respond within 30 s".into()))
+    }
+}

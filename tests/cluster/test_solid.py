@@ -1,0 +1,28 @@
+"""A bucket as a Solid pod, with Inrupt's client and a real OpenID provider."""
+
+from access import fetch
+from servers import free_port
+
+from information import javascript
+
+PUBLIC = """@prefix acl: <http://www.w3.org/ns/auth/acl#>.
+<#all> a acl:Authorization; acl:agentClass <http://xmlns.com/foaf/0.1/Agent>; acl:default <./>; acl:mode acl:Read."""
+
+
+def test_a_client_uses_and_shares_a_pod(cluster):
+    cluster.settings = "[solid]\nallow_private_issuers = true\n"
+    node, port = cluster.found("--enable", "solid"), free_port()
+    client = node.s3()
+    client.create_bucket(Bucket="pod")
+    client.put_object(Bucket="pod", Key="from-s3.txt", Body=b"S3")
+    key = node.json("key", "create", "pod", "--bucket", "pod")["access_key"]
+    url = node.json("pod", "create", "pod", "--owner", f"http://127.0.0.1:{port}/profiles/owner#me", "--key", key)["url"]
+    javascript("solid.mjs", url, port)
+    assert b"<#it>" in client.get_object(Bucket="pod", Key="notes/shopping list")["Body"].read()
+
+    for acl, status in [(PUBLIC + " broken", 401), (PUBLIC, 200)]:
+        client.put_object(Bucket="pod", Key=".acl", Body=acl)
+        assert fetch(f"{url}from-s3.txt").status == status
+    assert [fetch(url + path).status for path in ("notes/a.png", "notes%2Fa.png", "notes//a.png", "x/%2E%2E/notes/a.png")] == [401, 400, 400, 400]
+    node.run("key", "revoke", key)
+    assert fetch(f"{url}from-s3.txt").status == 403

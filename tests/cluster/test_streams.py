@@ -1,0 +1,175 @@
+"""The event store: appends, causation, and subscriptions over server-sent events and webhooks."""
+
+import contextlib
+import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+from accounts import call, ok, send
+from conftest import made
+from nodes import wait_for
+from servers import free_port
+
+from information import events, javascript, put
+
+
+@pytest.fixture(scope="module")
+def node():
+    for cluster in made():
+        yield cluster.found()
+
+
+def append(node, stream, *values, key=None, **options):
+    return call(node, key or node.ready, "POST", f"streams/{stream}", {"events": [{"type": "Seen", "data": value} for value in values], **options})
+
+
+def subscription(node, name):
+    return next(own for own in node.json("subscription", "list") if own["name"] == name)
+
+
+@contextlib.contextmanager
+def webhook(port, status=lambda event: 204):
+    received = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            event = json.loads(body)
+            self.send_response(code := status(event))
+            if code == 204:
+                received.append(event | {"body": body, "headers": dict(self.headers)})
+            self.end_headers()
+
+        def log_message(self, *_):
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", port), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield received
+        finally:
+            server.shutdown()
+
+
+def test_racing_writers_get_one_version_and_one_result_per_key(node):
+    with ThreadPoolExecutor(8) as pool:
+        racing = list(pool.map(lambda number: append(node, "race/1", number, expected_version=0), range(8)))
+        repeated = list(pool.map(lambda _: append(node, "race/1", "a", "b", idempotency_key="once").json, range(8)))
+        free = list(pool.map(lambda number: append(node, "race/1", number).json["version"], range(8)))
+    assert sorted((reply.status, reply.json.get("code")) for reply in racing) == [(200, None)] + [(409, "STEAD-0866")] * 7
+    assert {(own["version"], *own["ids"]) for own in repeated} == {(3, *repeated[0]["ids"])}
+    assert sum(not own["duplicate"] for own in repeated) == 1 and sorted(free) == list(range(4, 12))
+    assert append(node, "race/1", "other", idempotency_key="once").json["code"] == "STEAD-0867"
+    before = events(node, "race/1")
+    node.run("view", "rebuild")
+    assert events(node, "race/*") == before and [event["version"] for event in before] == list(range(1, 12))
+
+
+def test_bad_appends_change_nothing(node):
+    deep = json.loads("[" * 70 + "]" * 70)
+    for values, options in [((), {}), ([1] * 101, {}), ((1, "x" * 70_000), {}), (["x" * 60_000] * 5, {}), ((deep,), {}), ((1,), {"causation_id": "1-1"}), ((1,), {"expected": 0})]:
+        assert append(node, "bad", *values, **options).status in (400, 404)
+    assert [append(node, name, 1).status for name in ("bucket/box", "a%2A", "a//b", "a%00")] == [400] * 4
+    assert node.json("stream", "list", "b") == []
+
+
+def test_why_follows_causes_across_streams_and_objects(node):
+    client = node.s3()
+    client.create_bucket(Bucket="files")
+    put(client, "files/order", 1)
+    [placed] = node.json("stream", "append", "orders/1", "Placed", "--cause", "files/order")["ids"]
+    put(client, "files/label", 2, Metadata={"causation-id": placed})
+    [shipped] = node.json("stream", "append", "parcels/1", "Shipped", "--cause", "files/label", "--correlation", "order 1")["ids"]
+    node.run("stream", "append", "parcels/1", "Delivered", "--cause", shipped)
+    causes = node.json("why", shipped)
+    assert causes["complete"] and [event["stream"] for event in causes["chain"]] == ["parcels/1", "bucket/files", "orders/1", "bucket/files"]
+    assert "Caused by Placed in orders/1@1" in node.run("why", "files/label").stdout
+    assert [event["type"] for event in events(node, "--correlation", "order 1")] == ["Shipped", "Delivered"]
+    key = node.json("key", "create", "courier", "--bucket", "parcels")
+    hidden = ok(node, key, "GET", f"causes?of={shipped}")
+    assert (len(hidden["chain"]), hidden["complete"]) == (1, False)
+    assert [own["name"] for own in ok(node, key, "GET", "streams")["streams"]] == ["parcels/1"]
+    assert [append(node, "orders/1", 1, key=key).status, call(node, key, "GET", "stream-events?source=bucket%2Ffiles").status] == [403, 403]
+
+
+def test_listeners_resume_after_the_last_acknowledged_event(node):
+    def listen(count):
+        return [json.loads(line)["data"] for line in node.run("--json", "subscription", "listen", "counter", "--count", str(count)).stdout.splitlines()]
+
+    append(node, "count/a", 1, 2)
+    node.run("subscription", "create", "counter", "count/*")
+    append(node, "count/b", 3)
+    assert listen(2) == [1, 2]
+    with send(node, node.ready, "GET", "subscriptions/counter/events") as response:
+        receipt = response.readline().decode().split()[1]
+    node.kill()
+    node.start()
+    append(node, "count/a", 4)
+    assert listen(2) == [3, 4]
+    node.run("subscription", "replay", "counter")
+    assert call(node, node.ready, "POST", "subscriptions/counter/ack", {"receipt": receipt}).status == 409
+    assert listen(4) == [1, 2, 3, 4] and subscription(node, "counter")["pending"] == 0
+
+
+def test_rejected_events_become_dead_letters_and_can_be_retried(node):
+    port, poison = free_port(), {2}
+    secret = node.json("subscription", "create", "hook", "hook", "--webhook", f"http://127.0.0.1:{port}/private-token", "--attempts", "2")["secret"]
+    with webhook(port, lambda event: 422 if event["data"] in poison else 204) as received:
+        append(node, "hook", 1, 2, 3)
+        wait_for(lambda: subscription(node, "hook")["pending"] == 0)
+        [letter] = node.json("subscription", "dead-letters", "hook")
+        assert (letter["event"]["data"], [event["data"] for event in received]) == (2, [1, 3]) and "422" in letter["error"]
+        wait_for(lambda: "1 dead letter" in node.run("doctor", check=False).stdout)
+        poison.clear()
+        node.run("subscription", "retry", "hook")
+        wait_for(lambda: subscription(node, "hook")["dead_letters"] == 0)
+    assert [event["data"] for event in received] == [1, 3, 2]
+    javascript("verify.mjs", secret, received[0]["body"], json.dumps(received[0]["headers"]))
+    log = node.run("--json", "log", "--stream", "ext/streams").stdout
+    assert "subscribed" in log and secret not in log and "private-token" not in log
+
+
+def test_a_users_webhook_stops_at_private_addresses_and_with_its_key(node):
+    port, key = free_port(), node.json("key", "create", "app")
+    ok(node, key, "PUT", "subscriptions/user", {"source": "user", "webhook": f"http://127.0.0.1:{port}/"})
+    with webhook(port) as received:
+        append(node, "user", 1)
+        wait_for(lambda: subscription(node, "user")["error"])
+        assert not received
+        node.run("config", "set", "streams.allow_private_webhooks", "true")
+        wait_for(lambda: subscription(node, "user")["pending"] == 0)
+        node.run("key", "revoke", key["access_key"])
+        append(node, "user", 2)
+        wait_for(lambda: "revoked" in (subscription(node, "user")["error"] or ""))
+    assert [event["data"] for event in received] == [1]
+
+
+def test_a_tenants_events_are_separate_and_encrypted(node):
+    node.run("tenant", "create", "acme")
+    key = node.json("key", "create", "app", "--tenant", "acme")
+    append(node, "secret", "only for acme", key=key)
+    assert ok(node, key, "GET", "streams/secret")["events"][0]["data"] == "only for acme"
+    assert call(node, node.ready, "GET", "streams/secret").status == 404
+    assert not [file for file in Path(node.data).rglob("*") if file.is_file() and b"only for acme" in file.read_bytes()]
+
+
+def test_a_subscriber_that_is_down_misses_nothing_across_a_failover(three):
+    port, leader = free_port(), three.leader()
+    survivor = next(own for own in three.nodes if own is not leader)
+    leader.s3().create_bucket(Bucket="box")
+    leader.run("subscription", "create", "all", "*", "--webhook", f"http://127.0.0.1:{port}/", "--attempts", "1")
+    leader.run("subscription", "create", "box", "bucket/box", "--webhook", f"http://127.0.0.1:{port}/", "--attempts", "1")
+    append(leader, "a", *range(100))
+    put(leader.s3(), "box/key", 1)
+    wait_for(lambda: subscription(survivor, "all")["error"])
+    with webhook(port, lambda event: 204 if event["data"] in range(50) else 503) as first:
+        wait_for(lambda: len(first) == 50)
+        leader.kill()
+    wait_for(lambda: append(survivor, "b", *range(100, 150), key=leader.ready, idempotency_key="b").status == 200)
+    with webhook(port) as second:
+        wait_for(lambda: [own["pending"] + own["dead_letters"] for own in survivor.json("subscription", "list")] == [0, 0], 120)
+    assert list(dict.fromkeys(event["data"] for event in first + second if event["version"])) == list(range(150))
+    assert [event["data"]["key"] for event in second if not event["version"]] == ["key"]

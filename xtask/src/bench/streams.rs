@@ -1,0 +1,49 @@
+//! `cargo xtask bench streams`: reports the figures that `streams_peers.py` measures.
+
+use super::page::Section;
+use super::storage::compare;
+use crate::args::Args;
+use crate::server::{Build, binary};
+use crate::suite::{clients, tools};
+use crate::{Outcome, paths, process};
+use std::collections::BTreeMap;
+use std::process::Command;
+
+const ABOUT: &str = "`cargo xtask bench streams`. h2load keeps 32 connections, each with one request in flight: HTTP/1.1 to Stead, and \
+    gRPC to UmaDB 0.7.8. An append has one event of 200 bytes and no condition, and both servers sync it. The PUTs are presigned S3 \
+    requests with the same JSON document of 60 records. The median ratio of the rounds, and each median and range.";
+
+/// `cargo xtask bench streams [--smoke]`
+pub fn run(mut args: Args) -> Outcome {
+    let smoke = args.flag("--smoke");
+    args.done()?;
+    tools::programs(&["h2load"])?;
+    let mut command = Command::new(clients::python()?);
+    command
+        .arg("-B")
+        .arg(paths::root().join("xtask/src/bench/streams_peers.py"))
+        .arg(if smoke { "1" } else { "5" });
+    command.env(
+        "STEAD_BIN",
+        binary(if smoke { Build::Test } else { Build::Release })?,
+    );
+    let figures: BTreeMap<String, Vec<f64>> = serde_json::from_str(&process::output(&mut command)?)?;
+    let mut section = Section::new("Streams and types", ABOUT);
+    for (name, what, peer, target) in [
+        (
+            "stead",
+            "Durable appends, 32 writers, per second",
+            "UmaDB",
+            Some(2.0),
+        ),
+        (
+            "typed",
+            "PUT 4 KiB into a typed bucket, per second",
+            "untyped",
+            Some(0.8),
+        ),
+    ] {
+        compare(&mut section, what, (peer, target), &figures[name], &figures[peer]);
+    }
+    if smoke { Ok(()) } else { section.write() }
+}
