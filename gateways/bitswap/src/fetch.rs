@@ -1,12 +1,14 @@
 //! The handle: who we are, and blocks from peers.
 
-use crate::node::{Command, Node, Shared};
+use crate::dht::Query;
+use crate::node::{Command, Discovery, Node, Shared};
 use crate::peer::Answer;
 use crate::{Blocks, NAME};
 use async_trait::async_trait;
 use bytes::Bytes;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::Cid;
@@ -52,10 +54,12 @@ pub struct Bitswap {
     shared: Arc<Shared>,
     id: PeerId,
     usual: Arc<[String]>,
+    /// The provider that sent the latest block. `None` without a DHT.
+    provider: Option<Arc<Mutex<Option<PeerId>>>>,
 }
 
 /// A peer's id and its address without that, from an address that ends with `/p2p/ID`.
-fn parse(text: &str) -> Result<(PeerId, Multiaddr), FetchError> {
+pub(crate) fn parse(text: &str) -> Result<(PeerId, Multiaddr), FetchError> {
     let not = || FetchError::Address(text.to_owned());
     let mut address: Multiaddr = text.parse().map_err(|_| not())?;
     match address.pop() {
@@ -97,10 +101,21 @@ impl Bitswap {
         blocks: Arc<dyn Blocks>,
         runtime: Runtime,
     ) -> Result<Self, FetchError> {
+        Self::start_with(seed, listen, blocks, runtime, Discovery::default()).await
+    }
+
+    pub(crate) async fn start_with(
+        seed: [u8; 32],
+        listen: &[String],
+        blocks: Arc<dyn Blocks>,
+        runtime: Runtime,
+        discovery: Discovery,
+    ) -> Result<Self, FetchError> {
+        let provider = discovery.dht.as_ref().map(|_| Arc::default());
         let parsed: Result<Vec<Multiaddr>, _> = listen.iter().map(|text| text.parse()).collect();
         let listen = parsed.map_err(|why| FetchError::Start(format!("{listen:?}: {why}")))?;
         let tasks = runtime.tasks.clone();
-        let started = timeout(BIND, Node::start(seed, &listen, blocks, runtime)).await;
+        let started = timeout(BIND, Node::start(seed, &listen, blocks, runtime, discovery)).await;
         let (node, shared, id) =
             started.map_err(|_| FetchError::Start("timed out binding the listen addresses".into()))??;
         let running = node.run();
@@ -109,6 +124,7 @@ impl Bitswap {
             shared,
             id,
             usual: Arc::default(),
+            provider,
         })
     }
 
@@ -154,6 +170,38 @@ impl Bitswap {
             }
         }
         Err(last)
+    }
+
+    pub(crate) async fn query(&self, query: Query) -> Option<Vec<PeerId>> {
+        let (reply, outcome) = oneshot::channel();
+        self.shared.commands.send(Command::Dht(query, reply)).await.ok()?;
+        outcome.await.ok()?
+    }
+
+    /// Fetches a block from a provider in the DHT. Most blocks have no record, so the latest provider is tried first.
+    async fn fetch_from_providers(&self, cid: &Cid, latest: &Mutex<Option<PeerId>>) -> Result<Bytes, String> {
+        let known = *latest.lock();
+        if let Some(id) = known
+            && let Ok(Ok(bytes)) = timeout(CONNECT, self.fetch_from(cid, id, Vec::new())).await
+        {
+            return Ok(bytes);
+        }
+        let providers = self
+            .query(Query::FindProviders(cid.hash().to_bytes()))
+            .await
+            .ok_or("no provider was found")?;
+        let attempts = providers.into_iter().map(|id| {
+            Box::pin(async move {
+                self.fetch_from(cid, id, Vec::new())
+                    .await
+                    .map(|bytes| (id, bytes))
+            })
+        });
+        let ((id, bytes), _) = futures::future::select_ok(attempts)
+            .await
+            .map_err(|error| error.to_string())?;
+        *latest.lock() = Some(id);
+        Ok(bytes)
     }
 
     async fn fetch_from(&self, cid: &Cid, id: PeerId, at: Vec<Multiaddr>) -> Result<Bytes, FetchError> {
@@ -209,12 +257,22 @@ impl Peers for Bitswap {
         self.usual.to_vec()
     }
 
+    fn finds_providers(&self) -> bool {
+        self.provider.is_some()
+    }
+
     async fn fetch(&self, cid: &Cid, from: &[String]) -> Result<Bytes, IpfsError> {
         let source = |why: String| IpfsError::Source {
             cid: Box::new(*cid),
             why,
         };
-        let bytes = match Bitswap::fetch(self, cid, from).await {
+        let fetched = match &self.provider {
+            Some(latest) if from.is_empty() => {
+                Ok(self.fetch_from_providers(cid, latest).await.map_err(source)?)
+            }
+            _ => Bitswap::fetch(self, cid, from).await,
+        };
+        let bytes = match fetched {
             Ok(bytes) => bytes,
             Err(FetchError::Wrong(_)) => return Err(IpfsError::Mismatch(Box::new(*cid))),
             Err(error) => return Err(source(error.to_string())),

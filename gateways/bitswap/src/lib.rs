@@ -5,8 +5,10 @@
 //! Promises: only what is public is given, and what is not public is answered as what is not there; a block
 //! that is taken hashes to the CID that was asked for; wantlists, queues, streams, connections and memory are
 //! bounded, and a peer that asks too fast waits.
-//! Never: asks or tells anybody who was not named: no DHT, no mDNS, no announcements. Stores nothing.
+//! Without `ipfs.dht`, it contacts only the peers that are named to it. It stores nothing.
 
+mod announce;
+mod dht;
 mod fetch;
 pub mod ledger;
 pub mod message;

@@ -1,6 +1,7 @@
 //! Block exchange with IPFS peers.
 
-use crate::{Bitswap, NAME, PublishedBlocks, check_listen, check_peer};
+use crate::node::Discovery;
+use crate::{Bitswap, NAME, PublishedBlocks, announce, check_listen, check_peer, dht, fetch};
 use std::sync::Arc;
 use stead_module::codes;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
@@ -15,6 +16,14 @@ stead_module::settings! {
         local bitswap_listen: Vec<String> = loopback(7304), format("list of multiaddresses");
         /// Peers to fetch blocks from when a request names none.
         shared bitswap_peers: Vec<String> = Vec::new(), format("list of multiaddresses with `/p2p/ID`");
+        /// The addresses that other peers reach this node at, if they differ from `ipfs.bitswap_listen`.
+        local announce_addresses: Vec<String> = Vec::new(), format("list of multiaddresses");
+        /// Announce published content in a Kademlia DHT, and look up providers there ([ipfs.md](ipfs.md#the-dht)).
+        shared dht: String = "off".into(), format("`off`, `public` or `lan`");
+        /// The peers through which the node joins the DHT.
+        shared dht_peers: Vec<String> = Vec::new(), format("list of multiaddresses with `/p2p/ID`");
+        /// The number of published blocks to announce in addition to all roots.
+        shared dht_max_blocks: u64 = 10_000, range(0, 100_000);
     }
     check Self::validate;
 }
@@ -27,7 +36,32 @@ impl Settings {
         for peer in &self.bitswap_peers {
             check_peer(peer).map_err(|why| format!("ipfs.bitswap_peers: {why}"))?;
         }
-        Ok(())
+        self.discovery().map(drop)
+    }
+
+    fn discovery(&self) -> Result<Discovery, String> {
+        let protocol = match self.dht.as_str() {
+            "off" => None,
+            "public" => Some("/ipfs/kad/1.0.0"),
+            "lan" => Some("/ipfs/lan/kad/1.0.0"),
+            _ => return Err("ipfs.dht must be off, public or lan".into()),
+        };
+        let peers = self
+            .dht_peers
+            .iter()
+            .map(|peer| fetch::parse(peer).map_err(|why| format!("ipfs.dht_peers: {why}")));
+        let bootstrap = peers.collect::<Result<Vec<_>, _>>()?;
+        if protocol.is_some() && bootstrap.is_empty() {
+            return Err("ipfs.dht requires a bootstrap peer in ipfs.dht_peers".into());
+        }
+        let announce = self.announce_addresses.iter().map(|text| {
+            text.parse()
+                .map_err(|_| format!("ipfs.announce_addresses: {text:?} is not a multiaddress"))
+        });
+        Ok(Discovery {
+            dht: protocol.map(|protocol| dht::Options { protocol, bootstrap }),
+            announce: announce.collect::<Result<_, _>>()?,
+        })
     }
 }
 
@@ -47,6 +81,7 @@ impl Module for BitswapModule {
         Manifest::new(NAME, "Block exchange with IPFS peers")
             .settings::<Settings>()
             .enabled_by("ipfs.bitswap")
+.error_page(codes::Page { code: announce::FAILING, title: "IPFS announcements are failing", meaning: "No DHT peer accepts this node's records, so others cannot find its published content.", next: "check that ipfs.dht_peers are reachable DHT servers of the kind in ipfs.dht" })
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
@@ -55,15 +90,28 @@ impl Module for BitswapModule {
             settings.bitswap_listen = loopback(0);
         }
         let blocks = host.require::<PublishedBlocks>()?;
-        let peer = Bitswap::start(host.node_key(), &settings.bitswap_listen, blocks, host.runtime())
-            .await
-            .map_err(|why| Failure::new(codes::LISTEN, format!("bitswap: {why}")))?
-            .with_usual(&settings.bitswap_peers);
+        let discovery = settings
+            .discovery()
+            .map_err(|why| Failure::new(codes::SETTINGS, why))?;
+        let has_dht = discovery.dht.is_some();
+        let peer = Bitswap::start_with(
+            host.node_key(),
+            &settings.bitswap_listen,
+            blocks.clone(),
+            host.runtime(),
+            discovery,
+        )
+        .await
+        .map_err(|why| Failure::new(codes::LISTEN, format!("bitswap: {why}")))?
+        .with_usual(&settings.bitswap_peers);
         let addresses = peer.addresses();
         if let Some(first) = addresses.first() {
             host.add_endpoint(first.clone());
         }
         tracing::info!(?addresses, "bitswap");
+        if has_dht {
+            announce::start(host, peer.clone(), blocks, settings.dht_max_blocks as usize);
+        }
         host.context().replace_peers(Some(Arc::new(peer)));
         Ok(())
     }

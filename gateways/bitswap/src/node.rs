@@ -1,5 +1,6 @@
 //! The libp2p node: one task owns the swarm; everybody else sends it commands.
 
+use crate::dht::{self, Kademlia, Queries, Query};
 use crate::message::Message;
 use crate::peer::Peer;
 use crate::streams::{Opened, Streams};
@@ -8,8 +9,9 @@ use crate::{Blocks, FetchError, NAME};
 use futures::StreamExt;
 use libp2p::connection_limits::{self, ConnectionLimits};
 use libp2p::core::transport::ListenerId;
-use libp2p::swarm::dial_opts::DialOpts;
-use libp2p::swarm::{Config, NetworkBehaviour, SwarmEvent};
+use libp2p::swarm::behaviour::toggle::Toggle;
+use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
+use libp2p::swarm::{Config, DialError, NetworkBehaviour, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, Stream, Swarm, SwarmBuilder, identify, identity, noise, tcp, yamux};
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
@@ -40,6 +42,16 @@ pub(crate) enum Command {
     Open(PeerId, Opened),
     /// Close all connections to a peer.
     Leave(PeerId),
+    /// Run a DHT query.
+    Dht(Query, dht::Reply),
+}
+
+/// How other peers find this node.
+#[derive(Default)]
+pub(crate) struct Discovery {
+    pub dht: Option<dht::Options>,
+    /// The addresses to advertise instead of the listeners'.
+    pub announce: Vec<Multiaddr>,
 }
 
 /// What every task of this node uses.
@@ -97,6 +109,7 @@ struct Behaviour {
     limits: connection_limits::Behaviour,
     identify: identify::Behaviour,
     streams: Streams,
+    kademlia: Toggle<Kademlia>,
 }
 
 type Connecting = HashMap<PeerId, Vec<oneshot::Sender<Result<(), String>>>>;
@@ -109,6 +122,8 @@ pub(crate) struct Node {
     incoming: mpsc::Receiver<(PeerId, Stream)>,
     connecting: Connecting,
     listeners: HashMap<ListenerId, bool>,
+    queries: Queries,
+    advertises_listeners: bool,
 }
 
 fn failed(why: impl std::fmt::Display) -> FetchError {
@@ -119,6 +134,7 @@ fn swarm(
     key: identity::Keypair,
     runtime: &Runtime,
     streams: Streams,
+    dht: Option<&dht::Options>,
 ) -> Result<Swarm<Behaviour>, FetchError> {
     let limits = ConnectionLimits::default()
         .with_max_pending_incoming(Some(PENDING_MAX))
@@ -135,6 +151,9 @@ fn swarm(
     let behaviour = Behaviour {
         limits: connection_limits::Behaviour::new(limits),
         identify: identify::Behaviour::new(about),
+        kademlia: dht
+            .map(|options| dht::behaviour(key.public().to_peer_id(), options))
+            .into(),
         streams,
     };
     let swarm = SwarmBuilder::with_existing_identity(key)
@@ -160,11 +179,15 @@ impl Node {
         listen: &[Multiaddr],
         blocks: Arc<dyn Blocks>,
         runtime: Runtime,
+        discovery: Discovery,
     ) -> Result<(Self, Arc<Shared>, PeerId), FetchError> {
         let key = identity::Keypair::ed25519_from_bytes(seed).map_err(failed)?;
         let (offered, incoming) = mpsc::channel(QUEUE);
         let (sender, commands) = mpsc::channel(QUEUE);
-        let swarm = swarm(key, &runtime, Streams::new(offered))?;
+        let mut swarm = swarm(key, &runtime, Streams::new(offered), discovery.dht.as_ref())?;
+        for address in &discovery.announce {
+            swarm.add_external_address(address.clone());
+        }
         let id = *swarm.local_peer_id();
         let shared = Arc::new(Shared {
             blocks,
@@ -172,7 +195,7 @@ impl Node {
             reading: Memory::new(MEMORY_MIB),
             writing: Memory::new(MEMORY_MIB),
             peers: Mutex::default(),
-            addresses: Mutex::default(),
+            addresses: Mutex::new(discovery.announce.iter().cloned().collect()),
             commands: sender,
         });
         let mut node = Self {
@@ -182,6 +205,8 @@ impl Node {
             incoming,
             connecting: HashMap::new(),
             listeners: HashMap::new(),
+            queries: Queries::new(discovery.dht),
+            advertises_listeners: discovery.announce.is_empty(),
         };
         for address in listen {
             let listener = node.swarm.listen_on(address.clone());
@@ -225,9 +250,19 @@ impl Node {
                 if let Some(bound) = self.listeners.get_mut(&listener_id) {
                     *bound = true;
                 }
-                self.shared.addresses.lock().insert(address);
+                if self.advertises_listeners {
+                    self.swarm.add_external_address(address.clone());
+                    self.shared.addresses.lock().insert(address);
+                }
             }
-            SwarmEvent::ExpiredListenAddr { address, .. } => {
+            SwarmEvent::Behaviour(BehaviourEvent::Kademlia(event)) => {
+                for peer in self.queries.event(event) {
+                    // Its errors reach the request that waits for this peer.
+                    let _ = self.swarm.dial(peer);
+                }
+            }
+            SwarmEvent::ExpiredListenAddr { address, .. } if self.advertises_listeners => {
+                self.swarm.remove_external_address(&address);
                 self.shared.addresses.lock().remove(&address);
             }
             SwarmEvent::ConnectionEstablished {
@@ -279,14 +314,23 @@ impl Node {
                 if waiting.len() > 1 {
                     return;
                 }
-                let how = DialOpts::peer_id(peer).addresses(addresses).build();
-                if let Err(error) = self.swarm.dial(how) {
-                    self.connected(peer, Err(error.to_string()));
+                let how = DialOpts::peer_id(peer)
+                    .condition(PeerCondition::DisconnectedAndNotDialing)
+                    .addresses(addresses)
+                    .extend_addresses_through_behaviour();
+                match self.swarm.dial(how.build()) {
+                    Ok(()) | Err(DialError::DialPeerConditionFalse(_)) => {}
+                    Err(error) => self.connected(peer, Err(error.to_string())),
                 }
             }
             Command::Open(peer, opened) => {
                 if self.swarm.is_connected(&peer) {
                     self.swarm.behaviour_mut().streams.open(peer, opened);
+                }
+            }
+            Command::Dht(query, reply) => {
+                if let Some(kademlia) = self.swarm.behaviour_mut().kademlia.as_mut() {
+                    self.queries.start(kademlia, query, reply);
                 }
             }
             Command::Leave(peer) => {

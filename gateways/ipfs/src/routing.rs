@@ -29,7 +29,7 @@ impl Ipfs {
             .headers
             .get(header::HOST)
             .and_then(|host| host.to_str().ok());
-        let providers = match place.and_then(multiaddr) {
+        let mut providers = match place.and_then(multiaddr) {
             Some(address) if known => vec![json!({
                 "Schema": "peer",
                 "ID": self.context().node.public_key().map(|key| ipns::peer_id(&key)),
@@ -38,6 +38,15 @@ impl Ipfs {
             })],
             _ => return Err(Refusal::Absent),
         };
+        providers.extend(self.context().current_peers().map(|peer| {
+            let (id, addresses) = (peer.peer_id(), peer.addresses());
+            let addresses = Vec::from_iter(
+                addresses
+                    .iter()
+                    .filter_map(|address| address.split("/p2p/").next()),
+            );
+            json!({ "Schema": "peer", "ID": id, "Addrs": addresses, "Protocols": ["transport-bitswap"] })
+        }));
         let text = json!({ "Providers": providers }).to_string();
         let mut answer = answer::of(StatusCode::OK, Bytes::from(text));
         set(&mut answer, header::CONTENT_TYPE, "application/json");

@@ -40,6 +40,8 @@ enum Place {
     Gateway(TcpEndpoint),
     /// A peer's multiaddress, and what speaks to it.
     Peer(String, Arc<dyn Peers>),
+    /// The providers that the DHT lists.
+    Providers(Arc<dyn Peers>),
 }
 
 impl Place {
@@ -47,12 +49,14 @@ impl Place {
         match self {
             Self::Gateway(server) => &server.authority,
             Self::Peer(address, _) => address,
+            Self::Providers(_) => "the DHT",
         }
     }
 
     async fn fetch(&self, cid: &Cid, tasks: &Tasks) -> Result<Bytes, Why> {
         match self {
             Self::Gateway(server) => fetch(server, cid, tasks).await,
+            Self::Providers(peers) => Ok(peers.fetch(cid, &[]).await?),
             Self::Peer(address, peers) => Ok(peers.fetch(cid, std::slice::from_ref(address)).await?),
         }
     }
@@ -116,11 +120,16 @@ fn links(cid: &Cid, bytes: &Bytes) -> Result<Vec<Cid>, ObjectError> {
     Ok(ipld::links(cid, bytes).map_err(|_| malformed())?)
 }
 
-/// Those that are named, or the usual peers where none are.
+/// The named sources, or else the configured peers and then the DHT.
 fn sources(from: &[String], peers: Option<&Arc<dyn Peers>>) -> Result<Vec<Source>, ObjectError> {
     let usual = peers.map(|peers| peers.usual()).unwrap_or_default();
+    let dht = peers.filter(|peers| from.is_empty() && peers.finds_providers());
+    let dht = dht.map(|peers| Source {
+        place: Place::Providers(peers.clone()),
+        lied: Mutex::new(None),
+    });
     let from = if from.is_empty() { &usual } else { from };
-    if from.is_empty() || from.len() > SOURCES_MAX {
+    if (from.is_empty() && dht.is_none()) || from.len() > SOURCES_MAX {
         let why = format!(
             "specify 1 to {SOURCES_MAX} sources: --from http://HOST:PORT, or a peer multiaddress that ends \
              with /p2p/ID"
@@ -146,7 +155,7 @@ fn sources(from: &[String], peers: Option<&Arc<dyn Peers>>) -> Result<Vec<Source
             lied: Mutex::new(None),
         })
     });
-    each.collect()
+    each.chain(dht.map(Ok)).collect()
 }
 
 /// A block: the one that is stored (for whoever may see every block), or from the first source that gives it. Answers whether it is new.
