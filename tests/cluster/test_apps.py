@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 import pytest
 from access import fetch
 from accounts import call, own_key, person, piped, policy
-from nodes import BINARY, wait_for
+from nodes import BINARY, Node, wait_for
 
 from compute import (
     Registry,
@@ -230,3 +230,17 @@ def test_jobs_report_each_task(node):
     assert sorted(done.stdout.splitlines()[:3]) == ["task.1 | 0/3", "task.2 | 1/3", "task.3 | 2/3"]
     failed = stead(node, "job", "run", "--retries", "1", "web:1", "sh", "-c", "echo try; exit 4", check=False)
     assert failed.returncode == 1 and failed.stdout.count("try") == 2 and "task.1: exited with code 4" in failed.stderr
+
+
+def test_a_restored_node_leaves_the_live_nodes_ports_alone(node, tmp_path):
+    up(node, tmp_path, "live", {"web": web("live.test", ports=["8089:80"])})
+    shell(node, "live", "web", "echo from the live node > /www/index.html")
+    node.run("backup", "create", tmp_path / "backup")
+    drill = Node(tmp_path / "drill", 2)
+    drill.run("backup", "restore", tmp_path / "backup")
+    try:
+        drill.start("--enable", "apps")
+        wait_for(lambda: "another node in its network namespace" in drill.run("doctor", check=False).stdout)
+        assert fetch("http://127.0.0.1:8089/").read() == b"from the live node\n"
+    finally:
+        drill.end()

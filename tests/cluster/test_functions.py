@@ -84,3 +84,25 @@ def test_triggers_continue_on_another_node(cluster, probe):
     cluster.settle(voters=3)
     node.s3().put_object(Bucket="watched", Key="later", Body=b"x")
     wait_for(lambda: keys()[-1:] == ["later"] and len(lines("timer")) >= 2)
+
+
+def test_events_arrive_in_order_and_only_at_the_deployed_version(node, probe):
+    def watch(*options):
+        node.run("fn", "deploy", probe, "--name", "ordered", "--on", "object.put:bucket/ordered", *options)
+
+    def lines():
+        return [text for _, text in ok(node, node.ready, "GET", "functions/ordered")["activity"]["lines"]]
+
+    client, keys = node.s3(), [str(number) for number in range(30)]
+    client.create_bucket(Bucket="ordered")
+    watch()
+    for key in keys:
+        client.put_object(Bucket="ordered", Key=key, Body=b"x")
+    wait_for(lambda: len(lines()) == len(keys))
+    assert [json.loads(line)["body"]["key"] for line in lines()] == keys
+    ok(node, node.ready, "PUT", "secrets/missing", {"value": "x" * 20})
+    watch("--secret", "A=missing")
+    node.run("secret", "rm", "missing")
+    client.put_object(Bucket="ordered", Key="late", Body=b"x")
+    wait_for(lambda: any("does not exist" in line for line in lines()))
+    assert not [line for line in lines() if '"late"' in line]

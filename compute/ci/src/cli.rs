@@ -59,7 +59,7 @@ pub struct RunOptions {
     #[arg(long, value_name = "NAME")]
     secret: Vec<String>,
     /// The event that `when` conditions see
-    #[arg(long, default_value = "manual")]
+    #[arg(long, default_value = "manual", value_parser = ["manual", "push"])]
     event: String,
     /// The file with which a node starts a run
     #[arg(long, hide = true)]

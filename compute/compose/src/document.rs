@@ -48,7 +48,12 @@ impl Document {
             with_snippet: false,
         };
         let value: Value = serde_saphyr::from_str_with_options(text.trim_start_matches('\u{feff}'), options)
-            .map_err(|error| format!("invalid YAML: {error}"))?;
+            .map_err(|error| match error.to_string() {
+                text if text.contains("from_str_multiple") => {
+                    "the file has several YAML documents; keep one".to_owned()
+                }
+                text => format!("invalid YAML: {text}"),
+            })?;
         match value.is_object() {
             true => Ok(Self {
                 value,

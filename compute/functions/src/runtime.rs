@@ -282,10 +282,25 @@ impl Functions {
         function: Function,
         request: Request<WasiBody>,
     ) -> Result<Response<WasiBody>, Failure> {
+        self.start(name, function, request)
+            .await
+            .map(|(response, _)| response)
+    }
+
+    /// Like [`Self::call`], and also returns the task that runs the function.
+    pub async fn start(
+        self: &Arc<Self>,
+        name: &str,
+        function: Function,
+        request: Request<WasiBody>,
+    ) -> Result<(Response<WasiBody>, tokio::task::JoinHandle<Result<(), String>>), Failure> {
         let (linked, settings) = (self.load(function.code).await?, function.settings);
         let (limit, secrets) = (
             Duration::from_millis(settings.timeout_millis),
-            self.secrets(&settings.secrets)?,
+            self.secrets(&settings.secrets).map_err(|failure| {
+                self.record(name, "", &[], Some(&failure.message));
+                failure.next("restore the secret with `stead secret set`, or deploy the function without it")
+            })?,
         );
         let permit = timeout(
             limit,
@@ -357,7 +372,7 @@ impl Functions {
                 result
             });
         let problem = match response.await {
-            Ok(Ok(response)) => return Ok(response),
+            Ok(Ok(response)) => return Ok((response, task)),
             Ok(Err(code)) => format!("it returned the error {code}"),
             Err(_) => task
                 .await

@@ -59,7 +59,17 @@ impl FunctionSettings {
                 .iter()
                 .any(|kind| crate::triggers::matches(pattern.split(':').next().unwrap_or_default(), kind))
         };
+        let has_bucket = |pattern: &String| match pattern.split_once(':') {
+            Some((kind, stream)) if kind.starts_with("object.") => {
+                stream.starts_with("bucket/") || crate::triggers::matches(stream, "bucket/")
+            }
+            _ => true,
+        };
         let rules = [
+            (
+                self.events.iter().all(has_bucket),
+                "the stream of an object's event is bucket/NAME".to_owned(),
+            ),
             (
                 (1..=300_000).contains(&self.timeout_millis),
                 "the timeout must be from 1 ms to 5 minutes".to_owned(),

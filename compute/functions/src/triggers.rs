@@ -184,10 +184,15 @@ impl Functions {
                 format!("function {name} returned {problem} to its {reason} trigger"),
             )
         };
-        let (response, mut body) = self.call(name, function, request).await?.into_parts();
+        let (response, task) = self.start(name, function, request).await?;
+        let (response, mut body) = response.into_parts();
         while let Some(frame) = body.frame().await {
             frame.map_err(|error| failed(&error))?;
         }
+        // A function can go on after its response, and the next event must wait for it.
+        task.await
+            .unwrap_or_else(|error| Err(error.to_string()))
+            .map_err(|error| failed(&format_args!("the error {error:?}")))?;
         response
             .status
             .is_success()
@@ -197,8 +202,8 @@ impl Functions {
 
     /// Records the call first, so that only one node makes it. Missed calls are not made up.
     async fn run_when_due(self: &Arc<Self>, name: &str, interval: Duration) -> Result<(), Failure> {
-        let since = self.host.context().now().to_datetime() - self.find(name)?.scheduled.to_datetime();
         let before = self.find(name)?.scheduled;
+        let since = self.host.context().now().to_datetime() - before.to_datetime();
         sleep(interval.saturating_sub(since.try_into().unwrap_or_default())).await;
         let (revision, function) = (
             self.host.state().read(&self.system).await?.revision(name)?,
@@ -233,6 +238,9 @@ impl Functions {
             };
             // The cursor's own events would trigger it forever.
             if event.stream != "ext/functions" && function.settings.events.iter().any(is_wanted) {
+                if self.find(name)?.deployed != function.deployed {
+                    return Err(Failure::new(codes::PRECONDITION, "the function was replaced"));
+                }
                 self.trigger(name, function.clone(), "event", line.bytes).await?;
                 has_delivered = true;
             }

@@ -144,6 +144,19 @@ async fn import(remote: &Remote<'_>, disk: &str, image: &Path) -> Result<(), Fai
     std::fs::File::open(image)
         .and_then(|file| file.read_at(&mut signature, 0))
         .map_err(failed)?;
+    if [
+        &b"\x1f\x8b\x08"[..],
+        b"\xfd7zXZ",
+        b"\x28\xb5\x2f\xfd",
+        b"BZh",
+        b"PK\x03\x04",
+    ]
+    .iter()
+    .any(|magic| signature.starts_with(magic))
+    {
+        return Err(Failure::usage(format!("{} is compressed", image.display()))
+            .next("unpack it to a raw or qcow2 image"));
+    }
     if !signature.starts_with(b"QFI\xfb") {
         return stead_volumes::upload(remote.global, &remote.client, disk, image).await;
     }
@@ -366,7 +379,11 @@ pub async fn run(global: &Global, Command::Vm(action): Command) -> Result<u8, Fa
         }
         Action::Rm { name, disk } => {
             let deleted = Vec::from_iter(disk.then(|| disk_of(&name)));
-            remote.remove(&name).await?;
+            match remote.remove(&name).await {
+                // An interrupted command may have removed the machine, but not its disk.
+                Err(failure) if disk && failure.is(stead_scheduler::NOT_FOUND) => {}
+                result => result?,
+            }
             for disk in &deleted {
                 remote
                     .client

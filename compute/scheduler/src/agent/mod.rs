@@ -187,6 +187,10 @@ impl Agent {
                 self.scheduler.changed(0).await;
                 continue;
             }
+            if !self.claim_network() {
+                sleep(RETRY).await;
+                continue;
+            }
             is_serving = is_serving
                 || self
                     .serve_volumes()

@@ -11,6 +11,8 @@ use sha2::{Digest, Sha256};
 use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr as UnixAddress, UnixDatagram};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -34,6 +36,7 @@ pub struct Overlay {
 struct Applied {
     peer: Option<Peer>,
     dns_port: Option<u16>,
+    claim: Option<UnixDatagram>,
     /// The scripts for WireGuard and nftables that are in effect, and since when.
     scripts: Option<([String; 2], Instant)>,
     failure: Option<String>,
@@ -249,6 +252,19 @@ impl Agent {
             Some((scripts, previous.map_or_else(Instant::now, |(_, since)| since))),
         );
         Ok(())
+    }
+
+    /// Claims the network namespace, whose ports, addresses and firewall table only one node can manage.
+    pub(super) fn claim_network(&self) -> bool {
+        let mut state = self.overlay.state.lock();
+        // Abstract socket names are private to a network namespace, and are freed when their process ends.
+        let bind = || UnixDatagram::bind_addr(&UnixAddress::from_abstract_name("stead-workloads").ok()?).ok();
+        state.claim = state.claim.take().or_else(bind);
+        if state.claim.is_none() {
+            state.failure =
+                Some("runs no workloads, because another node in its network namespace does".into());
+        }
+        state.claim.is_some()
     }
 
     /// Returns whether the network matches the snapshot.
