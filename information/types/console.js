@@ -17,6 +17,9 @@ const target = ({ path, event }) => (event ? `/streams?why=${event}` : `/types?o
 /** @param {Related} link */
 const label = ({ path, cid }) => path ?? cid;
 
+/** @param {Related} link */
+const version = ({ path, superseded }) => (path ? (superseded && 'Earlier') || 'Current' : 'Deleted or hidden');
+
 /**
  * Draws incoming links on the left and outgoing links on the right.
  * @param {PageContext['kit']} kit
@@ -42,15 +45,15 @@ export default async function types({ root, signal, params, kit, go }) {
   const { ago, card, cidText, empty, failed, field, get, h, path, put, query, table } = kit;
   /** @type {[Version[], {kind: string, name: string, type: string}[]]} */
   const [all, bindings] = await Promise.all([get(path('schemas'), signal), get(path('bindings'), signal)]);
-  const rows = all.map(({ name, version, cid, types: names }) => [h('a', { href: `/types?schema=${name}` }, name), String(version), cidText(cid), names.join(', ')]);
+  const rows = all.map(({ name, version: latest, cid, types: names }) => [h('a', { href: `/types?schema=${name}` }, name), String(latest), cidText(cid), names.join(', ')]);
   const none = empty('share', 'No schemas', h('p', {}, 'Add one with ', h('code', {}, 'stead schema add NAME FILE'), '.'));
   const cards = [card('Schemas', null, rows.length ? table(['Schema', 'Version', 'CID', 'Types'], rows) : none)];
   const selected = all.find(({ name }) => name === params.get('schema'))?.name;
   /** @type {Version[]} */
   const versions = selected ? await get(path('schemas', selected), signal) : [];
-  for (const { version, added, source, migration } of versions.reverse()) {
+  for (const { version: number, added, source, migration } of versions.reverse()) {
     const steps = migration.length ? h('pre', { tabIndex: 0 }, migration.map((step) => JSON.stringify(step)).join('\n')) : null;
-    cards.push(card(`${selected} version ${version}, added ${ago(added)}`, null, h('pre', { tabIndex: 0 }, source), steps));
+    cards.push(card(`${selected} version ${number}, added ${ago(added)}`, null, h('pre', { tabIndex: 0 }, source), steps));
   }
   if (bindings.length) cards.push(card('Bindings', null, table(['Kind', 'Name', 'Type'], bindings.map(({ kind, name, type }) => [kind, name, type]))));
 
@@ -63,7 +66,7 @@ export default async function types({ root, signal, params, kit, go }) {
   /** @param {Links} links */
   const show = (links) => {
     /** @type {(direction: string) => (link: Related) => unknown[]} */
-    const row = (direction) => (link) => [direction, link.field, link.path ? h('a', { href: target(link) }, link.path) : cidText(link.cid), link.superseded ? 'Earlier' : 'Current'];
+    const row = (direction) => (link) => [direction, link.field, link.path ? h('a', { href: target(link) }, link.path) : cidText(link.cid), version(link)];
     const related = [...links.outgoing.map(row('Links to')), ...links.incoming.map(row('Linked from'))];
     return related.length ? [graph(kit, links), table(['Direction', 'Field', 'Object or event', 'Version of the target'], related), links.truncated ? h('p', {}, 'More links exist.') : null] : [h('p', {}, 'No links')];
   };

@@ -83,7 +83,7 @@ async function read({ client, text }) {
 async function query({ client, text, json }) {
   const operations = [{ op: 'sql', sql: text('sql'), parameters: json('parameters') }];
   /** @type {{results: {columns: string[], rows: unknown[][], changes: number}[]}} */
-  const { results: [{ columns, rows, changes }] } = await client.call('POST', `databases/${text('database')}/transaction`, { json: { operations }, once: true });
+  const { results: [{ columns, rows, changes }] } = await client.call('POST', `databases/${text('database')}/transaction`, { json: operations, once: true });
   return columns.length ? rows.map((row) => Object.fromEntries(columns.map((column, index) => [column, row[index]]))) : { changes };
 }
 

@@ -16,6 +16,7 @@ OPEN = {
     ("GET", "/api/v1/quotas"),
     ("GET", "/api/v1/databases"),
     ("GET", "/api/v1/images"),
+    *(("GET", f"/api/v1/{name}") for name in ("bindings", "schemas", "streams", "subscriptions")),
     ("POST", "/api/v1/pipelines/{name}/webhook"),
     ("GET", "/healthz"),
     ("GET", "/readyz"),
@@ -104,6 +105,11 @@ def asked(home, upload):
         ("DELETE", "/api/v1/uploads/{upload}"): (target, None),
         ("PUT", "/api/v1/uploads/{upload}/{number}"): (target, b"part"),
         ("GET", "/api/v1/why"): (f"?path={home}/k", None),
+        ("GET", "/api/v1/causes"): (f"?of={home}/k", None),
+        ("GET", "/api/v1/links"): (f"?of={home}/k", None),
+        ("POST", "/api/v1/streams/{stream}"): ("", {"events": []}),
+        ("PUT", "/api/v1/subscriptions/{name}"): ("", {"source": "none"}),
+        ("POST", "/api/v1/subscriptions/{name}/ack"): ("", {"receipt": ""}),
         ("GET", "/api/v1/log"): (f"?stream=bucket/{home}", None),
         ("GET", "/api/v1/events"): (f"?stream=bucket/{home}", None),
         ("PUT", "/api/v1/secrets/{name}"): ("", {"value": "x"}),
@@ -135,13 +141,14 @@ def test_quotas_are_listed_only_to_the_bucket_owner(ana, ben, local, home):
     assert [home in [quota["bucket"] for quota in user.get("/api/v1/quotas")["quotas"]] for user in (ana, ben)] == [True, False]
 
 
-def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home):
+def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home, local):
+    local.ok("PUT", "/api/v1/subscriptions/none", {"source": "none"})
     upload = ana.post("/api/v1/uploads", {"bucket": home, "key": "k"})["upload"]
     position = ana.get("/api/v1/log", stream=f"bucket/{home}")["items"][-1]["position"]
     names = {"bucket": home, "key": "k", "*key": "k", "upload": upload, "number": "1", "id": "none",
              "position": str(position), "access_key": KEY[0], "code": "STEAD-0101", "node": "nobody", "revision": "1"}
     names |= {"name": "none", "project": "none", "job": "check"}
-    names |= dict.fromkeys(["snapshot", "table", "cid", "user", "group", "role", "tenant", "provider", "session"], "none")
+    names |= dict.fromkeys(["snapshot", "table", "cid", "user", "group", "role", "tenant", "provider", "session", "stream"], "none")
     ana.post("/api/v1/databases/none", {})
     wrong, seen = [], 0
     for method, path in table(nobody):

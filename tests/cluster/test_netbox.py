@@ -119,7 +119,7 @@ def test_sync_completes_after_an_error_and_keeps_other_fields(hosts, netbox, tmp
     node = hosts.found("--name", "first")
     (tmp_path / "disk").write_bytes(ECHO_DISK)
     stead(node, "vm", "create", "tiny", "--image", tmp_path / "disk", "--memory", "32M")
-    (tmp_path / "fleet.toml").write_text('[project.files]\nupstream = "http://127.0.0.1:9/"\n[node.edge1]\nhostname = "192.0.2.7"\nlocation = {city = "Köln"}\nprojects = ["files"]\n')
+    (tmp_path / "fleet.toml").write_text('[project.files]\nupstream = "rsync://127.0.0.1:9/files/"\n[node.edge1]\nhostname = "192.0.2.7"\nlocation = {city = "Köln"}\nprojects = ["files"]\n')
     stead(node, "mirror", "apply", tmp_path / "fleet.toml")
     (tmp_path / "lab.toml").write_text(INVENTORY)
     inventory = node.json("inventory", "--list")

@@ -99,9 +99,9 @@ def test_the_other_n8n_actions(cluster, n8n, tmp_path):
     (tmp_path / "workflow.json").write_text(json.dumps({"id": "invoice", "name": "Actions", "active": False, "settings": {}, "nodes": nodes, "connections": connections}))
     key = {"STEAD_SERVER": node.ready["endpoints"]["api"], "STEAD_ACCESS_KEY": node.ready["access_key"], "STEAD_SECRET_KEY": node.ready["secret_key"]}
     node.run("subscription", "create", "result", "log", "--type", "Done")
-    with subprocess.Popen(["./start-n8n.sh", tmp_path / "workflow.json"], cwd=PROCESS.parent, env=os.environ | n8n | key, start_new_session=True) as server:
+    with subprocess.Popen(["./start-n8n.sh", tmp_path / "workflow.json"], cwd=PROCESS.parent, env=os.environ | n8n | key | {"TMPDIR": str(tmp_path)}, start_new_session=True) as server:
         try:
-            result = node.run("--json", "subscription", "listen", "result", "--count", "1", limit=300)
+            result = node.run("--json", "subscription", "listen", "result", "--count", "1", limit=240)
         finally:
-            os.killpg(server.pid, 15)
+            os.killpg(server.pid, 9)
     assert json.loads(result.stdout)["data"]["path"] == "box/output" and node.output("cat", "box/output") == b"\0\xff"

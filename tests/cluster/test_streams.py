@@ -109,9 +109,25 @@ def test_listeners_resume_after_the_last_acknowledged_event(node):
     node.start()
     append(node, "count/a", 4)
     assert listen(2) == [3, 4]
+    assert "would skip events" in node.run("subscription", "replay", "counter", "--after", "999999", check=False).stderr
+    assert call(node, node.ready, "GET", "stream-events?after=999999").status == 400
     node.run("subscription", "replay", "counter")
     assert call(node, node.ready, "POST", "subscriptions/counter/ack", {"receipt": receipt}).status == 409
     assert listen(4) == [1, 2, 3, 4] and subscription(node, "counter")["pending"] == 0
+
+
+def test_a_quiet_subscription_keeps_up_without_passing_an_unacknowledged_event(node):
+    for name in ("quiet", "unread"):
+        node.run("subscription", "create", name, name)
+    append(node, "unread", 1)
+    for _ in range(101):
+        last = append(node, "busy", *range(100)).json["position"]
+    append(node, "unread", 2)
+    assert subscription(node, "unread")["pending"] == 2
+    with send(node, node.ready, "GET", "subscriptions/quiet/events"), send(node, node.ready, "GET", "subscriptions/unread/events") as unread:
+        assert len([unread.readline() for _ in range(5)][-1]) > 100
+        wait_for(lambda: subscription(node, "quiet")["position"] > last - 200)
+    assert subscription(node, "unread")["pending"] == 2
 
 
 def test_rejected_events_become_dead_letters_and_can_be_retried(node):
@@ -133,7 +149,7 @@ def test_rejected_events_become_dead_letters_and_can_be_retried(node):
 
 
 def test_a_users_webhook_stops_at_private_addresses_and_with_its_key(node):
-    port, key = free_port(), node.json("key", "create", "app")
+    port, key = free_port(), node.json("key", "create", "app", "--bucket", "user")
     ok(node, key, "PUT", "subscriptions/user", {"source": "user", "webhook": f"http://127.0.0.1:{port}/"})
     with webhook(port) as received:
         append(node, "user", 1)
@@ -149,7 +165,7 @@ def test_a_users_webhook_stops_at_private_addresses_and_with_its_key(node):
 
 def test_a_tenants_events_are_separate_and_encrypted(node):
     node.run("tenant", "create", "acme")
-    key = node.json("key", "create", "app", "--tenant", "acme")
+    key = node.json("key", "create", "root", "--tenant", "acme")
     append(node, "secret", "only for acme", key=key)
     assert ok(node, key, "GET", "streams/secret")["events"][0]["data"] == "only for acme"
     assert call(node, node.ready, "GET", "streams/secret").status == 404

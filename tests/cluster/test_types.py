@@ -151,6 +151,9 @@ def test_every_protocol_rejects_an_invalid_object(node):
     assert dav("PUT", "/box/key", good).status < 300
     refusal = dav("PUT", "/box/key", bad)
     assert refusal.status == 400 and b"field name: expected String" in refusal.body
+    assert dav("PUT", "/box/key", b"").status == 400
+    with pytest.raises(NfsError):
+        nfs.set(nfs.lookup(nfs.mount(), "key"), size=0)
     for name, content in {"good": b'{"name": ""}', "bad": bad}.items():
         handle = nfs.create(nfs.mount(), name)
         try:
@@ -164,8 +167,7 @@ def test_every_protocol_rejects_an_invalid_object(node):
     stored = {key: client.get_object(Bucket="box", Key=key)["Body"].read() for key in ("key", "good", "bad")}
     assert stored == {"key": good, "good": b'{"name": ""}', "bad": b""}
     node.run("bucket", "set", "box", "--schema", "none")
-    client.put_object(Bucket="box", Key="key", Body=bad)
-    assert "box/key is not a valid billing:Customer" in node.run("bucket", "set", "box", "--schema", "billing:Customer", check=False).stderr
+    assert "box/bad is not a valid billing:Customer" in node.run("bucket", "set", "box", "--schema", "billing:Customer", check=False).stderr
     assert "box" not in [own["name"] for own in node.json("schema", "bindings")]
 
 
@@ -181,6 +183,7 @@ def test_links_are_checked_and_queried_in_both_directions(node):
     for target in (LINK, invoice):
         with pytest.raises(ClientError, match="expected a link to a billing:Customer"):
             put(client, "invoices/3", {"customer": target, "cents": 3})
+    assert "no event type Ntoed" in node.run("subscription", "create", "typo", "invoices/*", "--type", "Ntoed", check=False).stderr
     note = ["stream", "append", "invoices/events", "Noted", "--cause", "invoices/1"]
     assert "field Noted.text: expected String" in node.run(*note, json.dumps({"invoice": invoice}), check=False).stderr
     node.run(*note, json.dumps({"invoice": invoice, "text": "<b>markup</b>"}))

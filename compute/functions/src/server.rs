@@ -70,7 +70,8 @@ impl Server {
                 )
             };
             let caller = host.authenticate(peer, &request, &[]).await?.ok_or_else(denied)?;
-            stead_images::authorize_granted(host, &caller, Operation::write(INVOKE, name))?;
+            host.context()
+                .authorize_granted(&caller, Operation::write(INVOKE, name))?;
             // The function must not learn the caller's secret.
             request.headers.remove(header::AUTHORIZATION);
             user = HeaderValue::try_from(&caller.identity.principal.0).ok();

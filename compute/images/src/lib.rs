@@ -17,7 +17,7 @@ mod upstream;
 pub use manifest::{Descriptor, INDEX, MAX_MANIFEST_BYTES};
 pub use reference::{check_digest, check_repository};
 pub use state::{Content, Manifest as ManifestInfo};
-pub use store::{Images, Upload, authorize_granted};
+pub use store::{Images, Upload};
 
 use stead_module::accounts::PolicyActions;
 use stead_module::codes::{Code, Page};

@@ -44,21 +44,6 @@ pub fn not_found(what: impl std::fmt::Display) -> Failure {
     Failure::new(NOT_FOUND, format!("{what} does not exist"))
 }
 
-/// Authorizes an operation on something that has no owner. A user's plain key reaches only that user's own data, so
-/// it needs a role, or a scope that names the resource.
-pub fn authorize_granted(host: &Host, caller: &Caller, operation: Operation<'_>) -> Result<(), Failure> {
-    host.context().authorize(caller, operation)?;
-    let who = &caller.identity;
-    match who.may_oversee() || who.rights().is_some() || !who.key_scope().buckets.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::new(
-            codes::ACCESS_DENIED,
-            "this key was granted no images or functions",
-        )
-        .next("give its user a role, or create a key with `--bucket NAME`")),
-    }
-}
-
 fn check_content(expected: &str, actual: &str) -> Result<(), Failure> {
     (expected == actual).then_some(()).ok_or_else(|| {
         Failure::new(
@@ -132,13 +117,17 @@ impl Images {
     }
 
     pub(crate) fn authorize_read(&self, caller: &Caller, repository: &str) -> Result<(), Failure> {
-        authorize_granted(&self.host, caller, Operation::read(READ, repository))?;
+        self.host
+            .context()
+            .authorize_granted(caller, Operation::read(READ, repository))?;
         check_repository(repository)
     }
 
     /// Fails unless the caller may change the repository. Only its upstream adds to a cached one.
     pub fn authorize_write(&self, caller: &Caller, repository: &str, adds: bool) -> Result<(), Failure> {
-        authorize_granted(&self.host, caller, Operation::write(WRITE, repository))?;
+        self.host
+            .context()
+            .authorize_granted(caller, Operation::write(WRITE, repository))?;
         match self.upstream(repository)?.filter(|_| adds) {
             Some(_) => Err(Failure::new(
                 codes::ACCESS_DENIED,

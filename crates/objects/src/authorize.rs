@@ -64,6 +64,13 @@ impl ReadContext {
         operation.check(&caller.identity)
     }
 
+    /// Like [`Self::authorize`], for a resource that has no owner. A user's plain key reaches only that user's own data,
+    /// so the caller needs a role, or a scope that names the resource.
+    pub fn authorize_granted(&self, caller: &Caller, operation: Operation<'_>) -> Result<(), ObjectError> {
+        self.check_caller(&caller.identity)?;
+        operation.check_granted(&caller.identity)
+    }
+
     /// Authorizes an action of the policy language.
     pub fn authorize_action(&self, ask: &Ask<'_>) -> Result<(), ObjectError> {
         self.check_caller(ask.who)?;

@@ -66,8 +66,7 @@ fn refuse(status: StatusCode, message: impl Into<String>) -> ApiError {
     let code = match status.as_u16() {
         401 | 403 => codes::ACCESS_DENIED,
         404 => codes::NO_SUCH_KEY,
-        409 => codes::CONFLICT,
-        412 => codes::PRECONDITION,
+        409 | 412 => codes::PRECONDITION,
         _ => codes::INVALID,
     };
     ApiError::new(status, code, message).next("")

@@ -281,7 +281,10 @@ impl Solid {
         let download = timeout(FETCH_TIMEOUT, self.download(url, accept))
             .await
             .unwrap_or_else(|_| Err("timed out".into()));
-        let document = download.map_err(|error| format!("cannot fetch {url:.200}: {error}"))?;
+        let document = download.map_err(|error| {
+            format!("cannot fetch {url:.200}: {error}")
+                .replace("set allow_private =", "set solid.allow_private_issuers =")
+        })?;
         let mut documents = self.verifier.documents.lock();
         documents.retain(|_, (at, _)| is_fresh(at));
         if documents.len() < MAX_CACHED {

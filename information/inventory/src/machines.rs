@@ -26,7 +26,7 @@ pub struct Machine {
 
 pub struct Machines {
     pub all: Vec<Machine>,
-    /// The roles that could not be listed, because the node does not run their module.
+    /// The roles that could not be listed, because the node does not run their module or has no quorum.
     pub unknown: Vec<&'static str>,
 }
 
@@ -51,10 +51,14 @@ fn member(node: wire::ClusterNode) -> Machine {
     }
 }
 
-/// `None` if the route's module is disabled.
+/// `None` if the route's module is disabled, or the cluster has no quorum.
 async fn optional(client: &Client, path: &str) -> Result<Option<Value>, Failure> {
     match client.get(Url::new(path)).await {
         Err(failure) if failure.is(codes::MODULE_DISABLED) => Ok(None),
+        Err(failure) if failure.is(codes::UNAVAILABLE) || failure.is(codes::NO_LEADER) => {
+            stead_cli::output::aside(format_args!("warning: {path} is left out: {}", failure.message));
+            Ok(None)
+        }
         Err(failure) if failure.is(stead_mirror::NOT_FOUND) => Ok(Some(Value::Null)),
         result => result.map(Some),
     }

@@ -146,6 +146,7 @@ impl Run<'_> {
                     .await
             }
             Step::NoEvent { stream, r#type } => {
+                self.check_type(stream, r#type.as_deref()).await?;
                 sleep(self.process.quiet()).await;
                 match self
                     .events(stream)
@@ -191,6 +192,18 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// The node refuses an event type that the stream's type lacks.
+    async fn check_type(&self, source: &str, wanted: Option<&str>) -> Result<(), Failure> {
+        self.get(
+            Url::new("/api/v1/stream-events")
+                .with("source", source)
+                .maybe("type", wanted)
+                .with("limit", "1"),
+        )
+        .await
+        .map(drop)
+    }
+
     async fn events(&self, source: &str) -> Result<Vec<Value>, Failure> {
         let (mut all, mut after) = (Vec::new(), self.after.unwrap_or(0).to_string());
         loop {
@@ -223,6 +236,7 @@ impl Run<'_> {
         data: Option<&Value>,
         caused_by: Option<&str>,
     ) -> Result<(), Failure> {
+        self.check_type(stream, Some(wanted)).await?;
         let started = Instant::now();
         let event = loop {
             let seen = self.events(stream).await?;

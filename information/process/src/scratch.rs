@@ -3,7 +3,7 @@
 use crate::FAILED;
 use crate::file::Process;
 use http::Method;
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 use serde_json::{Value, json};
 use std::process::Stdio;
 use std::time::Duration;
@@ -14,6 +14,8 @@ use stead_module::{Failure, codes};
 use stead_types::{Binding, BindingKind, NewSchema, schema};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep};
+
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Repeats a request while the cluster is unavailable, such as during an election.
 pub async fn retry<T>(
@@ -68,10 +70,17 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        if let Some((_, group)) = self.0 {
-            // It fails only if they have all ended.
-            let _ = kill_process_group(group, Signal::TERM);
+        let Some((child, group)) = &mut self.0 else { return };
+        // Signals fail only if all processes have ended.
+        let _ = kill_process_group(*group, Signal::TERM);
+        let started = Instant::now();
+        while child.try_wait().is_ok()
+            && test_kill_process_group(*group).is_ok()
+            && started.elapsed() < STOP_TIMEOUT
+        {
+            std::thread::sleep(Duration::from_millis(50));
         }
+        let _ = kill_process_group(*group, Signal::KILL);
     }
 }
 

@@ -161,11 +161,14 @@ impl Schema {
         }
     }
 
-    /// Whether a type is a keyed union.
-    pub fn is_keyed(&self, name: &str) -> bool {
-        self.types
-            .get(name)
-            .is_some_and(|own| matches!(self.resolve(own), Type::Union(_, Tagging::Keyed)))
+    /// The keys of a keyed union.
+    pub fn keys(&self, name: &str) -> Option<Vec<&str>> {
+        match self.resolve(self.types.get(name)?) {
+            Type::Union(members, Tagging::Keyed) => {
+                Some(members.iter().map(|(key, _)| key.as_str()).collect())
+            }
+            _ => None,
+        }
     }
 
     /// Whether any type has a link to this one.

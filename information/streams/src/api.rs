@@ -147,6 +147,13 @@ async fn select(
         source: query.source.unwrap_or("*".into()),
         types: Vec::from_iter(query.r#type),
     };
+    streams.check_selection(&caller, &selection)?;
+    if query.after > streams.log_head() {
+        return Err(
+            ApiError::invalid(format!("the log ends before position {}", query.after))
+                .next("if a backup was restored, read again from an earlier position"),
+        );
+    }
     let context = streams.host.context();
     let (deadline, mut after) = (
         context.clock.instant() + Duration::from_secs(query.wait.min(30)),

@@ -78,7 +78,7 @@ impl Streams {
     ) -> Result<AppendResult, ApiError> {
         self.host
             .context()
-            .authorize(caller, Operation::write(WRITE, stream))?;
+            .authorize_granted(caller, Operation::write(WRITE, stream))?;
         check_stream_name(stream, false)?;
         check(&request)?;
         loop {

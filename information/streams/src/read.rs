@@ -68,7 +68,7 @@ impl Streams {
     pub fn may_read(&self, caller: &Caller, stream: &str) -> bool {
         self.host
             .context()
-            .authorize(caller, Operation::read(READ, stream))
+            .authorize_granted(caller, Operation::read(READ, stream))
             .is_ok()
     }
 
@@ -76,7 +76,7 @@ impl Streams {
     pub fn authorize_source(&self, caller: &Caller, source: &str) -> Result<Position, ApiError> {
         let context = self.host.context();
         let Some(bucket) = source.strip_prefix("bucket/") else {
-            context.authorize(caller, Operation::read(READ, source))?;
+            context.authorize_granted(caller, Operation::read(READ, source))?;
             return check_stream_name(source, true).map(|()| 0);
         };
         context.authorize_history(&Ask::bucket(&caller.identity, Action::ListBucketVersions, bucket))?;
@@ -85,6 +85,21 @@ impl Streams {
         Ok(record
             .id
             .max(context.history_start(&caller.identity)?.saturating_sub(1)))
+    }
+
+    /// Authorizes a selection, and refuses event types that cannot occur in it.
+    pub fn check_selection(&self, caller: &Caller, selection: &Selection) -> Result<(), ApiError> {
+        self.authorize_source(caller, &selection.source)?;
+        selection
+            .types
+            .iter()
+            .try_for_each(|own| match selection.bucket() {
+                None => self.types.check_event_type(&selection.source, own),
+                Some(_) if ["object.put", "object.deleted"].contains(&own.as_str()) => Ok(()),
+                Some(_) => Err(crate::invalid(
+                    "the event types of a bucket are object.put and object.deleted",
+                )),
+            })
     }
 
     pub fn data(&self, stored: &Stored) -> Result<String, ApiError> {
@@ -156,7 +171,7 @@ impl Streams {
     ) -> Result<EventPage, ApiError> {
         self.host
             .context()
-            .authorize(caller, Operation::read(READ, stream))?;
+            .authorize_granted(caller, Operation::read(READ, stream))?;
         let (last, _) = self
             .tables()?
             .get(&STREAMS, stream)?

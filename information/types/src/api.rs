@@ -114,7 +114,7 @@ fn may_read(types: &Types, caller: &Caller, schema: &str) -> bool {
     types
         .host
         .context()
-        .authorize(caller, Operation::read(READ, schema))
+        .authorize_granted(caller, Operation::read(READ, schema))
         .is_ok()
 }
 
@@ -139,7 +139,7 @@ async fn versions(
     types
         .host
         .context()
-        .authorize(&caller, Operation::read(READ, &name))?;
+        .authorize_granted(&caller, Operation::read(READ, &name))?;
     Ok(Json(
         types
             .history(&types.tables()?, &name)?
@@ -175,7 +175,7 @@ async fn add(
             if after.latest().schema.is_link_target(&tag.name)
                 && !before.latest().schema.is_link_target(&tag.name)
             {
-                types.scan(&bucket, &tag, 0).await.map_err(|error| {
+                types.scan(&bucket, &tag, 0, true).await.map_err(|error| {
                     error.next(format!("version {version} was added; run `stead bucket set {bucket} --schema {}` to index the bucket", tag.at(None)))
                 })?;
             }

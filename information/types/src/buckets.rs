@@ -66,7 +66,7 @@ impl ContentTypes for Types {
     ) -> Result<Vec<Draft>, ObjectError> {
         let result = self.count(self.check_put(binding, put, &content).await);
         result.map_err(|error| match error.status.is_client_error() {
-            true => ObjectError::Invalid(error.body.detail),
+            true => ObjectError::Invalid(format!("{}/{} is {}", put.bucket, put.key, error.body.detail)),
             false => ObjectError::Behind(error.body.detail),
         })
     }
@@ -129,11 +129,14 @@ impl Types {
             .clone()
             .filter(|old| old.is_same_type(&tag))
             .unwrap_or(self.latest(&tag)?);
-        let start = objects.context().views.names()?.position()?;
-        self.scan(bucket, &tag, 0).await?;
+        let (start, was_bound) = (
+            objects.context().views.names()?.position()?,
+            old.as_ref() == Some(&tag),
+        );
+        self.scan(bucket, &tag, 0, was_bound).await?;
         set(Some(&tag)).await?;
         // Objects that were written during the first scan.
-        if let Err(error) = self.scan(bucket, &tag, start).await {
+        if let Err(error) = self.scan(bucket, &tag, start, true).await {
             set(old.as_ref()).await?;
             return Err(error);
         }
@@ -141,18 +144,22 @@ impl Types {
     }
 
     /// Validates and indexes the current objects that were written after a position.
-    pub(crate) async fn scan(&self, bucket: &str, tag: &Tag, after: Position) -> Result<(), ApiError> {
+    pub(crate) async fn scan(
+        &self,
+        bucket: &str,
+        tag: &Tag,
+        after: Position,
+        skip_empty: bool,
+    ) -> Result<(), ApiError> {
         let mut query = ListQuery {
             max: 1000,
             ..ListQuery::default()
         };
         loop {
             let page = self.host.context().views.names()?.list(bucket, &query)?;
-            for (key, record) in page
-                .objects
-                .iter()
-                .filter(|(_, record)| record.seq > after && record.size > 0)
-            {
+            for (key, record) in page.objects.iter().filter(|(key, record)| {
+                record.seq > after && (record.size > 0 || !(skip_empty || key.ends_with('/')))
+            }) {
                 let (history, valid) =
                     self.load(tag, record)
                         .await

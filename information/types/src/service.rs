@@ -254,6 +254,33 @@ impl Types {
         ranked.max().map(|(_, binding)| binding.parse()).transpose()
     }
 
+    /// Fails if the types of a stream, or of the streams that match `PREFIX*`, rule out this event type.
+    pub fn check_event_type(&self, source: &str, event_type: &str) -> Result<(), ApiError> {
+        let (Some(covering), tables) = (self.of_stream(source)?, self.tables()?) else {
+            return Ok(());
+        };
+        let narrower = source
+            .strip_suffix('*')
+            .map(|prefix| tables.scan(&STREAMS, prefix.as_bytes(), None, MAX_STREAM_BINDINGS));
+        let narrower = narrower
+            .transpose()?
+            .into_iter()
+            .flatten()
+            .filter_map(|(_, binding)| binding.parse().ok());
+        for tag in narrower.chain([covering.clone()]) {
+            if self
+                .history(&tables, &tag.schema)?
+                .latest()
+                .schema
+                .keys(&tag.name)
+                .is_none_or(|keys| keys.contains(&event_type))
+            {
+                return Ok(());
+            }
+        }
+        Err(invalid(format!("{covering} has no event type {event_type:.200}")))
+    }
+
     /// Validates an event. If the type is a keyed union, the event's type selects the member.
     pub fn check_event(&self, tag: &Tag, event_type: &str, data: &str) -> Result<(Tag, Vec<Edge>), ApiError> {
         let check = || {
@@ -289,8 +316,8 @@ impl Types {
             .map_err(invalid)?;
         let inner = old
             .schema
-            .is_keyed(&tag.name)
-            .then(|| value.get(event_type).ok().flatten());
+            .keys(&tag.name)
+            .map(|_| value.get(event_type).ok().flatten());
         Ok(Some((
             tag.at(Some(latest)),
             to_json(inner.flatten().unwrap_or(&value))?,
@@ -307,7 +334,7 @@ impl Types {
 
 fn event_value(schema: &Schema, tag: &Tag, event_type: &str, data: &str) -> Result<Ipld, ApiError> {
     let data = decode(data.as_bytes()).map_err(invalid)?;
-    Ok(if schema.is_keyed(&tag.name) {
+    Ok(if schema.keys(&tag.name).is_some() {
         Ipld::Map([(event_type.to_owned(), data)].into())
     } else {
         data

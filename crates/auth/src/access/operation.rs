@@ -49,6 +49,17 @@ impl<'a> Operation<'a> {
         }
     }
 
+    /// Like [`Self::check`], and also refuses a user's key that has neither a scope nor roles.
+    pub fn check_granted(&self, who: &Identity) -> Result<(), ObjectError> {
+        match who.may_oversee() || who.rights().is_some() || !who.key_scope().buckets.is_empty() {
+            true => self.check(who),
+            false => Err(who.denied(
+                self.action,
+                &format!("{} without a role, or a key that is scoped to it", self.resource),
+            )),
+        }
+    }
+
     /// Checks the key's scope and roles. Services call `ReadContext::authorize`, which also checks tenant and revocation.
     pub fn check(&self, who: &Identity) -> Result<(), ObjectError> {
         let scope = self.resource.split('/').next().unwrap_or_default();

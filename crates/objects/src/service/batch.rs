@@ -197,9 +197,18 @@ impl Batch {
         if let Some(binding) = self.objects.binding(&self.bucket)? {
             let mut added = Vec::new();
             for draft in &mut self.events {
-                // File protocols create an empty file before they write to it.
-                if let Body::ObjectPut(put) = &mut draft.body
-                    && put.size > 0
+                let Body::ObjectPut(put) = &mut draft.body else {
+                    continue;
+                };
+                // File protocols create an empty file before they write to it, but must not empty a valid one.
+                if put.size > 0
+                    || self
+                        .objects
+                        .context()
+                        .views
+                        .names()?
+                        .object(&self.bucket, &put.key)?
+                        .is_some_and(|old| old.size > 0)
                 {
                     added.extend(Box::pin(self.objects.check_type(&binding, put, &self.blocks)).await?);
                 }

@@ -66,13 +66,15 @@ fn link_row(
         superseded,
     }: Related,
 ) -> Vec<String> {
+    let version = if path.is_none() {
+        "deleted or hidden"
+    } else if superseded {
+        "earlier"
+    } else {
+        "current"
+    };
     let other = path.unwrap_or(cid) + &event.map(|id| format!(" (event {id})")).unwrap_or_default();
-    vec![
-        direction.into(),
-        field,
-        other,
-        if superseded { "earlier" } else { "current" }.into(),
-    ]
+    vec![direction.into(), field, other, version.into()]
 }
 
 pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {

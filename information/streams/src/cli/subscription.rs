@@ -89,46 +89,59 @@ async fn post(client: &Client, name: &str, verb: &str, body: &impl serde::Serial
         .map(drop)
 }
 
+/// Prints and acknowledges events until the connection ends.
+async fn receive(global: &Global, client: &Client, name: &str, remaining: &mut u64) -> Result<(), Failure> {
+    let mut lines = LinesOf::new(
+        client
+            .send(client::request(
+                Method::GET,
+                url(name).segment("events"),
+                client::empty(),
+            )?)
+            .await?,
+    );
+    let mut receipt = String::new();
+    while *remaining > 0
+        && let Some(line) = lines.next().await?
+    {
+        if let Some(id) = line.strip_prefix(b"id: ") {
+            receipt = String::from_utf8_lossy(id).into_owned();
+        } else if let Some(json) = line.strip_prefix(b"data: ") {
+            let event = serde_json::from_slice(json)
+                .map_err(|error| Failure::new(codes::PROTOCOL, error.to_string()))?;
+            let written = writeln!(std::io::stdout(), "{}", super::event_line(global, &event));
+            written.map_err(|error| {
+                Failure::io("standard output", &error)
+                    .next("repeat the command; the event was not acknowledged")
+            })?;
+            post(
+                client,
+                name,
+                "ack",
+                &Acknowledgement {
+                    receipt: std::mem::take(&mut receipt),
+                    error: None,
+                },
+            )
+            .await?;
+            *remaining -= 1;
+        }
+    }
+    Ok(())
+}
+
 async fn listen(global: &Global, client: &Client, name: &str, mut remaining: u64) -> Result<(), Failure> {
-    // The stream ends when the subscription changes.
     while remaining > 0 {
-        let mut lines = LinesOf::new(
-            client
-                .send(client::request(
-                    Method::GET,
-                    url(name).segment("events"),
-                    client::empty(),
-                )?)
-                .await?,
-        );
-        let mut receipt = String::new();
-        while remaining > 0
-            && let Some(line) = lines.next().await?
-        {
-            if let Some(id) = line.strip_prefix(b"id: ") {
-                receipt = String::from_utf8_lossy(id).into_owned();
-            } else if let Some(json) = line.strip_prefix(b"data: ") {
-                let event = serde_json::from_slice(json)
-                    .map_err(|error| Failure::new(codes::PROTOCOL, error.to_string()))?;
-                // An event that could not be written must stay unacknowledged.
-                writeln!(std::io::stdout(), "{}", super::event_line(global, &event))
-                    .map_err(|error| Failure::io("standard output", &error))?;
-                remaining -= 1;
-                match post(
-                    client,
-                    name,
-                    "ack",
-                    &Acknowledgement {
-                        receipt: std::mem::take(&mut receipt),
-                        error: None,
-                    },
-                )
-                .await
-                {
-                    Err(failure) if failure.is(codes::CONFLICT) => break,
-                    result => result?,
-                }
+        match receive(global, client, name, &mut remaining).await {
+            Err(failure)
+                if [codes::CONFLICT, codes::UNAVAILABLE, codes::NO_LEADER]
+                    .iter()
+                    .any(|code| failure.is(*code)) =>
+            {
+                output::aside(format_args!("reconnecting: {}", failure.message));
+                tokio::time::sleep(std::time::Duration::from_secs(1)).await;
             }
+            result => result?,
         }
     }
     Ok(())

@@ -27,6 +27,7 @@ use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
 use stead_module::state::EventKind;
 
+const MAX_PENDING: usize = 1000;
 /// A quiet event stream gets a comment this often, so that clients and proxies see that it is alive.
 const HEARTBEAT: Duration = Duration::from_secs(2);
 
@@ -123,7 +124,7 @@ impl Streams {
     }
 
     fn authorize_subscriber(&self, caller: &Caller, source: &str) -> Result<(), ApiError> {
-        Ok(self.host.context().authorize(
+        Ok(self.host.context().authorize_granted(
             caller,
             Operation::write(WRITE, source.strip_prefix("bucket/").unwrap_or(source)),
         )?)
@@ -198,7 +199,17 @@ async fn describe(
         owner,
     } = own.definition;
     let selection = Selection { source, types };
-    let pending = streams.select(caller, &selection, None, own.position, 1000).await;
+    let count = async {
+        let (mut count, mut after) = (0, Some(own.position));
+        while let Some(position) = after.filter(|_| count < MAX_PENDING) {
+            let page = streams
+                .select(caller, &selection, None, position, MAX_PENDING - count)
+                .await?;
+            (count, after) = (count + page.events.len(), page.more.then_some(page.next));
+        }
+        Ok::<_, ApiError>(count)
+    };
+    let pending = count.await;
     SubscriptionInfo {
         name,
         source: selection.source,
@@ -207,7 +218,7 @@ async fn describe(
         secret: None,
         owner,
         position: own.position,
-        pending: pending.as_ref().map_or(0, |page| page.events.len()),
+        pending: pending.as_ref().copied().unwrap_or(0),
         dead_letters: own.dead_letters,
         error: pending.err().map(|error| error.body.detail),
     }
@@ -247,7 +258,7 @@ async fn create(
     JsonBody(new): JsonBody<NewSubscription>,
 ) -> Reply<SubscriptionInfo> {
     streams.authorize_subscriber(&caller, &new.source)?;
-    streams.authorize_source(&caller, &new.source)?;
+
     if !(1..=100).contains(&name.len())
         || !name
             .chars()
@@ -261,7 +272,16 @@ async fn create(
     new.types
         .iter()
         .try_for_each(|own| check_label("an event's type", own))?;
+    streams.check_selection(
+        &caller,
+        &Selection {
+            source: new.source.clone(),
+            types: new.types.clone(),
+        },
+    )?;
     let mut transaction = streams.host.state().transaction(&caller);
+    // A late acknowledgement can leave a deleted subscription with a revision.
+    let revision = streams.tables()?.revision(&subject(&name))?;
     let old = streams
         .tables()?
         .get(&SUBSCRIPTIONS, &name)?
@@ -281,7 +301,7 @@ async fn create(
                 "limit exceeded: at most {MAX_SUBSCRIPTIONS} subscriptions"
             )));
         }
-        None => transaction.expect(&subject(&name), 0),
+        None => transaction.expect(&subject(&name), revision),
     }
     let old_webhook = old.as_ref().and_then(|old| old.webhook.as_ref());
     let webhook = new
@@ -329,15 +349,13 @@ async fn replay(
     Path(name): Path<String>,
     JsonBody(After { after }): JsonBody<After>,
 ) -> Result<StatusCode, ApiError> {
-    streams
-        .change(
-            &caller,
-            &name,
-            Replayed {
-                after: after.min(streams.log_head()),
-            },
-        )
-        .await
+    let position = streams.subscription(&caller, &name, true)?.position;
+    if after > position {
+        return Err(invalid(format!(
+            "subscription {name} is at position {position}, so starting after {after} would skip events"
+        )));
+    }
+    streams.change(&caller, &name, Replayed { after }).await
 }
 
 async fn retry(

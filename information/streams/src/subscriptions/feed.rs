@@ -11,6 +11,8 @@ use stead_module::api::ApiError;
 use stead_module::auth::Caller;
 
 const BATCH: usize = 100;
+/// The position is stored after this many log entries without a match, which bounds the scan after a restart.
+const MAX_SKIPPED: u64 = 10_000;
 /// The longest wait for events, after which the caller's rights are checked again.
 const IDLE: Duration = Duration::from_secs(3);
 
@@ -21,6 +23,8 @@ pub struct Feed {
     /// The last dead letter that was considered, until all have been.
     dead_letter: Option<Position>,
     position: Position,
+    /// The last event that it has returned.
+    sent: Position,
 }
 
 impl Feed {
@@ -29,6 +33,7 @@ impl Feed {
             streams,
             name,
             dead_letter: Some(0),
+            sent: 0,
             position: subscription.position,
             subscription,
         }
@@ -41,13 +46,13 @@ impl Feed {
             &self.subscription.definition,
             self.streams.log_head(),
         );
-        let is_current = streams
+        let stored = streams
             .tables()?
             .get(&SUBSCRIPTIONS, &self.name)?
-            .is_some_and(|own| own.epoch == self.subscription.epoch);
-        if !is_current || streams.host.tasks().shutdown_signal().is_set() {
+            .filter(|own| own.epoch == self.subscription.epoch);
+        let Some(stored) = stored.filter(|_| !streams.host.tasks().shutdown_signal().is_set()) else {
             return Ok(None);
-        }
+        };
         streams.authorize_source(caller, &definition.source)?;
         if let Some(after) = self.dead_letter {
             let letters = streams.tables()?.scan(
@@ -72,7 +77,15 @@ impl Feed {
         let page = streams
             .select(caller, &selection, None, self.position, BATCH)
             .await?;
-        self.position = page.next;
+        (self.position, self.sent) = (
+            page.next,
+            page.events.last().map_or(self.sent, |last| last.position),
+        );
+        if stored.position >= self.sent && self.position > stored.position + MAX_SKIPPED {
+            streams
+                .acknowledge(&streams.system, &self.name, (stored.epoch, self.position), None)
+                .await?;
+        }
         if page.events.is_empty() && !page.more {
             streams.wait_past(head, IDLE).await;
         }

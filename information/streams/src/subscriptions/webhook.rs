@@ -188,7 +188,7 @@ impl<'a> Target<'a> {
                     rejections += u32::from(matches!(status.as_u16(), 400 | 409 | 413 | 415 | 422 | 500));
                     format!("the webhook returned {status}")
                 }
-                Err(error) => error,
+                Err(error) => error.replace("set allow_private =", "set streams.allow_private_webhooks ="),
             };
             self.streams.counters.failures.inc();
             if rejections >= self.webhook.attempts {

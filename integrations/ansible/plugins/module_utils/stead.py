@@ -26,7 +26,12 @@ class Stead:
     def read(self, *words: str) -> Any:
         status, output, errors = self.attempt(*words)
         if status != 0:
-            self.module.fail_json(msg=(errors or output).strip(), rc=status, changed=self.changed)
+            try:
+                error = json.loads(errors.splitlines()[-1])["error"]
+                errors = f"{error['code']}: {error['message']}. Next step: {error['next']}"
+            except (IndexError, KeyError, ValueError):
+                errors = (errors or output).strip()
+            self.module.fail_json(msg=errors, rc=status, changed=self.changed)
         return json.loads(output.splitlines()[-1])
 
     def change(self, *words: str) -> Any:

@@ -32,6 +32,8 @@ def main() -> None:
         if bucket:
             stead.change("bucket", "delete", "--", name)
         stead.finish()
+    if schema not in (None, "none") and schema not in [f"{own['name']}:{kind}" for own in stead.read("schema", "list") for kind in own["types"]]:
+        stead.module.fail_json(msg=f"The type {schema} does not exist.")
     if not bucket:
         stead.change("bucket", "create", *["--versioned"] * stead.options["versioned"], "--", name)
     elif stead.options["versioned"] and bucket["versioning"] != "enabled":
