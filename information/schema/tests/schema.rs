@@ -1,5 +1,7 @@
 //! Errors, limits, compatibility and migrations. `tests/cluster/test_types.py` compares the rest with `@ipld/schema`.
 
+#![allow(clippy::unwrap_used)]
+
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use serde_json::{Value, json};
@@ -152,7 +154,7 @@ proptest! {
         let original = Vec::from_iter(source.split_whitespace());
         let mut words = original.clone();
         for (place, word) in edits {
-            words[place.index(original.len())] = word.get(&original);
+            words[place.index(original.len())] = *word.get(&original);
         }
         fuzz(&(words.join(" ") + "\0{\"new\": {\"a\": {}}}"));
     }

@@ -83,7 +83,7 @@ impl Streams {
         check(&request)?;
         loop {
             let mut transaction = self.host.state().transaction(caller);
-            {
+            if request.idempotency_key.is_some() || request.expected_version.is_some() {
                 let tables = self.tables()?;
                 if let Some(earlier) = self.by_key(&tables, stream, &request, None)? {
                     return Ok(earlier);

@@ -82,6 +82,14 @@ pub struct After {
     pub after: Position,
 }
 
+#[derive(Deserialize, JsonSchema)]
+#[schemars(rename = "DeadLetterQuery")]
+struct PageQuery {
+    /// Start after this position.
+    #[serde(default)]
+    after: Position,
+}
+
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct DeadLetterInfo {
     pub position: Position,
@@ -101,7 +109,7 @@ pub fn routes() -> Vec<Endpoint> {
         get("/api/v1/subscriptions/{name}/events", tag, "Streams the unacknowledged events", listen).events::<StreamEvent>(),
         post("/api/v1/subscriptions/{name}/ack", tag, "Acknowledges events", acknowledge).takes::<Acknowledgement>().status(204),
         post("/api/v1/subscriptions/{name}/replay", tag, "Delivers the events after a position again", replay).takes::<After>().status(204),
-        get("/api/v1/subscriptions/{name}/dead-letters", tag, "Lists up to 100 dead letters", dead_letters).query::<After>().json::<Vec<DeadLetterInfo>>(),
+        get("/api/v1/subscriptions/{name}/dead-letters", tag, "Lists up to 100 dead letters", dead_letters).query::<PageQuery>().json::<Vec<DeadLetterInfo>>(),
         post("/api/v1/subscriptions/{name}/retry", tag, "Delivers the dead letters again", retry).status(204),
     ]
 }
@@ -397,7 +405,7 @@ async fn dead_letters(
     Service(streams): Service<Streams>,
     caller: Caller,
     Path(name): Path<String>,
-    Query(After { after }): Query<After>,
+    Query(PageQuery { after }): Query<PageQuery>,
 ) -> Reply<Vec<DeadLetterInfo>> {
     streams.subscription(&caller, &name, false)?;
     let letters = streams
