@@ -142,21 +142,25 @@ def test_answers_say_when_an_object_expires(s3, bucket):
         rule(ID="tagged", Filter={"Tag": {"Key": "k", "Value": "v"}}, Expiration={"Days": 10}),
         rule(ID="big", Filter={"ObjectSizeGreaterThan": 10}, Expiration={"Days": 20}))
 
+    started = time.time()
+
     def announced(answer):
         found = re.fullmatch(r'expiry-date="(.*)", rule-id="(.*)"', answer["Expiration"])
         date = datetime.datetime.strptime(found[1], "%a, %d %b %Y %H:%M:%S GMT").replace(tzinfo=UTC)
         assert date.timestamp() % DAY == 0
-        days = (date - datetime.datetime.now(UTC)).total_seconds() / DAY
-        return found[2], int(days)
+        # The object was stored between the start and now, and a test day lasts only seconds.
+        days = {"far": 30, "tagged": 10, "big": 20}[found[2]]
+        assert started <= date.timestamp() - days * DAY <= time.time() + DAY
+        return found[2]
 
     made = s3.put_object(Bucket=bucket, Key="logs/1", Body=b"x")
-    assert announced(made) == ("far", 30)
-    assert announced(s3.head_object(Bucket=bucket, Key="logs/1")) == ("far", 30)
-    assert announced(s3.get_object(Bucket=bucket, Key="logs/1")) == ("far", 30)
-    assert announced(s3.put_object(Bucket=bucket, Key="logs/2", Body=b"x" * 11)) == ("big", 20)
-    assert announced(s3.put_object(Bucket=bucket, Key="logs/3", Body=b"x" * 11, Tagging="k=v")) == ("tagged", 10)
+    assert announced(made) == "far"
+    assert announced(s3.head_object(Bucket=bucket, Key="logs/1")) == "far"
+    assert announced(s3.get_object(Bucket=bucket, Key="logs/1")) == "far"
+    assert announced(s3.put_object(Bucket=bucket, Key="logs/2", Body=b"x" * 11)) == "big"
+    assert announced(s3.put_object(Bucket=bucket, Key="logs/3", Body=b"x" * 11, Tagging="k=v")) == "tagged"
     assert "Expiration" not in s3.put_object(Bucket=bucket, Key="other", Body=b"x")
-    assert announced(s3.copy_object(Bucket=bucket, Key="logs/4", CopySource=f"{bucket}/other")) == ("far", 30)
+    assert announced(s3.copy_object(Bucket=bucket, Key="logs/4", CopySource=f"{bucket}/other")) == "far"
 
 
 # What follows is carried out while the test waits: `[s3] lifecycle_day_seconds`.
