@@ -51,7 +51,10 @@ pub(super) async fn run(global: &Global, client: &NetBox, site: Option<&str>) ->
 
 /// Prints the inventory of a JSON object of NetBox's lists, and notes on standard error.
 pub fn print(global: &Global, source: &dyn Display, lists: &str) -> Result<(), Failure> {
-    let invalid = |error: &dyn Display| Failure::new(codes::INVENTORY, format!("{source}: {error}"));
+    let invalid = |error: &dyn Display| Failure {
+        exit: stead_module::failure::USAGE,
+        ..Failure::new(codes::INVENTORY, format!("{source}: {error}"))
+    };
     let imported = netbox::import(lists).map_err(|error| invalid(&error).next(error.next.clone()))?;
     let tables = toml::to_string(&imported.lab).map_err(|error| invalid(&error))?;
     let lab =

@@ -23,7 +23,7 @@ pub enum Command {
     /// Deliver events from a stored position, to webhooks or listeners
     #[command(
         subcommand,
-        after_help = "Example:\n  stead subscription create billing 'orders/*' --webhook https://billing.example.org/events"
+        after_help = "Example:\n  stead subscription create pay 'orders/*' --webhook https://example.org/hook"
     )]
     Subscription(subscription::Action),
     /// Show the typed links from and to an object or event

@@ -14,7 +14,7 @@ use stead_module::{Failure, codes};
 pub enum Action {
     /// Create a subscription, or change it and keep its position
     #[command(
-        after_help = "Examples:\n  stead subscription create billing 'orders/*' --webhook https://billing.example.org/events\n  stead subscription create uploads bucket/invoices --type object.put"
+        after_help = "Examples:\n  stead subscription create pay 'orders/*' --webhook https://example.org/hook\n  stead subscription create uploads bucket/invoices --type object.put"
     )]
     Create {
         /// The subscription's name
