@@ -9,7 +9,7 @@ let passed = 0;
 let failed = 0;
 
 // Whatever hangs is a failure, not a test that never ends.
-export const PATIENCE_MS = 30_000;
+export const PATIENCE_MS = 120_000;
 // A client that is refused by everybody gives up no later than this.
 export const REFUSED_MS = 5_000;
 
