@@ -13,6 +13,7 @@ use probe::{Happened, Probe};
 use serde::Serialize;
 use std::time::Duration;
 use stead_client::wire;
+use tokio::signal::unix::Signal;
 use tokio::time::Instant;
 
 /// The longest that writing may pause while another leader is elected, in seconds: what `docs/cluster.md` promises.
@@ -53,10 +54,11 @@ pub(super) async fn run(global: &Global, args: &Drill) -> Result<u8, Failure> {
         }
         return Ok(failure::OK);
     }
+    let interrupt = super::interrupts()?;
     let mut probe = Probe::begin(&client).await?;
     let begun: Result<wire::Drill, _> = client.post(url.clone(), &asked(false)).await;
     let happened = match begun {
-        Ok(_) => watch(global, &client, &mut probe, args.seconds).await,
+        Ok(_) => watch(global, &client, &mut probe, args.seconds, interrupt).await,
         Err(error) => Err(error),
     };
     let lost = probe.end().await;
@@ -143,6 +145,7 @@ async fn watch(
     client: &Client,
     probe: &mut Probe<'_>,
     seconds: u32,
+    mut interrupt: Signal,
 ) -> Result<Happened, Failure> {
     let bar = progress::spinner("drill: press Ctrl-C to stop", global.json);
     let begin = Instant::now();
@@ -152,7 +155,7 @@ async fn watch(
     loop {
         tokio::select! {
             () = &mut over => break,
-            _ = tokio::signal::ctrl_c() => {
+            _ = interrupt.recv() => {
                 stopped = true;
                 break;
             }

@@ -85,10 +85,11 @@ async fn follow(shown: &mut Shown, client: &Client, args: &LogShow) -> Result<u8
     let url = filtered(Url::new("/api/v1/events"), args);
     let url = url.with("from", &from.unwrap_or(1).to_string());
     let mut lines = LinesOf::new(client.send(request(Method::GET, url, empty())?).await?);
+    let mut interrupt = super::interrupts()?;
     loop {
         let line = tokio::select! {
             line = lines.next() => line?,
-            _ = tokio::signal::ctrl_c() => return Ok(failure::OK),
+            _ = interrupt.recv() => return Ok(failure::OK),
         };
         match line {
             Some(line) => {
