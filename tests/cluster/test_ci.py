@@ -82,6 +82,8 @@ def test_a_push_runs_the_pipeline_with_its_cache_and_secrets(node, tmp_path):
 
 def test_a_pipeline_gets_only_what_it_was_granted(node, tmp_path):
     repository = Repository(tmp_path)
+    refused = node.run("ci", "add", "guest", "--repo", str(repository.remote), "--secret", "misspelled", check=False)
+    assert 'secret "misspelled" does not exist' in refused.stderr
     node.run("ci", "add", "guest", "--repo", str(repository.remote), "--app", "guest")
     deploy = lambda app="guest": {"name": "deploy", "image": "stead/deploy", "settings": {"app": app}}
     link = {"name": "link", "image": "base:1", "commands": [f"ln -s {node.data}/root.json leak"]}

@@ -150,6 +150,9 @@ impl Pipelines {
         rules
             .iter()
             .try_for_each(|(holds, problem)| holds.then_some(()).ok_or_else(|| invalid(*problem)))?;
+        for name in pipeline.secrets.iter().chain(&pipeline.credentials) {
+            self.scheduler.secret(&self.system, name)?;
+        }
         let secret = self.find(&pipeline.name).map_or_else(
             |_| Ok(hex::encode(context.rng.bytes::<24>())),
             |row| self.webhook_secret(&row),

@@ -114,18 +114,20 @@ impl Scheduler {
         Ok(())
     }
 
+    /// The value of one of the cluster's secrets, if the caller may read it.
+    pub fn secret(&self, caller: &Caller, name: &str) -> Result<String, Failure> {
+        let secret = self.host.require::<Accounts>()?.secret(caller, None, name);
+        secret.map_err(|error| match error.status {
+            StatusCode::NOT_FOUND => {
+                invalid(format!("secret {name:?} does not exist")).next("create it with `stead secret set`")
+            }
+            _ => error.into(),
+        })
+    }
+
     /// Fills in the secrets and hashes, and checks that external volumes exist.
     async fn complete(&self, caller: &Caller, spec: &mut Spec) -> Result<(), Failure> {
-        let secret = |name: &str| {
-            self.host
-                .require::<Accounts>()?
-                .secret(caller, None, name)
-                .map_err(|error| match error.status {
-                    StatusCode::NOT_FOUND => invalid(format!("secret {name:?} does not exist"))
-                        .next("create it with `stead secret set`"),
-                    _ => error.into(),
-                })
-        };
+        let secret = |name: &str| self.secret(caller, name);
         for Definition { service, task } in spec.services.values_mut() {
             for (variable, name) in &task.secret_environment {
                 task.environment.insert(variable.clone(), secret(name)?);
