@@ -152,6 +152,11 @@ def test_every_protocol_rejects_an_invalid_object(node):
     refusal = dav("PUT", "/box/key", bad)
     assert refusal.status == 400 and b"field name: expected String" in refusal.body
     assert dav("PUT", "/box/key", b"").status == 400
+    for key, content in {"folder/good": good, "folder/bad": bad}.items():
+        client.put_object(Bucket="plain", Key=key, Body=content)
+    copied = dav("COPY", "/plain/folder/", Destination=f"{dav.url}/box/folder/")
+    assert copied.status == 207 and b"bad" in copied.body and b"403 Forbidden" in copied.body, (copied.status, copied.body)
+    assert s3_code(client.get_object, Bucket="box", Key="folder/bad") == "NoSuchKey"
     with pytest.raises(NfsError):
         nfs.set(nfs.lookup(nfs.mount(), "key"), size=0)
     for name, content in {"good": b'{"name": ""}', "bad": bad}.items():

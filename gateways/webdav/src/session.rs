@@ -74,7 +74,8 @@ impl Session {
                 return FsError::Forbidden;
             }
             ErrorKind::IsDirectory => (StatusCode::METHOD_NOT_ALLOWED, FsError::Forbidden),
-            ErrorKind::Invalid => (StatusCode::BAD_REQUEST, FsError::GeneralFailure),
+            // A member of a copied folder is reported with the library's status.
+            ErrorKind::Invalid => (StatusCode::BAD_REQUEST, FsError::Forbidden),
             ErrorKind::NameTooLong => (StatusCode::URI_TOO_LONG, FsError::PathTooLong),
             ErrorKind::NoSpace | ErrorKind::Quota => {
                 (StatusCode::INSUFFICIENT_STORAGE, FsError::InsufficientStorage)
