@@ -41,18 +41,7 @@ impl Objects {
         draft: Draft,
         attached: Attached,
     ) -> Result<Appended, ObjectError> {
-        self.append_with(who, require, (Vec::new(), draft), attached)
-            .await
-    }
-
-    /// Like [`Self::append_attached`], with further events first.
-    pub(super) async fn append_with(
-        &self,
-        who: &Identity,
-        require: Vec<Precondition>,
-        (mut events, draft): (Vec<Draft>, Draft),
-        attached: Attached,
-    ) -> Result<Appended, ObjectError> {
+        let mut events = attached.events;
         let (record, _upload) = attached.external.unzip();
         events.extend(record.map(|record| Draft {
             at: draft.at,

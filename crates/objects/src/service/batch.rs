@@ -195,23 +195,23 @@ impl Batch {
     /// Returns the position of the first event once all are durable.
     pub async fn commit(mut self) -> Result<Position, ObjectError> {
         if let Some(binding) = self.objects.binding(&self.bucket)? {
-            let mut added = Vec::new();
-            for draft in &mut self.events {
-                let Body::ObjectPut(put) = &mut draft.body else {
-                    continue;
-                };
-                // File protocols create an empty file before they write to it, but must not empty a valid one.
-                if put.size > 0
-                    || self
-                        .objects
-                        .context()
-                        .views
-                        .names()?
-                        .object(&self.bucket, &put.key)?
-                        .is_some_and(|old| old.size > 0)
-                {
-                    added.extend(Box::pin(self.objects.check_type(&binding, put, &self.blocks)).await?);
+            let (mut puts, mut added) = (Vec::new(), Vec::new());
+            {
+                let names = self.objects.context().views.names()?;
+                for draft in &mut self.events {
+                    // File protocols create an empty file before they write to it, but must not empty a valid one.
+                    if let Body::ObjectPut(put) = &mut draft.body
+                        && (put.size > 0
+                            || names
+                                .object(&self.bucket, &put.key)?
+                                .is_some_and(|old| old.size > 0))
+                    {
+                        puts.push(put);
+                    }
                 }
+            }
+            for put in puts {
+                added.extend(Box::pin(self.objects.check_type(&binding, put, &self.blocks)).await?);
             }
             self.events.extend(added);
         }

@@ -10,9 +10,7 @@
 //! key is told before any byte is.
 
 use super::ObjectError;
-
 use bytes::{Bytes, BytesMut};
-
 use hkdf::Hkdf;
 use sha2::Sha256;
 use std::fmt;

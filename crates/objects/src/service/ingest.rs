@@ -23,6 +23,7 @@ use stead_block::unixfs::DagBuilder;
 use stead_block::{Block, BlockWriter, Durability};
 use stead_event::body::Checksum;
 use stead_event::{Body, Cid, cids};
+use stead_log::Draft;
 use stead_log::command::INLINE_MAX;
 use stead_runtime::blocking;
 use tokio::sync::mpsc;
@@ -57,6 +58,8 @@ pub(super) struct Ingested {
 pub(super) struct Attached {
     /// Small blocks.
     pub blocks: Vec<(Cid, Bytes)>,
+    /// Events of modules, such as the index of a typed object's links.
+    pub events: Vec<Draft>,
     /// The record of blocks in an external store, which precedes the object's event, and the upload that keeps GC from
     /// deleting them.
     pub external: Option<(Body, Box<dyn DataUpload>)>,
@@ -193,7 +196,7 @@ async fn small(bytes: Bytes, claims: Claims, cipher: Option<Cipher>) -> Result<I
         checksum,
         attached: Attached {
             blocks: vec![(cid, bytes)],
-            external: None,
+            ..Attached::default()
         },
         stripes: None,
         pin: None,
@@ -262,8 +265,8 @@ async fn large(
         md5,
         checksum,
         attached: Attached {
-            blocks: Vec::new(),
             external: event.zip(external),
+            ..Attached::default()
         },
         stripes: written.stripes,
         pin: Some(written.pin),

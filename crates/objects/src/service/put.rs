@@ -77,10 +77,10 @@ impl Objects {
         let limits = &self.context().limits;
         check_metadata(limits, &metadata)?;
         check_tags(limits, &tags)?;
-        if verify
+        let is_large = verify
             .content_length
-            .is_none_or(|length| length > INLINE_MAX as u64)
-        {
+            .is_none_or(|length| length > INLINE_MAX as u64);
+        if is_large {
             // The append checks this for all; here it spares a client from sending gigabytes in vain.
             self.require_bucket(&bucket)?;
             self.check_quota(&bucket, [(&*key, verify.content_length)])?;
@@ -90,11 +90,7 @@ impl Objects {
             self.keeping(&bucket, verify.content_length, cipher)?,
             limits.put_bytes,
         );
-        if verify
-            .content_length
-            .is_none_or(|length| length > INLINE_MAX as u64)
-            && self.binding(&bucket)?.is_some()
-        {
+        if is_large && self.binding(&bucket)?.is_some() {
             typed::check_size(verify.content_length.unwrap_or(0))?;
             // Validation reads the blocks back, which an external store allows only after the commit.
             (keeping.external, max_bytes) = (None, typed::MAX_TYPED_BYTES);
@@ -144,7 +140,7 @@ impl Objects {
         mut put: ObjectPut,
         mut require: Vec<Precondition>,
         expect: Option<Expect>,
-        attached: Attached,
+        mut attached: Attached,
     ) -> Result<PutDone, ObjectError> {
         let (bucket, checksum) = (put.bucket.clone(), put.checksum.clone());
         let (cid, etag, size) = (put.cid, put.etag.clone(), put.size);
@@ -161,10 +157,10 @@ impl Objects {
                 expect,
             });
         }
-        let events = match self.binding(&bucket)? {
-            Some(binding) => Box::pin(self.check_type(&binding, &mut put, &attached.blocks)).await?,
-            None => Vec::new(),
-        };
+        // The bucket may have been bound to a type during the upload.
+        if let Some(binding) = self.binding(&bucket)? {
+            attached.events = Box::pin(self.check_type(&binding, &mut put, &attached.blocks)).await?;
+        }
         let asked = Lock {
             retention: put.retention,
             hold: put.hold,
@@ -179,7 +175,7 @@ impl Objects {
             ..self.draft(who, put)
         };
         let event = draft.id;
-        let appended = match self.append_with(who, require, (events, draft), attached).await {
+        let appended = match self.append_attached(who, require, draft, attached).await {
             Err(ObjectError::Precondition(why)) => return Err(self.unmet(&bucket, expected, why)),
             appended => appended?,
         };

@@ -143,7 +143,7 @@ pub fn build_in(
                 continue;
             };
             let (directory, segment) = names::split(key);
-            close_until((keys, include), &mut stack, directory, &mut done, out)?;
+            close_until(keys, include, &mut stack, directory, &mut done, out)?;
             open_until(&mut stack, directory, temporary);
             let entry = keys.entry(names::name_of(segment), cid, record.size)?;
             if let Some(open) = stack.last_mut() {
@@ -155,7 +155,7 @@ pub fn build_in(
             None => break,
         }
     }
-    close_until((keys, include), &mut stack, "", &mut done, out)?;
+    close_until(keys, include, &mut stack, "", &mut done, out)?;
     if let Some(root) = stack.pop() {
         done.insert(root.prefix, Some(root.entries.finish(out)?));
     }
@@ -176,7 +176,8 @@ fn open_until<'a>(stack: &mut Vec<Open<'a>>, directory: &str, temporary: &'a Pat
 
 /// Closes directories until the one on top is above `directory` (or is it).
 fn close_until(
-    (keys, include): (&Keys<'_>, Include<'_>),
+    keys: &Keys<'_>,
+    include: Include<'_>,
     stack: &mut Vec<Open<'_>>,
     directory: &str,
     done: &mut Directories,

@@ -134,7 +134,7 @@ pub enum Series {
         #[command(flatten)]
         query: In<SeriesQuery>,
         /// Only series that have this tag value; may be repeated
-        #[arg(long, value_name = "NAME=VALUE", value_parser = parse_tag)]
+        #[arg(long, value_name = "NAME=VALUE", value_parser = stead_cli::pair)]
         tag: Vec<(String, String)>,
     },
     /// Show, set or remove retention policies and rollups
@@ -213,9 +213,4 @@ pub enum Attachment {
     /// Release the content that no database needs to garbage collection
     #[command(after_help = "Example:\n  stead attachment sweep")]
     Sweep,
-}
-
-fn parse_tag(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
-    Ok((name.into(), value.into()))
 }
