@@ -181,6 +181,8 @@ fn an_ext_body_that_would_not_read_back_is_refused_before_it_is_proposed() {
         Ipld::List(vec![slash]),
         Ipld::Float(f64::NAN),
         Ipld::Float(f64::INFINITY),
+        Ipld::Integer(i128::MAX),
+        (0..200).fold(Ipld::Null, |inner, _| Ipld::List(vec![inner])),
     ] {
         assert!(ext(bad.clone()).check().is_err(), "{bad:?}");
     }

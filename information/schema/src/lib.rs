@@ -1,6 +1,7 @@
 //! [IPLD Schemas](https://ipld.io/docs/schemas/): parsing, validation, compatibility and migrations. No I/O.
 
 mod compatibility;
+mod entries;
 mod lexer;
 mod migration;
 mod model;

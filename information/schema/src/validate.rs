@@ -1,9 +1,10 @@
 //! Checks a value against a type, in one pass without backtracking.
 
+use crate::entries::Entries;
 use crate::model::{Field, Item, Layout, Tagging, Type};
 use crate::{Ipld, Result, Schema, fail};
 use ipld_core::cid::Cid;
-use std::collections::BTreeMap;
+
 use std::fmt;
 
 /// Limit on the nesting of typed values.
@@ -181,11 +182,11 @@ impl<'a> Walk<'a> {
                 },
                 _,
             ) => {
-                let Some(entries) = entries(value, *pairs) else {
+                let Some(entries) = Entries::of(value, *pairs) else {
                     return mismatch();
                 };
                 let key_type = Type::Named(key.clone());
-                for (name, (index, value)) in entries {
+                for (name, (index, value)) in entries.all() {
                     if key != "String" {
                         self.value(&key_type, &name.into(), &path.join(Segment::Key(name)))?;
                     }
@@ -269,7 +270,7 @@ impl<'a> Walk<'a> {
                 &parts
             }
             (Layout::Map | Layout::Pairs, _) => {
-                return Some(self.fields(fields, entries(value, *layout == Layout::Pairs)?, path));
+                return Some(self.fields(fields, &Entries::of(value, *layout == Layout::Pairs)?, None, path));
             }
             _ => return None,
         };
@@ -286,10 +287,21 @@ impl<'a> Walk<'a> {
         }))
     }
 
-    fn fields(&mut self, fields: &[Field], mut entries: Entries<'_>, path: &Path<'_>) -> Result<()> {
+    /// `tag` is the key of an inline union's discriminant, which is no field.
+    fn fields(
+        &mut self,
+        fields: &[Field],
+        entries: &Entries<'_>,
+        tag: Option<&str>,
+        path: &Path<'_>,
+    ) -> Result<()> {
+        let mut known = usize::from(tag.is_some());
         for field in fields {
-            match entries.remove(field.key.as_str()) {
-                Some((index, value)) => self.entry(&field.item, (&field.key, index), value, path)?,
+            match entries.get(&field.key) {
+                Some((index, value)) => {
+                    known += 1;
+                    self.entry(&field.item, (&field.key, index), value, path)?;
+                }
                 None if field.is_required() => {
                     return path
                         .join(Segment::Key(&field.key))
@@ -298,9 +310,15 @@ impl<'a> Walk<'a> {
                 None => {}
             }
         }
-        let Some((unknown, _)) = entries.pop_first() else {
+        if known == entries.len() {
             return Ok(());
-        };
+        }
+        let is_unknown = |key: &&str| Some(*key) != tag && fields.iter().all(|field| field.key != *key);
+        let unknown = entries
+            .all()
+            .map(|(key, _)| key)
+            .find(is_unknown)
+            .unwrap_or_default();
         let keys = Vec::from_iter(fields.iter().map(|field| field.key.as_str())).join(", ");
         path.join(Segment::Key(unknown))
             .error(format_args!("unknown field; the fields are {keys:.300}"))
@@ -340,10 +358,9 @@ impl<'a> Walk<'a> {
                 let definition @ Type::Struct(fields, _) = self.schema.resolve(member) else {
                     return None;
                 };
-                let mut rest = entries(value, false)?;
-                rest.remove(tag.as_str());
+
                 Some(
-                    self.fields(fields, rest, path)
+                    self.fields(fields, &Entries::Map(map), Some(tag), path)
                         .map(|()| self.record(definition, path)),
                 )
             }),
@@ -353,30 +370,5 @@ impl<'a> Walk<'a> {
             let tags = Vec::from_iter(members.iter().map(|(tag, _)| tag.as_str())).join(", ");
             path.error(format_args!("expected {declared}, one of {tags:.300}"))
         })
-    }
-}
-
-/// Values by key, each with its index if it is in a list of pairs.
-type Entries<'a> = BTreeMap<&'a str, (Option<usize>, &'a Ipld)>;
-
-fn entries(value: &Ipld, pairs: bool) -> Option<Entries<'_>> {
-    match (value, pairs) {
-        (Ipld::Map(map), false) => Some(
-            map.iter()
-                .map(|(key, value)| (key.as_str(), (None, value)))
-                .collect(),
-        ),
-        (Ipld::List(list), true) => {
-            let all = list.iter().enumerate().map(|(index, pair)| match pair {
-                Ipld::List(pair) => match &pair[..] {
-                    [Ipld::String(key), value] => Some((key.as_str(), (Some(index), value))),
-                    _ => None,
-                },
-                _ => None,
-            });
-            all.collect::<Option<Entries<'_>>>()
-                .filter(|entries| entries.len() == list.len())
-        }
-        _ => None,
     }
 }

@@ -53,6 +53,7 @@ fn check(request: &AppendRequest) -> Result<(), ApiError> {
                 "an event's data exceeds the limit of 64 KiB; store it as an object, and link to it",
             ));
         }
+        // Unlike the request's parser, this also refuses numbers and escapes that readers cannot decode.
         let value = serde_json::from_str(data.get())
             .map_err(|error| invalid(format!("invalid event data: {error}")))?;
         if depth(&value) > MAX_DEPTH {
@@ -103,7 +104,7 @@ impl Streams {
             for event in self.prepare(caller, stream, &request)? {
                 transaction.append(stream, &event)?;
             }
-            let last = match transaction.commit().await {
+            let (last, tables) = match transaction.commit_and_read().await {
                 // Another append came first. The next round finds its key or its version.
                 Err(StateError::Conflict)
                     if request.expected_version.is_some()
@@ -113,7 +114,7 @@ impl Streams {
                 }
                 committed => committed?,
             };
-            let (tables, count) = (self.tables()?, request.events.len() as u64);
+            let count = request.events.len() as u64;
             self.counters.appended.inc_by(count);
             return match self.by_key(&tables, stream, &request, Some(last))? {
                 Some(result) => Ok(result),

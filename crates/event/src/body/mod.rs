@@ -159,6 +159,9 @@ impl Body {
     /// event must not fail to be written.
     pub fn check(&self) -> Result<(), EventError> {
         let Self::Ext(ext) = self else { return Ok(()) };
+        if is_plain_json(&ext.body, PLAIN_DEPTH) {
+            return Ok(());
+        }
         let written =
             serde_ipld_dagjson::to_vec(&ext.body).map_err(|e| EventError::Malformed(e.to_string()))?;
         match serde_ipld_dagjson::from_slice::<Ipld>(&written) {
@@ -203,5 +206,20 @@ impl Body {
             Self::LogSealed(LogSealed { tenant, .. }) => format!("log/{tenant}"),
             Self::Ext(Ext { owner, .. }) => format!("ext/{owner}"),
         }
+    }
+}
+
+/// Well within the recursion limit of the JSON decoder.
+const PLAIN_DEPTH: usize = 32;
+
+/// Whether a value is certain to survive DAG-JSON, because it uses none of its special cases.
+fn is_plain_json(value: &Ipld, depth: usize) -> bool {
+    let is_plain = |child| depth > 0 && is_plain_json(child, depth - 1);
+    match value {
+        Ipld::Null | Ipld::Bool(_) | Ipld::String(_) => true,
+        Ipld::Integer(number) => i64::try_from(*number).is_ok(),
+        Ipld::List(items) => items.iter().all(is_plain),
+        Ipld::Map(fields) => !fields.contains_key("/") && fields.values().all(is_plain),
+        Ipld::Float(_) | Ipld::Bytes(_) | Ipld::Link(_) => false,
     }
 }

@@ -55,4 +55,11 @@ impl Ext {
         }
         ipld_core::serde::from_ipld(self.body.clone()).ok()
     }
+
+    /// The envelope's [`expect`](Envelope::expect). It decodes the event only if it has that field.
+    pub fn expected_revisions(&self) -> Vec<(String, Position)> {
+        let has_any = matches!(&self.body, Ipld::Map(fields) if fields.contains_key("expect"));
+        let envelope = has_any.then(|| self.envelope()).flatten();
+        envelope.map(|envelope| envelope.expect).unwrap_or_default()
+    }
 }

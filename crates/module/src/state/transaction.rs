@@ -1,7 +1,7 @@
 //! Validates a module's events and appends them atomically.
 
 use super::blocks::Staged;
-use super::{EventKind, FEATURE, Schema, State, StateError, feature};
+use super::{EventKind, FEATURE, Reader, Schema, State, StateError, feature};
 use ipld_core::ipld::Ipld;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -100,7 +100,12 @@ impl Transaction {
     /// Returns the position of the last event once the change is durable on a quorum and visible on this node.
     ///
     /// After [`StateError::Log`], [`StateError::Unavailable`] or cancellation, the change may still have committed.
-    pub async fn commit(mut self) -> Result<Position, StateError> {
+    pub async fn commit(self) -> Result<Position, StateError> {
+        Ok(self.commit_and_read().await?.0)
+    }
+
+    /// Like [`Self::commit`], and also returns tables that include the change.
+    pub async fn commit_and_read(mut self) -> Result<(Position, Reader), StateError> {
         if self.blocks.interrupted {
             return Err(StateError::invalid(
                 "a block write of this transaction failed or was cancelled",
@@ -126,8 +131,7 @@ impl Transaction {
             .map_err(|error| LogError::Unavailable(error.to_string()))??;
         context.metrics.appended(appended.last + 1 - appended.first);
         // Reports a fold that failed on these events.
-        self.state.read_local(&self.caller)?;
-        Ok(appended.last)
+        Ok((appended.last, self.state.read_local(&self.caller)?))
     }
 
     /// Returns the events for another append, such as a batch of objects. Their expected revisions apply to all of it.

@@ -206,9 +206,8 @@ fn record_revision(
 pub(crate) fn revisions_match(read: &impl Read, append: &Append) -> Result<bool, ViewError> {
     for draft in &append.events {
         let Body::Ext(ext) = &draft.body else { continue };
-        let scope = Scope::new(&ext.owner, &append.tenant);
-        for (subject, expected) in ext.envelope().into_iter().flat_map(|envelope| envelope.expect) {
-            if scope.revision(read, &subject)? != expected {
+        for (subject, expected) in ext.expected_revisions() {
+            if Scope::new(&ext.owner, &append.tenant).revision(read, &subject)? != expected {
                 return Ok(false);
             }
         }

@@ -12,6 +12,9 @@ use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use stead_event::{Position, Tenant};
 
+/// CBOR tag 42, which starts every link in DAG-CBOR.
+const LINK_TAG: [u8; 2] = [0xd8, 42];
+
 /// A sorted map from byte strings to rows of type `V`.
 ///
 /// Every `Cid` in a row is a GC root: its blocks are kept, repaired, checked and backed up while the row exists.
@@ -176,9 +179,11 @@ impl<'a, 't> Writer<'a, 't> {
         row: &V,
     ) -> Result<(), StateError> {
         let bytes = serde_ipld_dagcbor::to_vec(row).map_err(StateError::invalid)?;
-        let decoded: Ipld = serde_ipld_dagcbor::from_slice(&bytes).map_err(StateError::invalid)?;
         let mut links = Vec::new();
-        decoded.references(&mut links);
+        if bytes.windows(2).any(|pair| pair == LINK_TAG) {
+            let decoded: Ipld = serde_ipld_dagcbor::from_slice(&bytes).map_err(StateError::invalid)?;
+            decoded.references(&mut links);
+        }
         let result = self.write(table.name, key.as_ref(), Some(&bytes), &Roots(links));
         self.check(result)
     }
