@@ -112,4 +112,7 @@ class Nut:
             if process is not None and process.poll() is None:
                 process.kill()
                 process.wait()
+        # pytest shows this only for a failed test.
+        for log in sorted(self.dir.glob("*.log")):
+            print(f"{log.name}:", log.read_text(errors="replace"))
         shutil.rmtree(self.dir, ignore_errors=True)

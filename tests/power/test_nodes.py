@@ -71,7 +71,8 @@ def test_a_node_tells_what_feeds_it_and_stops_when_that_fails(cluster, nut):
 
     # Unknown is not fine, and no reason to stop.
     nut.freeze("rack")
-    assert "stale" in is_fed_by(node, "unknown", MAX_AGE + 20)["why"]
+    # upsd reports the driver as stale, or as not connected if their connection has dropped.
+    assert "the driver" in is_fed_by(node, "unknown", MAX_AGE + 20)["why"]
     assert "stead_ups_on_battery{" not in metrics(node)
     nut.says("rack", **FINE | dict(ups_status="OL OB LB"))
     nut.thaw("rack")
