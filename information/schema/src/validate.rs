@@ -4,7 +4,6 @@ use crate::entries::Entries;
 use crate::model::{Field, Item, Layout, Tagging, Type};
 use crate::{Ipld, Result, Schema, fail};
 use ipld_core::cid::Cid;
-
 use std::fmt;
 
 /// Limit on the nesting of typed values.
@@ -358,7 +357,6 @@ impl<'a> Walk<'a> {
                 let definition @ Type::Struct(fields, _) = self.schema.resolve(member) else {
                     return None;
                 };
-
                 Some(
                     self.fields(fields, &Entries::Map(map), Some(tag), path)
                         .map(|()| self.record(definition, path)),
