@@ -53,6 +53,7 @@ pub struct Tail(Arc<Inner>);
 struct Inner {
     dir: PathBuf,
     tenants: RwLock<BTreeMap<Tenant, Arc<TenantTail>>>,
+    publication: Mutex<()>,
 }
 
 struct TenantTail {
@@ -70,6 +71,7 @@ impl Tail {
         let inner = Inner {
             dir: dir.to_owned(),
             tenants: RwLock::default(),
+            publication: Mutex::default(),
         };
         let entries = match std::fs::read_dir(dir) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Self(Arc::new(inner))),
@@ -105,6 +107,13 @@ impl Tail {
             .entry(tenant.clone())
             .or_insert_with(new)
             .clone()
+    }
+
+    /// Makes reads past the head wait until the guard is dropped. The engine holds it from before it commits the views
+    /// until it has published their heads, so a position found in a view is always readable.
+    #[must_use]
+    pub fn begin_publication(&self) -> impl Drop + '_ {
+        self.0.publication.lock()
     }
 
     /// Makes lines up to `head` visible. Only the engine calls this, after it flushed them. A head before
@@ -158,8 +167,11 @@ impl Tail {
         max: usize,
         parse: bool,
     ) -> Result<Vec<Line>, SegmentError> {
-        let head = self.head(tenant);
-        let from = from.max(1);
+        let (mut head, from) = (self.head(tenant), from.max(1));
+        if from > head.seq {
+            drop(self.0.publication.lock());
+            head = self.head(tenant);
+        }
         if from > head.seq || max == 0 {
             return Ok(Vec::new());
         }

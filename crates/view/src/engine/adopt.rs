@@ -84,6 +84,7 @@ impl Core {
             projections.finish(&mut tables)?;
             database::set_point(&mut tables, tenant, &point)?;
         }
+        let _publication = self.shared.tail.begin_publication();
         transaction.commit()?;
         self.shared.tail.publish(tenant, head);
         Ok(())

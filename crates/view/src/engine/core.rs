@@ -124,6 +124,8 @@ impl Core {
         let mut transaction = database.begin_write()?;
         transaction.set_durability(Durability::None)?;
         let written = self.write(&transaction, entries);
+        let tail = self.shared.tail.clone();
+        let publication = tail.begin_publication();
         let committed = match written {
             Ok(written) => transaction.commit().map(|()| written).map_err(ViewError::from),
             Err(error) => {
@@ -142,12 +144,13 @@ impl Core {
                 }
                 for tenant in &written.touched {
                     if let Some(writer) = self.writers.get(tenant) {
-                        self.shared.tail.publish(tenant, writer.head());
+                        tail.publish(tenant, writer.head());
                     }
                 }
                 Ok(written.outcomes)
             }
             Err(error) => {
+                drop(publication);
                 if let Err(worse) = self.roll_back(&before) {
                     self.broken = Some(worse.to_string());
                     return Err(worse);
@@ -334,5 +337,33 @@ impl Drop for Core {
                 std::mem::forget(database);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::engine::testing::{create, open};
+    use stead_event::Tenant;
+    use stead_log::Machine;
+
+    #[test]
+    fn a_position_found_in_a_view_is_readable_in_the_log() {
+        let data = tempfile::tempdir().unwrap();
+        let (mut engine, views, tail) = open(data.path(), "aa");
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                for number in 1..=250 {
+                    engine.apply(vec![create(number)]).unwrap();
+                }
+            });
+            while !writer.is_finished() {
+                let position = views.names().unwrap().position().unwrap();
+                if position > tail.head(&Tenant::main()).seq {
+                    let lines = tail.read(&Tenant::main(), position, 1).unwrap();
+                    assert_eq!(lines.first().map(|line| line.seq), Some(position));
+                }
+            }
+        });
+        assert_eq!(tail.head(&Tenant::main()).seq, 250);
     }
 }

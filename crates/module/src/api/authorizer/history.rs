@@ -159,15 +159,16 @@ impl Authorizer {
     /// The CIDs of all objects, parts and pins that a policy denies the caller; an error if `root` is one.
     /// No index maps a CID to its objects, so this scans the log if any bucket has such a policy.
     pub fn denied_content(&self, root: &Cid) -> Result<HashSet<Cid>, ApiError> {
-        let mut from = Position::MAX;
-        for (name, bucket) in self.context.views.names()?.buckets()? {
+        let (names, mut from) = (self.context.views.names()?, Position::MAX);
+        for (name, bucket) in names.buckets()? {
             if self.may_be_denied(&name)? {
                 from = from.min(bucket.id);
             }
         }
         let (log, tenant) = (&self.context.tail, &self.context.tenant);
         let v1 = |cid: &Cid| Cid::new_v1(cid.codec(), *cid.hash());
-        let (head, mut denied) = (log.head(tenant).seq, HashSet::new());
+        let (head, mut denied) = (names.position()?, HashSet::new());
+        drop(names);
         while from <= head {
             let batch = tokio::task::block_in_place(|| log.read(tenant, from, BATCH))
                 .map_err(ApiError::log_damaged)?;
