@@ -3,6 +3,7 @@
 STEAD_BIN names the binary. Every node has a directory of its own below one that is removed behind the test.
 """
 
+import contextlib
 import json
 import os
 import queue
@@ -255,6 +256,9 @@ class Cluster:
     def end(self):
         for node in self.nodes:
             node.end()
+            # pytest shows this only for a failed test.
+            with contextlib.suppress(FileNotFoundError):
+                print(f"{node.data}.log:\n{node.log()}")
 
 
 def start_all(nodes, limit=PATIENCE):

@@ -6,7 +6,7 @@ A listener stands for their network cards and starts their processes.
 import pathlib
 
 from cards import address
-from nut import wait
+from nut import Nut, wait
 from test_nodes import FINE, LOW
 
 
@@ -97,6 +97,27 @@ def test_who_stopped_for_the_ups_is_woken_when_the_mains_are_back(cluster, cards
     notes = [pathlib.Path(node.data) / "outage.json" for node in (a, b, c)]
     wait(lambda: not any(note.exists() for note in notes), "the outage is forgotten", 60)
     assert address("b") not in cards.called
+
+
+def test_nodes_that_missed_a_short_outage_wake_the_one_that_stopped(cluster, cards, nut, request):
+    """Only c sees the outage: a second NUT server stands in for polls that miss it."""
+    unaware = Nut()
+    request.addfinalizer(unaware.end)
+    unaware.start(rack=FINE)
+    nut.start(rack=FINE)
+    for name, server in zip("abc", (unaware, unaware, nut)):
+        cluster.settings = (
+            f'[power]\nwake_mac = "{address(name)}"\nwake_to = ["{cards.place}"]\nevery_seconds = 1\n'
+            f'ups = "rack@{server.address}"\nups_nodes = ["c", "a", "b"]\nstop_seconds = 3\n'
+        )
+        c = cluster.add("--name", name)
+    cluster.settle()
+    for node in cluster.nodes:
+        knows(node, "abc")
+    nut.says("rack", **LOW)
+    assert c.process.wait(timeout=60) == 0
+    cards.wait("c")
+    assert list(cards.called) == [address("c")]
 
 
 def test_the_first_that_is_up_wakes_the_others_in_groups(cluster, cards, nut):

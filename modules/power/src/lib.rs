@@ -42,9 +42,9 @@ impl Module for PowerModule {
         let waker = Waker::new(host.clone(), settings.clone(), readings.clone());
         host.provide(Arc::new(readings.clone()));
         host.provide(waker.clone());
-        rpc::serve(&waker, settings.wake_to.clone(), readings.clone());
+        let notices = rpc::serve(&waker, settings.wake_to.clone(), readings.clone());
         sleep::spawn(host, &settings);
-        monitor::spawn(host, &settings, waker, readings.clone())?;
+        monitor::spawn(host, &settings, waker, readings.clone(), notices)?;
         host.health_check(move || report::checks(readings.get(), settings.breaker_watts));
         Ok(())
     }

@@ -4,6 +4,7 @@
 
 use crate::outage::Outage;
 use crate::report::{failure, figures, log_verdict, reading, supply, word};
+use crate::rpc::{OutageNotice, announce_outage};
 use crate::settings::{FedBy, Power};
 use crate::{Waker, meter_file, stop_order};
 use futures::future::join_all;
@@ -15,6 +16,7 @@ use stead_module::machine::PowerReadings;
 use stead_module::{Failure, Host, codes};
 use stead_power::{Look, Meter, PowerError, Reading, Source, Supply, Ups, Verdict, Watch};
 use stead_runtime::{TaskKind, blocking};
+use tokio::sync::mpsc;
 
 /// Interval between saves of the meter, long enough to spare an SD card.
 const SAVE_INTERVAL: Duration = Duration::from_secs(900);
@@ -25,6 +27,7 @@ pub(super) fn spawn(
     settings: &Power,
     waker: Arc<Waker>,
     readings: PowerReadings,
+    notices: mpsc::Receiver<OutageNotice>,
 ) -> Result<(), Failure> {
     let (sources, fed_by) = settings
         .build()
@@ -48,6 +51,7 @@ pub(super) fn spawn(
         settings: settings.clone(),
         waker,
         readings,
+        notices,
     };
     let every = Duration::from_secs(settings.every_seconds);
     let mut stop = host.tasks().shutdown_signal();
@@ -83,6 +87,7 @@ struct Watcher {
     settings: Power,
     waker: Arc<Waker>,
     readings: PowerReadings,
+    notices: mpsc::Receiver<OutageNotice>,
 }
 
 /// The results of one poll.
@@ -96,6 +101,7 @@ struct Round {
 impl Watcher {
     /// Polls all sources, and returns the delay until the next poll.
     async fn round(&mut self, every: Duration) -> Duration {
+        self.record_notices();
         let clock = self.host.context().clock.clone();
         let asked = self.sources.iter_mut().map(|source| {
             let clock = &clock;
@@ -166,7 +172,12 @@ impl Watcher {
             Verdict::Stop(_) if self.due.is_none() => {
                 let (begins, stopping) = stop_order::plan(&self.host, &self.settings, runtime).await;
                 let at = self.host.context().clock.now_micros();
-                self.outage.begins(stopping, at);
+                self.outage.begins(stopping.clone(), at);
+                let notice = OutageNotice {
+                    ups: fed_by.name.clone(),
+                    nodes: stopping,
+                };
+                announce_outage(&self.host, notice).await;
                 tracing::warn!(
                     in_seconds = begins.as_secs(),
                     "this node will stop unless mains power returns"
@@ -181,6 +192,21 @@ impl Watcher {
         let charged = ups.and_then(|ups| ups.charge_percent);
         self.verdict = Some(verdict);
         self.after_outage(charged, now).await;
+    }
+
+    /// Records the outages of this node's UPS that other members have reported.
+    fn record_notices(&mut self) {
+        let context = self.host.context();
+        while let Ok(notice) = self.notices.try_recv() {
+            let is_own_ups = self
+                .fed_by
+                .as_ref()
+                .is_some_and(|(fed_by, _)| fed_by.name == notice.ups);
+            if is_own_ups && notice.nodes.contains(&context.node.0) {
+                self.outage.begins(notice.nodes, context.clock.now_micros());
+                self.outage.goes_on(&self.waker);
+            }
+        }
     }
 
     /// Wakes the other nodes once mains power is back and the battery can cover another clean stop.

@@ -1,7 +1,7 @@
 //! Peer requests. Their JSON form must stay compatible between releases.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +10,11 @@ use stead_event::NodeId;
 use stead_module::Host;
 use stead_module::machine::PowerReadings;
 use stead_power::wake::{CardAddress, wake};
+use tokio::sync::mpsc;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// Outage notices kept between two polls. The nodes on one UPS all send the same.
+const MAX_NOTICES: usize = 64;
 
 #[derive(Serialize, Deserialize)]
 enum Request {
@@ -19,6 +22,15 @@ enum Request {
     Wake(Vec<String>),
     /// Return the latest [`Usage`], if any.
     Power,
+    /// The sender is about to stop.
+    Outage(OutageNotice),
+}
+
+/// The nodes that stop because a UPS is critical.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct OutageNotice {
+    pub ups: String,
+    pub nodes: BTreeSet<String>,
 }
 
 /// A member's latest measurement.
@@ -28,11 +40,15 @@ pub(crate) struct Usage {
     pub month_watt_hours: f64,
 }
 
-/// Handles members' requests, and lets the cluster wake sleeping members.
-pub(crate) fn serve(waker: &Arc<crate::Waker>, wake_to: Vec<SocketAddr>, readings: PowerReadings) {
-    let host = &waker.host;
+/// Handles members' requests, and lets the cluster wake sleeping members. Returns the members' outage notices.
+pub(crate) fn serve(
+    waker: &Arc<crate::Waker>,
+    wake_to: Vec<SocketAddr>,
+    readings: PowerReadings,
+) -> mpsc::Receiver<OutageNotice> {
+    let (host, (notices, received)) = (&waker.host, mpsc::channel(MAX_NOTICES));
     host.on_rpc(move |request: Request| {
-        let (wake_to, readings) = (wake_to.clone(), readings.clone());
+        let (wake_to, readings, notices) = (wake_to.clone(), readings.clone(), notices.clone());
         async move {
             let response = match request {
                 Request::Wake(cards) => serde_json::to_value(send(&cards, &wake_to).await?),
@@ -40,6 +56,7 @@ pub(crate) fn serve(waker: &Arc<crate::Waker>, wake_to: Vec<SocketAddr>, reading
                     watts: power.watts,
                     month_watt_hours: power.month_watt_hours,
                 })),
+                Request::Outage(notice) => serde_json::to_value(notices.try_send(notice).is_ok()),
             };
             response.map_err(|error| error.to_string())
         }
@@ -56,6 +73,12 @@ pub(crate) fn serve(waker: &Arc<crate::Waker>, wake_to: Vec<SocketAddr>, reading
             }
         })
     }));
+    received
+}
+
+/// Tells the reachable members about an outage, which may end before their next poll of the UPS.
+pub(crate) async fn announce_outage(host: &Host, notice: OutageNotice) {
+    host.broadcast::<bool>(&Request::Outage(notice), TIMEOUT).await;
 }
 
 async fn send(cards: &[String], wake_to: &[SocketAddr]) -> Result<Vec<String>, String> {
