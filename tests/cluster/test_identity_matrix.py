@@ -398,6 +398,9 @@ def test_a_revocation_ends_idle_and_busy_connections(node):
     basic = base64.b64encode(f"{key['access_key']}:{key['secret_key']}".encode()).decode()
     push = f"POST /v2/box/blobs/uploads/?digest=sha256:{'0' * 64} HTTP/1.1\r\nHost: stead\r\nAuthorization: Basic {basic}"
     sockets["registry"].sendall(f"{push}\r\nContent-Length: 9000000\r\n\r\nstart".encode())
+    sockets["manifest"] = socket.create_connection(("127.0.0.1", port(node, "registry")))
+    push = f"PUT /v2/box/manifests/late HTTP/1.1\r\nHost: stead\r\nAuthorization: Basic {basic}"
+    sockets["manifest"].sendall(f"{push}\r\nContent-Length: 9000\r\n\r\nstart".encode())
     name, secret = b"uid=leaver,ou=people,dc=stead", key["secret_key"].encode()
     bind = b"\x02\x01\x03\x04%c%s\x80%c%s" % (len(name), name, len(secret), secret)
     sockets["ldap"].sendall(b"\x30%c\x02\x01\x01\x60%c%s" % (len(bind) + 5, len(bind), bind))

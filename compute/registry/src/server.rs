@@ -138,6 +138,16 @@ impl Server {
                 "log in with an access key and its secret".into(),
             )
         })?;
+        let who = caller.identity.clone();
+        let reply = self.route(caller, request, body);
+        self.host
+            .context()
+            .until_revoked(&who, reply)
+            .await
+            .map_err(Failure::from)?
+    }
+
+    async fn route(&self, caller: Caller, request: &Parts, body: listen::Body) -> Reply {
         let path = request.uri.path().replace("%3A", ":");
         let path = path.strip_prefix("/v2").unwrap_or("/?").trim_start_matches('/');
         let (rest, last) = path.rsplit_once('/').unwrap_or(("", path));

@@ -8,7 +8,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_images::Upload;
-use stead_module::Failure;
 use stead_module::net::listen;
 use tokio::time::Instant;
 
@@ -63,13 +62,8 @@ impl Call<'_> {
         )
     }
 
-    async fn receive(&self, upload: &mut Upload, body: listen::Body) -> Result<(), Failure> {
-        let (context, write) = (self.server.host.context(), upload.write(body.into_data_stream()));
-        context.until_revoked(&self.caller.identity, write).await?
-    }
-
     async fn complete(&self, mut upload: Upload, digest: &str, body: listen::Body) -> Reply {
-        self.receive(&mut upload, body).await?;
+        upload.write(body.into_data_stream()).await?;
         self.server
             .images
             .authorize_write(&self.caller, self.repository, true)?;
@@ -135,7 +129,7 @@ impl Call<'_> {
                 self.keep(id, upload, StatusCode::RANGE_NOT_SATISFIABLE)
             }
             (&Method::PATCH, _) => {
-                self.receive(&mut upload, body).await?;
+                upload.write(body.into_data_stream()).await?;
                 self.keep(id, upload, StatusCode::ACCEPTED)
             }
             (&Method::PUT, Some(digest)) => self.complete(upload, &digest, body).await,
