@@ -46,7 +46,6 @@ use crate::failure::Failure;
 use clap::{ArgMatches, FromArgMatches};
 use stead_cli::{Commands, path, progress};
 use stead_module::Registry;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Runs a command and returns its exit code.
 pub async fn run(modules: &Registry, global: &Global, matches: &ArgMatches) -> Result<u8, Failure> {
@@ -99,9 +98,4 @@ pub async fn run(modules: &Registry, global: &Global, matches: &ArgMatches) -> R
         Command::Completions(args) => shell::completions(parser(modules), &args),
         Command::Man(args) => shell::man(parser(modules), &args),
     }
-}
-
-/// Listens for Ctrl-C. In a loop, `tokio::signal::ctrl_c` loses a signal that arrives between two iterations.
-fn interrupts() -> Result<Signal, Failure> {
-    signal(SignalKind::interrupt()).map_err(|error| Failure::io("cannot handle signals", &error))
 }

@@ -48,14 +48,24 @@ pub fn grouped(program: Command, modules: &Registry) -> Command {
         .map(|command| command.get_name().len())
         .max()
         .unwrap_or(0);
+    let modules: Vec<&Commands> = modules.declared().map(|(_, commands)| commands).collect();
+    let declared: Vec<_> = visible()
+        .filter_map(|command| {
+            Some((
+                modules
+                    .iter()
+                    .find_map(|module| module.group_of(command.get_name()))?,
+                command,
+            ))
+        })
+        .collect();
     let mut list = String::new();
     for (group, heading, core) in GROUPS {
         let core = core.iter().filter_map(|name| program.find_subcommand(name));
-        let declared = visible().filter(|command| {
-            modules
-                .declared::<Commands>()
-                .any(|(_, module)| module.group_of(command.get_name()) == Some(*group))
-        });
+        let declared = declared
+            .iter()
+            .filter(|(own, _)| own == group)
+            .map(|(_, command)| *command);
         list += &format!("{header}{heading} commands:{header:#}\n");
         for command in core.chain(declared) {
             let (name, about) = (

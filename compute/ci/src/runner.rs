@@ -13,13 +13,13 @@ use std::process::Stdio;
 use std::time::Duration;
 use stead_cli::Global;
 use stead_cli::client::{Needs, find};
+use stead_cli::signals::StopSignals;
 use stead_compose::pipeline::{Pipeline, Step, admits};
 use stead_engine::{Container, Engine, Setup, programs};
 use stead_module::{Failure, codes};
 use stead_workload::{Mount, MountKind, Task};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Command;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -306,13 +306,11 @@ impl Runner<'_> {
                     .next("no step has run; see docs/ci.md")
             })?;
         }
-        let mut terminate =
-            signal(SignalKind::terminate()).map_err(|error| Failure::io("cannot handle signals", &error))?;
+        let mut signals = StopSignals::listen()?;
         let result = tokio::select! {
             failures = self.run_steps(pipeline) => if failures.is_empty() { Ok(()) } else { Err(failed(format!("the pipeline has failed at {}", failures.join(", ")))) },
             () = sleep(deadline) => Err(failed("the pipeline has exceeded its time limit")),
-            _ = terminate.recv() => Err(failed("the pipeline was cancelled")),
-            _ = tokio::signal::ctrl_c() => Err(failed("the pipeline was cancelled")),
+            _ = signals.next() => Err(failed("the pipeline was cancelled")),
         };
         for container in self.containers.take() {
             container

@@ -11,6 +11,7 @@ pub mod output;
 pub mod path;
 pub mod progress;
 mod secret;
+pub mod signals;
 pub mod when;
 
 pub use commands::{Commands, Group};

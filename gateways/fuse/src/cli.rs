@@ -8,10 +8,11 @@ use fuser::{Config, MountOption, Session, SessionACL};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use stead_cli::client::{Needs, find};
+use stead_cli::signals::{StopSignals, listen};
 use stead_cli::{Global, output, when};
 use stead_module::{Failure, codes, failure};
 use stead_runtime::blocking;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 
 const FUSE_MAGIC: rustix::fs::FsWord = 0x6573_5546;
 
@@ -84,8 +85,7 @@ async fn serve(
             MountOption::RW
         },
     ];
-    let listen = |kind| signal(kind).map_err(|error| Failure::io("cannot listen for signals", &error));
-    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let mut signals = StopSignals::listen()?;
     // Under nohup the mount outlives its terminal.
     let mut hangup = listen(if signal_mask(std::process::id(), "SigIgn:") & 1 == 0 {
         SignalKind::hangup()
@@ -108,8 +108,7 @@ async fn serve(
     }
     let ended = tokio::select! {
         ended = blocking(move || session.run()) => ended,
-        _ = interrupt.recv() => Ok(()),
-        _ = terminate.recv() => Ok(()),
+        _ = signals.next() => Ok(()),
         _ = hangup.recv() => Ok(()),
     };
     // A busy mount is detached instead. The error of a mount that is already gone does not matter.

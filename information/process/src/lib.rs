@@ -9,11 +9,11 @@ use file::Process;
 use scratch::Scratch;
 use serde::Serialize;
 use std::path::PathBuf;
+use stead_cli::signals::StopSignals;
 use stead_cli::{Commands, Global, Group, output};
 use stead_module::codes::{Code, Page};
 use stead_module::failure::{self, Failure};
 use stead_module::{Manifest, Module, codes};
-use tokio::signal::unix::{SignalKind, signal};
 
 const FAILED: Code = Code(872);
 
@@ -112,12 +112,11 @@ async fn run(
             file.display()
         )));
     }
-    let listen = |kind| signal(kind).map_err(|error| Failure::io("cannot handle signals", &error));
-    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let mut signals = StopSignals::listen()?;
     let scratch = Scratch::create(global, process.timeout()).await?;
     let result = tokio::select! {
         result = run_all(global, &scratch, &process) => result,
-        _ = async { tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} } } => Err(Failure::new(codes::INTERRUPTED, "the test was interrupted")),
+        _ = signals.next() => Err(Failure::new(codes::INTERRUPTED, "the test was interrupted")),
     };
     let deleted = if keep { Ok(()) } else { scratch.delete().await };
     if keep || deleted.is_err() {

@@ -13,7 +13,7 @@ use probe::{Happened, Probe};
 use serde::Serialize;
 use std::time::Duration;
 use stead_client::wire;
-use tokio::signal::unix::Signal;
+use tokio::signal::unix::{Signal, SignalKind};
 use tokio::time::Instant;
 
 /// The longest that writing may pause while another leader is elected, in seconds: what `docs/cluster.md` promises.
@@ -54,7 +54,7 @@ pub(super) async fn run(global: &Global, args: &Drill) -> Result<u8, Failure> {
         }
         return Ok(failure::OK);
     }
-    let interrupt = super::interrupts()?;
+    let interrupt = stead_cli::signals::listen(SignalKind::interrupt())?;
     let mut probe = Probe::begin(&client).await?;
     let begun: Result<wire::Drill, _> = client.post(url.clone(), &asked(false)).await;
     let happened = match begun {

@@ -85,7 +85,7 @@ async fn follow(shown: &mut Shown, client: &Client, args: &LogShow) -> Result<u8
     let url = filtered(Url::new("/api/v1/events"), args);
     let url = url.with("from", &from.unwrap_or(1).to_string());
     let mut lines = LinesOf::new(client.send(request(Method::GET, url, empty())?).await?);
-    let mut interrupt = super::interrupts()?;
+    let mut interrupt = stead_cli::signals::listen(tokio::signal::unix::SignalKind::interrupt())?;
     loop {
         let line = tokio::select! {
             line = lines.next() => line?,

@@ -8,16 +8,16 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
+use stead_cli::signals::StopSignals;
 use stead_cluster::Relay;
 use stead_module::net::tls::ServerTls;
 use stead_node::{Builder, JoinTarget, Node};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The exit code after a second Ctrl-C, as shells count it.
 const INTERRUPTED: u8 = 130;
 
 pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
-    let mut signals = Signals::new()?;
+    let mut signals = StopSignals::listen()?;
     process::raise_open_files();
     let builder = builder(global, args)?;
     let node = tokio::select! {
@@ -121,28 +121,6 @@ fn show_code(json: bool, code: &str) {
         output::print(&format!(
             "This node is waiting for approval. Run this on a cluster member:\n\n  stead approve {code}\n\n"
         ));
-    }
-}
-
-struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl Signals {
-    fn new() -> Result<Self, Failure> {
-        let listen = |kind| signal(kind).map_err(|e| Failure::io("cannot listen for signals", &e));
-        Ok(Self {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-        })
-    }
-
-    async fn next(&mut self) -> &'static str {
-        tokio::select! {
-            _ = self.interrupt.recv() => "SIGINT",
-            _ = self.terminate.recv() => "SIGTERM",
-        }
     }
 }
 

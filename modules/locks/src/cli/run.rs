@@ -15,11 +15,12 @@ use std::time::{Duration, Instant};
 use stead_cli::Global;
 use stead_cli::client::{Client, Needs, find};
 use stead_cli::output;
+use stead_cli::signals::listen;
 use stead_client::wire;
 use stead_module::codes;
 use stead_module::failure::Failure;
 use stead_runtime::Clock;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 
 /// Of the lease: a sign of life is sent after so much of it, and tried again so often until then.
 const RENEW: f64 = 1.0 / 3.0;
@@ -38,12 +39,10 @@ struct Signals([(tokio::signal::unix::Signal, Signal); 3]);
 
 impl Signals {
     fn receive() -> Result<Self, Failure> {
-        let receive =
-            |kind| signal(kind).map_err(|error| Failure::io("cannot install signal handlers", &error));
         Ok(Self([
-            (receive(SignalKind::terminate())?, Signal::TERM),
-            (receive(SignalKind::interrupt())?, Signal::INT),
-            (receive(SignalKind::hangup())?, Signal::HUP),
+            (listen(SignalKind::terminate())?, Signal::TERM),
+            (listen(SignalKind::interrupt())?, Signal::INT),
+            (listen(SignalKind::hangup())?, Signal::HUP),
         ]))
     }
 

@@ -4,13 +4,13 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use stead_cli::Global;
 use stead_cli::client::given_directory;
+use stead_cli::signals::StopSignals;
 use stead_metrics::Metrics;
 use stead_mirror_edge::protocol::Token;
 use stead_mirror_edge::{CertificateFiles, Edge, EdgeOptions, upgrade};
 use stead_module::{Failure, failure};
 use stead_net::Runtime;
 use stead_runtime::{Clock, Tasks};
-use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(clap::Args)]
 #[command(after_help = "\
@@ -67,13 +67,9 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
             .zip(args.tls_key)
             .map(|(chain, key)| CertificateFiles { chain, key }),
     };
-    let listen = |kind| signal(kind).map_err(|error| Failure::io("cannot listen for signals", &error));
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut signals = StopSignals::listen()?;
     let stop = async {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
+        signals.next().await;
     };
     if args.accept_upgrades && !upgrade::is_launched() {
         return upgrade::launch(&options.dir, stop).await;
