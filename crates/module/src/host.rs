@@ -16,7 +16,7 @@ use stead_event::NodeId;
 use stead_net::Listener;
 use stead_net::listen::{ListenOptions, Runtime};
 use stead_objects::WriteContext;
-use stead_runtime::{TaskKind, Tasks};
+use stead_runtime::{Opaque, TaskKind, Tasks};
 use tokio::sync::watch;
 
 /// Poll interval for leadership changes.
@@ -47,7 +47,7 @@ pub struct Witness;
 #[derive(Clone)]
 pub struct Host {
     name: &'static str,
-    core: Arc<Core>,
+    core: Opaque<Core>,
     tasks: Tasks,
     listener: Arc<Mutex<Option<Listener>>>,
 }
@@ -58,14 +58,14 @@ impl Host {
         Self {
             name,
             tasks: core.context.tasks.group(),
-            core,
+            core: core.into(),
             listener: Arc::new(Mutex::new(listener)),
         }
     }
 
     pub(crate) fn with_core(&self, core: Arc<Core>) -> Self {
         Self {
-            core,
+            core: core.into(),
             listener: Arc::default(),
             ..self.clone()
         }

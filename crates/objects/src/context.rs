@@ -17,7 +17,7 @@ use stead_event::{EventId, NodeId, Tenant, Timestamp};
 use stead_log::{Log, LogError, Tail};
 use stead_metrics::Metrics;
 use stead_metrics::{Sample, Source};
-use stead_runtime::{Clock, Rng, Space, Tasks};
+use stead_runtime::{Clock, Opaque, Rng, Space, Tasks};
 use stead_view::Views;
 
 /// The sizes that an object, a part and an upload may have. Defaults are S3's.
@@ -97,7 +97,7 @@ impl Source for Parts {
 
 /// Everything needed to answer a read. Cheap to clone.
 #[derive(Clone)]
-pub struct ReadContext(Arc<Inner>);
+pub struct ReadContext(Opaque<Inner>);
 
 struct Inner {
     parts: Parts,
@@ -190,7 +190,7 @@ impl ReadContext {
 
     fn assemble(parts: Parts, credentials: Credentials, shared: Arc<Shared>) -> Self {
         let access = Access::new(parts.views.clone(), parts.clock.clone());
-        Self(Arc::new(Inner {
+        Self(Opaque::new(Inner {
             parts,
             shared,
             database_bytes: AtomicU64::new(0),

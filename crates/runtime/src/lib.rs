@@ -9,6 +9,7 @@
 mod adjustable;
 mod buffers;
 mod clock;
+mod opaque;
 mod rng;
 mod space;
 mod tasks;
@@ -17,6 +18,7 @@ mod timers;
 pub use adjustable::{Adjustable, Changes};
 pub use buffers::{Buffer, Buffers, keep_large_buffers};
 pub use clock::{Clock, ManualTime, TimeSource};
+pub use opaque::Opaque;
 pub use rng::Rng;
 pub use space::{Space, free_bytes, total_bytes};
 pub use tasks::{Shutdown, TaskInfo, TaskKind, Tasks, Threads, blocking, blocking_behind};

@@ -36,7 +36,7 @@ use std::path::PathBuf;
 use std::sync::{OnceLock, Weak};
 use stead_event::NodeId;
 use stead_log::Leases;
-use stead_runtime::{Rng, Space};
+use stead_runtime::{Opaque, Rng, Space};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -49,7 +49,7 @@ pub(crate) struct Consensus {
     pub peer_options: Option<PeerOptions>,
     pub rng: Rng,
     pub tasks: TaskScope,
-    pub raft: Raft<TypeConfig, MachineThread>,
+    pub raft: Opaque<Raft<TypeConfig, MachineThread>>,
     pub machine: MachineThread,
     pub wal: Wal,
     pub link: Link,

@@ -24,7 +24,7 @@ use std::time::Duration;
 use stead_log::Machine;
 use stead_placement::votes;
 use stead_placement::votes::ELECTION_MS;
-use stead_runtime::{TaskKind, blocking, free_bytes};
+use stead_runtime::{Opaque, TaskKind, blocking, free_bytes};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -130,7 +130,7 @@ pub(crate) async fn begin(
     tasks.spawn(TaskKind::Core, "proposer", proposer.run());
     let (forward_queue, to_forward) = mpsc::channel(forwarder::QUEUE);
     let consensus = Arc::new(Consensus {
-        raft,
+        raft: Opaque::new(raft),
         machine: machine.clone(),
         wal: wal.clone(),
         space: options.space.clone(),

@@ -45,7 +45,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use stead_event::NodeId;
-use stead_runtime::{TaskKind, Tasks};
+use stead_runtime::{Opaque, TaskKind, Tasks};
 use tokio::sync::oneshot;
 
 /// The protocol's name and version: frames, and how they are encoded. Questions change within one (`version`); a release that
@@ -111,7 +111,7 @@ pub(crate) struct MeshOptions {
 
 /// This node's end of the mesh.
 pub(crate) struct Mesh {
-    endpoint: Endpoint,
+    endpoint: Opaque<Endpoint>,
     own: NodeId,
     listen: SocketAddr,
     relay: Option<Relay>,
@@ -184,7 +184,7 @@ impl Mesh {
             .copied()
             .unwrap_or(options.listen);
         Ok(Arc::new(Self {
-            endpoint,
+            endpoint: Opaque::new(endpoint),
             own,
             listen: bound,
             relay: options.relay,
@@ -214,7 +214,12 @@ impl Mesh {
                 self.serve_outgoing(node, connection, process);
             }
         }
-        let serving = serve::accept(self.clone(), self.endpoint.clone(), self.tasks.clone(), service);
+        let serving = serve::accept(
+            self.clone(),
+            Endpoint::clone(&self.endpoint),
+            self.tasks.clone(),
+            service,
+        );
         self.tasks.spawn(TaskKind::Core, "mesh", serving);
     }
 
