@@ -161,6 +161,7 @@ def test_a_wrong_keyring_pool_or_configuration_is_refused(cluster, ceph, tmp_pat
         assert "librados" not in maps.read()
 
 
+@pytest.mark.full
 def test_other_buckets_work_while_ceph_hangs(cluster, ceph):
     node = cluster.found()
     objects, s3 = moved(node, ceph, "hung"), node.s3(timeout=120)

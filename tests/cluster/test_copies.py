@@ -63,6 +63,7 @@ def wait_level(cluster, total, limit=90):
     return all_leaves(cluster)
 
 
+@pytest.mark.full
 def test_five_nodes_have_three_copies_and_every_node_answers_for_all(cluster):
     cluster.settings = QUICK
     cluster.of(5)

@@ -5,6 +5,8 @@ import signal
 import subprocess
 import time
 
+import pytest
+
 from nodes import BINARY, wait_for
 
 SWITCHES = ["left", "left", "right", "right", "right"]
@@ -47,6 +49,7 @@ def test_losing_whoever_leads_is_tried_and_is_as_forecast(cluster):
     assert "stead-drill" not in asked.run("bucket", "list").stdout
 
 
+@pytest.mark.full
 def test_a_node_that_is_cut_off_for_a_drill_is_away_to_the_others_and_says_so(cluster):
     of(cluster, 3)
     asked = next(node for at, node in enumerate(cluster.nodes) if f"n{at + 1}" == leader(cluster))
@@ -118,6 +121,7 @@ def test_what_is_not_safe_is_not_tried(cluster):
     assert "stead-drill" not in first.run("bucket", "list").stdout
 
 
+@pytest.mark.full
 def test_a_switch_fails_for_a_while_where_enough_is_behind_the_other(cluster):
     of(cluster, 5)
     behind_right = cluster.nodes[4]

@@ -53,6 +53,7 @@ def test_two_and_one_takes_half_as_much_again_and_any_node_may_be_lost(cluster):
     wait_level(cluster, 8 * 6 + 3 * 8)
 
 
+@pytest.mark.full
 def test_however_many_read_at_once_with_a_node_lost_all_are_answered(cluster):
     cluster.settings = QUICK.replace("out_after_seconds = 5", "out_after_seconds = 600")
     cluster.of(3)

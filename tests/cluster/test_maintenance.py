@@ -5,6 +5,8 @@ import os
 import time
 from pathlib import Path
 
+import pytest
+
 from nodes import wait_for
 from storage import MIB, mixed, put, store_info, verify
 from test_copies import QUICK, wait_level
@@ -47,6 +49,7 @@ def test_an_idle_cluster_lists_no_blocks_and_leaves_its_disks_alone(cluster, tmp
     verify(second, {key: objects[key] for key in ["o0", "large"]})
 
 
+@pytest.mark.full
 def test_a_member_that_needs_many_blocks_serves_before_it_has_them(cluster, tmp_path):
     first = cluster.found()
     first.s3().create_bucket(Bucket="box")

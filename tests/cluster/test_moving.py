@@ -70,6 +70,7 @@ def test_nodes_that_got_each_other_s_addresses_find_each_other(three_hosts):
     has_moved(three_hosts)
 
 
+@pytest.mark.full
 def test_without_multicast_a_person_says_where_they_are_and_only_a_key_is_believed(hosts):
     hosts.settings = "[mesh]\nannounce = false\n"
     first, second, third = hosts.of(3).nodes

@@ -79,6 +79,7 @@ def read_from(reader, objects):
     return {node: after[node] - before.get(node, 0) for node in after}
 
 
+@pytest.mark.full
 def test_a_reader_is_given_blocks_by_its_own_site(cluster):
     sites = ["home", "home", "barn", "barn"]
     nodes = settled_in(cluster, sites, QUICK)

@@ -177,7 +177,8 @@ const FIXED: &[Step] = &[
                 "--minutes=0 --fault=rollback --fault=boot-1970 --fault=boot-future",
             )
         },
-    ),
+    )
+    .full_only(),
     step("chaos-real-disks", "linearizability on real disks", |session| {
         chaos(session, "--minutes=1")
     })
@@ -244,7 +245,8 @@ const FIXED: &[Step] = &[
         "helia",
         "helia fetches by the trustless gateway and Bitswap, and refuses changed blocks",
         helia::helia,
-    ),
+    )
+    .full_only(),
     client("cids", "object CIDs against ipfs-unixfs-importer", clients::cids),
     client(
         "guides",
