@@ -6,7 +6,6 @@ import time
 from pathlib import Path
 
 import pytest
-
 from nodes import wait_for
 from storage import MIB, mixed, put, store_info, verify
 from test_copies import QUICK, wait_level
