@@ -6,6 +6,7 @@ mod lexer;
 mod migration;
 mod model;
 mod parser;
+mod streaming;
 mod tree;
 mod validate;
 
@@ -55,7 +56,13 @@ pub fn fuzz(input: &str) {
     let Ok(schema) = Schema::parse(source) else { return };
     assert!(schema.tree().is_object());
     assert_eq!(schema.check_successor(&[], &schema), Ok(()));
-    for (name, value) in schema.names().zip(std::iter::repeat(decode(document.as_bytes()))) {
-        let _ = value.map(|value| schema.validate(name, &value));
+    let sorted = |mut links: Vec<Link>| {
+        links.sort_by_key(|link| (link.field.clone(), link.cid, link.expected.clone()));
+        links
+    };
+    for name in schema.names() {
+        let from_tree = decode(document.as_bytes()).and_then(|value| schema.validate(name, &value));
+        let streamed = schema.validate_json(name, document.as_bytes());
+        assert_eq!(streamed.map(sorted), from_tree.map(sorted));
     }
 }

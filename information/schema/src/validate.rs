@@ -7,7 +7,7 @@ use ipld_core::cid::Cid;
 use std::fmt;
 
 /// Limit on the nesting of typed values.
-const MAX_DEPTH: usize = 64;
+pub const MAX_DEPTH: usize = 64;
 const MAX_LINKS: usize = 500;
 
 /// A link in a valid value.
@@ -22,7 +22,7 @@ pub struct Link {
 }
 
 #[derive(Clone, Copy)]
-enum Segment<'a> {
+pub enum Segment<'a> {
     Key(&'a str),
     Index(usize),
     /// The same value as its parent, as a member of a union.
@@ -30,20 +30,20 @@ enum Segment<'a> {
 }
 
 /// The location of a value. It is a list on the stack, so a valid document allocates no paths.
-struct Path<'a> {
+pub struct Path<'a> {
     parent: Option<&'a Path<'a>>,
     segment: Segment<'a>,
-    depth: usize,
+    pub depth: usize,
 }
 
-const ROOT: Path<'static> = Path {
+pub const ROOT: Path<'static> = Path {
     parent: None,
     segment: Segment::Member,
     depth: 0,
 };
 
 impl<'a> Path<'a> {
-    fn join(&'a self, segment: Segment<'a>) -> Self {
+    pub fn join(&'a self, segment: Segment<'a>) -> Self {
         Self {
             parent: Some(self),
             segment,
@@ -134,15 +134,15 @@ impl Schema {
     }
 }
 
-struct Walk<'a> {
-    schema: &'a Schema,
+pub struct Walk<'a> {
+    pub schema: &'a Schema,
     wanted: &'a [&'a str],
-    links: Vec<Link>,
+    pub links: Vec<Link>,
     sites: Vec<Site<'a>>,
 }
 
 impl<'a> Walk<'a> {
-    fn new(schema: &'a Schema, wanted: &'a [&'a str]) -> Self {
+    pub fn new(schema: &'a Schema, wanted: &'a [&'a str]) -> Self {
         Self {
             schema,
             wanted,
@@ -158,7 +158,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn value(&mut self, declared: &Type, value: &Ipld, path: &Path<'_>) -> Result<()> {
+    pub fn value(&mut self, declared: &Type, value: &Ipld, path: &Path<'_>) -> Result<()> {
         if path.depth > MAX_DEPTH {
             return fail(format!("limit exceeded: at most {MAX_DEPTH} levels of nesting"));
         }

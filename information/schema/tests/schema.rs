@@ -72,6 +72,9 @@ fn recursion_and_size_are_limited() {
     let schema =
         Schema::parse(r#"type A [A]  type B struct { b B } representation stringjoin { join ":" }"#).unwrap();
     let nested = |depth| decode(("[".repeat(depth) + &"]".repeat(depth)).as_bytes());
+    for depth in 62..68 {
+        fuzz(&format!("type A [A]\0{}{}", "[".repeat(depth), "]".repeat(depth)));
+    }
     assert!(schema.validate("A", &nested(60).unwrap()).is_ok());
     assert!(schema.validate("A", &nested(70).unwrap()).is_err() && nested(100_000).is_err());
     assert!(
@@ -146,6 +149,26 @@ proptest! {
             prop_assert!(new.validate("Node", &document).is_ok());
         }
         prop_assert_eq!(document, value(&expected(&node)));
+    }
+
+    #[test]
+    fn streaming_and_tree_validation_agree(edits in prop::collection::vec(any::<[prop::sample::Index; 2]>(), 0..3)) {
+        let source = r#"type A struct { s String  i Int  f nullable Float  b optional Bool  l [nullable A]  to optional &A  m optional {String:Bytes} }
+            type Slash struct { s String (rename "/") }"#;
+        let link = r#"{"/":"bafkqaaa"}"#;
+        let valid = format!(
+            r#"{{ "to": {link} , "s": "x" , "i": -1 , "f": 1.5 , "b": true , "m": {{"k":{{"/":{{"bytes":"AA"}}}}}} ,
+            "l": [ null , {{ "s": "" , "i": 7 , "f": null , "l": [] , "to": {link} }} ] }}"#
+        );
+        prop_assert_eq!(Schema::parse(source).unwrap().validate_json("A", valid.as_bytes()).unwrap().len(), 2);
+        let mut words = Vec::from_iter(valid.split_whitespace());
+        let odd = ["1e999", "-0", "18446744073709551616", r#""\ud800""#, r#""\u0073":"#, r#""i":1,"i":"#, "{}", ""];
+        let replacements = [&words[..], &odd].concat();
+        for [place, word] in edits {
+            *place.get_mut(&mut words) = *word.get(&replacements);
+        }
+        fuzz(&format!("{source}\0{}", words.join(" ")));
+        fuzz(&format!("{source}\0{link}"));
     }
 
     #[test]

@@ -12,15 +12,14 @@ use stead_module::api::ApiError;
 use stead_module::async_trait;
 use stead_module::auth::{Caller, ObjectError};
 use stead_objects::{ContentTypes, GetRequest, MAX_TYPED_BYTES, Objects, TYPE_DOCUMENT};
-use stead_schema::{Ipld, Link, decode};
+use stead_schema::{Link, decode};
 use stead_view::{ListQuery, ObjectRecord};
 
 /// The user metadata that records the type and version that accepted an object.
 const METADATA: &str = "stead-schema";
 
-/// An object's value, and the version that it is valid at.
+/// The version that an object is valid at, and its links.
 struct Valid {
-    value: Ipld,
     version: u32,
     links: Vec<Link>,
 }
@@ -29,7 +28,6 @@ struct Valid {
 /// writers that declare an older version, therefore stay valid.
 fn validate(history: &History, binding: &Tag, metadata: &TextMap, content: &[u8]) -> Result<Valid, ApiError> {
     let reject = |error| invalid(format!("not a valid {}: {error}", binding.at(None)));
-    let value = decode(content).map_err(reject)?;
     let declared = metadata
         .get(METADATA)
         .and_then(|text| text.parse::<Tag>().ok())
@@ -40,20 +38,17 @@ fn validate(history: &History, binding: &Tag, metadata: &TextMap, content: &[u8]
             .unwrap_or(history.latest());
         version
             .schema
-            .validate(&binding.name, &value)
-            .map(|links| (version.number, links))
+            .validate_json(&binding.name, content)
+            .map(|links| Valid {
+                version: version.number,
+                links,
+            })
     };
     let valid = match declared {
         Some(declared) => attempt(declared.version).or_else(|_| attempt(binding.version)),
         None => attempt(binding.version),
     };
-    valid
-        .map(|(version, links)| Valid {
-            value,
-            version,
-            links,
-        })
-        .map_err(reject)
+    valid.map_err(reject)
 }
 
 #[async_trait]
@@ -160,7 +155,7 @@ impl Types {
             for (key, record) in page.objects.iter().filter(|(key, record)| {
                 record.seq > after && (record.size > 0 || !(skip_empty || key.ends_with('/')))
             }) {
-                let (history, valid) =
+                let (history, valid, _) =
                     self.load(tag, record)
                         .await
                         .map_err(|error| match error.status.is_client_error() {
@@ -187,14 +182,14 @@ impl Types {
         &self,
         tag: &Tag,
         record: &ObjectRecord,
-    ) -> Result<(std::sync::Arc<History>, Valid), ApiError> {
+    ) -> Result<(std::sync::Arc<History>, Valid, Bytes), ApiError> {
         if record.size > MAX_TYPED_BYTES {
             return Err(invalid("larger than the limit of 1 MiB"));
         }
         let content = self.objects().body(record, None).await?.body.into_bytes().await?;
         let history = self.history(&self.tables()?, &tag.schema)?;
         let valid = validate(&history, tag, &record.metadata, &content)?;
-        Ok((history, valid))
+        Ok((history, valid, content))
     }
 
     /// Reads an object as the latest version of its type.
@@ -216,10 +211,11 @@ impl Types {
             ApiError::invalid(format!("bucket {bucket} has no type"))
                 .next("bind one with `stead bucket set BUCKET --schema NAME:Type`")
         })?;
-        let (history, mut valid) = self.load(&tag, &record).await?;
+        let (history, valid, content) = self.load(&tag, &record).await?;
+        let mut value = decode(&content).map_err(invalid)?;
         history
-            .upcast(&tag.name, valid.version, &mut valid.value)
+            .upcast(&tag.name, valid.version, &mut value)
             .map_err(invalid)?;
-        Ok((tag.at(Some(history.latest().number)), to_json(&valid.value)?))
+        Ok((tag.at(Some(history.latest().number)), to_json(&value)?))
     }
 }

@@ -15,7 +15,7 @@ pub fn register(db: &Connection) -> rusqlite::Result<()> {
         let schema =
             call.get_or_create_aux(0, |source| Schema::parse(source.as_str().unwrap_or_default()))?;
         let (name, document) = (call.get::<String>(1)?, call.get::<String>(2)?);
-        let checked = decode(document.as_bytes()).and_then(|value| schema.validate(&name, &value));
+        let checked = schema.validate_json(&name, document.as_bytes());
         checked.map(|_| true).map_err(|error| {
             rusqlite::Error::UserFunctionError(format!("not a valid {name}: {error}").into())
         })
