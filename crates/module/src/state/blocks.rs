@@ -10,11 +10,13 @@ use stead_block::unixfs::{DagBuilder, LEAF_BYTES, Leaf, Leaves};
 use stead_block::{Block, BlockError, BlockWriter, ipld};
 use stead_event::{Cid, Position, cids};
 use stead_log::command::INLINE_MAX;
-use stead_runtime::blocking;
+use stead_runtime::{Buffers, blocking};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Blocks that one transaction may send inside its Raft entry. Their total size is at most [`INLINE_MAX`].
 const MAX_INLINE_BLOCKS: usize = 64;
+/// Leaf buffers that one blob reuses. A new buffer costs a page fault for every 4 KiB.
+const IDLE_BUFFERS: usize = 4;
 
 /// A byte string of any size, stored as a UnixFS file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,13 +53,12 @@ impl Staged {
 impl Transaction {
     /// Stores content of any size, reading 1 MiB at a time.
     pub async fn put_blob(&mut self, mut content: impl AsyncRead + Unpin) -> Result<Blob, StateError> {
-        let mut tree = DagBuilder::new();
+        let (mut tree, buffers) = (DagBuilder::new(), Buffers::new(IDLE_BUFFERS));
         loop {
-            let mut bytes = Vec::with_capacity(if self.blocks.writer.is_some() {
-                LEAF_BYTES
-            } else {
-                0
-            });
+            let mut bytes = buffers.take();
+            if self.blocks.writer.is_some() {
+                bytes.reserve_exact(LEAF_BYTES);
+            }
             let read = (&mut content)
                 .take(LEAF_BYTES as u64)
                 .read_to_end(&mut bytes)
@@ -66,7 +67,7 @@ impl Transaction {
             if size == 0 {
                 break;
             }
-            let leaf = blocking(move || Block::raw(bytes.into())).await;
+            let leaf = blocking(move || Block::raw(bytes.share())).await;
             let parents = tree.push(leaf.cid, size as u64);
             for block in [leaf].into_iter().chain(parents) {
                 self.stage(block).await?;
