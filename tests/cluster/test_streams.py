@@ -172,6 +172,21 @@ def test_a_tenants_events_are_separate_and_encrypted(node):
     assert not [file for file in Path(node.data).rglob("*") if file.is_file() and b"only for acme" in file.read_bytes()]
 
 
+def test_events_count_towards_a_tenants_quota(node):
+    node.run("tenant", "create", "small", "--size", "100KiB")
+    key, data = node.json("key", "create", "root", "--tenant", "small"), "x" * 40_000
+    assert append(node, "big", data, key=key, idempotency_key="first").status == 200
+    assert append(node, "big", data, data, key=key).status == 507
+    used = next(own["used_bytes"] for own in node.json("tenant", "usage")["tenants"] if own["name"] == "small")
+    assert len(data) < used < 100 << 10
+    node.run("tenant", "set", "small", "--size", f"{used}B")
+    node.kill()
+    node.start()
+    assert append(node, "other", None, key=key).status == 507
+    assert append(node, "big", data, key=key, idempotency_key="first").status == 200
+    assert len(ok(node, key, "GET", "streams/big")["events"]) == 1
+
+
 def test_a_subscriber_that_is_down_misses_nothing_across_a_failover(three):
     port, leader = free_port(), three.leader()
     survivor = next(own for own in three.nodes if own is not leader)

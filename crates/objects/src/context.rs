@@ -99,10 +99,14 @@ impl Source for Parts {
 #[derive(Clone)]
 pub struct ReadContext(Opaque<Inner>);
 
+/// Reads the size of a tenant's event streams.
+type StreamBytes = fn(&ReadContext) -> Result<u64, ObjectError>;
+
 struct Inner {
     parts: Parts,
     shared: Arc<Shared>,
     database_bytes: AtomicU64,
+    stream_bytes: OnceLock<StreamBytes>,
     stores: OnceLock<Arc<dyn Stores>>,
     content_types: RwLock<Option<Weak<dyn ContentTypes>>>,
     credentials: Credentials,
@@ -188,12 +192,22 @@ impl ReadContext {
         &self.0.database_bytes
     }
 
+    /// Adds the tenant's event streams to its usage.
+    pub fn count_streams(&self, read_bytes: StreamBytes) {
+        self.0.stream_bytes.get_or_init(|| read_bytes);
+    }
+
+    pub(crate) fn stream_bytes(&self) -> Result<u64, ObjectError> {
+        self.0.stream_bytes.get().map_or(Ok(0), |read| read(self))
+    }
+
     fn assemble(parts: Parts, credentials: Credentials, shared: Arc<Shared>) -> Self {
         let access = Access::new(parts.views.clone(), parts.clock.clone());
         Self(Opaque::new(Inner {
             parts,
             shared,
             database_bytes: AtomicU64::new(0),
+            stream_bytes: OnceLock::new(),
             stores: OnceLock::new(),
             content_types: RwLock::default(),
             credentials,

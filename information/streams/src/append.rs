@@ -9,6 +9,7 @@ use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
 use stead_module::state::{Reader, StateError};
+use stead_objects::Usage;
 use stead_types::check_stream_name;
 
 const MAX_EVENTS: usize = 100;
@@ -101,7 +102,12 @@ impl Streams {
                     transaction.expect(stream, tables.revision(stream)?);
                 }
             }
-            for event in self.prepare(caller, stream, &request)? {
+            let events = self.prepare(caller, stream, &request)?;
+            self.host.context().check_tenant_quota(Usage {
+                bytes: events.iter().map(Appended::size).sum(),
+                ..Usage::default()
+            })?;
+            for event in events {
                 transaction.append(stream, &event)?;
             }
             let (last, tables) = match transaction.commit_and_read().await {

@@ -29,6 +29,7 @@ use stead_module::state::Reader;
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 use stead_types::Types;
 
+const NAME: &str = "streams";
 const READ: &str = "streams:Read";
 const WRITE: &str = "streams:Write";
 const NOT_FOUND: Code = Code(865);
@@ -127,7 +128,7 @@ pub struct StreamsModule;
 #[async_trait]
 impl Module for StreamsModule {
     fn manifest(&self) -> Manifest {
-        let manifest = Manifest::new("streams", "Event streams and subscriptions")
+        let manifest = Manifest::new(NAME, "Event streams and subscriptions")
             .always_on()
             .per_tenant()
             .needs_keys()
@@ -177,6 +178,7 @@ impl Module for StreamsModule {
             counters,
             errors: Mutex::default(),
         });
+        host.context().count_streams(state::used_bytes);
         subscriptions::start(&streams);
         host.provide(streams);
         Ok(())

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use stead_event::{Position, Timestamp};
 use stead_module::state::{EventKind, Recorded, Schema, StateError, Table, Writer};
+use stead_objects::{ObjectError, ReadContext};
 use stead_types::Edge;
 
 /// Events by position.
@@ -17,9 +18,27 @@ pub const KEYS: Table<(Position, Position)> = Table::new("keys");
 pub const CORRELATED: Table<Position> = Table::new("correlated");
 /// Positions by the CID that the event links to, and position.
 pub const LINKING: Table<Position> = Table::new("linking");
+/// One row, with an empty key: the total [size](Appended::size) of all events.
+const USAGE: Table<u64> = Table::new("usage");
 pub const SUBSCRIPTIONS: Table<Subscription> = Table::new("subscriptions");
 /// By subscription and position.
 pub const DEAD_LETTERS: Table<DeadLetter> = Table::new("dead-letters");
+
+/// The approximate size of a log line without its payload. Empty events must count towards a quota too.
+const EVENT_OVERHEAD_BYTES: usize = 512;
+
+/// The size of a tenant's events.
+pub fn used_bytes(context: &ReadContext) -> Result<u64, ObjectError> {
+    let read = || {
+        context
+            .views
+            .module(crate::NAME, &context.tenant)?
+            .get(&USAGE, "")
+    };
+    read()
+        .map(Option::unwrap_or_default)
+        .map_err(|error| ObjectError::Behind(error.to_string()))
+}
 
 pub fn prefix(name: &str) -> Vec<u8> {
     [name.as_bytes(), &[0]].concat()
@@ -49,6 +68,13 @@ pub struct Appended {
     pub schema: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<Edge>,
+}
+
+impl Appended {
+    /// The bytes that it adds to its tenant's usage.
+    pub fn size(&self) -> u64 {
+        (EVENT_OVERHEAD_BYTES + self.data.len()) as u64
+    }
 }
 
 impl EventKind for Appended {
@@ -142,6 +168,8 @@ fn append(tables: &mut Writer<'_, '_>, recorded: Recorded<Appended>) -> Folded {
         }
         tables.put(&KEYS, key, &(first, position))?;
     }
+    let used = tables.get(&USAGE, "")?.unwrap_or(0);
+    tables.put(&USAGE, "", &(used + event.size()))?;
     let version = tables.get(&STREAMS, &stream)?.map_or(0, |(version, _)| version) + 1;
     tables.put(&STREAMS, &stream, &(version, at))?;
     tables.put(&VERSIONS, numbered(&stream, version), &position)?;
@@ -212,7 +240,7 @@ fn drop_dead_letters(tables: &mut Writer<'_, '_>, name: &str, after: Position) -
 }
 
 pub fn schema() -> Schema {
-    Schema::new(1)
+    Schema::new(2)
         .on::<Appended>(append)
         .on::<Acknowledged>(acknowledge)
         .on::<Subscribed>(|tables, event| {

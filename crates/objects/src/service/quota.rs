@@ -20,7 +20,7 @@ const TENANT_BUCKETS: &str = "quota exceeded: the tenant's number of buckets";
 /// The amounts that a tenant's quota limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// The size of objects, noncurrent versions and databases.
+    /// The size of objects, noncurrent versions, databases and events.
     pub bytes: u64,
     /// The number of current objects.
     pub objects: u64,
@@ -33,7 +33,7 @@ impl ReadContext {
     pub fn usage(&self) -> Result<Usage, ObjectError> {
         let names = self.views.names()?;
         let mut usage = Usage {
-            bytes: self.database_bytes().load(Ordering::Relaxed),
+            bytes: self.database_bytes().load(Ordering::Relaxed) + self.stream_bytes()?,
             ..Usage::default()
         };
         for (bucket, _) in names.buckets()? {
