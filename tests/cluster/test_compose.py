@@ -80,7 +80,7 @@ def of_docker(service):
         "devices": {device["target"]: device["source"] for device in service.get("devices", [])},
         "depends_on": {name: one["condition"] for name, one in service.get("depends_on", {}).items()},
         "replicas": service.get("deploy", {}).get("replicas", 1),
-        "limits": (float(resources.get("limits", {}).get("cpus", 0)), int(resources.get("limits", {}).get("memory") or service["mem_limit"])),
+        "limits": (float(resources.get("limits", {}).get("cpus", 0)), int(resources.get("limits", {}).get("memory") or service.get("mem_limit", 0))),
     }
 
 
@@ -92,20 +92,98 @@ def of_stead(service, task):
         "secrets": [file["target"] for file in task["files"]],
         "depends_on": {name: f"service_{condition}" for name, condition in service["depends_on"].items()},
         "replicas": service["replicas"],
-        "limits": ((task["cpu_millis"] or 0) / 1000, task["memory_bytes"]),
+        "limits": ((task["cpu_millis"] or 0) / 1000, task["memory_bytes"] or 0),
     }
+
+
+def compare(directory, *files):
+    theirs, ours = run(directory, "docker-compose", *files, "config", "--format=json"), run(directory, BINARY, "app", "config", "--strict", *files)
+    assert theirs.returncode == ours.returncode == 0, (theirs.stderr, ours.stderr)
+    theirs, ours = json.loads(theirs.stdout), json.loads(ours.stdout)
+    assert ours["name"] == theirs["name"]
+    assert {name: of_stead(**one) for name, one in ours["spec"]["services"].items()} == {name: of_docker(one) for name, one in theirs["services"].items()}
+    return ours["spec"]["services"]
 
 
 @pytest.mark.parametrize("newline", ["\n", "\r\n"])
 def test_the_result_matches_docker(tmp_path, newline):
     (tmp_path / "compose.yaml").write_text(FILE, newline=newline, encoding="utf-8-sig" if newline == "\r\n" else "utf-8")
     (tmp_path / ".env").write_text(ENVIRONMENT)
-    theirs, ours = run(tmp_path, "docker-compose", "config", "--format=json"), run(tmp_path, BINARY, "app", "config", "--strict")
-    assert theirs.returncode == ours.returncode == 0, (theirs.stderr, ours.stderr)
-    theirs, ours = json.loads(theirs.stdout), json.loads(ours.stdout)
-    assert ours["name"] == theirs["name"]
-    assert {name: of_stead(**one) for name, one in ours["spec"]["services"].items()} == {name: of_docker(one) for name, one in theirs["services"].items()}
-    assert ours["spec"]["services"]["db"]["task"]["health"]["interval_millis"] == 90_000
+    assert compare(tmp_path)["db"]["task"]["health"]["interval_millis"] == 90_000
+
+
+PROJECT = {
+    "compose.yaml": """
+name: shop
+include: [store/compose.yaml]
+services:
+  web:
+    extends: {file: common/base.yaml, service: server}
+    environment: {A: web}
+    volumes: [data:/data]
+    depends_on: [db]
+  worker: {extends: web, command: work}
+volumes: {data: }
+""",
+    "compose.override.yaml": """
+services:
+  web:
+    command: [debug]
+    environment: [B=override, SHADOWED]
+    ports: ["80:80"]
+    volumes: [{type: bind, source: ./local, target: /data}]
+    devices: ["/dev/zero:/dev/sink"]
+    depends_on: {db: {condition: service_healthy}}
+    deploy: {resources: {limits: {cpus: "2"}}}
+  db: {ports: [{published: "5432", target: 5432}, "5433:5432"], healthcheck: {test: [CMD, ready]}}
+""",
+    "site/production.yaml": "services: {web: {image: 'web:2', volumes: [./certificates:/tls]}}",
+    "common/base.yaml": """
+services:
+  base: {image: web, command: [serve, all], env_file: base.env, deploy: {resources: {limits: {memory: 1G}}}}
+  server: {extends: base, environment: [A=base, B=base], volumes: ["./conf:/conf:ro"], devices: ["/dev/null:/dev/sink"]}
+""",
+    "common/base.env": "C=from-the-file",
+    "store/compose.yaml": """
+services:
+  db:
+    image: db:${VERSION}-${SHADOWED}
+    command: serve
+    environment: [VERSION]
+    ports: ["5432:5432"]
+    volumes: [./init:/init]
+    secrets: [password, version]
+    healthcheck: {test: [CMD, ping], retries: 7}
+secrets: {password: {file: password.txt}, version: {environment: VERSION}}
+""",
+    "store/.env": "VERSION=17\nSHADOWED=no",
+    "store/password.txt": "secret",
+}
+
+
+def write(directory, files):
+    for name, text in files.items():
+        (directory / name).parent.mkdir(exist_ok=True)
+        (directory / name).write_text(text)
+
+
+def test_overrides_extends_and_include_match_docker(tmp_path):
+    write(tmp_path, PROJECT)
+    database = compare(tmp_path)["db"]["task"]
+    assert (database["health"]["command"], database["health"]["retries"]) == (["ready"], 7)
+    assert [file["content"] for file in database["files"]] == ["secret", "17"]
+    named = compare(tmp_path, "-f", "compose.yaml", "-f", "site/production.yaml")
+    assert (named["web"]["task"]["image"], named["web"]["service"]["ports"]) == ("web:2", [])
+    write(tmp_path, {".env": "COMPOSE_FILE=compose.yaml:site/production.yaml"})
+    assert compare(tmp_path) == named
+
+
+@pytest.mark.parametrize("ingress", ["{port: 81}", "[{host: a.test, port: 81}]"])
+def test_an_override_keeps_the_sign_in(tmp_path, ingress):
+    template = "services: {web: {image: a, x-stead: {ingress: %s}}}"
+    write(tmp_path, {"compose.yaml": template % "{host: a.test, sign_in: blog}", "compose.override.yaml": template % ingress})
+    web = json.loads(run(tmp_path, BINARY, "app", "config", "--name", "a").stdout)["spec"]["services"]["web"]
+    assert web["service"]["routes"] == [{"host": "a.test", "port": 81, "sign_in": "blog"}]
 
 
 def test_every_unsupported_key_is_reported(tmp_path):
@@ -130,11 +208,20 @@ BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for 
         ("services: {web: {image: '${TAG:?set it}'}}", "services.web.image: the variable TAG is required: set it"),
         ("services: {a: {image: a, depends_on: [b]}, b: {image: a, depends_on: [a]}}", "form a cycle"),
         ("services: {web: {image: a, x-stead: {ingress: {host: a, login: b}}}}", "login: unknown key"),
+        ("services: {a: {extends: b}, b: {extends: a}}", "form a cycle"),
+        ("services: {a: {extends: {file: one.yaml, service: b}}}", "services.a.extends: one.yaml: the service b does not exist"),
+        ("services: {a: {image: a, extend: b}}", "did you mean extends?"),
+        ("services: {a: {image: a, ports: !override []}}", "!override"),
+        ("include: [compose.yaml]", "form a cycle"),
+        ("include: [absent.yaml]", "include: absent.yaml does not exist"),
+        ("include: [one.yaml, two.yaml]", "two files define services.db differently"),
+        pytest.param(f"include: {['one.yaml'] * 300}", "more than 200 files", id="files"),
+        pytest.param(json.dumps({"services": {"a": {"image": "a" * 100_000}} | {f"b{n}": {"extends": "a"} for n in range(5000)}}), "more than 4 MiB", id="copies"),
         pytest.param(BOMB, "invalid YAML", id="aliases"),
         pytest.param("a: " + "[" * 100_000, "invalid YAML", id="nesting"),
     ],
 )
 def test_bad_files(tmp_path, text, message):
-    (tmp_path / "compose.yaml").write_text(text)
+    write(tmp_path, {"compose.yaml": text, "one.yaml": "services: {db: {image: a}}", "two.yaml": "services: {db: {image: b}}"})
     done = run(tmp_path, BINARY, "app", "config", "--name", "a")
     assert done.returncode == 1 and message in done.stderr, done.stderr

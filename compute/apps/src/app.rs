@@ -13,18 +13,11 @@ use stead_scheduler::NOT_FOUND;
 use stead_scheduler::cli::{LogOptions, Remote, pair};
 use stead_workload::{Kind, MountKind};
 
-const DEFAULT_FILES: [&str; 4] = [
-    "compose.yaml",
-    "compose.yml",
-    "docker-compose.yaml",
-    "docker-compose.yml",
-];
-
 #[derive(Args)]
 pub struct FileOptions {
-    /// The Compose file [default: compose.yaml or docker-compose.yml]
+    /// The Compose file; repeat it to add overrides [default: compose.yaml and compose.override.yaml]
     #[arg(short, long)]
-    file: Option<PathBuf>,
+    file: Vec<PathBuf>,
     /// The app's name [default: `name` in the file, or its directory]
     #[arg(short = 'p', long)]
     name: Option<String>,
@@ -113,16 +106,6 @@ pub enum Action {
 }
 
 fn load(FileOptions { file, name, strict }: &FileOptions) -> Result<(Project, PathBuf), Failure> {
-    let default = || DEFAULT_FILES.iter().map(PathBuf::from).find(|file| file.exists());
-    let file = file
-        .clone()
-        .or_else(default)
-        .ok_or_else(|| Failure::usage("there is no compose.yaml here").next("name the file with -f"))?;
-    let absolute = std::path::absolute(&file).map_err(|error| Failure::io(file.display(), &error))?;
-    let directory = absolute
-        .parent()
-        .and_then(|parent| parent.canonicalize().ok())
-        .unwrap_or_default();
     let read = |path: &Path| {
         (path.is_file())
             .then(|| read_text(path, MAX_FILE_BYTES).map_err(|failure| failure.message))
@@ -131,24 +114,35 @@ fn load(FileOptions { file, name, strict }: &FileOptions) -> Result<(Project, Pa
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
         .collect();
-    let invalid = |problem: String| {
-        Failure::new(codes::INVALID, format!("{}: {problem}", file.display()))
-            .next("correct the file; nothing was changed")
-    };
-    let source = Source {
-        directory: &directory,
+    let invalid =
+        |problem: String| Failure::new(codes::INVALID, problem).next("correct the file; nothing was changed");
+    let here = Source {
+        directory: Path::new("."),
+        overrides: &[],
         name: name.as_deref(),
         variables,
         read: &read,
     };
-    let mut project = stead_compose::load(&read_text(&file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
-    let overrides = DEFAULT_FILES
-        .iter()
-        .map(|name| name.replacen('.', ".override.", 1))
-        .filter(|name| directory.join(name).exists());
-    project
-        .warnings
-        .extend(overrides.map(|name| format!("{name} is not read; merge it with `docker compose config`")));
+    let files = match file.is_empty() {
+        true => here.default_files().map_err(invalid)?,
+        false => file.clone(),
+    };
+    let (file, overrides) = files
+        .split_first()
+        .ok_or_else(|| Failure::usage("there is no compose.yaml here").next("name the file with -f"))?;
+    let absolute = std::path::absolute(file).map_err(|error| Failure::io(file.display(), &error))?;
+    let directory = absolute
+        .parent()
+        .and_then(|parent| parent.canonicalize().ok())
+        .unwrap_or_default();
+    let source = Source {
+        directory: &directory,
+        overrides,
+        ..here
+    };
+    let names = Vec::from_iter(files.iter().map(|file| file.to_string_lossy())).join(" + ");
+    let invalid = |problem: String| invalid(format!("{names}: {problem}"));
+    let project = stead_compose::load(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
     project
         .warnings
         .iter()

@@ -219,6 +219,7 @@ impl Runner<'_> {
         };
         let source = Source {
             directory: path.parent().unwrap_or(&self.workspace),
+            overrides: &[],
             name: Some(app),
             variables: variables.clone(),
             read: &read,

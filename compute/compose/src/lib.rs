@@ -1,7 +1,10 @@
 //! Parses Compose files and pipeline files. The caller supplies all other files and variables.
 
+mod assemble;
 mod document;
 mod environment;
+mod files;
+mod merge;
 mod mounts;
 mod network;
 pub mod pipeline;
@@ -10,8 +13,9 @@ mod service;
 #[cfg(test)]
 mod tests;
 
+pub use files::Source;
 pub use network::parse_ports;
-pub use project::{Project, Source, load};
+pub use project::{Project, load};
 
 /// The size limit of each file.
 pub const MAX_FILE_BYTES: usize = 512 << 10;
@@ -23,6 +27,7 @@ pub fn fuzz(input: &[u8]) {
     let read = |_: &std::path::Path| Ok(Some(text.to_string()));
     let source = Source {
         directory: "/project".as_ref(),
+        overrides: &[],
         name: None,
         variables: Default::default(),
         read: &read,
@@ -31,7 +36,8 @@ pub fn fuzz(input: &[u8]) {
     let _ = load(
         &text,
         &Source {
-            read: &|_| Ok(None),
+            overrides: &["override.yaml".into()],
+            read: &|path| Ok((!path.ends_with(".env")).then(|| text.to_string())),
             ..source
         },
     );

@@ -20,7 +20,13 @@ pub fn mounts(context: &Context<'_>, service: &Item<'_>) -> Result<Vec<Mount>> {
                 continue;
             }
             MountKind::Volume => name_volume(context, &item, &mut mount)?,
-            MountKind::Bind => mount.source = context.resolve(&mount.source).to_string_lossy().into_owned(),
+            MountKind::Bind => {
+                mount.source = context
+                    .scope
+                    .resolve(&mount.source)
+                    .to_string_lossy()
+                    .into_owned()
+            }
             MountKind::Tmpfs => {}
         }
         mounts.push(mount);
@@ -171,6 +177,7 @@ pub fn files(context: &Context<'_>, service: &Item<'_>) -> Result<Vec<File>> {
                 (true, ..) => file.secret = Some(own_name.unwrap_or(name)),
                 (_, Some(variable), _) => {
                     file.content = context
+                        .scope
                         .variables
                         .get(&variable)
                         .cloned()

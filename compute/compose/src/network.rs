@@ -1,7 +1,7 @@
 //! Ports, ingress rules and host names of a service.
 
 use crate::document::{Item, Result};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use stead_workload::{Port, Protocol, Route};
@@ -49,7 +49,7 @@ pub fn parse_ports(text: &str) -> Result<Vec<Port>> {
 }
 
 pub fn ports(list: &Item<'_>) -> Result<Vec<Port>> {
-    let mut all = Vec::new();
+    let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
     for item in list.items().into_iter().take(1000) {
         let text = match item.value.is_object() {
             true => {
@@ -68,7 +68,15 @@ pub fn ports(list: &Item<'_>) -> Result<Vec<Port>> {
         if ports.is_empty() {
             item.warn("random published ports are not supported; write PUBLISHED:TARGET");
         }
-        all.extend(ports);
+        // Merged files can name one port in two notations.
+        all.extend(ports.into_iter().filter(|port| {
+            seen.insert((
+                port.address,
+                port.published,
+                port.target,
+                port.protocol == Protocol::Udp,
+            ))
+        }));
     }
     Ok(all)
 }

@@ -1,27 +1,13 @@
 //! The top level of a Compose file.
 
-use crate::document::{Document, Item, Result, rewrite};
-use crate::environment::{interpolate, parse_file};
+use crate::assemble::Assembler;
+use crate::document::{Document, Item, Result};
+use crate::environment::interpolate;
+use crate::files::{Scope, Source};
 use crate::service;
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Component, Path, PathBuf};
+use serde_json::Value;
 use stead_workload::units::parse_millis;
 use stead_workload::{Spec, check_name};
-
-/// The limit on all text after interpolation.
-const MAX_EXPANDED_BYTES: usize = 4 << 20;
-
-/// The surroundings of a Compose file.
-pub struct Source<'a> {
-    /// The absolute directory that relative paths start from.
-    pub directory: &'a Path,
-    /// Overrides the app's name.
-    pub name: Option<&'a str>,
-    /// The process environment, which takes precedence over `.env`.
-    pub variables: BTreeMap<String, String>,
-    /// Reads a text file. `None` means that it does not exist.
-    pub read: &'a dyn Fn(&Path) -> Result<Option<String>>,
-}
 
 /// A parsed Compose file.
 #[derive(Debug)]
@@ -38,30 +24,14 @@ pub struct Context<'a> {
     pub source: &'a Source<'a>,
     pub root: Item<'a>,
     pub name: String,
-    pub variables: BTreeMap<String, String>,
+    pub scope: Scope,
 }
 
 impl Context<'_> {
-    /// Makes a path absolute, without following links.
-    pub fn resolve(&self, path: &str) -> PathBuf {
-        let home = path.strip_prefix("~/").zip(self.variables.get("HOME"));
-        let path = home.map_or_else(
-            || self.source.directory.join(path),
-            |(rest, home)| Path::new(home).join(rest),
-        );
-        path.components().fold(PathBuf::new(), |mut resolved, component| {
-            match component {
-                Component::ParentDir => _ = resolved.pop(),
-                other => resolved.push(other),
-            }
-            resolved
-        })
-    }
-
     /// Reads the file that an item names.
     pub fn read(&self, item: &Item<'_>, is_required: bool) -> Result<String> {
         let path = item.required()?;
-        match (self.source.read)(&self.resolve(&path)) {
+        match (self.source.read)(&self.scope.resolve(&path)) {
             Ok(None) if is_required => item.error(format!("{path} does not exist")),
             Ok(text) => Ok(text.unwrap_or_default()),
             Err(problem) => item.error(problem),
@@ -69,12 +39,7 @@ impl Context<'_> {
     }
 }
 
-/// Parses and validates a Compose file.
-pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
-    let file = (source.read)(&source.directory.join(".env"))?.unwrap_or_default();
-    let mut variables = parse_file(&file, &source.variables).map_err(|problem| format!(".env: {problem}"))?;
-    variables.extend(source.variables.clone());
-    let (mut document, mut unset, mut bytes) = (Document::parse(text)?, BTreeSet::new(), 0);
+fn name(files: &[Value], source: &Source<'_>, Scope { variables, .. }: &Scope) -> Result<String> {
     let directory = source
         .directory
         .file_name()
@@ -82,8 +47,10 @@ pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
         .to_string_lossy()
         .to_lowercase();
     let fallback = directory.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c), "");
-    let declared = document.value["name"]
-        .as_str()
+    let declared = files
+        .iter()
+        .rev()
+        .find_map(|file| file["name"].as_str())
         .map(|name| interpolate(name, &mut |(name, _)| variables.get(name).cloned()))
         .transpose()?;
     let name = source
@@ -93,24 +60,27 @@ pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
         .or(declared);
     let name = name.unwrap_or(fallback.trim_start_matches(['-', '_']).to_owned());
     check_name(&name).map_err(|problem| format!("{problem}; set the app's name with --name"))?;
-    variables.insert("COMPOSE_PROJECT_NAME".into(), name.clone());
-    rewrite(&mut document.value, "", &mut |text| {
-        let text = interpolate(text, &mut |(name, is_needed)| {
-            unset.extend((is_needed && !variables.contains_key(name)).then(|| name.to_owned()));
-            variables.get(name).cloned()
-        })?;
-        bytes += text.len();
-        if bytes > MAX_EXPANDED_BYTES {
-            Err("the file expands to more than 4 MiB".into())
-        } else {
-            Ok(text)
-        }
-    })?;
+    Ok(name)
+}
+
+/// Parses and validates a Compose file, with its overrides and the files that it refers to.
+pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
+    let (mut scope, mut assembler) = (source.scope()?, Assembler::new(source));
+    let mut document = Document::parse(text)?;
+    let mut files = vec![document.value.take()];
+    for path in source.overrides {
+        files.push(assembler.read(path)?);
+    }
+    let name = name(&files, source, &scope)?;
+    scope
+        .variables
+        .insert("COMPOSE_PROJECT_NAME".into(), name.clone());
+    document.value = assembler.combine(files, &scope, 0)?;
     let context = Context {
         source,
         root: document.root(),
         name,
-        variables,
+        scope,
     };
     let mut spec = spec(&context)?;
     spec.normalize()?;
@@ -125,7 +95,8 @@ pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
         }
     }
     warnings.extend(
-        unset
+        assembler
+            .unset
             .iter()
             .map(|name| format!("the variable {name} is not set, and counts as empty")),
     );
@@ -138,13 +109,11 @@ pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
 
 fn spec(context: &Context<'_>) -> Result<Spec> {
     let root = &context.root;
-    if root.get("include").exists() {
-        return Err("include: not supported; flatten the files with `docker compose config`".into());
-    }
-    for key in ["name", "version", "volumes", "secrets", "configs"] {
+    for key in ["name", "version", "volumes", "secrets", "configs", "include"] {
         root.get(key);
     }
     let profiles = context
+        .scope
         .variables
         .get("COMPOSE_PROFILES")
         .map_or("", String::as_str);

@@ -61,12 +61,11 @@ pub fn parse(context: &Context<'_>, item: &Item<'_>) -> Result<Definition> {
 }
 
 fn task(context: &Context<'_>, item: &Item<'_>, deploy: &Item<'_>) -> Result<Task> {
-    for key in ["extends", "volumes_from"]
-        .map(|key| item.get(key))
-        .iter()
-        .filter(|key| key.exists())
-    {
-        key.error::<()>("not supported, and the service would be incomplete without it")?;
+    // It is already resolved. Reading it makes a misspelling an error.
+    item.get("extends");
+    let volumes_from = item.get("volumes_from");
+    if volumes_from.exists() {
+        return volumes_from.error("not supported, and the service would be incomplete without it");
     }
     if item.value.get("build").is_some() && !item.get("image").exists() {
         return item.error("Stead does not run Dockerfiles; push the image to its registry, and set `image`");
@@ -146,11 +145,11 @@ fn environment(context: &Context<'_>, item: &Item<'_>) -> Result<BTreeMap<String
             false => context.read(&file, true)?,
         };
         let mut visible = variables.clone();
-        visible.extend(context.variables.clone());
+        visible.extend(context.scope.variables.clone());
         variables.extend(parse_file(&text, &visible).or_else(|problem| file.error(problem))?);
     }
     for (name, value) in item.get("environment").pairs()? {
-        match value.or_else(|| context.variables.get(&name).cloned()) {
+        match value.or_else(|| context.scope.variables.get(&name).cloned()) {
             Some(value) => variables.insert(name, value),
             None => variables.remove(&name),
         };

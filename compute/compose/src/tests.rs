@@ -27,6 +27,7 @@ const COMPOSE: &str = "
 x-base: &base {image: 'a:${TAG:-1}', restart: 'on-failure:3'}
 services:
   web: {<<: *base, ports: ['127.0.0.1:80-81:90-91/udp'], volumes: ['data:/data:ro'], mem_limit: 1.5g}
+  copy: {extends: {file: base/compose.yaml, service: web}, environment: [A=1], env_file: .env}
 volumes: {data: }
 ";
 

@@ -1,0 +1,230 @@
+//! Combines a project's files into one document, and resolves their variables, `extends` and `include`.
+
+use crate::document::{Document, Result, rewrite};
+use crate::environment::interpolate;
+use crate::files::{Scope, Source, definitions};
+use crate::merge;
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// The limit on all text that is read, interpolated or inherited.
+const MAX_EXPANDED_BYTES: usize = 4 << 20;
+const MAX_READS: usize = 200;
+const MAX_DEPTH: usize = 8;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a service's name, or a mapping")]
+struct Extends {
+    service: String,
+    file: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a path, or a mapping")]
+struct Include {
+    path: Value,
+    project_directory: Option<String>,
+    #[serde(default)]
+    env_file: Value,
+}
+
+pub struct Assembler<'a> {
+    source: &'a Source<'a>,
+    /// Variables that were used without a value or a default.
+    pub unset: BTreeSet<String>,
+    bytes: usize,
+    reads: usize,
+}
+
+/// Parses the long form of a directive. Its short form is the value of `key`.
+fn directive<T: serde::de::DeserializeOwned>(key: &str, value: Value) -> Result<T> {
+    let long = match value {
+        Value::String(text) => serde_json::json!({ key: text }),
+        other => other,
+    };
+    serde_json::from_value(long).map_err(|error| error.to_string())
+}
+
+fn remove(mapping: &mut Value, key: &str) -> Option<Value> {
+    mapping
+        .as_object_mut()?
+        .remove(key)
+        .filter(|value| !value.is_null())
+}
+
+fn deeper(depth: usize) -> Result<usize> {
+    match depth < MAX_DEPTH {
+        true => Ok(depth + 1),
+        false => Err(format!(
+            "the references form a cycle, or exceed {MAX_DEPTH} levels"
+        )),
+    }
+}
+
+impl<'a> Assembler<'a> {
+    pub fn new(source: &'a Source<'a>) -> Self {
+        Self {
+            source,
+            unset: BTreeSet::new(),
+            bytes: 0,
+            reads: 0,
+        }
+    }
+
+    fn count(&mut self, bytes: usize) -> Result<()> {
+        self.bytes += bytes;
+        match self.bytes <= MAX_EXPANDED_BYTES {
+            true => Ok(()),
+            false => Err("the project expands to more than 4 MiB".into()),
+        }
+    }
+
+    fn read_text(&mut self, path: &Path) -> Result<Option<String>> {
+        self.reads += 1;
+        if self.reads > MAX_READS {
+            return Err(format!("the project reads more than {MAX_READS} files"));
+        }
+        let text = (self.source.read)(path)?;
+        self.count(text.as_ref().map_or(0, String::len)).map(|()| text)
+    }
+
+    /// Parses another Compose file.
+    pub fn read(&mut self, path: &Path) -> Result<Value> {
+        let name = self.source.label(path);
+        let text = self
+            .read_text(path)?
+            .ok_or_else(|| format!("{name} does not exist"))?;
+        let value = Document::parse(&text)
+            .map_err(|problem| format!("{name}: {problem}"))?
+            .value;
+        // Aliases can make the value much larger than its text.
+        self.count(value.to_string().len().saturating_sub(text.len()))
+            .map(|()| value)
+    }
+
+    /// Merges a file and its overrides, in order.
+    pub fn combine(&mut self, files: Vec<Value>, scope: &Scope, depth: usize) -> Result<Value> {
+        let mut project = Value::Null;
+        for mut file in files {
+            self.expand(&mut file, scope)?;
+            let mut own = Value::Null;
+            for entry in merge::to_list(remove(&mut file, "include").unwrap_or_default()) {
+                self.include(entry, scope, depth)
+                    .and_then(|included| merge::included(&mut own, included))
+                    .map_err(|problem| format!("include: {problem}"))?;
+            }
+            merge::file(&mut own, file);
+            let services = own["services"].clone();
+            for name in services.as_object().into_iter().flat_map(|all| all.keys()) {
+                own["services"][name] = self
+                    .service(&services, name, scope, 0)
+                    .map_err(|problem| format!("services.{name}.extends: {problem}"))?;
+            }
+            merge::file(&mut project, own);
+        }
+        Ok(project)
+    }
+
+    /// Interpolates a file, and makes it independent of its directory.
+    fn expand(&mut self, file: &mut Value, scope: &Scope) -> Result<()> {
+        rewrite(file, "", &mut |text| {
+            let text = interpolate(text, &mut |(name, is_needed)| {
+                let value = scope.variables.get(name).cloned();
+                self.unset
+                    .extend((is_needed && value.is_none()).then(|| name.to_owned()));
+                value
+            })?;
+            self.count(text.len()).map(|()| text)
+        })?;
+        if scope.directory != self.source.directory {
+            scope.resolve_paths(file);
+        }
+        Ok(())
+    }
+
+    /// A service, with everything that it inherits.
+    fn service(&mut self, services: &Value, name: &str, scope: &Scope, depth: usize) -> Result<Value> {
+        let mut own = services
+            .get(name)
+            .ok_or_else(|| format!("the service {name} does not exist"))?
+            .clone();
+        let Some(extends) = remove(&mut own, "extends") else {
+            return Ok(own);
+        };
+        let (Extends { service, file }, depth) = (directive("service", extends)?, deeper(depth)?);
+        let mut base = match file.map(|file| scope.resolve(&file)) {
+            None => self.service(services, &service, scope, depth)?,
+            Some(path) => {
+                let (mut other, scope) = (self.read(&path)?, scope.beside(&path));
+                self.expand(&mut other, &scope)
+                    .and_then(|()| self.service(&other["services"], &service, &scope, depth))
+                    .map_err(|problem| format!("{}: {problem}", self.source.label(&path)))?
+            }
+        };
+        self.count(base.to_string().len())?;
+        merge::service(&mut base, own);
+        Ok(base)
+    }
+
+    /// Loads another project, which has its own directory and default variables.
+    fn include(&mut self, entry: Value, outer: &Scope, depth: usize) -> Result<Value> {
+        let entry: Include = directive("path", entry)?;
+        let paths = |list| -> Result<Vec<_>> {
+            let resolve = |path: &Value| Ok(outer.resolve(path.as_str().ok_or("expected a path")?));
+            merge::to_list(list).iter().map(resolve).collect()
+        };
+        let (files, env_files) = (paths(entry.path)?, paths(entry.env_file)?);
+        let first = files.first().ok_or("a path is required")?;
+        let mut scope = outer.beside(first);
+        if let Some(directory) = entry.project_directory {
+            scope.directory = outer.resolve(&directory);
+        }
+        let default = env_files.is_empty().then(|| scope.directory.join(".env"));
+        let mut defaults = String::new();
+        for path in env_files.iter().chain(&default) {
+            match self.read_text(path)? {
+                Some(text) => defaults.extend([text.trim_start_matches('\u{feff}'), "\n"]),
+                None if default.is_some() => {}
+                None => return Err(format!("{} does not exist", self.source.label(path))),
+            }
+        }
+        let values = files.iter().map(|path| self.read(path)).collect::<Result<_>>()?;
+        let mut project = scope
+            .add_defaults(&defaults)
+            .and_then(|()| self.combine(values, &scope, deeper(depth)?))
+            .map_err(|problem| format!("{}: {problem}", self.source.label(first)))?;
+        self.bind_variables(&mut project, &scope)?;
+        Ok(project)
+    }
+
+    /// Fills in the values that an included project takes from its own variables.
+    fn bind_variables(&mut self, project: &mut Value, scope: &Scope) -> Result<()> {
+        let mut lookup = |name: &str| {
+            let value = scope.variables.get(name).cloned();
+            self.count(value.as_ref().map_or(0, String::len)).map(|()| value)
+        };
+        for service in definitions(project, "services") {
+            let Some(environment) = service.get_mut("environment") else {
+                continue;
+            };
+            *environment = merge::to_mapping("environment", environment.take());
+            let entries = environment.as_object_mut().into_iter().flatten();
+            for (name, value) in entries.filter(|(_, value)| value.is_null()) {
+                *value = lookup(name)?.into();
+            }
+        }
+        for section in ["configs", "secrets"] {
+            for file in definitions(project, section) {
+                if let Some(name) = file["environment"].as_str()
+                    && let Some(content) = lookup(name)?
+                {
+                    remove(file, "environment");
+                    file["content"] = content.into();
+                }
+            }
+        }
+        Ok(())
+    }
+}
