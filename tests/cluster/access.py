@@ -1,5 +1,6 @@
 """Clients for the access tests: signed API requests, bucket policies and console sessions."""
 
+import contextlib
 import http.client
 import json
 import random
@@ -30,6 +31,26 @@ def send(url, method="GET", body=None, headers=None):
 def fetch(*request, **options):
     """Returns a response whose body is still unread."""
     return send(*request, **options).getresponse()
+
+
+def stalled_upload(method, url, authorization=None):
+    """Returns a socket that has sent only the start of a request's body."""
+    parts = urlsplit(url)
+    connection = socket.create_connection((parts.hostname, parts.port))
+    lines = [f"{method} {parts.path}?{parts.query} HTTP/1.1", f"Host: {parts.netloc}", "Content-Length: 900000"]
+    lines += [f"Authorization: {authorization}"] if authorization else []
+    connection.sendall("\r\n".join([*lines, "Content-Type: text/plain", "", "start"]).encode())
+    return connection
+
+
+def read_until_closed(connection):
+    # Below the 30 seconds after which a node ends any stalled upload.
+    connection.settimeout(20)
+    received = b""
+    with connection, contextlib.suppress(ConnectionResetError):
+        while part := connection.recv(1 << 20):
+            received += part
+    return received
 
 
 def is_aborted(response):

@@ -4,14 +4,15 @@ import gzip
 import json
 import os
 import pty
+import select
 import socket
 import subprocess
 from pathlib import Path
-from urllib.parse import urlsplit
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from access import fetch
-from accounts import call, own_key, person, piped, policy
+from access import fetch, read_until_closed
+from accounts import call, ok, own_key, person, piped, policy
 from nodes import BINARY, Node, wait_for
 
 from compute import (
@@ -154,6 +155,31 @@ def test_the_ingress_passes_addresses_and_websockets_and_asks_for_a_sign_in(node
         assert b" 101 " in stream.readline() and list(iter(stream.readline, b"\r\n")) and stream.read(5) == b"hello"
         client.sendall(b"\x81\x02hi")
         assert stream.read(4) == b"\x81\x02hi"
+
+
+def test_disabling_a_user_ends_its_connections_through_the_ingress(node, tmp_path):
+    script = r"""read -r method path rest; while read -r line && [ $${#line} -gt 1 ]; do :; done
+    case $$path in
+      /socket) printf 'HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\nhello\n';;
+      /download) printf 'HTTP/1.1 200 OK\r\nContent-Length: 900\r\n\r\nhello\n';;
+    esac; cat"""
+    node.run("oidc", "add", "chat", "--origin", "http://chat.test")
+    service = web("", command=["nc", "-ll", "-p", "80", "-e", "sh", "-c", script], healthcheck={"test": "true"})
+    up(node, tmp_path, "chat", {"web": service | {"x-stead": {"ingress": {"host": "chat.test", "sign_in": "chat"}}}})
+    ingress, session = node.ready["endpoints"]["ingress"], person(node, "leaver", "--role", "reader")
+    cookie = lambda response: response.getheader("set-cookie").split(";")[0]
+    redirect = fetch(f"{ingress}/", headers={"host": "chat.test"})
+    token = parse_qs(urlsplit(redirect.getheader("location")).query)["request"][0]
+    callback = ok(node, session, "POST", "oidc/authorizations", {"request": token})["url"]
+    signed_in = fetch(callback.replace("http://chat.test", ingress), headers={"host": "chat.test", "cookie": cookie(redirect)})
+    clients = {path: socket.create_connection(("127.0.0.1", urlsplit(ingress).port), 20) for path in ("socket", "download", "poll")}
+    for path, client in clients.items():
+        connection = "Upgrade\r\nUpgrade: websocket" if path == "socket" else "close"
+        client.sendall(f"GET /{path} HTTP/1.1\r\nHost: chat.test\r\nCookie: {cookie(signed_in)}\r\nConnection: {connection}\r\n\r\n".encode())
+        assert path == "poll" or b"hello\n" in client.makefile("rb")
+    assert not select.select(clients.values(), [], [], 3)[0]
+    node.run("user", "set", "leaver", "--disable")
+    assert [read_until_closed(client)[:12] for client in clients.values()] == [b"", b"", b"HTTP/1.1 403"]
 
 
 def test_apps_are_isolated(node, tmp_path):

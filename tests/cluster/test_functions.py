@@ -1,11 +1,12 @@
 """WebAssembly functions: requests, limits, grants, schedules and events."""
 
+import http.client
 import json
 from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from access import fetch
+from access import fetch, is_aborted, stalled_upload
 from accounts import ok
 from conftest import made
 from nodes import wait_for
@@ -45,6 +46,20 @@ def test_a_function_serves_requests_within_its_limits(node, probe):
     assert node.run("fn", "call", "probe", "--body", "again").stdout == "again\n"
     node.run("fn", "rm", "probe")
     assert invoke(node, "probe/echo", key=node.ready)[0] == 404
+
+
+@pytest.mark.parametrize("timeout, reason", [("3s", "time limit"), ("5m", "revoked")])
+def test_an_interrupted_response_does_not_look_complete(node, probe, timeout, reason):
+    node.run("fn", "deploy", probe, "--name", "slow", "--timeout", timeout)
+    key = node.json("key", "create", f"caller-{timeout}", "--bucket", "slow")
+    with stalled_upload("POST", f"{node.ready['endpoints']['functions']}/slow/echo", basic(key)) as connection:
+        response = http.client.HTTPResponse(connection)
+        response.begin()
+        assert response.read(5) == b"start"
+        if reason == "revoked":
+            node.run("key", "revoke", key["access_key"])
+        assert is_aborted(response)
+    wait_for(lambda: reason in node.run("fn", "logs", "slow").stdout)
 
 
 def test_only_components_are_accepted(node, tmp_path):

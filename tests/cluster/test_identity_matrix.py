@@ -9,6 +9,7 @@ import hashlib
 import hmac
 import json
 import re
+import select
 import socket
 import subprocess
 import time
@@ -20,7 +21,7 @@ import nbd
 import psycopg
 import pytest
 import resp
-from access import LARGE, fetch, is_aborted
+from access import LARGE, fetch, is_aborted, read_until_closed, stalled_upload
 from accounts import PASSWORD, audit, call, ok, own_key, person, s3, send
 from botocore import UNSIGNED, xform_name
 from botocore.config import Config
@@ -30,7 +31,7 @@ from conftest import made
 from databases import sql
 from shares import Nfs, NfsError
 
-from compute import Registry
+from compute import Registry, basic
 
 CANARY = "canary-of-main"
 CALLERS = ["anonymous", "revoked", "other", "reader", "writer"]
@@ -374,14 +375,6 @@ def test_s3_operations_change_and_reveal_nothing_without_the_right(node, caller)
     assert not succeeded
 
 
-def closes(connection):
-    connection.settimeout(60)
-    with contextlib.suppress(ConnectionResetError):
-        while connection.recv(1 << 20):
-            pass
-    return True
-
-
 def test_a_revocation_ends_idle_and_busy_connections(node):
     key = own_key(node, person(node, "leaver", "--role", "writer"))
     node.s3().put_object(Bucket="box", Key="large", Body=LARGE)
@@ -390,17 +383,17 @@ def test_a_revocation_ends_idle_and_busy_connections(node):
         send(node, key, "GET", "objects/box/large"),
         http(node, "webdav", key, "GET", "/box/large"),
     ]
-    upload = urlsplit(s3(node, key).generate_presigned_url("put_object", {"Bucket": "box", "Key": "unfinished"}))
-    sockets = {name: socket.create_connection(("127.0.0.1", port(node, name))) for name in ("s3", "ldap", "registry")}
-    sockets["s3"].sendall(
-        f"PUT {upload.path}?{upload.query} HTTP/1.1\r\nHost: {upload.netloc}\r\nContent-Length: 9000000\r\n\r\nstart".encode()
-    )
-    basic = base64.b64encode(f"{key['access_key']}:{key['secret_key']}".encode()).decode()
-    push = f"POST /v2/box/blobs/uploads/?digest=sha256:{'0' * 64} HTTP/1.1\r\nHost: stead\r\nAuthorization: Basic {basic}"
-    sockets["registry"].sendall(f"{push}\r\nContent-Length: 9000000\r\n\r\nstart".encode())
-    sockets["manifest"] = socket.create_connection(("127.0.0.1", port(node, "registry")))
-    push = f"PUT /v2/box/manifests/late HTTP/1.1\r\nHost: stead\r\nAuthorization: Basic {basic}"
-    sockets["manifest"].sendall(f"{push}\r\nContent-Length: 9000\r\n\r\nstart".encode())
+    uploads = [
+        ("POST", "registry", f"/v2/box/blobs/uploads/?digest=sha256:{'0' * 64}"),
+        ("PUT", "registry", "/v2/box/manifests/late"),
+        ("PUT", "webdav", "/box/unfinished"),
+        ("POST", "rest", "/box/key"),
+        ("POST", "timeseries", "/write?db=box"),
+    ]
+    sockets = {path: stalled_upload(method, node.ready["endpoints"][name] + path, basic(key)) for method, name, path in uploads}
+    presigned = s3(node, key).generate_presigned_url("put_object", {"Bucket": "box", "Key": "unfinished", "ContentType": "text/plain"})
+    sockets["s3"] = stalled_upload("PUT", presigned)
+    sockets["ldap"] = socket.create_connection(("127.0.0.1", port(node, "ldap")))
     name, secret = b"uid=leaver,ou=people,dc=stead", key["secret_key"].encode()
     bind = b"\x02\x01\x03\x04%c%s\x80%c%s" % (len(name), name, len(secret), secret)
     sockets["ldap"].sendall(b"\x30%c\x02\x01\x01\x60%c%s" % (len(bind) + 5, len(bind), bind))
@@ -417,10 +410,13 @@ def test_a_revocation_ends_idle_and_busy_connections(node):
         for name, number in [("postgres", database.fileno()), ("nbd", disk.call("aio_get_fd"))]
     }
     assert events.status == 200
+    assert not select.select(sockets.values(), [], [], 1)[0]
 
     node.run("key", "revoke", key["access_key"])
     revoked = time.monotonic()
-    assert b"closed" in events.read() and all(closes(connection) for connection in sockets.values())
+    assert b"closed" in events.read()
+    for connection in sockets.values():
+        read_until_closed(connection)
     assert all(is_aborted(download) for download in downloads)
     print(f"all connections ended after {time.monotonic() - revoked:.1f} s")
 

@@ -1,6 +1,8 @@
 """A bucket as a Solid pod, with Inrupt's client and a real OpenID provider."""
 
-from access import fetch
+import select
+
+from access import fetch, read_until_closed, stalled_upload
 from servers import free_port
 
 from information import javascript
@@ -24,5 +26,9 @@ def test_a_client_uses_and_shares_a_pod(cluster):
         client.put_object(Bucket="pod", Key=".acl", Body=acl)
         assert fetch(f"{url}from-s3.txt").status == status
     assert [fetch(url + path).status for path in ("notes/a.png", "notes%2Fa.png", "notes//a.png", "x/%2E%2E/notes/a.png")] == [401, 400, 400, 400]
+    client.put_object(Bucket="pod", Key=".acl", Body=PUBLIC.replace("acl:Read", "acl:Write"))
+    upload = stalled_upload("PUT", f"{url}from-s3.txt")
+    assert not select.select([upload], [], [], 1)[0]
     node.run("key", "revoke", key)
+    assert b" 403 " in read_until_closed(upload)
     assert fetch(f"{url}from-s3.txt").status == 403

@@ -4,6 +4,7 @@ use crate::outgoing::Grants;
 use crate::state::{FUNCTIONS, Function};
 use crate::{FAILED, NOT_FOUND, invalid};
 use http::{Request, Response};
+use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ use wasmtime::{Config, Engine, ResourceLimiter, Store};
 use wasmtime_wasi::p2::pipe::MemoryOutputPipe;
 use wasmtime_wasi::{WasiCtx, WasiCtxView, WasiView};
 use wasmtime_wasi_http::p2::bindings::ProxyPre;
-use wasmtime_wasi_http::p2::bindings::http::types::Scheme;
+use wasmtime_wasi_http::p2::bindings::http::types::{ErrorCode, Scheme};
 use wasmtime_wasi_http::{WasiBody, WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 /// The sum of the memory limits of the calls that run at once, in MiB. Other calls wait for up to their timeout.
@@ -111,6 +112,27 @@ fn linker() -> wasmtime::Result<Linker<Call>> {
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
     Ok(linker)
+}
+
+async fn run(
+    linked: &ProxyPre<Call>,
+    store: &mut Store<Call>,
+    request: Request<WasiBody>,
+    sender: oneshot::Sender<Result<Response<WasiBody>, ErrorCode>>,
+) -> wasmtime::Result<()> {
+    store.limiter(|call| call);
+    store.set_fuel(u64::MAX)?;
+    store.fuel_async_yield_interval(Some(YIELD_FUEL))?;
+    let request = store
+        .data_mut()
+        .http()
+        .new_incoming_request(Scheme::Http, request)?;
+    let reply = store.data_mut().http().new_response_outparam(sender)?;
+    let instance = linked.instantiate_async(&mut *store).await?;
+    instance
+        .wasi_http_incoming_handler()
+        .call_handle(store, request, reply)
+        .await
 }
 
 impl Functions {
@@ -275,7 +297,8 @@ impl Functions {
             .collect()
     }
 
-    /// Returns once the function has started its response. The body can stream until the timeout.
+    /// Returns once the function has started its response. The body can stream until the timeout, or until the
+    /// [`Identity`] in the request's extensions is revoked.
     pub async fn call(
         self: &Arc<Self>,
         name: &str,
@@ -335,33 +358,28 @@ impl Functions {
             grants: Grants::new(&self.host, settings),
         };
         let (mut store, (sender, response)) = (Store::new(linked.engine(), state), oneshot::channel());
-        let run = async move {
-            store.limiter(|call| call);
-            store.set_fuel(u64::MAX)?;
-            store.fuel_async_yield_interval(Some(YIELD_FUEL))?;
-            let (request, reply) = (
-                store
-                    .data_mut()
-                    .http()
-                    .new_incoming_request(Scheme::Http, request)?,
-                store.data_mut().http().new_response_outparam(sender)?,
-            );
-            linked
-                .instantiate_async(&mut store)
-                .await?
-                .wasi_http_incoming_handler()
-                .call_handle(&mut store, request, reply)
-                .await
-        };
         let (this, own_name) = (self.clone(), name.to_owned());
+        let (report_failure, mut failure) = oneshot::channel();
         let task = self
             .host
             .tasks()
             .spawn(TaskKind::Connection, "function", async move {
-                let result = timeout(limit, run)
-                    .await
-                    .map_err(|_| "it exceeded its time limit".to_owned())
-                    .and_then(|result| result.map_err(|error| error.root_cause().to_string()));
+                let who = request
+                    .extensions()
+                    .get::<Arc<Identity>>()
+                    .unwrap_or(&this.system.identity)
+                    .clone();
+                let call = timeout(limit, run(&linked, &mut store, request, sender));
+                let result = match this.host.context().until_revoked(&who, call).await {
+                    Ok(Ok(result)) => result.map_err(|error| error.root_cause().to_string()),
+                    Ok(Err(_)) => Err("it exceeded its time limit".to_owned()),
+                    Err(_) => Err("its caller's credential was revoked".to_owned()),
+                };
+                // Dropping the store ends the response's body as if it were complete.
+                if result.is_err() {
+                    let _ = report_failure.send(wasmtime_wasi_http::Error::ConnectionTerminated);
+                }
+                drop(store);
                 drop(permit);
                 this.record(
                     &own_name,
@@ -372,7 +390,13 @@ impl Functions {
                 result
             });
         let problem = match response.await {
-            Ok(Ok(response)) => return Ok((response, task)),
+            Ok(Ok(response)) => {
+                let outcome = async move { failure.try_recv().ok().map(Err) };
+                return Ok((
+                    response.map(|body| body.with_trailers(outcome).boxed_unsync()),
+                    task,
+                ));
+            }
             Ok(Err(code)) => format!("it returned the error {code}"),
             Err(_) => task
                 .await

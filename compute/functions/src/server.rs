@@ -75,6 +75,7 @@ impl Server {
             // The function must not learn the caller's secret.
             request.headers.remove(header::AUTHORIZATION);
             user = HeaderValue::try_from(&caller.identity.principal.0).ok();
+            request.extensions.insert(caller.identity);
         }
         let function = self.0.find(name).map_err(refusal)?;
         let authority = request

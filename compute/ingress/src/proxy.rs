@@ -2,7 +2,7 @@
 
 use crate::NAME;
 use crate::routes::{Backend, Routes};
-use crate::sign_in::USER_HEADERS;
+use crate::sign_in::{SessionBody, SessionEnd, USER_HEADERS, ended};
 use arc_swap::ArcSwap;
 use futures::FutureExt;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -165,10 +165,12 @@ impl Proxy {
             return plain(StatusCode::NOT_FOUND, "No app has this host name.");
         };
         rewrite(&mut request, peer, authority);
-        if let Some(application) = &target.sign_in
-            && let Err(response) = Box::pin(self.sign_in(application, peer, &mut request)).await
-        {
-            return *response;
+        let mut session = None;
+        if let Some(application) = &target.sign_in {
+            match Box::pin(self.sign_in(application, peer, &mut request)).await {
+                Ok(end) => session = Some(end),
+                Err(response) => return *response,
+            }
         }
         if target.backends.is_empty() {
             return plain(
@@ -187,9 +189,14 @@ impl Proxy {
                 request.clone(),
                 body.take().unwrap_or_default(),
             ));
-            match backend.gone.run_until_cancelled(sent).await {
+            let outcome = tokio::select! {
+                outcome = backend.gone.run_until_cancelled(sent) => outcome,
+                () = ended(&mut session) => return plain(StatusCode::FORBIDDEN, "The session has ended."),
+            };
+            match outcome {
                 Some(Ok(response)) => {
-                    return self.respond(response, backend, request.headers.contains_key(header::UPGRADE));
+                    let may_upgrade = request.headers.contains_key(header::UPGRADE);
+                    return self.respond(response, backend, may_upgrade, session);
                 }
                 Some(Err(HttpError::Connect(_))) => {}
                 _ if request.method.is_safe() => {}
@@ -204,11 +211,15 @@ impl Proxy {
         mut response: Response<Incoming>,
         backend: &Backend,
         may_upgrade: bool,
+        mut session: Option<SessionEnd>,
     ) -> Response<Body> {
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             strip(response.headers_mut(), |_| false);
             *response.version_mut() = Version::HTTP_11;
-            return response.map(Body::new);
+            return response.map(|body| match session {
+                Some(end) => Body::new(SessionBody { body, end }),
+                None => Body::new(body),
+            });
         }
         if !may_upgrade {
             return plain(
@@ -233,6 +244,7 @@ impl Proxy {
                     tokio::select! {
                         _ = relay => {}
                         () = gone.cancelled() => {}
+                        () = ended(&mut session) => {}
                         () = shutdown.wait() => {}
                     }
                 }

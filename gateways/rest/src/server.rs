@@ -112,8 +112,9 @@ impl Server {
         } else {
             rest::MAX_BODY_BYTES
         };
-        request.read_body(body, limit).await?;
         let (context, who) = (self.host.context().clone(), caller.identity.clone());
+        let read = context.until_revoked(&who, request.read_body(body, limit)).await;
+        read.map_err(|error| Error::new("28000", error.to_string()))??;
         let connection = self.connect(caller, database, request).await?;
         let response = match is_graphql {
             true => graphql::respond(self, connection, request).await?,

@@ -121,18 +121,26 @@ impl Server {
             },
             Body::new(body),
         );
-        match method.as_str() {
-            other if !methods.split(", ").any(|own| own == other) => Err(refuse(
-                StatusCode::METHOD_NOT_ALLOWED,
-                format!("this resource allows {methods}"),
-            )),
-            "GET" | "HEAD" => call.get().await,
-            "PUT" => call.put(body).await,
-            "POST" => call.post(body).await,
-            "PATCH" => call.patch(body).await,
-            "DELETE" => call.delete().await,
-            _ => Ok(StatusCode::NO_CONTENT.into_response()),
-        }
+        let who = call.store.caller.identity.clone();
+        let response = async {
+            match method.as_str() {
+                other if !methods.split(", ").any(|own| own == other) => Err(refuse(
+                    StatusCode::METHOD_NOT_ALLOWED,
+                    format!("this resource allows {methods}"),
+                )),
+                "GET" | "HEAD" => call.get().await,
+                "PUT" => call.put(body).await,
+                "POST" => call.post(body).await,
+                "PATCH" => call.patch(body).await,
+                "DELETE" => call.delete().await,
+                _ => Ok(StatusCode::NO_CONTENT.into_response()),
+            }
+        };
+        self.0
+            .host
+            .context()
+            .until_revoked(&who, Box::pin(response))
+            .await?
     }
 }
 

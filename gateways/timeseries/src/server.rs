@@ -196,11 +196,14 @@ impl Server {
                 "use remote write 1.0".into(),
             ));
         }
-        let mut session = self.databases.connect(caller, &database).await?;
+        let mut session = self.databases.connect(caller.clone(), &database).await?;
         session.authorize(true)?;
-        let body = Limited::new(body, MAX_VALUE_BYTES)
-            .collect()
+        let body = self
+            .host
+            .context()
+            .until_revoked(&caller.identity, Limited::new(body, MAX_VALUE_BYTES).collect())
             .await
+            .map_err(|error| Refusal(StatusCode::UNAUTHORIZED, error.to_string()))?
             .map_err(|error| match error.is::<LengthLimitError>() {
                 true => too_large(),
                 false => bad_request(error),
