@@ -178,6 +178,30 @@ def test_overrides_extends_and_include_match_docker(tmp_path):
     assert compare(tmp_path) == named
 
 
+SERVICE = "services: {web: {image: a, command: x, environment: {A: '${X:-default}'}}}"
+
+
+@pytest.mark.parametrize(
+    "files, options, value",
+    [
+        ({".env": "COMPOSE_FILE=d/c.yaml\nCOMPOSE_PROJECT_NAME=prod\nX=root", "d/c.yaml": SERVICE, "d/.env": "X=inner"}, [], "root"),
+        ({"compose.yaml": SERVICE, ".env": "X=dev", "a.env": "X=a", "b.env": "X=$X-b"}, ["--env-file=a.env", "--env-file=b.env"], "a-b"),
+        ({"docker-compose.yml": SERVICE, "docker-compose.yaml": "x", "compose.override.yml": "# none", "compose.override.yaml": "x"}, [], "default"),
+        ({"compose.yaml": SERVICE.replace("image", "volumes: [/dev:/data/], image"), "compose.override.yml": "services: {web: {volumes: [/srv:/data]}}"}, [], "default"),
+    ],
+)
+def test_precedence_matches_docker(tmp_path, files, options, value):
+    write(tmp_path / "shop", {".env": ""} | files)
+    assert compare(tmp_path / "shop", *options)["web"]["task"]["environment"] == {"A": value}
+
+
+@pytest.mark.parametrize("file", [".env", "web.env"])
+def test_a_dollar_in_a_password_is_reported_without_its_text(tmp_path, file):
+    write(tmp_path, {"compose.yaml": "services: {web: {image: a, env_file: web.env}}", "web.env": ""} | {file: "PASSWORD=ab$hidden"})
+    done = run(tmp_path, BINARY, "app", "config", "--name", "a", "--strict")
+    assert done.returncode == 1 and "PASSWORD uses a variable" in done.stderr and "hidden" not in done.stderr
+
+
 @pytest.mark.parametrize("ingress", ["{port: 81}", "[{host: a.test, port: 81}]"])
 def test_an_override_keeps_the_sign_in(tmp_path, ingress):
     template = "services: {web: {image: a, x-stead: {ingress: %s}}}"
@@ -212,6 +236,7 @@ BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for 
         ("services: {a: {extends: {file: one.yaml, service: b}}}", "services.a.extends: one.yaml: the service b does not exist"),
         ("services: {a: {image: a, extend: b}}", "did you mean extends?"),
         ("services: {a: {image: a, ports: !override []}}", "!override"),
+        ("services: {a: {image: a, volumes: [/a:/data, /b:/data/]}}", "two mounts have the target"),
         ("include: [compose.yaml]", "form a cycle"),
         ("include: [absent.yaml]", "include: absent.yaml does not exist"),
         ("include: [one.yaml, two.yaml]", "two files define services.db differently"),

@@ -18,6 +18,9 @@ pub struct FileOptions {
     /// The Compose file; repeat it to add overrides [default: compose.yaml and compose.override.yaml]
     #[arg(short, long)]
     file: Vec<PathBuf>,
+    /// Read variables from this file instead of .env; can be repeated
+    #[arg(long, value_name = "FILE")]
+    env_file: Vec<String>,
     /// The app's name [default: `name` in the file, or its directory]
     #[arg(short = 'p', long)]
     name: Option<String>,
@@ -105,7 +108,14 @@ pub enum Action {
     },
 }
 
-fn load(FileOptions { file, name, strict }: &FileOptions) -> Result<(Project, PathBuf), Failure> {
+fn load(
+    FileOptions {
+        file,
+        env_file,
+        name,
+        strict,
+    }: &FileOptions,
+) -> Result<(Project, PathBuf), Failure> {
     let read = |path: &Path| {
         (path.is_file())
             .then(|| read_text(path, MAX_FILE_BYTES).map_err(|failure| failure.message))
@@ -116,13 +126,17 @@ fn load(FileOptions { file, name, strict }: &FileOptions) -> Result<(Project, Pa
         .collect();
     let invalid =
         |problem: String| Failure::new(codes::INVALID, problem).next("correct the file; nothing was changed");
-    let here = Source {
+    let mut here = Source {
         directory: Path::new("."),
         overrides: &[],
         name: name.as_deref(),
         variables,
         read: &read,
     };
+    if !env_file.is_empty() {
+        here.variables
+            .insert("COMPOSE_ENV_FILES".into(), env_file.join(","));
+    }
     let files = match file.is_empty() {
         true => here.default_files().map_err(invalid)?,
         false => file.clone(),

@@ -1,13 +1,13 @@
 //! Combines a project's files into one document, and resolves their variables, `extends` and `include`.
 
 use crate::document::{Document, Result, rewrite};
-use crate::environment::interpolate;
+use crate::environment::{interpolate, parse_file};
 use crate::files::{Scope, Source, definitions};
 use crate::merge;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The limit on all text that is read, interpolated or inherited.
 const MAX_EXPANDED_BYTES: usize = 4 << 20;
@@ -32,7 +32,7 @@ struct Include {
 
 pub struct Assembler<'a> {
     source: &'a Source<'a>,
-    /// Variables that were used without a value or a default.
+    /// Reports of variables that were used without a value or a default.
     pub unset: BTreeSet<String>,
     bytes: usize,
     reads: usize,
@@ -90,12 +90,52 @@ impl<'a> Assembler<'a> {
         self.count(text.as_ref().map_or(0, String::len)).map(|()| text)
     }
 
+    /// The directory and the variables of the main file.
+    pub fn root_scope(&mut self) -> Result<Scope> {
+        let mut scope = Scope {
+            directory: self.source.directory.to_owned(),
+            variables: self.source.variables.clone(),
+        };
+        let named = scope.setting("COMPOSE_ENV_FILES").unwrap_or_default();
+        let files = Vec::from_iter(named.split_terminator(',').map(PathBuf::from));
+        if !files.is_empty() || !matches!(scope.setting("COMPOSE_DISABLE_ENV_FILE"), Some("1" | "true")) {
+            self.add_defaults(&mut scope, &files)?;
+        }
+        Ok(scope)
+    }
+
+    /// Adds the variables in `files`, or else in the scope's `.env`, that are not set yet. Later files take precedence.
+    fn add_defaults(&mut self, scope: &mut Scope, files: &[PathBuf]) -> Result<()> {
+        let (outer, default) = (
+            scope.variables.clone(),
+            files.is_empty().then(|| scope.directory.join(".env")),
+        );
+        for path in files.iter().chain(&default) {
+            let name = self.source.label(path);
+            let text = match self.read_text(path)? {
+                None if default.is_none() => return Err(format!("{name} does not exist")),
+                text => text.unwrap_or_default(),
+            };
+            let mut warn = |warning: &str| _ = self.unset.insert(format!("{name}: {warning}"));
+            let found = parse_file(&text, &scope.variables, &mut warn)
+                .map_err(|problem| format!("{name}: {problem}"))?;
+            scope
+                .variables
+                .extend(found.into_iter().filter(|(name, _)| !outer.contains_key(name)));
+        }
+        Ok(())
+    }
+
     /// Parses another Compose file.
     pub fn read(&mut self, path: &Path) -> Result<Value> {
         let name = self.source.label(path);
         let text = self
             .read_text(path)?
             .ok_or_else(|| format!("{name} does not exist"))?;
+        let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+        if lines.all(|line| line.is_empty() || line.starts_with('#')) {
+            return Ok(Value::Null);
+        }
         let value = Document::parse(&text)
             .map_err(|problem| format!("{name}: {problem}"))?
             .value;
@@ -132,8 +172,10 @@ impl<'a> Assembler<'a> {
         rewrite(file, "", &mut |text| {
             let text = interpolate(text, &mut |(name, is_needed)| {
                 let value = scope.variables.get(name).cloned();
-                self.unset
-                    .extend((is_needed && value.is_none()).then(|| name.to_owned()));
+                self.unset.extend(
+                    (is_needed && value.is_none())
+                        .then(|| format!("the variable {name} is not set, and counts as empty")),
+                );
                 value
             })?;
             self.count(text.len()).map(|()| text)
@@ -181,19 +223,10 @@ impl<'a> Assembler<'a> {
         if let Some(directory) = entry.project_directory {
             scope.directory = outer.resolve(&directory);
         }
-        let default = env_files.is_empty().then(|| scope.directory.join(".env"));
-        let mut defaults = String::new();
-        for path in env_files.iter().chain(&default) {
-            match self.read_text(path)? {
-                Some(text) => defaults.extend([text.trim_start_matches('\u{feff}'), "\n"]),
-                None if default.is_some() => {}
-                None => return Err(format!("{} does not exist", self.source.label(path))),
-            }
-        }
+        self.add_defaults(&mut scope, &env_files)?;
         let values = files.iter().map(|path| self.read(path)).collect::<Result<_>>()?;
-        let mut project = scope
-            .add_defaults(&defaults)
-            .and_then(|()| self.combine(values, &scope, deeper(depth)?))
+        let mut project = self
+            .combine(values, &scope, deeper(depth)?)
             .map_err(|problem| format!("{}: {problem}", self.source.label(first)))?;
         self.bind_variables(&mut project, &scope)?;
         Ok(project)

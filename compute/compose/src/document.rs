@@ -52,7 +52,10 @@ impl Document {
                 text if text.contains("from_str_multiple") => {
                     "the file has several YAML documents; keep one".to_owned()
                 }
-                text => format!("invalid YAML: {text}"),
+                text => format!(
+                    "invalid YAML: {}",
+                    text.replace(", set DuplicateKeyPolicy in Options if acceptable", "")
+                ),
             })?;
         match value.is_object() {
             true => Ok(Self {

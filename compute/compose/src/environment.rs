@@ -97,8 +97,12 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     }
 }
 
-/// Parses a `.env` file. References see `outer` first, and then earlier lines. Errors never quote a value.
-pub fn parse_file(text: &str, outer: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>> {
+/// Parses a `.env` file. References see `outer` first, and then earlier lines. Messages never quote a value.
+pub fn parse_file(
+    text: &str,
+    outer: &BTreeMap<String, String>,
+    warn: &mut dyn FnMut(&str),
+) -> Result<BTreeMap<String, String>> {
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     let (mut rest, mut variables, mut bytes) = (text.trim_start(), BTreeMap::new(), 0);
     while !rest.is_empty() {
@@ -114,7 +118,12 @@ pub fn parse_file(text: &str, outer: &BTreeMap<String, String>) -> Result<BTreeM
             if name.is_empty() || name.contains(char::is_whitespace) {
                 return Err(error("expected NAME=VALUE"));
             }
-            let mut lookup = |(name, _): (&str, bool)| outer.get(name).or(variables.get(name)).cloned();
+            let mut is_incomplete = false;
+            let mut lookup = |(other, is_needed): (&str, bool)| {
+                let value = outer.get(other).or(variables.get(other)).cloned();
+                is_incomplete |= is_needed && value.is_none();
+                value
+            };
             let value = match separator.map(|index| rest[index + 1..].trim_start_matches([' ', '\t'])) {
                 None => outer.get(name).cloned(),
                 Some(tail) if tail.starts_with(['"', '\'']) => {
@@ -137,6 +146,11 @@ pub fn parse_file(text: &str, outer: &BTreeMap<String, String>) -> Result<BTreeM
                     Some(interpolate(value.trim_end(), &mut lookup).map_err(|problem| error(&problem))?)
                 }
             };
+            if is_incomplete {
+                warn(&format!(
+                    "{name} uses a variable that is not set; write $$ for a literal $"
+                ));
+            }
             bytes += value.as_ref().map_or(0, String::len);
             if bytes > MAX_FILE_BYTES {
                 return Err(error("the values are too large"));

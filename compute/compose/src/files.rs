@@ -1,16 +1,25 @@
 //! Finds a project's files, and resolves the paths in them.
 
+use crate::assemble::Assembler;
 use crate::document::Result;
-use crate::environment::parse_file;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
-const DEFAULT_FILES: [&str; 4] = [
-    "compose.yaml",
-    "compose.yml",
-    "docker-compose.yaml",
-    "docker-compose.yml",
+/// The names of the main file and of its override, in Compose's order of preference.
+const DEFAULT_FILES: [[&str; 4]; 2] = [
+    [
+        "compose.yaml",
+        "compose.yml",
+        "docker-compose.yml",
+        "docker-compose.yaml",
+    ],
+    [
+        "compose.override.yml",
+        "compose.override.yaml",
+        "docker-compose.override.yml",
+        "docker-compose.override.yaml",
+    ],
 ];
 
 /// The surroundings of a Compose file.
@@ -29,31 +38,20 @@ pub struct Source<'a> {
 
 impl Source<'_> {
     /// The files in `COMPOSE_FILE`, or else the directory's Compose file and its override file.
-    pub fn default_files(&self) -> Result<Vec<PathBuf>> {
-        if let Some(list) = self
-            .scope()?
-            .variables
-            .get("COMPOSE_FILE")
-            .filter(|list| !list.is_empty())
-        {
-            return Ok(list.split(':').map(PathBuf::from).collect());
+    /// In the first case, the directory's `.env` is added to the variables, because the files may be elsewhere.
+    pub fn default_files(&mut self) -> Result<Vec<PathBuf>> {
+        let scope = Assembler::new(self).root_scope()?;
+        if let Some(list) = scope.setting("COMPOSE_FILE") {
+            let separator = scope.setting("COMPOSE_PATH_SEPARATOR").unwrap_or(":");
+            let files = list.split(separator).map(PathBuf::from).collect();
+            self.variables = scope.variables;
+            return Ok(files);
         }
-        let find = |infix: &&str| {
-            let names = DEFAULT_FILES.map(|name| PathBuf::from(name.replacen('.', infix, 1)));
-            names
-                .into_iter()
-                .find(|name| (self.read)(&self.directory.join(name)) != Ok(None))
-        };
-        Ok([".", ".override."].iter().map_while(find).collect())
-    }
-
-    pub(crate) fn scope(&self) -> Result<Scope> {
-        let mut scope = Scope {
-            directory: self.directory.to_owned(),
-            variables: self.variables.clone(),
-        };
-        scope.add_defaults(&(self.read)(&self.directory.join(".env"))?.unwrap_or_default())?;
-        Ok(scope)
+        let exists = |name: &&str| (self.read)(&self.directory.join(name)) != Ok(None);
+        let found = DEFAULT_FILES
+            .into_iter()
+            .map_while(|names| names.into_iter().find(exists));
+        Ok(found.map(PathBuf::from).collect())
     }
 
     /// A file's name in messages.
@@ -80,14 +78,12 @@ impl Scope {
         }
     }
 
-    /// Adds the variables of a `.env` file that are not set yet.
-    pub fn add_defaults(&mut self, text: &str) -> Result<()> {
-        for (name, value) in
-            parse_file(text, &self.variables).map_err(|problem| format!(".env: {problem}"))?
-        {
-            self.variables.entry(name).or_insert(value);
-        }
-        Ok(())
+    /// A variable that is set and not empty.
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        self.variables
+            .get(name)
+            .map(String::as_str)
+            .filter(|value| !value.is_empty())
     }
 
     /// Makes a path absolute, without following links.

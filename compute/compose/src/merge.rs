@@ -3,6 +3,7 @@
 use crate::document::Result;
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
+use std::path::{Path, PathBuf};
 
 /// Applies an override file.
 pub fn file(base: &mut Value, top: Value) {
@@ -92,7 +93,10 @@ fn identity(key: &str, entry: &Value) -> String {
         "ingress" => entry["host"].as_str(),
         _ => None,
     };
-    identity.map_or_else(|| entry.to_string(), str::to_owned)
+    identity.map_or_else(
+        || entry.to_string(),
+        |name| PathBuf::from_iter(Path::new(name)).display().to_string(),
+    )
 }
 
 /// The elements of a list. Any other value is a list of one.

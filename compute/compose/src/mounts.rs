@@ -2,7 +2,8 @@
 
 use crate::document::{Item, Result};
 use crate::project::Context;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use stead_workload::units::parse_bytes;
 use stead_workload::{File, Mount, MountKind};
 
@@ -49,7 +50,14 @@ pub fn mounts(context: &Context<'_>, service: &Item<'_>) -> Result<Vec<Mount>> {
         }
         mounts.push(mount);
     }
-    Ok(mounts)
+    let mut targets = BTreeSet::new();
+    match mounts
+        .iter()
+        .find(|mount| !targets.insert(Path::new(&mount.target)))
+    {
+        Some(mount) => service.error(format!("two mounts have the target {}", mount.target)),
+        None => Ok(mounts),
+    }
 }
 
 fn short_form(item: &Item<'_>) -> Result<Mount> {

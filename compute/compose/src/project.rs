@@ -65,7 +65,8 @@ fn name(files: &[Value], source: &Source<'_>, Scope { variables, .. }: &Scope) -
 
 /// Parses and validates a Compose file, with its overrides and the files that it refers to.
 pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
-    let (mut scope, mut assembler) = (source.scope()?, Assembler::new(source));
+    let mut assembler = Assembler::new(source);
+    let mut scope = assembler.root_scope()?;
     let mut document = Document::parse(text)?;
     let mut files = vec![document.value.take()];
     for path in source.overrides {
@@ -94,12 +95,7 @@ pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
             hint => return Err(format!("{path}: unknown key{hint}")),
         }
     }
-    warnings.extend(
-        assembler
-            .unset
-            .iter()
-            .map(|name| format!("the variable {name} is not set, and counts as empty")),
-    );
+    warnings.extend(assembler.unset);
     Ok(Project {
         name: context.name,
         spec,

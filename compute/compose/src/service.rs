@@ -146,7 +146,10 @@ fn environment(context: &Context<'_>, item: &Item<'_>) -> Result<BTreeMap<String
         };
         let mut visible = variables.clone();
         visible.extend(context.scope.variables.clone());
-        variables.extend(parse_file(&text, &visible).or_else(|problem| file.error(problem))?);
+        variables.extend(
+            parse_file(&text, &visible, &mut |warning| file.warn(warning))
+                .or_else(|problem| file.error(problem))?,
+        );
     }
     for (name, value) in item.get("environment").pairs()? {
         match value.or_else(|| context.scope.variables.get(&name).cloned()) {

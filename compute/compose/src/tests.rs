@@ -63,7 +63,7 @@ fn steps_keep_the_order_of_the_file() {
 fn expansion_is_bounded() {
     let doubling: String = (0..40).map(|n| format!("A{}=$A{n}$A{n}-\n", n + 1)).collect();
     assert!(
-        parse_file(&doubling, &BTreeMap::new())
+        parse_file(&doubling, &BTreeMap::new(), &mut |_| ())
             .unwrap_err()
             .starts_with("line 19")
     );
@@ -82,7 +82,7 @@ proptest! {
     #[test]
     fn quoted_values_survive(value in "[ -~\n\u{e9}]{0,30}") {
         let escaped = value.replace('\\', r"\\").replace('"', "\\\"").replace('$', r"\$");
-        let parsed = parse_file(&format!("\u{feff}export A=\"{escaped}\" # note\r\nB=$A\r\n"), &BTreeMap::new()).unwrap();
+        let parsed = parse_file(&format!("\u{feff}export A=\"{escaped}\" # note\r\nB=$A\r\n"), &BTreeMap::new(), &mut |warning| panic!("{warning}")).unwrap();
         prop_assert_eq!([&parsed["A"], &parsed["B"]], [&value, &value]);
     }
 
