@@ -233,6 +233,24 @@ def test_migrations_compose_and_convert_objects_events_and_documents(node, tmp_p
     assert s3_code(put, client=node.s3(), path="items/other", value=old) == "InvalidRequest"
 
 
+def test_objects_from_before_a_binding_keep_their_version(node, tmp_path):
+    client, bind = node.s3(), ["bucket", "set", "prices", "--schema", "prices:Price"]
+    add_schema(node, "prices", "type Price struct { cents Int }")
+    client.create_bucket(Bucket="prices")
+    put(client, "prices/old", {"cents": 1})
+    node.run(*bind)
+    (tmp_path / "steps.yaml").write_text("- add: {type: Price, field: currency, value: EUR}")
+    add_schema(node, "prices", "type Price struct { cents Int  currency optional String }", "--migration", tmp_path / "steps.yaml")
+    node.run("cp", "prices/old", "stead:prices/copy")
+    put(client, "prices/new", {"cents": 1})
+    node.run("schema", "unbind", "--bucket", "prices")
+    put(client, "prices/unbound", {"cents": 1})
+    node.run(*bind)
+    for key, currency in {"old": "EUR", "copy": "EUR", "new": None, "unbound": None}.items():
+        client.copy_object(Bucket="prices", Key="again", CopySource=f"prices/{key}", MetadataDirective="REPLACE")
+        assert [node.json("schema", "read", f"prices/{own}")["value"].get("currency") for own in (key, "again")] == [currency] * 2, key
+
+
 def test_a_tenant_has_its_own_schemas_for_its_encrypted_objects(node):
     node.run("tenant", "create", "acme")
     key = node.json("key", "create", "root", "--tenant", "acme")

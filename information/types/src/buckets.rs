@@ -1,12 +1,14 @@
 //! Typed buckets: validates writes, binds existing buckets, and converts objects when they are read.
 
 use crate::history::History;
+use crate::object_version::METADATA;
 use crate::service::{incompatible, invalid, to_json};
+use crate::state::BucketUnbound;
 use crate::{Node, Tag, Types};
 use bytes::Bytes;
 use serde_json::value::RawValue;
+use stead_event::Position;
 use stead_event::body::ObjectPut;
-use stead_event::{Position, TextMap};
 use stead_log::Draft;
 use stead_module::api::ApiError;
 use stead_module::async_trait;
@@ -15,23 +17,16 @@ use stead_objects::{ContentTypes, GetRequest, MAX_TYPED_BYTES, Objects, TYPE_DOC
 use stead_schema::{Link, decode};
 use stead_view::{ListQuery, ObjectRecord};
 
-/// The user metadata that records the type and version that accepted an object.
-const METADATA: &str = "stead-schema";
-
 /// The version that an object is valid at, and its links.
 struct Valid {
     version: u32,
     links: Vec<Link>,
 }
 
-/// Validates against the version in the object's metadata, or else against `binding`'s. Copies of older objects, and
+/// Validates against the object's own version, or else against `binding`'s. Copies of older objects, and
 /// writers that declare an older version, therefore stay valid.
-fn validate(history: &History, binding: &Tag, metadata: &TextMap, content: &[u8]) -> Result<Valid, ApiError> {
+fn validate(history: &History, binding: &Tag, own: Option<u32>, content: &[u8]) -> Result<Valid, ApiError> {
     let reject = |error| invalid(format!("not a valid {}: {error}", binding.at(None)));
-    let declared = metadata
-        .get(METADATA)
-        .and_then(|text| text.parse::<Tag>().ok())
-        .filter(|tag| tag.is_same_type(binding));
     let attempt = |number: Option<u32>| {
         let version = number
             .and_then(|number| history.get(number))
@@ -44,8 +39,8 @@ fn validate(history: &History, binding: &Tag, metadata: &TextMap, content: &[u8]
                 links,
             })
     };
-    let valid = match declared {
-        Some(declared) => attempt(declared.version).or_else(|_| attempt(binding.version)),
+    let valid = match own {
+        Some(_) => attempt(own).or_else(|_| attempt(binding.version)),
         None => attempt(binding.version),
     };
     valid.map_err(reject)
@@ -81,7 +76,7 @@ impl Types {
         let node = {
             let (tag, tables) = (binding.parse::<Tag>()?.at(None), self.tables()?);
             let history = self.history(&tables, &tag.schema)?;
-            let valid = validate(&history, &tag, &put.metadata, content)?;
+            let valid = validate(&history, &tag, self.written_version(put, &tag)?, content)?;
             let links = self.resolve(&tables, &tag, valid.links)?;
             put.metadata
                 .insert(METADATA.into(), tag.at(Some(valid.version)).to_string());
@@ -117,6 +112,20 @@ impl Types {
         let set = |tag: Option<&Tag>| {
             objects.configure_bucket(bucket, TYPE_DOCUMENT, tag.map(Tag::to_string), caller.clone())
         };
+        if let Some(binding) = old
+            .clone()
+            .filter(|old| tag.as_ref().is_none_or(|new| !new.is_same_type(old)))
+        {
+            let mut transaction = self.host.state().transaction(caller);
+            transaction.append(
+                "/buckets",
+                &BucketUnbound {
+                    bucket: bucket.to_owned(),
+                    binding,
+                },
+            )?;
+            transaction.commit().await?;
+        }
         let Some(tag) = tag else {
             return Ok(set(None).await?);
         };
@@ -156,12 +165,12 @@ impl Types {
                 record.seq > after && (record.size > 0 || !(skip_empty || key.ends_with('/')))
             }) {
                 let (history, valid, _) =
-                    self.load(tag, record)
-                        .await
-                        .map_err(|error| match error.status.is_client_error() {
+                    self.load(bucket, tag, record).await.map_err(|error| {
+                        match error.status.is_client_error() {
                             true => incompatible(format!("object {bucket}/{key} is {}", error.body.detail)),
                             false => error,
-                        })?;
+                        }
+                    })?;
                 let links = valid.links.into_iter().map(Into::into).collect();
                 if let Some(transaction) = self.index(
                     record
@@ -180,6 +189,7 @@ impl Types {
 
     async fn load(
         &self,
+        bucket: &str,
         tag: &Tag,
         record: &ObjectRecord,
     ) -> Result<(std::sync::Arc<History>, Valid, Bytes), ApiError> {
@@ -188,7 +198,7 @@ impl Types {
         }
         let content = self.objects().body(record, None).await?.body.into_bytes().await?;
         let history = self.history(&self.tables()?, &tag.schema)?;
-        let valid = validate(&history, tag, &record.metadata, &content)?;
+        let valid = validate(&history, tag, self.stored_version(bucket, record, tag)?, &content)?;
         Ok((history, valid, content))
     }
 
@@ -211,7 +221,7 @@ impl Types {
             ApiError::invalid(format!("bucket {bucket} has no type"))
                 .next("bind one with `stead bucket set BUCKET --schema NAME:Type`")
         })?;
-        let (history, valid, content) = self.load(&tag, &record).await?;
+        let (history, valid, content) = self.load(bucket, &tag, &record).await?;
         let mut value = decode(&content).map_err(invalid)?;
         history
             .upcast(&tag.name, valid.version, &mut value)

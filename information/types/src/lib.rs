@@ -9,6 +9,7 @@ mod cli;
 mod collections;
 mod history;
 mod links;
+mod object_version;
 mod service;
 mod state;
 mod yaml;

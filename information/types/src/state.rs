@@ -1,6 +1,6 @@
 //! Events and tables.
 
-use crate::Node;
+use crate::{Node, Tag};
 use serde::{Deserialize, Serialize};
 use stead_event::{Cid, Position, Timestamp};
 use stead_module::state::{Schema, Table};
@@ -11,6 +11,8 @@ pub const HEADS: Table<(u32, Position)> = Table::new("heads");
 pub const VERSIONS: Table<(Added, Timestamp)> = Table::new("versions");
 /// `SCHEMA:Type` by stream name or pattern.
 pub const STREAMS: Table<String> = Table::new("streams");
+/// The schema version of each ended bucket binding, by [`binding_key`] and the position where it ended.
+pub const UNBOUND: Table<Option<u32>> = Table::new("unbound");
 /// Objects by path and CID. Rows remain when an object is replaced, because links to its old content remain.
 pub const NODES: Table<Node> = Table::new("nodes");
 /// The type of each object, by CID and path.
@@ -29,10 +31,15 @@ pub fn key(parts: &[&str]) -> String {
     parts.iter().flat_map(|part| [part, "\0"]).collect()
 }
 
+pub fn binding_key(bucket: &str, tag: &Tag) -> String {
+    key(&[bucket, &tag.schema, &tag.name])
+}
+
 stead_module::events! {
     /// A version of the schema in the subject. `steps` is JSON.
     "added" Added { version: u32, cid: Cid, source: String, steps: String }
     "stream-bound" StreamBound { pattern: String, binding: Option<String> }
+    "bucket-unbound" BucketUnbound { bucket: String, binding: Tag }
     "indexed" Indexed { node: Node }
 }
 
@@ -50,6 +57,11 @@ pub fn schema() -> Schema {
         .on::<StreamBound>(|tables, event| match event.data.binding {
             Some(binding) => tables.put(&STREAMS, event.data.pattern, &binding),
             None => tables.remove(&STREAMS, event.data.pattern),
+        })
+        .on::<BucketUnbound>(|tables, event| {
+            let BucketUnbound { bucket, binding } = event.data;
+            let key = format!("{}{:020}", binding_key(&bucket, &binding), event.position);
+            tables.put(&UNBOUND, key, &binding.version)
         })
         .on::<Indexed>(|tables, event| {
             let node = event.data.node;
