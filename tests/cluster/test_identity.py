@@ -87,6 +87,8 @@ def test_roles_come_from_groups_and_apply_at_once(node, tmp_path):
         "unknown action"
         in piped(node, policy(("Allow", "locks:Wirte", "*")), "role", "create", "typo", "-", check=False).stderr
     )
+    misspelled = policy(("Deny", "streams:*", "arn:stead:stream:::hr/*"))
+    assert "unknown service" in piped(node, misspelled, "role", "create", "typo", "-", check=False).stderr
 
 
 def test_a_role_covers_the_resources_of_modules(node):

@@ -3,9 +3,11 @@
 use crate::errors::not_found;
 use crate::{Accounts, Credential, Directory, Result};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use stead_event::Tenant;
+use stead_module::Host;
 use stead_module::accounts::PolicyActions;
 use stead_module::api::{ApiError, Endpoint};
 use stead_module::auth::access::{Action, Ask, On, Operation};
@@ -27,14 +29,25 @@ pub const ACTIONS: &[&str] = &[
 ];
 
 /// The services that tenants other than `main` have, besides S3.
-const TENANT_SERVICES: [&str; 7] = [
+const TENANT_SERVICES: [&str; 9] = [
     "audit",
     "databases",
     "directory",
     "files",
     "quotas",
+    "schemas",
     "secrets",
     "snapshots",
+    "streams",
+];
+
+/// The actions that a key without roles gets from its scope.
+const SCOPED_ACTIONS: [&str; 5] = [
+    "functions:Invoke",
+    "images:Read",
+    "images:Write",
+    "streams:Read",
+    "streams:Write",
 ];
 
 /// A decision and its reason.
@@ -68,6 +81,30 @@ impl Accounts {
             "use an action of S3, such as s3:GetObject, or one of: {}",
             self.known_actions().join(", ")
         ))
+    }
+
+    /// Refuses a policy whose resources name an unknown service, because a Deny would then have no effect.
+    pub(crate) fn check_services(&self, policy: &str) -> Result<()> {
+        fn list(value: &Value) -> &[Value] {
+            value
+                .as_array()
+                .map_or(std::slice::from_ref(value), Vec::as_slice)
+        }
+        let (actions, policy) = (self.known_actions(), policy.parse::<Value>().unwrap_or_default());
+        let known = BTreeSet::from_iter(actions.iter().filter_map(|action| action.split(':').next()));
+        let unknown = list(&policy["Statement"])
+            .iter()
+            .flat_map(|statement| [&statement["Resource"], &statement["NotResource"]])
+            .flat_map(list)
+            .filter_map(|resource| resource.as_str()?.strip_prefix("arn:stead:")?.split(':').next())
+            .find(|service| !service.contains(['*', '?', '$']) && !known.contains(service));
+        unknown.map_or(Ok(()), |service| {
+            let advice = format!(
+                "use arn:aws:s3:::BUCKET, or one of: {}",
+                Vec::from_iter(known).join(", ")
+            );
+            Err(ApiError::invalid(format!("unknown service {service:?} in a resource")).next(advice))
+        })
     }
 
     /// Decides for a user name or an access key id, as if the request had no source address or other conditions.
@@ -122,7 +159,12 @@ impl Accounts {
                     .known_actions()
                     .into_iter()
                     .find(|known| known.eq_ignore_ascii_case(action));
-                explain_module(&who, &known.ok_or_else(|| self.unknown_action(action))?, name)
+                explain_module(
+                    &host,
+                    &who,
+                    &known.ok_or_else(|| self.unknown_action(action))?,
+                    name,
+                )
             }
         };
         let grants = account
@@ -176,7 +218,12 @@ impl Accounts {
     }
 }
 
-fn explain_module<'a>(who: &'a Identity, action: &str, name: &str) -> (bool, String, Option<&'a str>) {
+fn explain_module<'a>(
+    host: &Host,
+    who: &'a Arc<Identity>,
+    action: &str,
+    name: &str,
+) -> (bool, String, Option<&'a str>) {
     let (service, reads) = (
         action.split(':').next().unwrap_or_default(),
         action.ends_with(":Read"),
@@ -192,6 +239,15 @@ fn explain_module<'a>(who: &'a Identity, action: &str, name: &str) -> (bool, Str
         }
         Some(Some(ruling)) if !ruling.allows || operation.check(who).is_ok() => {
             return (ruling.allows, ruling.to_string(), Some(ruling.role));
+        }
+        None if who.is_restricted()
+            && SCOPED_ACTIONS.contains(&action)
+            && host
+                .context()
+                .authorize_granted(&Caller::new(who.clone(), Default::default()), operation)
+                .is_ok() =>
+        {
+            (true, "the key's scope allows it")
         }
         Some(None) => (false, "no role allows it"),
         _ if operation.check(who).is_err() => (false, "it is outside the key's scope"),

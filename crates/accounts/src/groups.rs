@@ -111,6 +111,7 @@ impl Accounts {
         if let Some(action) = parsed.unknown_action(&self.known_actions()) {
             return Err(self.unknown_action(action));
         }
+        self.check_services(parsed.text())?;
         let role = Role {
             tenant: tenant.clone(),
             name: name.to_owned(),

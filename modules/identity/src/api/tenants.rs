@@ -13,7 +13,7 @@ use stead_objects::Usage;
 #[derive(Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TenantLimits {
-    /// The total size of objects, noncurrent versions and databases.
+    /// The total size of objects, noncurrent versions, databases and events.
     pub bytes: Option<u64>,
     pub objects: Option<u64>,
     pub buckets: Option<u64>,

@@ -57,7 +57,7 @@ pub enum Action {
 pub struct Limits {
     /// The tenant
     name: String,
-    /// The total size of its objects, noncurrent versions and databases
+    /// The total size of its objects, noncurrent versions, databases and events
     #[arg(long)]
     size: Option<Size>,
     /// The number of its objects
