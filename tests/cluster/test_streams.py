@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from accounts import call, ok, send
+from accounts import call, ok, own_key, person, send
 from conftest import made
 from nodes import wait_for
 from servers import free_port
@@ -161,6 +161,32 @@ def test_a_users_webhook_stops_at_private_addresses_and_with_its_key(node):
         append(node, "user", 2)
         wait_for(lambda: "revoked" in (subscription(node, "user")["error"] or ""))
     assert [event["data"] for event in received] == [1]
+
+
+@pytest.mark.parametrize("change", ["delete ana", "set ana --disable", "set ana --remove-role admin"])
+def test_an_administrators_webhooks_stop_with_its_access(cluster, change):
+    node, port = cluster.found(), free_port()
+    node.run("user", "create", "remaining", "--role", "admin")
+    session = person(node, "ana", "--role", "admin")
+    for name, key in {"session": session, "key": own_key(node, session), "root": node.ready}.items():
+        ok(node, key, "PUT", f"subscriptions/{name}", {"source": "a", "webhook": f"http://127.0.0.1:{port}/"})
+    node.run("key", "rotate")
+    with webhook(port) as received:
+        node.run("stream", "append", "a", "Before")
+        wait_for(lambda: not any(own["pending"] for own in node.json("subscription", "list")))
+        node.run("user", *change.split())
+        node.run("stream", "append", "a", "After")
+        wait_for(lambda: subscription(node, "session")["error"] and subscription(node, "key")["error"] and len(received) > 3)
+    assert [event["type"] for event in received] == ["Before"] * 3 + ["After"]
+
+
+def test_access_check_agrees_with_appends(node):
+    node.run("tenant", "create", "checked")
+    callers = [(person(node, "checked/eve", "--role", "writer"), "eve", "checked"), (node.json("key", "create", "till", "--bucket", "till"), "till", "main")]
+    for key, user, tenant in callers:
+        for stream in ("till/1", "other"):
+            decision = node.run("--json", "access", "check", user, "streams:Write", stream, "--tenant", tenant, check=False)
+            assert json.loads(decision.stdout)["allowed"] == (append(node, stream, 1, key=key).status == 200), decision
 
 
 def test_a_tenants_events_are_separate_and_encrypted(node):

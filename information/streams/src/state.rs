@@ -99,8 +99,11 @@ pub struct Webhook {
     pub sealed_secret: String,
     pub attempts: u32,
     pub allow_private: bool,
-    /// The access key whose rights it has. An administrator's webhook has none.
+    /// The access key whose rights it has. One that was created in a session or on the socket has none.
     pub access_key: Option<String>,
+    /// The account of the administrator whose session created it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub administrator: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

@@ -188,7 +188,8 @@ impl Streams {
             sealed_secret: old.map_or_else(|| seal(&secret), |old| old.sealed_secret.clone()),
             attempts,
             allow_private: context.authorize_cluster_administrator(who).is_ok(),
-            access_key: (!who.is_administrator()).then(|| who.access_key.clone()),
+            access_key: (!who.is_local() && who.expires().is_none()).then(|| who.access_key.clone()),
+            administrator: who.expires().map(|_| who.canonical_id.clone()),
         };
         Ok((webhook, old.is_none().then_some(secret)))
     }

@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::api::ApiError;
-use stead_module::auth::Caller;
+use stead_module::auth::directory::{Account, Directory};
+use stead_module::auth::{Caller, Identity};
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};
 
 pub const SECRET_PREFIX: &str = "whsec_";
@@ -96,9 +97,7 @@ async fn deliver_all(streams: &Arc<Streams>, name: &str) -> Result<(), ApiError>
                 || Some(event.position) == last
                 || recorded.elapsed() > CHECKPOINT
             {
-                streams
-                    .acknowledge(&streams.system, name, (epoch, event.position), error)
-                    .await?;
+                target.record(event.position, error).await?;
                 recorded = context.clock.instant();
             }
         }
@@ -159,17 +158,44 @@ impl<'a> Target<'a> {
         })
     }
 
+    /// The webhook's creator, with its current rights.
     fn caller(&self) -> Result<Caller, ApiError> {
-        let Some(key) = &self.webhook.access_key else {
-            return Ok(self.streams.system.clone());
+        let credentials = self.streams.host.context().credentials();
+        let identity = match (&self.webhook.access_key, &self.webhook.administrator) {
+            (Some(key), _) => credentials.find(&credentials.successor(key)).ok(),
+            (None, Some(id)) => self.administrator(id)?.map(Arc::new),
+            (None, None) => return Ok(self.streams.system.clone()),
         };
-        let identity = self.streams.host.context().credentials().find(key);
-        Ok(Caller::new(
-            identity.map_err(|_| {
-                invalid("the access key that created it was revoked; create it again under the same name")
-            })?,
-            Default::default(),
-        ))
+        let identity = identity.ok_or_else(|| {
+            invalid("its creator's access was revoked or disabled; restore it, or create the subscription again under the same name")
+        })?;
+        Ok(Caller::new(identity, Default::default()))
+    }
+
+    /// `None` unless the account is still an active administrator.
+    fn administrator(&self, id: &str) -> Result<Option<Identity>, ApiError> {
+        let context = self.streams.host.context();
+        let directory = Directory::open(&context.views)?;
+        match directory.of_tenant::<Account>(&context.tenant, id)? {
+            Some(account) if directory.is_active(&account)? => {
+                let identity = context.credentials().of_account(&directory, &account, None)?;
+                Ok(Some(identity).filter(Identity::is_administrator))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Stores the subscription's position. It retries, so that a full disk does not repeat the deliveries.
+    async fn record(&self, position: u64, error: Option<String>) -> Result<(), ApiError> {
+        let (streams, reported) = (self.streams, Reported(self.streams, self.name));
+        while let Err(failure) = streams
+            .acknowledge(&streams.system, self.name, (self.epoch, position), error.clone())
+            .await
+        {
+            reported.set(&failure.body.detail);
+            self.pause(Duration::from_secs(2)).await?;
+        }
+        Ok(())
     }
 
     /// Sends an event until the subscriber accepts it, or has rejected it often enough to make it a dead letter.
@@ -177,8 +203,9 @@ impl<'a> Target<'a> {
         let (reported, mut backoff, mut rejections) =
             (Reported(self.streams, self.name), Duration::from_millis(250), 0);
         loop {
-            self.streams.authorize_source(&self.caller()?, &event.stream)?;
-            let error = match self.send(event).await {
+            let caller = self.caller()?;
+            self.streams.authorize_source(&caller, &event.stream)?;
+            let error = match self.send(&caller, event).await {
                 Ok(status) if status.is_success() => {
                     self.streams.counters.delivered.inc();
                     return Ok(None);
@@ -220,9 +247,13 @@ impl<'a> Target<'a> {
             .ok_or_else(|| invalid("it is restarting after a change"))
     }
 
-    async fn send(&mut self, event: &StreamEvent) -> Result<StatusCode, String> {
+    async fn send(&mut self, caller: &Caller, event: &StreamEvent) -> Result<StatusCode, String> {
         let host = &self.streams.host;
-        let allow_private = self.webhook.allow_private
+        let allow_private = (self.webhook.allow_private
+            && host
+                .context()
+                .authorize_cluster_administrator(&caller.identity)
+                .is_ok())
             || host
                 .watch_settings::<Settings>()
                 .is_ok_and(|settings| settings.current().allow_private_webhooks);
