@@ -9,6 +9,7 @@ import os
 import queue
 import signal
 import subprocess
+import sys
 import threading
 import time
 import urllib.request
@@ -258,7 +259,7 @@ class Cluster:
             node.end()
             # pytest shows this only for a failed test.
             with contextlib.suppress(FileNotFoundError):
-                print(f"{node.data}.log:\n{node.log()}")
+                print(f"{node.data}.log:\n{node.log()}", file=sys.stderr)
 
 
 def start_all(nodes, limit=PATIENCE):
