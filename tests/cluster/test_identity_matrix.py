@@ -3,7 +3,6 @@
 The cases come from the node's OpenAPI document, its list of modules and botocore's S3 model. One without a rule fails.
 """
 
-import base64
 import contextlib
 import hashlib
 import hmac
@@ -170,9 +169,7 @@ def succeeds(*attempts):
 def http(node, name, key, method, path, body=None):
     headers = {"content-type": "application/json"}
     if key:
-        headers["authorization"] = (
-            "Basic " + base64.b64encode(f"{key['access_key']}:{key['secret_key']}".encode()).decode()
-        )
+        headers["authorization"] = basic(key)
     return fetch(node.ready["endpoints"][name] + path, method, body, headers)
 
 

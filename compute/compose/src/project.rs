@@ -108,11 +108,7 @@ fn spec(context: &Context<'_>) -> Result<Spec> {
     for key in ["name", "version", "volumes", "secrets", "configs", "include"] {
         root.get(key);
     }
-    let profiles = context
-        .scope
-        .variables
-        .get("COMPOSE_PROFILES")
-        .map_or("", String::as_str);
+    let profiles = context.scope.setting("COMPOSE_PROFILES").unwrap_or_default();
     let timeout_secs = root
         .section("x-stead")?
         .get("timeout")

@@ -84,13 +84,13 @@ impl Accounts {
     }
 
     /// Refuses a policy whose resources name an unknown service, because a Deny would then have no effect.
-    pub(crate) fn check_services(&self, policy: &str) -> Result<()> {
+    pub(crate) fn check_services(policy: &str, actions: &[String]) -> Result<()> {
         fn list(value: &Value) -> &[Value] {
             value
                 .as_array()
                 .map_or(std::slice::from_ref(value), Vec::as_slice)
         }
-        let (actions, policy) = (self.known_actions(), policy.parse::<Value>().unwrap_or_default());
+        let policy = policy.parse::<Value>().unwrap_or_default();
         let known = BTreeSet::from_iter(actions.iter().filter_map(|action| action.split(':').next()));
         let unknown = list(&policy["Statement"])
             .iter()

@@ -108,10 +108,11 @@ impl Accounts {
         let parsed = parsed.map_err(|error| {
             ApiError::invalid(error.0).next("correct the policy; docs/users.md has an example")
         })?;
-        if let Some(action) = parsed.unknown_action(&self.known_actions()) {
+        let actions = self.known_actions();
+        if let Some(action) = parsed.unknown_action(&actions) {
             return Err(self.unknown_action(action));
         }
-        self.check_services(parsed.text())?;
+        Self::check_services(parsed.text(), &actions)?;
         let role = Role {
             tenant: tenant.clone(),
             name: name.to_owned(),

@@ -60,8 +60,12 @@ pub fn fuzz(input: &str) {
         links.sort_by_key(|link| (link.field.clone(), link.cid, link.expected.clone()));
         links
     };
+    let value = decode(document.as_bytes());
     for name in schema.names() {
-        let from_tree = decode(document.as_bytes()).and_then(|value| schema.validate(name, &value));
+        let from_tree = value
+            .as_ref()
+            .map_err(Error::clone)
+            .and_then(|value| schema.validate(name, value));
         let streamed = schema.validate_json(name, document.as_bytes());
         assert_eq!(streamed.map(sorted), from_tree.map(sorted));
     }

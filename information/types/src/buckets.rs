@@ -1,7 +1,7 @@
 //! Typed buckets: validates writes, binds existing buckets, and converts objects when they are read.
 
 use crate::history::History;
-use crate::object_version::METADATA;
+use crate::object_version::{METADATA, stored_version};
 use crate::service::{incompatible, invalid, to_json};
 use crate::state::BucketUnbound;
 use crate::{Node, Tag, Types};
@@ -76,7 +76,7 @@ impl Types {
         let node = {
             let (tag, tables) = (binding.parse::<Tag>()?.at(None), self.tables()?);
             let history = self.history(&tables, &tag.schema)?;
-            let valid = validate(&history, &tag, self.written_version(put, &tag)?, content)?;
+            let valid = validate(&history, &tag, self.written_version(&tables, put, &tag)?, content)?;
             let links = self.resolve(&tables, &tag, valid.links)?;
             put.metadata
                 .insert(METADATA.into(), tag.at(Some(valid.version)).to_string());
@@ -197,8 +197,14 @@ impl Types {
             return Err(invalid("larger than the limit of 1 MiB"));
         }
         let content = self.objects().body(record, None).await?.body.into_bytes().await?;
-        let history = self.history(&self.tables()?, &tag.schema)?;
-        let valid = validate(&history, tag, self.stored_version(bucket, record, tag)?, &content)?;
+        let tables = self.tables()?;
+        let history = self.history(&tables, &tag.schema)?;
+        let valid = validate(
+            &history,
+            tag,
+            stored_version(&tables, bucket, record, tag)?,
+            &content,
+        )?;
         Ok((history, valid, content))
     }
 

@@ -5,6 +5,7 @@ use crate::{Tag, Types};
 use stead_event::TextMap;
 use stead_event::body::ObjectPut;
 use stead_module::api::ApiError;
+use stead_module::state::Reader;
 use stead_view::ObjectRecord;
 
 /// The user metadata that records the type and version that accepted an object.
@@ -15,27 +16,30 @@ fn declared(metadata: &TextMap, tag: &Tag) -> Option<u32> {
     own.version.filter(|_| own.is_same_type(tag))
 }
 
+/// The version in an object's metadata, or else that of the first binding that covered it, if that has ended.
+pub fn stored_version(
+    tables: &Reader,
+    bucket: &str,
+    record: &ObjectRecord,
+    tag: &Tag,
+) -> Result<Option<u32>, ApiError> {
+    if let Some(version) = declared(&record.metadata, tag) {
+        return Ok(Some(version));
+    }
+    let prefix = binding_key(bucket, tag);
+    let written = format!("{prefix}{:020}", record.seq);
+    let mut ended = tables.scan(&UNBOUND, prefix.as_bytes(), Some(written.as_bytes()), 1)?;
+    Ok(ended.pop().and_then(|(_, version)| version))
+}
+
 impl Types {
-    /// The version in an object's metadata, or else that of the first binding that covered it, if that has ended.
-    pub(crate) fn stored_version(
+    /// The version in a write's metadata, or else that of the object that it copies or renames.
+    pub(crate) fn written_version(
         &self,
-        bucket: &str,
-        record: &ObjectRecord,
+        tables: &Reader,
+        put: &ObjectPut,
         tag: &Tag,
     ) -> Result<Option<u32>, ApiError> {
-        if let Some(version) = declared(&record.metadata, tag) {
-            return Ok(Some(version));
-        }
-        let prefix = binding_key(bucket, tag);
-        let written = format!("{prefix}{:020}", record.seq);
-        let mut ended = self
-            .tables()?
-            .scan(&UNBOUND, prefix.as_bytes(), Some(written.as_bytes()), 1)?;
-        Ok(ended.pop().and_then(|(_, version)| version))
-    }
-
-    /// The version in a write's metadata, or else that of the object that it copies or renames.
-    pub(crate) fn written_version(&self, put: &ObjectPut, tag: &Tag) -> Result<Option<u32>, ApiError> {
         let source = put.source.as_deref().and_then(|path| path.split_once('/'));
         let (bucket, key) = match (declared(&put.metadata, tag), source) {
             (None, Some(source)) => source,
@@ -50,7 +54,7 @@ impl Types {
             .names()?
             .object(bucket, key)?
             .filter(is_source)
-            && let Some(version) = self.stored_version(bucket, &record, tag)?
+            && let Some(version) = stored_version(tables, bucket, &record, tag)?
         {
             return Ok(Some(version));
         }
