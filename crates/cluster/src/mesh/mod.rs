@@ -35,7 +35,7 @@ use crate::error::ClusterError;
 use crate::lifecycle::TaskScope;
 use frame::FrameError;
 use futures::future::BoxFuture;
-use iroh::endpoint::{AckFrequencyConfig, Connection, IdleTimeout, QuicTransportConfig, presets};
+use iroh::endpoint::{Connection, IdleTimeout, QuicTransportConfig, presets};
 use iroh::{Endpoint, EndpointAddr, SecretKey};
 use parking_lot::Mutex;
 use serve::Handshake;
@@ -57,8 +57,6 @@ const STREAMS: u32 = 256;
 const CONNECT: Duration = Duration::from_secs(3);
 /// How long those who look for nodes may take to end: the library waits up to 3 s for somebody who does not answer.
 const CLOSE: Duration = Duration::from_secs(4);
-/// After so many packets one is acknowledged, instead of after every other: that costs both ends a packet each time.
-const ACKNOWLEDGE: u32 = 10;
 /// A connection that is silent for so long is gone.
 const IDLE: Duration = Duration::from_secs(6);
 /// How often one says something, so that it is not.
@@ -144,12 +142,11 @@ async fn wait_for_port(address: SocketAddr) {
     }
 }
 
+/// ACK frequency must stay off. noq 1.6 writes that frame without checking for space, and aborts the process when it
+/// follows a short packet in a segmentation batch, as after a delayed handshake.
 fn transport() -> QuicTransportConfig {
     let idle = IdleTimeout::try_from(IDLE).ok();
-    let mut acknowledge = AckFrequencyConfig::default();
-    acknowledge.ack_eliciting_threshold(ACKNOWLEDGE.into());
     QuicTransportConfig::builder()
-        .ack_frequency_config(Some(acknowledge))
         .max_concurrent_bidi_streams(STREAMS.into())
         .max_concurrent_uni_streams(0_u32.into())
         .max_idle_timeout(idle)

@@ -98,6 +98,18 @@ async fn a_stranger_may_knock_and_nothing_else() {
     ));
 }
 
+/// See [`super::transport`].
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_peer_sends_ack_frequency_frames() {
+    let (server, client) = (mesh(1).await, mesh(2).await);
+    server.serve(Arc::new(RpcHandler(AtomicBool::new(true))));
+    client.learn(server.own(), server.addresses());
+    let stats = client.connection(server.own()).await.expect("connects").stats();
+    for frames in [stats.frame_tx, stats.frame_rx] {
+        assert!(frames.stream > 0 && frames.ack_frequency == 0, "{frames:?}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_right_address_with_another_key_behind_it_is_not_the_node() {
     let (there, asking) = (mesh(1).await, mesh(2).await);
