@@ -20,7 +20,9 @@ def made(lab=None):
     cluster = Cluster(directory, lab)
     yield cluster
     cluster.end()
+    panics = [f"node {node.number} {panic}" for node in cluster.nodes if (panic := node.panic())]
     shutil.rmtree(directory, ignore_errors=True)
+    assert not panics, "\n".join(panics)
 
 
 @pytest.fixture

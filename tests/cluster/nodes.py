@@ -60,7 +60,7 @@ class Node:
 
     def _line(self, limit):
         line = self._lines.get(timeout=limit)
-        assert line is not None, f"node {self.number} ended: {self.log()}"
+        assert line is not None, f"node {self.number} ended: {self.panic() or self.log()}"
         return json.loads(line)
 
     def wait_code(self, limit=PATIENCE):
@@ -104,6 +104,12 @@ class Node:
     def log(self):
         with open(f"{self.data}.log", "rb") as log:
             return log.read()[-3000:].decode(errors="replace")
+
+    def panic(self):
+        """The first panic in the log, or "". The backtraces of later ones would push it out of `log`."""
+        with contextlib.suppress(FileNotFoundError), open(f"{self.data}.log", errors="replace") as log:
+            return "".join(log.read().partition("panicked at ")[1:])[:3000]
+        return ""
 
     # -- asking
 
