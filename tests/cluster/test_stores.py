@@ -275,6 +275,18 @@ def test_an_unmounted_directory_is_an_outage_and_can_move(node, nas, tmp_path):
     node.run("scrub")
 
 
+def test_gc_reports_an_emptied_store_before_the_monitor_does(node, nas, tmp_path):
+    objects = moved(node)
+    (content,) = nas.iterdir()
+    content.rename(tmp_path / "elsewhere")
+    content.mkdir()
+    assert "store nas" in refused(node, "gc", "--grace", "0s")
+    assert not list(content.iterdir())
+    (tmp_path / "elsewhere").rename(content)
+    wait_for(lambda: node.run("gc", check=False).returncode == 0)
+    verify(node, objects)
+
+
 def test_a_lifecycle_rule_moves_old_objects_and_a_drain_recalls_them(cluster, nas):
     cluster.settings = "[s3]\nlifecycle_day_seconds = 1\n"
     node = prepare(cluster.found(), nas)

@@ -87,6 +87,7 @@ impl Worker {
         options: StoreCollection,
         collected: &mut Collected,
     ) -> Result<(), StateError> {
+        store.check_present().await?;
         self.check_owner(store, &*store.storage().await?)
             .await
             .map_err(|error| store.error(error))?;
@@ -237,6 +238,7 @@ impl Worker {
     ) -> Result<(), StateError> {
         let (storage, placement) = (store.storage().await?, self.catalog.refresh()?);
         let names = storage.list("packs").await.map_err(|error| store.error(error))?;
+        store.check_present().await?;
         if placement.missing_packs(store.row.id, &names)? > 0 {
             store.condition.lock().wrong_bytes = true;
         }

@@ -173,6 +173,14 @@ impl Store {
         connected.map_err(|error| self.error(self.condition.lock().offline.insert(error.to_string())))
     }
 
+    /// Fails if the storage was deleted or unmounted. An open connection would list it as empty.
+    pub async fn check_present(&self) -> Result<(), BlockError> {
+        let access = self.access.as_ref().map_err(|error| self.error(error))?;
+        let result = access.check_marker(&*self.storage().await?).await;
+        self.condition.lock().read_failed |= result.is_err();
+        result.map_err(|error| self.error(error))
+    }
+
     /// Stores a pack. With `verify`, it is read back, because the caller is about to release another copy.
     pub async fn put(&self, id: PackId, bytes: Bytes, verify: bool) -> Result<(), BlockError> {
         self.check_writable()?;
