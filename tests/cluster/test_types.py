@@ -249,6 +249,28 @@ def test_objects_from_before_a_binding_keep_their_version(node, tmp_path):
     for key, currency in {"old": "EUR", "copy": "EUR", "new": None, "unbound": None}.items():
         client.copy_object(Bucket="prices", Key="again", CopySource=f"prices/{key}", MetadataDirective="REPLACE")
         assert [node.json("schema", "read", f"prices/{own}")["value"].get("currency") for own in (key, "again")] == [currency] * 2, key
+    node.run("snapshot", "create", "prices", "before")
+    put(client, "prices/old", {"cents": 2})
+    node.run("snapshot", "restore", "prices", "before")
+    assert node.json("schema", "read", "prices/old")["value"] == {"cents": 1, "currency": "EUR"}
+
+
+def test_a_copy_of_a_noncurrent_object_keeps_its_version(node, tmp_path):
+    client = node.s3()
+    add_schema(node, "fees", "type Fee struct { cents Int }")
+    client.create_bucket(Bucket="fees")
+    client.put_bucket_versioning(Bucket="fees", VersioningConfiguration={"Status": "Enabled"})
+    node.run("bucket", "set", "fees", "--schema", "fees:Fee")
+    put(client, "fees/fee", {"cents": 1})
+    (tmp_path / "steps.yaml").write_text("- add: {type: Fee, field: currency, value: EUR}")
+    add_schema(node, "fees", "type Fee struct { cents Int  currency optional String }", "--migration", tmp_path / "steps.yaml")
+    put(client, "fees/fee", {"cents": 1})
+    client.delete_object(Bucket="fees", Key="fee")
+    versions = client.list_object_versions(Bucket="fees")["Versions"]
+    for version, value in zip(versions, [{"cents": 1}, {"cents": 1, "currency": "EUR"}], strict=True):
+        source = {"Bucket": "fees", "Key": "fee", "VersionId": version["VersionId"]}
+        client.copy_object(Bucket="fees", Key="copy", CopySource=source, MetadataDirective="REPLACE")
+        assert node.json("schema", "read", "fees/copy")["value"] == value
 
 
 def test_a_tenant_has_its_own_schemas_for_its_encrypted_objects(node):

@@ -33,6 +33,28 @@ pub fn stored_version(
 }
 
 impl Types {
+    /// The object that `put` copies. `name` is its key, with its version id if it has one.
+    fn source_record(
+        &self,
+        bucket: &str,
+        name: &str,
+        put: &ObjectPut,
+    ) -> Result<Option<ObjectRecord>, ApiError> {
+        let is_source = |record: &ObjectRecord| record.cid == Some(put.cid) || record.etag == put.etag;
+        let names = self.host.context().views.names()?;
+        if let Some((key, id)) = name.rsplit_once("?versionId=") {
+            let mut versions = names.versions(bucket, key)?.into_iter();
+            if let Some(record) = versions.find(|record| record.version_id() == id && is_source(record)) {
+                return Ok(Some(record));
+            }
+        }
+        Ok(match names.object(bucket, name)?.filter(is_source) {
+            // The source is in the history or in a snapshot.
+            None => names.versions(bucket, name)?.into_iter().find(is_source),
+            current => current,
+        })
+    }
+
     /// The version in a write's metadata, or else that of the object that it copies or renames.
     pub(crate) fn written_version(
         &self,
@@ -45,15 +67,7 @@ impl Types {
             (None, Some(source)) => source,
             (version, _) => return Ok(version),
         };
-        // The copy may be of a noncurrent version.
-        let is_source = |record: &ObjectRecord| record.cid == Some(put.cid) || record.etag == put.etag;
-        if let Some(record) = self
-            .host
-            .context()
-            .views
-            .names()?
-            .object(bucket, key)?
-            .filter(is_source)
+        if let Some(record) = self.source_record(bucket, key, put)?
             && let Some(version) = stored_version(tables, bucket, &record, tag)?
         {
             return Ok(Some(version));
