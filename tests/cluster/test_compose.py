@@ -195,6 +195,13 @@ def test_precedence_matches_docker(tmp_path, files, options, value):
     assert compare(tmp_path / "shop", *options)["web"]["task"]["environment"] == {"A": value}
 
 
+@pytest.mark.parametrize("file", ["c.yaml", "d/c.yaml"])
+def test_an_unset_variable_beside_compose_file_is_reported_once(tmp_path, file):
+    write(tmp_path / "shop", {".env": f"COMPOSE_FILE={file}\nX=$ABSENT", file: SERVICE})
+    result = run(tmp_path / "shop", BINARY, "app", "config", "--strict")
+    assert result.returncode != 0 and result.stderr.count("X uses a variable that is not set") == 1, result.stderr
+
+
 @pytest.mark.parametrize("file", [".env", "web.env"])
 def test_a_dollar_in_a_password_is_reported_without_its_text(tmp_path, file):
     write(tmp_path, {"compose.yaml": "services: {web: {image: a, env_file: web.env}}", "web.env": ""} | {file: "PASSWORD=ab$hidden"})

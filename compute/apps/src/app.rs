@@ -137,8 +137,9 @@ fn load(
         here.variables
             .insert("COMPOSE_ENV_FILES".into(), env_file.join(","));
     }
+    let mut warnings = Vec::new();
     let files = match file.is_empty() {
-        true => here.default_files().map_err(invalid)?,
+        true => here.default_files(&mut warnings).map_err(invalid)?,
         false => file.clone(),
     };
     let (file, overrides) = files
@@ -156,7 +157,9 @@ fn load(
     };
     let names = Vec::from_iter(files.iter().map(|file| file.to_string_lossy())).join(" + ");
     let invalid = |problem: String| invalid(format!("{names}: {problem}"));
-    let project = stead_compose::load(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
+    let mut project = stead_compose::load(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
+    warnings.retain(|warning| !project.warnings.contains(warning));
+    project.warnings.extend(warnings);
     project
         .warnings
         .iter()

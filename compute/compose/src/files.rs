@@ -39,11 +39,14 @@ pub struct Source<'a> {
 impl Source<'_> {
     /// The files in `COMPOSE_FILE`, or else the directory's Compose file and its override file.
     /// In the first case, the directory's `.env` is added to the variables, because the files may be elsewhere.
-    pub fn default_files(&mut self) -> Result<Vec<PathBuf>> {
-        let scope = Assembler::new(self).root_scope()?;
+    /// Its unset variables are then reported in `warnings`.
+    pub fn default_files(&mut self, warnings: &mut Vec<String>) -> Result<Vec<PathBuf>> {
+        let mut assembler = Assembler::new(self);
+        let scope = assembler.root_scope()?;
         if let Some(list) = scope.setting("COMPOSE_FILE") {
             let separator = scope.setting("COMPOSE_PATH_SEPARATOR").unwrap_or(":");
             let files = list.split(separator).map(PathBuf::from).collect();
+            warnings.extend(assembler.unset);
             self.variables = scope.variables;
             return Ok(files);
         }
