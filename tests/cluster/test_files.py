@@ -245,6 +245,7 @@ def test_each_protocol_reports_a_quota(node):  # noqa: F811
     node.run("quota", "set", "box", "--size", "1MiB", "--objects", "2")
     put(node, {"dir/file": os.urandom(MIB)})
     put(node, {"dir/file": os.urandom(MIB)})
+    assert "stead quota set" in node.run("cp", "box/dir/file", "stead:box/copy", check=False).stderr
     with mounted(node) as box:
         assert os.statvfs(box).f_bavail == 0
         assert_no_room(node, box, (403, 507, NFS_QUOTA, errno.EDQUOT))

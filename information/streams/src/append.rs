@@ -9,7 +9,7 @@ use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
 use stead_module::state::{Reader, StateError};
-use stead_objects::{Quota, Usage};
+use stead_objects::Usage;
 use stead_types::check_stream_name;
 
 const MAX_EVENTS: usize = 100;
@@ -103,17 +103,10 @@ impl Streams {
                 }
             }
             let events = self.prepare(caller, stream, &request)?;
-            self.host
-                .context()
-                .check_tenant_quota(Usage {
-                    bytes: events.iter().map(Appended::size).sum(),
-                    ..Usage::default()
-                })
-                .map_err(|error| match Quota::caused(&error) {
-                    true => ApiError::from(error)
-                        .next("delete objects, or raise the quota with `stead tenant set`"),
-                    false => error.into(),
-                })?;
+            self.host.context().check_tenant_quota(Usage {
+                bytes: events.iter().map(Appended::size).sum(),
+                ..Usage::default()
+            })?;
             for event in events {
                 transaction.append(stream, &event)?;
             }

@@ -159,7 +159,10 @@ impl From<ObjectError> for ApiError {
             }
             E::LockTaken { .. } | E::LockLost { .. } | E::ConfigChanged(_) => StatusCode::CONFLICT,
             E::TooManyLocks(_) => StatusCode::TOO_MANY_REQUESTS,
-            _ if stead_objects::Quota::caused(&error) => StatusCode::INSUFFICIENT_STORAGE,
+            _ if stead_objects::Quota::caused(&error) => {
+                return Self::new(StatusCode::INSUFFICIENT_STORAGE, error.code(), error.to_string())
+                    .next("delete data, or raise the quota with `stead quota set` or `stead tenant set`");
+            }
             E::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             E::Range { .. } => StatusCode::RANGE_NOT_SATISFIABLE,
             E::Precondition(_) => StatusCode::PRECONDITION_FAILED,
