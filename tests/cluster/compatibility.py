@@ -12,11 +12,13 @@ import urllib.request
 from pathlib import Path
 
 import resp
-from accounts import enrol, own_key, person, piped, policy, s3
+from accounts import enrol, ok, own_key, person, piped, policy, s3
 from databases import now, sql
 from nbd import FUA, connect, fill
 from nodes import BINARY, Node
 from shares import mounted
+
+from information import add_schema
 
 FIXTURES = Path(__file__).parent.parent / "compat"
 PARTS = [b"first part " * 500_000, b"last part"]
@@ -198,6 +200,22 @@ def populate_compute(node):
         shutil.rmtree(Path(node.data, cache))
 
 
+def populate_bindings(node):
+    """An object that predates two bindings of its bucket, and a webhook of an administrator's session."""
+    steps, bind = Path(node.data).parent / "steps.yaml", ["bucket", "set", "prices", "--schema", "prices:Price"]
+    add_schema(node, "prices", "type Price struct { cents Int }")
+    node.s3().create_bucket(Bucket="prices")
+    node.s3().put_object(Bucket="prices", Key="old", Body='{"cents": 1}')
+    node.run(*bind)
+    steps.write_text("- add: {type: Price, field: currency, value: EUR}")
+    add_schema(node, "prices", "type Price struct { cents Int  currency optional String }", "--migration", steps)
+    node.run("schema", "unbind", "--bucket", "prices")
+    node.run(*bind)
+    node.run("user", "create", "remaining", "--role", "admin")
+    session = person(node, "ana", "--role", "admin")
+    ok(node, session, "PUT", "subscriptions/hook", {"source": "orders", "webhook": "http://127.0.0.1:9/"})
+
+
 def record(name, node):
     if name.startswith("interface"):
         (FIXTURES / f"{name}.txt").write_text("\n".join(sorted(set(interface(node)))) + "\n")
@@ -212,6 +230,8 @@ def record(name, node):
         populate_accounts(node)
     elif name.startswith("compute"):
         populate_compute(node)
+    elif name.startswith("bindings"):
+        populate_bindings(node)
     else:
         populate(node)
     if name.startswith("backup"):

@@ -22,6 +22,7 @@ from compatibility import (
 )
 from databases import sql
 from nbd import content
+from nodes import wait_for
 from shares import Nfs, mounted
 from test_backup import empty_node, restored
 
@@ -134,6 +135,16 @@ def test_streams_types_and_pods_of_format_2_open_whole(cluster):
     assert [(own["name"], own["pending"]) for own in node.json("subscription", "list")] == [("hook", 0), ("listener", 0)]
     assert node.run("stream", "append", "orders/1", "Placed", "{}", "--key", "once", check=False).stderr.startswith("error[STEAD-0867]")
     assert node.json("pod", "list")[0]["owner"] == "https://id.example.org/ana#me"
+
+
+def test_ended_bindings_and_webhook_owners_of_format_2_open_whole(cluster):
+    node = empty_node(cluster)
+    unpack("bindings-2", node.data)
+    node.start().run("view", "rebuild")
+    assert node.json("schema", "read", "prices/old")["value"] == {"cents": 1, "currency": "EUR"}
+    node.run("user", "delete", "ana")
+    node.run("stream", "append", "orders", "Placed")
+    wait_for(lambda: "revoked" in (node.json("subscription", "list")[0]["error"] or ""))
 
 
 def test_databases_volumes_and_journals_of_format_2_open_whole(cluster):

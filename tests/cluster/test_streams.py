@@ -2,6 +2,8 @@
 
 import contextlib
 import json
+import os
+import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -178,6 +180,25 @@ def test_an_administrators_webhooks_stop_with_its_access(cluster, change):
         node.run("stream", "append", "a", "After")
         wait_for(lambda: subscription(node, "session")["error"] and subscription(node, "key")["error"] and len(received) > 3)
     assert [event["type"] for event in received] == ["Before"] * 3 + ["After"]
+
+
+def test_a_full_disk_does_not_repeat_deliveries(cluster, tmp_path):
+    cluster.directory = tmp_path
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=300m,mode=700", "tmpfs", tmp_path], check=True)
+    try:
+        node, port = cluster.found(), free_port()
+        ok(node, node.ready, "PUT", "subscriptions/hook", {"source": "a", "webhook": f"http://127.0.0.1:{port}/"})
+        assert append(node, "a", 1, 2).status == 200
+        (tmp_path / "filler").write_bytes(bytes(os.statvfs(tmp_path).f_bavail * 4096 - (1 << 20)))
+        wait_for(lambda: append(node, "probe", 0).status == 507)
+        with webhook(port) as received:
+            wait_for(lambda: received and "full" in (subscription(node, "hook")["error"] or ""))
+            (tmp_path / "filler").unlink()
+            wait_for(lambda: not subscription(node, "hook")["pending"])
+        assert [event["data"] for event in received] == [1, 2]
+    finally:
+        cluster.end()
+        subprocess.run(["umount", "--lazy", tmp_path], check=True)
 
 
 def test_access_check_agrees_with_appends(node):
