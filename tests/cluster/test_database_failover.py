@@ -114,10 +114,11 @@ def test_a_drained_primary_hands_over(cluster):
     assert sql(other, "db", COUNT) == [[1]]
 
 
-def test_two_nodes_go_on_when_the_second_stops(cluster):
+@pytest.mark.parametrize("failure", ["stop", "kill"])
+def test_two_nodes_go_on_when_the_second_stops(cluster, failure):
     first, second = cluster.of(2).nodes
     create(first)
-    second.stop()
+    getattr(second, failure)()
     sql(first, "db", "insert into t values (1)")
     assert replicas(first) == 1
 

@@ -47,6 +47,7 @@ use std::time::Duration;
 use stead_event::NodeId;
 use stead_runtime::{Opaque, TaskKind, Tasks};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 /// The protocol's name and version: frames, and how they are encoded. Questions change within one (`version`); a release that
 /// changes frames offers the older name as well.
@@ -120,8 +121,8 @@ pub(crate) struct Mesh {
     met: handshake::Met,
     book: book::Book,
     connections: Mutex<HashMap<NodeId, Connection>>,
-    /// Held while a connection to that node is being made, so that it is made once.
-    making: Mutex<HashMap<NodeId, Arc<tokio::sync::Mutex<()>>>>,
+    /// Locked during a connection attempt, so that each peer has one at a time.
+    making: Mutex<HashMap<NodeId, Arc<tokio::sync::Mutex<Option<FailedAttempt>>>>>,
     /// What answers, once somebody does.
     service: OnceLock<Arc<dyn Service>>,
     guests: OnceLock<guest::Guests>,
@@ -130,6 +131,12 @@ pub(crate) struct Mesh {
     away: Mutex<BTreeSet<NodeId>>,
     /// Whose last answer was that this node is no member.
     refusers: Mutex<BTreeSet<NodeId>>,
+}
+
+/// The last connection attempt to a peer, if it failed.
+struct FailedAttempt {
+    started: Instant,
+    reason: String,
 }
 
 /// The QUIC library closes sockets in the background, so a node that restarts in one process may find its port in use.
@@ -368,6 +375,11 @@ impl Mesh {
         self.refusers.lock().clone()
     }
 
+    /// Whether the last attempt to connect to a peer failed.
+    pub fn is_offline(&self, node: &NodeId) -> bool {
+        self.away.lock().contains(node)
+    }
+
     fn note_away(&self, node: &NodeId, why: &str) {
         // At the end it is this node that does not ask any more.
         if self.away.lock().insert(node.clone()) && !self.finding.shutdown_signal().is_set() {
@@ -414,22 +426,28 @@ impl Mesh {
             node: self.name(node),
             why,
         };
-        let was_away = self.away.lock().contains(node);
-        let one = match making.clone().try_lock_owned() {
-            Ok(one) => one,
+        let requested = Instant::now();
+        let was_away = self.is_offline(node);
+        let mut last = match making.clone().try_lock_owned() {
+            Ok(last) => last,
             Err(_) if was_away => return Err(unreachable("a recent connection attempt failed".into())),
-            // That attempt may have begun before it was heard where the node is now: this one is another.
             Err(_) => making.lock_owned().await,
         };
         if let Some(open) = self.open(node) {
             return Ok(open);
         }
+        // Waiting requests share one attempt. An earlier one does not count, as it may have lacked the peer's new address.
+        if let Some(failed) = last.as_ref().filter(|failed| failed.started > requested) {
+            return Err(unreachable(failed.reason.clone()));
+        }
         // Goes on when whoever asked gives up: Raft waits less long for an answer than a slow way to the node takes.
         let (mesh, to) = (self.clone(), node.clone());
         let (done, made) = oneshot::channel();
         self.tasks.spawn(TaskKind::Core, "mesh-connect", async move {
+            let started = Instant::now();
             let made = mesh.make(&to).await;
-            drop(one);
+            *last = made.clone().err().map(|reason| FailedAttempt { started, reason });
+            drop(last);
             let _ = done.send(made);
         });
         made.await

@@ -121,6 +121,29 @@ async fn the_right_address_with_another_key_behind_it_is_not_the_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn waiting_requests_share_a_connection_attempt() {
+    let (client, peer) = (mesh(1).await, mesh(2).await);
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("has a port");
+    client.learn(peer.own(), silent.local_addr());
+    let requests = futures::future::join_all((0..100).map(|_| client.reach(peer.own())));
+    // One attempt for each request would take five minutes.
+    let results = tokio::time::timeout(super::CONNECT * 20, requests).await;
+    assert!(
+        results
+            .expect("the attempts are shared")
+            .iter()
+            .all(Result::is_err)
+    );
+
+    peer.serve(Arc::new(RpcHandler(AtomicBool::new(true))));
+    client.relearn(peer.own(), peer.addresses());
+    client
+        .reach(peer.own())
+        .await
+        .expect("a later request tries again");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn who_looks_for_a_node_ends_with_the_mesh() {
     let (asking, absent) = (mesh(1).await, mesh(2).await.own().clone());
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("has a port");

@@ -2,11 +2,12 @@
 //!
 //! A write returns once a quorum of owners has the blocks. Other transfers continue, and failures become hints
 //! ([`super::handoff`]). If one of two owners is offline, a third node stores a temporary replica. Each peer's queue
-//! is bounded; overflow also becomes hints.
+//! is bounded; overflow also becomes hints. A write waits for a peer that is known to be offline only if it needs that peer.
 
 use super::{Replication, others, send, stripes};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 use stead_block::{Batch, BlockError, BlockStore, Quorum};
 use stead_event::{Cid, NodeId};
 use stead_placement::rules::{Need, When};
@@ -19,6 +20,8 @@ const AT_ONCE: usize = 4;
 const WAITING: usize = 64;
 /// Batches that may wait for their quorum at once. Further writers queue, instead of overflowing [`WAITING`] and failing.
 const CONCURRENT_BATCHES: usize = 16;
+/// Time for an offline peer to reconnect, and the interval at which a waiting write checks for such peers.
+const RECONNECT_GRACE: Duration = Duration::from_millis(250);
 
 /// Limits the transfers to each peer.
 pub(crate) struct SendQueues(parking_lot::Mutex<HashMap<NodeId, SendQueue>>, Semaphore);
@@ -150,6 +153,11 @@ impl<'a> Waiting<'a> {
         self.needs.values().all(Need::is_met) && stripes::are_met(&self.batch.stripes, &self.have)
     }
 
+    /// Whether the write can succeed without further acknowledgements. Shards need one responsive peer to go to.
+    fn can_proceed(&self) -> bool {
+        self.needs.values().all(Need::is_enough) && (self.batch.stripes.is_empty() || !self.have.is_empty())
+    }
+
     /// Stores a temporary replica of blocks whose only other owner is offline.
     async fn stand_in(&mut self, replication: &Replication, store: &BlockStore, away: &BTreeSet<NodeId>) {
         let alone = self.needs.iter().filter(|(_, need)| need.is_alone());
@@ -194,18 +202,29 @@ pub(super) async fn replicate(
     }
     // One slot per peer, so that senders never block.
     let (answer, mut answers) = mpsc::channel(batches.len().max(1));
+    let mut pending: BTreeSet<NodeId> = batches.keys().cloned().collect();
     for (node, names) in batches {
         begin(replication, store, node, names, answer.clone());
     }
     drop(answer);
     let mut away = BTreeSet::new();
+    let mesh = replication.consensus.link.get();
+    let is_offline = |node: &NodeId| mesh.is_some_and(|mesh| mesh.is_offline(node));
     while !waiting.is_met() {
-        match answers.recv().await {
-            Some((node, Some(names))) => waiting.note(&node, names),
-            Some((node, None)) => drop(away.insert(node)),
-            None => break,
+        match tokio::time::timeout(RECONNECT_GRACE, answers.recv()).await {
+            Ok(Some((node, acknowledged))) => {
+                pending.remove(&node);
+                match acknowledged {
+                    Some(names) => waiting.note(&node, names),
+                    None => drop(away.insert(node)),
+                }
+            }
+            Ok(None) => break,
+            Err(_) if waiting.can_proceed() && pending.iter().all(is_offline) => break,
+            Err(_) => {}
         }
     }
+    away.append(&mut pending);
     waiting.stand_in(replication, store, &away).await;
     if let Some(unmet) = waiting.unmet() {
         return Err(unmet);
