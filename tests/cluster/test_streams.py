@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from accounts import call, ok, own_key, person, send
+from accounts import call, ok, own_key, person, piped, policy, send
 from conftest import made
 from nodes import wait_for
 from servers import free_port
@@ -95,6 +95,38 @@ def test_why_follows_causes_across_streams_and_objects(node):
     assert (len(hidden["chain"]), hidden["complete"]) == (1, False)
     assert [own["name"] for own in ok(node, key, "GET", "streams")["streams"]] == ["parcels/1"]
     assert [append(node, "orders/1", 1, key=key).status, call(node, key, "GET", "stream-events?source=bucket%2Ffiles").status] == [403, 403]
+
+
+@pytest.mark.parametrize("denier", ["role", "bucket"])
+def test_a_deny_hides_an_objects_events_everywhere(cluster, denier):
+    node, port = cluster.found(), free_port()
+    node.run("config", "set", "streams.allow_private_webhooks", "true")
+    client, key = node.s3(), own_key(node, person(node, "ana", "--role", "writer"))
+    client.create_bucket(Bucket="box")
+    for name in ("first", "private/pay", "last"):
+        put(client, f"box/{name}", name)
+    client.delete_object(Bucket="box", Key="private/pay")
+    hidden = events(node, "bucket/box")[1]
+    assert ok(node, key, "GET", f"causes?of={hidden['id']}")["chain"][0]["data"]["key"] == "private/pay"
+    ok(node, key, "PUT", "subscriptions/hook", {"source": "bucket/box", "webhook": f"http://127.0.0.1:{port}/"})
+    # The webhook is offline, with all four events in its batch.
+    wait_for(lambda: subscription(node, "hook")["error"])
+
+    denial = json.loads(policy(("Deny", "s3:GetObject*", "arn:aws:s3:::box/private/*")))
+    if denier == "role":
+        piped(node, json.dumps(denial), "role", "create", "limited", "-")
+        node.run("user", "set", "ana", "--role", "limited")
+    else:
+        denial["Statement"][0]["Principal"] = "*"
+        client.put_bucket_policy(Bucket="box", Policy=json.dumps(denial))
+    assert [event["data"]["key"] for event in ok(node, key, "GET", "stream-events?source=bucket%2Fbox")["events"]] == ["first", "last"]
+    assert call(node, key, "GET", f"causes?of={hidden['id']}").status == 404
+    with send(node, key, "GET", "log?stream=bucket%2Fbox") as response:
+        log = response.read().decode()
+    assert '"last"' in log and "private/pay" not in log
+    with webhook(port) as received:
+        wait_for(lambda: not subscription(node, "hook")["pending"])
+    assert [event["data"]["key"] for event in received] == ["first", "last"]
 
 
 def test_listeners_resume_after_the_last_acknowledged_event(node):

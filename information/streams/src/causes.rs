@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{json, value::to_raw_value};
 use stead_event::{Body, Event, Position};
-use stead_module::api::{ApiError, StatusCode};
+use stead_module::api::{ApiError, Authorizer, StatusCode};
 use stead_module::auth::Caller;
 use stead_objects::{GetRequest, ObjectError};
 
@@ -24,8 +24,8 @@ pub struct Causes {
 }
 
 impl Streams {
-    /// A put or delete as an event.
-    pub fn object_event(&self, event: Event) -> Result<Option<StreamEvent>, ApiError> {
+    /// A put or delete as an event, unless a policy denies the caller that object.
+    pub fn object_event(&self, caller: &Caller, event: Event) -> Result<Option<StreamEvent>, ApiError> {
         let id = event_id(event.seq, event.at);
         let (data, metadata) = match &event.body {
             Body::ObjectPut(put) => (
@@ -35,6 +35,9 @@ impl Streams {
             Body::ObjectDeleted(deleted) => (json!({ "bucket": deleted.bucket, "key": deleted.key }), None),
             _ => return Ok(None),
         };
+        if !Authorizer::for_caller(self.host.context().read_only(), caller).sees_event(&event)? {
+            return Ok(None);
+        }
         let text = |name: &str| {
             metadata?
                 .get(name)
@@ -59,7 +62,7 @@ impl Streams {
         }))
     }
 
-    fn logged(&self, position: Position) -> Result<Option<StreamEvent>, ApiError> {
+    fn logged(&self, caller: &Caller, position: Position) -> Result<Option<StreamEvent>, ApiError> {
         let context = self.host.context();
         let line = context
             .tail
@@ -67,7 +70,7 @@ impl Streams {
             .map_err(ApiError::log_damaged)?
             .pop();
         match line.filter(|line| line.seq == position) {
-            Some(line) => self.object_event(line.event().map_err(ApiError::log_damaged)?),
+            Some(line) => self.object_event(caller, line.event().map_err(ApiError::log_damaged)?),
             None => Ok(None),
         }
     }
@@ -80,7 +83,7 @@ impl Streams {
                 .then(|| self.present(stored, false))
                 .transpose();
         }
-        Ok(self.logged(position)?.filter(|event| {
+        Ok(self.logged(caller, position)?.filter(|event| {
             self.authorize_source(caller, &event.stream)
                 .is_ok_and(|start| position > start)
         }))
@@ -110,7 +113,7 @@ impl Streams {
     pub fn find(&self, caller: &Caller, name: &str) -> Result<StreamEvent, ApiError> {
         let found = match position_of(name) {
             Some(position) => self.event_at(caller, position)?.filter(|event| event.id == name),
-            None if name.contains('/') => self.logged(self.head(caller, name)?.0)?,
+            None if name.contains('/') => self.logged(caller, self.head(caller, name)?.0)?,
             None => None,
         };
         found.ok_or_else(|| {

@@ -225,7 +225,7 @@ impl Streams {
             let mut page = EventPage::after(after);
             for _ in 0..MAX_BATCHES {
                 page.more = match selection.bucket() {
-                    Some(bucket) => this.scan_log(bucket, &selection, limit, &mut page)?,
+                    Some(bucket) => this.scan_log(&caller, bucket, &selection, limit, &mut page)?,
                     None => {
                         this.scan_streams(&caller, &selection, correlation.as_deref(), limit, &mut page)?
                     }
@@ -289,6 +289,7 @@ impl Streams {
 
     fn scan_log(
         &self,
+        caller: &Caller,
         bucket: &str,
         selection: &Selection,
         limit: usize,
@@ -302,7 +303,8 @@ impl Streams {
         for line in &lines {
             page.next = line.seq;
             if memchr::memmem::find(&line.bytes, needle.as_bytes()).is_some()
-                && let Some(event) = self.object_event(line.event().map_err(ApiError::log_damaged)?)?
+                && let Some(event) =
+                    self.object_event(caller, line.event().map_err(ApiError::log_damaged)?)?
                 && event.stream == selection.source
                 && selection.has_type(&event.r#type)
             {

@@ -36,7 +36,8 @@ impl Rights {
         self.roles.first().is_some_and(|(name, _)| name == "admin")
     }
 
-    pub(super) fn has_denials(&self) -> bool {
+    /// Whether any role has a Deny statement.
+    pub fn has_denials(&self) -> bool {
         self.roles.iter().any(|(_, policy)| policy.has_denials())
     }
 

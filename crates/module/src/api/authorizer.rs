@@ -47,6 +47,11 @@ impl Authorizer {
         }
     }
 
+    /// For work that continues after its request, such as a subscription.
+    pub fn for_caller(context: &ReadContext, caller: &Caller) -> Self {
+        Self::new(context, caller, None, &http::Request::new(()).into_parts().0)
+    }
+
     fn ask<'a>(&'a self, action: Action, bucket: &'a str, key: Option<&'a str>) -> Ask<'a> {
         Ask {
             key,

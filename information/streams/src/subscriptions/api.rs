@@ -296,6 +296,13 @@ async fn create(
         .get(&SUBSCRIPTIONS, &name)?
         .map(|own| own.definition);
     match &old {
+        Some(old) if old.owner != caller.identity.principal.0 && !caller.identity.is_administrator() => {
+            let message = format!("subscription {name} belongs to another user");
+            return Err(
+                ApiError::new(StatusCode::FORBIDDEN, stead_module::codes::ACCESS_DENIED, message)
+                    .next("choose another name"),
+            );
+        }
         Some(old) => {
             streams.authorize_subscription(&caller, old, true)?;
             if old.source != new.source {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_module::api::ApiError;
 use stead_module::auth::directory::{Account, Directory};
+use stead_module::auth::identity::Conditions;
 use stead_module::auth::{Caller, Identity};
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};
 
@@ -169,7 +170,11 @@ impl<'a> Target<'a> {
         let identity = identity.ok_or_else(|| {
             invalid("its creator's access was revoked or disabled; restore it, or create the subscription again under the same name")
         })?;
-        Ok(Caller::new(identity, Default::default()))
+        let conditions = Conditions {
+            secure: self.webhook.origin.starts_with("https:"),
+            ..Conditions::default()
+        };
+        Ok(Caller::new(identity, Default::default()).with_conditions(conditions))
     }
 
     /// `None` unless the account is still an active administrator.
@@ -205,6 +210,10 @@ impl<'a> Target<'a> {
         loop {
             let caller = self.caller()?;
             self.streams.authorize_source(&caller, &event.stream)?;
+            // A policy may have denied the object while its event was waiting.
+            if event.version.is_none() && self.streams.event_at(&caller, event.position)?.is_none() {
+                return Ok(None);
+            }
             let error = match self.send(&caller, event).await {
                 Ok(status) if status.is_success() => {
                     self.streams.counters.delivered.inc();

@@ -8,7 +8,7 @@ use crate::api::ApiError;
 use crate::codes;
 use http::StatusCode;
 use std::collections::HashSet;
-use stead_auth::access::Action;
+use stead_auth::access::{Action, Rights};
 use stead_event::{Body, Cid, Event, Position, TextMap};
 use stead_objects::{GetRequest, Reader};
 use stead_view::ObjectRecord;
@@ -51,8 +51,11 @@ impl Authorizer {
         Ok(!record.listed && removed < self.key_start()?)
     }
 
-    /// Whether a Deny in the bucket's policy could apply to the caller's reads.
+    /// Whether a Deny in a role or in the bucket's policy could apply to the caller's reads.
     fn may_be_denied(&self, bucket: &str) -> Result<bool, ApiError> {
+        if self.who.rights().is_some_and(Rights::has_denials) {
+            return Ok(true);
+        }
         Ok(!self.who.is_local()
             && self
                 .context
@@ -111,7 +114,7 @@ impl Authorizer {
     }
 
     /// Whether the policy lets the caller see an event. Events carry an object's metadata, tags and CID.
-    fn sees_event(&self, event: &Event) -> Result<bool, ApiError> {
+    pub fn sees_event(&self, event: &Event) -> Result<bool, ApiError> {
         let (bucket, key, tags) = match &event.body {
             Body::ObjectPut(body) => (&body.bucket, &body.key, Some(&body.tags)),
             Body::ObjectTagged(body) => (&body.bucket, &body.key, Some(&body.tags)),
@@ -200,6 +203,6 @@ fn denied_by_policy() -> ApiError {
     ApiError::new(
         StatusCode::FORBIDDEN,
         codes::ACCESS_DENIED,
-        "the bucket policy denies reading this object",
+        "a role or the bucket policy denies reading this object",
     )
 }
