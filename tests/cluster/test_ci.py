@@ -59,6 +59,12 @@ def test_steps_run_directly_in_order_or_as_a_graph(node, tmp_path):
     assert [(tmp_path / name).exists() for name in ("deployed", "alerted")] == [False, True]
 
 
+def test_a_failure_before_and_ends_the_step(node, tmp_path):
+    commands = ["mkdir out && cd out", "cat <<END > file\ntext\nEND", "cd missing && make test", "touch deployed"]
+    done = run_here(node, tmp_path, json.dumps({"steps": [{"name": "test", "commands": commands}]}), "--direct")
+    assert done.returncode == 1 and os.listdir(tmp_path / "out") == ["file"]
+
+
 def test_steps_run_in_local_containers(node, tmp_path):
     (tmp_path / "lock").write_text("1")
     done = run_here(node, tmp_path, PIPELINE, "--secret", "token")

@@ -54,11 +54,11 @@ pub fn failed(message: impl Into<String>) -> Failure {
     Failure::new(stead_scheduler::FAILED, message).next("see the output above")
 }
 
-/// Prints each command before it runs, and stops at the first failure.
+/// Prints each command before it runs, and stops at the first failure. `set -e` alone ignores that of `a` in `a && b`.
 fn script(commands: &[String]) -> String {
     commands.iter().fold("set -e\n".to_owned(), |script, command| {
         format!(
-            "{script}printf '+ %s\\n' '{}'\n{command}\n",
+            "{script}printf '+ %s\\n' '{}'\n{command}\n(exit $?)\n",
             command.replace('\'', r"'\''")
         )
     })

@@ -1,9 +1,11 @@
 //! A YAML document that remembers which keys were read, so that all others can be reported.
 
 use crate::MAX_FILE_BYTES;
-use serde::de::{IgnoredAny, MapAccess, Visitor};
+use crate::verbatim::Verbatim;
+use serde::de::{DeserializeSeed, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
+use serde_saphyr::{NonFiniteFloatPolicy, Options};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,19 +36,40 @@ fn join(path: &str, key: &str) -> String {
     }
 }
 
+fn options() -> Options {
+    serde_saphyr::options! {
+        budget: serde_saphyr::budget! { max_depth: 32, max_nodes: 50_000, max_total_scalar_bytes: 4 << 20 },
+        strict_booleans: true,
+        leading_zero_numbers_as_strings: true,
+        reject_unsupported_tags: true,
+        // The source line could hold a secret.
+        with_snippet: false,
+    }
+}
+
 impl Document {
     pub fn parse(text: &str) -> Result<Self> {
+        Self::parse_with(text, options())
+    }
+
+    /// Keeps the spelling of values that look like numbers, such as the version `3.10` or the commit `12e4567`.
+    pub fn parse_verbatim(text: &str) -> Result<Self> {
+        let mut lenient = options();
+        lenient.non_finite_float_policy = NonFiniteFloatPolicy::AsString;
+        let mut document = Self::parse_with(text, lenient.clone())?;
+        serde_saphyr::with_deserializer_from_str_with_options(
+            text.trim_start_matches('\u{feff}'),
+            lenient,
+            |yaml| Verbatim(&mut document.value).deserialize(yaml),
+        )
+        .map_err(|error| format!("invalid YAML: {error}"))?;
+        Ok(document)
+    }
+
+    fn parse_with(text: &str, options: Options) -> Result<Self> {
         if text.len() > MAX_FILE_BYTES {
             return Err(format!("the file exceeds {} KiB", MAX_FILE_BYTES >> 10));
         }
-        let options = serde_saphyr::options! {
-            budget: serde_saphyr::budget! { max_depth: 32, max_nodes: 50_000, max_total_scalar_bytes: 4 << 20 },
-            strict_booleans: true,
-            leading_zero_numbers_as_strings: true,
-            reject_unsupported_tags: true,
-            // The source line could hold a secret.
-            with_snippet: false,
-        };
         let value: Value = serde_saphyr::from_str_with_options(text.trim_start_matches('\u{feff}'), options)
             .map_err(|error| match error.to_string() {
                 text if text.contains("from_str_multiple") => {

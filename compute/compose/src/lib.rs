@@ -12,6 +12,7 @@ mod project;
 mod service;
 #[cfg(test)]
 mod tests;
+mod verbatim;
 
 pub use files::Source;
 pub use network::parse_ports;

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use stead_workload::check_dependencies;
 
 const MAX_STEPS: usize = 100;
+/// The events of Drone and Woodpecker. Only the first two occur here.
+const EVENTS: &str = "push manual cron custom deployment promote pull_request pull_request_closed pull_request_metadata release rollback tag";
 
 /// A parsed pipeline.
 #[derive(Debug, Default)]
@@ -84,6 +86,19 @@ pub fn admits(filters: &[Filter], branch: &str, event: &str, has_failed: bool) -
         .any(|filter| facts.iter().all(|fact| holds(filter, *fact)))
 }
 
+/// Refuses a pattern that matches no possible value, because a typo would skip a step or run an excluded one.
+fn check_pattern(key: &str, pattern: &str) -> Result<()> {
+    let (known, expected) = match key {
+        "event" => (EVENTS, "push or manual"),
+        "status" => ("success failure", "success or failure"),
+        _ => return Ok(()),
+    };
+    match known.split(' ').any(|value| matches_pattern(pattern, value)) {
+        true => Ok(()),
+        false => Err(format!("unknown {key} {pattern:?}; expected {expected}")),
+    }
+}
+
 fn filters(list: &Item<'_>) -> Result<Vec<Filter>> {
     let mut filters = Vec::new();
     for item in list.items() {
@@ -100,6 +115,9 @@ fn filters(list: &Item<'_>) -> Result<Vec<Filter>> {
                 true => [value.get("include").texts()?, value.get("exclude").texts()?],
                 false => [value.texts()?, Vec::new()],
             };
+            for pattern in patterns.iter().flatten() {
+                check_pattern(key, pattern).or_else(|problem| value.error(problem))?;
+            }
             filter.0.insert(key, patterns);
         }
         filters.push(filter);
@@ -184,7 +202,7 @@ fn substitute(text: &str, variables: &BTreeMap<String, String>) -> Result<String
 
 /// Parses and validates a pipeline. Steps run in order, unless any has `depends_on`.
 pub fn parse(text: &str, variables: &BTreeMap<String, String>) -> Result<Pipeline> {
-    let mut document = Document::parse(text)?;
+    let mut document = Document::parse_verbatim(text)?;
     rewrite(&mut document.value, "", &mut |text| substitute(text, variables))?;
     let root = document.root();
     if root.get("matrix").exists() {

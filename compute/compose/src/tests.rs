@@ -60,6 +60,49 @@ fn steps_keep_the_order_of_the_file() {
 }
 
 #[test]
+fn numbers_keep_their_spelling() {
+    let text = "
+variables: [&shared {PYTHON: 3.10, MASK: 1.0}]
+steps:
+  test:
+    image: base
+    environment: {<<: *shared, MASK: 0x1F, SIZE: 1e3, COMMIT: 12e4567, COUNT: 3}
+    settings: {tags: [1.20, latest], server: {port: 80}}
+";
+    let parsed = pipeline::parse(text, &BTreeMap::new()).unwrap();
+    assert_eq!(
+        Vec::from_iter(parsed.steps[0].environment.values()),
+        [
+            "12e4567",
+            "3",
+            "0x1F",
+            r#"{"port":80}"#,
+            "1.20,latest",
+            "3.10",
+            "1e3"
+        ]
+    );
+}
+
+#[test]
+fn misspelled_conditions_are_refused() {
+    let parse = |when: &str| {
+        pipeline::parse(
+            &format!("steps: {{a: {{image: base, when: {when}}}}}"),
+            &BTreeMap::new(),
+        )
+    };
+    for when in [
+        "{event: psuh}",
+        "{status: [success, failed]}",
+        "{event: {exclude: manaul}}",
+    ] {
+        assert!(parse(when).unwrap_err().contains("; expected "), "{when}");
+    }
+    parse("{event: [push, tag, 'pull_*'], branch: any}").unwrap();
+}
+
+#[test]
 fn expansion_is_bounded() {
     let doubling: String = (0..40).map(|n| format!("A{}=$A{n}$A{n}-\n", n + 1)).collect();
     assert!(

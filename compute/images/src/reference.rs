@@ -49,9 +49,11 @@ pub fn check_version(version: &str) -> Result<(), Failure> {
             .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     match is_digest(version) {
         true => check_digest(version),
-        false => is_tag
-            .then_some(())
-            .ok_or_else(|| invalid(format!("invalid tag {version:.128}"))),
+        false => is_tag.then_some(()).ok_or_else(|| {
+            invalid(format!(
+                "invalid tag \"{version:.128}\": use 1 to 128 letters, digits and . _ -"
+            ))
+        }),
     }
 }
 
