@@ -260,6 +260,23 @@ mod tests {
         assert!(problems.is_empty(), "{problems:#?}");
     }
 
+    /// Clap would copy such an argument's value into the global option.
+    #[test]
+    fn no_argument_has_the_id_of_a_global_option() {
+        let mut clashes = Vec::new();
+        walk(&parser(&crate::modules::registry().unwrap()), &mut |parent| {
+            let globals = parent.get_arguments().filter(|option| option.is_global_set());
+            let ids: Vec<_> = globals.map(clap::Arg::get_id).collect();
+            for child in parent.get_subcommands() {
+                walk(child, &mut |command| {
+                    let same = command.get_arguments().filter(|own| ids.contains(&own.get_id()));
+                    clashes.extend(same.map(|own| format!("{}: {}", command.get_name(), own.get_id())));
+                });
+            }
+        });
+        assert!(clashes.is_empty(), "{clashes:#?}");
+    }
+
     #[test]
     fn codes_in_examples_exist() {
         walk(&parser(&crate::modules::registry().unwrap()), &mut |command| {

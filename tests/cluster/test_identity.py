@@ -118,6 +118,13 @@ def test_existing_keys_keep_their_rights(node):
     s3(node, session).get_object(Bucket="photos", Key="cat")
 
 
+def test_a_remote_administrator_revokes_a_key(node):
+    key, root = node.json("key", "create", "app"), node.ready
+    remote = {"STEAD_SERVER": root["endpoints"]["api"], "STEAD_ACCESS_KEY": root["access_key"], "STEAD_SECRET_KEY": root["secret_key"]}
+    command("key", "revoke", key["access_key"], **remote)
+    assert s3_code(s3(node, key).list_buckets) == "InvalidAccessKeyId"
+
+
 def test_the_last_administrator_stays(node):
     node.run("group", "create", "admins", "--role", "admin")
     ana = person(node, "ana", "--group", "admins")

@@ -137,6 +137,7 @@ def test_deletion_destroys_keys_and_frees_only_that_tenant(node):
     node.kill()
     verify(node.start(), kept, "beta")
     node.run("log", "verify")
+    assert node.json("key", "rotate")["older_keys"] == 1
 
 
 def test_a_backup_restores_tenants_users_and_secrets_after_a_rotation(cluster, node, tmp_path):

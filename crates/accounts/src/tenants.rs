@@ -1,7 +1,9 @@
 //! Creates and deletes tenants, and rotates the keys of all of them.
 
 use crate::errors::{conflict, denied, exists, not_found};
-use crate::{Accounts, Credential, CredentialKind, Directory, KeyRow, Result, TenantQuota, TenantRow, actor};
+use crate::{
+    Account, Accounts, Credential, CredentialKind, Directory, KeyRow, Result, TenantQuota, TenantRow, actor,
+};
 use serde::{Deserialize, Serialize};
 use stead_event::Tenant;
 use stead_module::api::ApiError;
@@ -289,12 +291,7 @@ impl Accounts {
         let sessions_ended = self
             .remove_all::<Credential>(caller, |_, credential| Ok(credential.kind != CredentialKind::Key))
             .await?;
-        let mut older_keys = self
-            .rows()?
-            .list::<Credential>("")?
-            .iter()
-            .filter(|key| key.is_valid(context.now()))
-            .count();
+        let mut older_keys = self.count_valid_credentials()?;
         let keys = context.views.keys()?.keys()?;
         for key in keys
             .iter()
@@ -311,5 +308,20 @@ impl Accounts {
             sessions_ended,
             older_keys,
         })
+    }
+
+    /// Counts those of disabled users too, who may be enabled again.
+    fn count_valid_credentials(&self) -> Result<usize> {
+        let (rows, mut count) = (self.rows()?, 0);
+        for key in rows.list::<Credential>("")? {
+            let tenant = rows.get::<TenantRow>(key.tenant.as_str())?;
+            let account = rows.of_tenant::<Account>(&key.tenant, &key.user)?;
+            count += usize::from(
+                key.is_valid(self.context().now())
+                    && tenant.is_none_or(|tenant| !tenant.deleted)
+                    && account.is_some_and(|account| !account.deleted),
+            );
+        }
+        Ok(count)
     }
 }

@@ -271,6 +271,7 @@ Examples:
     #[command(after_help = "Example:\n  stead key revoke STEADQ7LJ2M5K4T3XB6W")]
     Revoke {
         /// The access key id
+        #[arg(id = "revoked_key", value_name = "ACCESS_KEY")]
         access_key: String,
     },
 }
