@@ -4,7 +4,7 @@
 /** @typedef {{public: boolean, every_secs: number | null, events: string[], origins: string[], key: string | null}} Settings */
 /** @typedef {{name: string, size_bytes: number, deployed: string, settings: Settings, activity: {calls: number, failures: number, lines: [string, string][]}}} Info */
 
-/** @param {import('../../gateways/web/assets/js/kit.js').PageContext} context */
+/** @param {import('../../operations/web/assets/js/kit.js').PageContext} context */
 export default async function functions({ root, signal, params, kit, go }) {
   const { ago, attempt, button, bytes, card, confirmButton, dialog, empty, get, h, path, post, put, remove, table } = kit;
   /** @param {string} name */

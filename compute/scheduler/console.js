@@ -1,7 +1,7 @@
 // @ts-check
 // The console page for apps and jobs, virtual machines, or pipelines, depending on its path.
 
-/** @typedef {import('../../gateways/web/assets/js/kit.js').PageContext} PageContext */
+/** @typedef {import('../../operations/web/assets/js/kit.js').PageContext} PageContext */
 /** @typedef {{name: string, state: string | null, ready: boolean, exit: number | null, restarts: number, node_name: string, reason: string, message: string}} Instance */
 /** @typedef {{number: number, at: string, actor: string, summary: string}} Revision */
 /** @typedef {{name: string, phase: string, message: string, rollback: string | null, revision: number, replicas: Record<string, number>, endpoints: string[], instances: Instance[], revisions: Revision[]}} Workload */

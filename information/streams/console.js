@@ -4,7 +4,7 @@
 /** @typedef {{id: string, stream: string, version: number | null, type: string, data: unknown, at: string, actor: string}} StreamEvent */
 /** @typedef {{name: string, source: string, webhook: string | null, pending: number, dead_letters: number, error: string | null}} Subscription */
 
-/** @param {import('../../gateways/web/assets/js/kit.js').PageContext} context */
+/** @param {import('../../operations/web/assets/js/kit.js').PageContext} context */
 export default async function streams({ root, signal, params, kit, go }) {
   const { ago, attempt, button, card, confirmButton, empty, get, h, path, post, put, query, remove, table } = kit;
   /** @type {(text: string, to: Record<string, unknown>) => HTMLElement} */

@@ -4,7 +4,7 @@
 /** @typedef {{name: string, version: number, cid: string, added: string, types: string[], source: string, migration: object[]}} Version */
 /** @typedef {{field: string, cid: string, path: string | null, event: string | null, superseded: boolean}} Related */
 /** @typedef {{path: string, outgoing: Related[], incoming: Related[], truncated: boolean}} Links */
-/** @typedef {import('../../gateways/web/assets/js/kit.js').PageContext} PageContext */
+/** @typedef {import('../../operations/web/assets/js/kit.js').PageContext} PageContext */
 
 const DRAWN = 12;
 

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_cli::{Global, output};
 use stead_client::{BodyError, Error, Transport};
-use stead_gateway::listen::Peer;
 use stead_gateway_api::Api;
 use stead_module::{Failure, codes};
+use stead_net::listen::Peer;
 use stead_node::directory::{self, Directory};
 use stead_node::offline;
 

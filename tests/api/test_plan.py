@@ -4,7 +4,7 @@ import pathlib
 import tomllib
 import xml.etree.ElementTree as xml
 
-LABS = pathlib.Path(__file__).parents[2] / "crates/plan/tests/labs"
+LABS = pathlib.Path(__file__).parents[2] / "lab/plan/tests/labs"
 THREE = (LABS / "three-cm4.toml").read_text()
 
 

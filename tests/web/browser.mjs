@@ -16,7 +16,7 @@ export async function launch() {
   });
 }
 
-// For whoever works on the pages: ASSETS=gateways/web/assets takes scripts and styles from there, so that
+// For whoever works on the pages: ASSETS=operations/web/assets takes scripts and styles from there, so that
 // nothing has to be built between two looks.
 async function fromDisk(context) {
   const types = { js: 'text/javascript', css: 'text/css' };

@@ -268,7 +268,7 @@ await step('an inventory is planned with: checked, asked about, drawn, saved and
   await page.locator('.plan-tiles').waitFor();
   holds((await page.getByLabel('Inventory in lab.toml format').inputValue()).includes('[[node]]'), 'the cluster is an inventory');
   await drawn();
-  const lab = readFileSync('crates/plan/tests/labs/three-cm4.toml', 'utf8');
+  const lab = readFileSync('lab/plan/tests/labs/three-cm4.toml', 'utf8');
   const dropped = await page.evaluateHandle((text) => {
     const data = new DataTransfer();
     data.items.add(new File([text], 'lab.toml', { type: '' }));

@@ -4,7 +4,7 @@ use crate::args::{Explain, Global};
 use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table};
-use stead_gateway::codes::Page;
+use stead_codes::Page;
 
 pub(super) fn run(global: &Global, args: &Explain) -> Result<u8, Failure> {
     let Some(code) = &args.code else {

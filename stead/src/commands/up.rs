@@ -107,7 +107,7 @@ pub(super) fn builder(global: &Global, args: &Up) -> Result<Builder, Failure> {
 fn console_link(node: &Node) -> String {
     let context = node.service::<stead_module::api::ApiContext>();
     let link = context.and_then(|context| {
-        stead_gateway_web::sign_in_link(&context, &stead_gateway::Identity::local("owner")).ok()
+        stead_gateway_web::sign_in_link(&context, &stead_auth::Identity::local("owner")).ok()
     });
     link.map(|link| link.url).unwrap_or_default()
 }

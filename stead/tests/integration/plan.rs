@@ -193,7 +193,7 @@ fn what_can_be_lost_is_said_and_words_that_are_not_understood_are_refused() {
 }
 
 /// Three machines behind one router.
-const THREE: &str = include_str!("../../../crates/plan/tests/labs/three-cm4.toml");
+const THREE: &str = include_str!("../../../lab/plan/tests/labs/three-cm4.toml");
 
 #[test]
 fn scripts_say_which_failures_count_and_an_inventory_need_not_be_named() {

@@ -23,7 +23,7 @@ pub fn console(session: &Session) -> Outcome {
     clients::against(session, Path::new("node"), &[&script.to_string_lossy()])
 }
 
-/// The planner's pictures and its page to print, of every lab that `crates/plan` is tested with. Needs no node.
+/// The planner's pictures and its page to print, of every lab that `lab/plan` is tested with. Needs no node.
 pub fn pictures(session: &Session) -> Outcome {
     let script = scripts()?.join("pictures.mjs");
     let (work, shots) = (paths::scratch("pictures")?, paths::target().join("plan-shots"));
@@ -32,7 +32,7 @@ pub fn pictures(session: &Session) -> Outcome {
     command
         .arg(script)
         .env("STEAD_BIN", binary(Build::Test)?)
-        .env("LABS", paths::root().join("crates/plan/tests/labs"))
+        .env("LABS", paths::root().join("lab/plan/tests/labs"))
         .env("WORK", &work)
         .env("SHOTS", &shots);
     let status = process::run_logged(&mut command, &session.log)?;

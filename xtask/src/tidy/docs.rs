@@ -1,7 +1,9 @@
 //! Docs that move with the code: every path and link they name is there, and every room is described.
 
-use super::{Findings, layers::Package};
+use super::Findings;
+use super::layers::{self, Package};
 use crate::Outcome;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The documents that are checked; all have to be there.
@@ -15,8 +17,14 @@ const DOCUMENTS: &[&str] = &[
 /// A word in backticks that begins like this is a path of ours.
 const TREES: &[&str] = &[
     "compute/",
-    "crates/",
-    "gateways/",
+    "compat/",
+    "core/",
+    "database/",
+    "identity/",
+    "lab/",
+    "mirror/",
+    "operations/",
+    "storage/",
     "information/",
     "integrations/",
     "sim/",
@@ -66,9 +74,19 @@ fn named(text: &str) -> Vec<(String, bool)> {
     paths
 }
 
+/// The document that must describe a crate.
+fn described_in(package: &Package) -> String {
+    match package.dir.split_once('/') {
+        Some((folder, _)) if layers::is_product(&package.dir) => format!("{folder}/README.md"),
+        _ => "docs/ARCHITECTURE.md".to_owned(),
+    }
+}
+
 /// Checks the documents.
 pub fn check(root: &Path, packages: &[Package], findings: &mut Findings) -> Outcome {
-    for document in DOCUMENTS {
+    let mut documents: BTreeSet<_> = packages.iter().map(described_in).collect();
+    documents.extend(DOCUMENTS.iter().map(ToString::to_string));
+    for document in &documents {
         let file = root.join(document);
         let Ok(text) = std::fs::read_to_string(&file) else {
             findings.error(format!("{document} is not there"));
@@ -84,11 +102,8 @@ pub fn check(root: &Path, packages: &[Package], findings: &mut Findings) -> Outc
                 findings.error(format!("{document} names {path}, which is not there"));
             }
         }
-        if *document == "docs/ARCHITECTURE.md" {
-            for package in packages
-                .iter()
-                .filter(|package| !text.contains(&format!("`{}`", package.dir)))
-            {
+        for package in packages {
+            if described_in(package) == *document && !text.contains(&format!("`{}`", package.dir)) {
                 findings.error(format!(
                     "{document} does not describe `{}` ({})",
                     package.dir, package.name
@@ -105,9 +120,9 @@ mod tests {
 
     #[test]
     fn paths_and_links_are_found_and_code_blocks_are_not() {
-        let text = "See `crates/log` and `crates/log/src/lib.rs::Log`, [this](docs/x.md#there), [that](https://a.b).\n\
-                    ```\n`crates/none`\n```\nAnd `gateways/<name>`, `cargo xtask`.";
+        let text = "See `core/log` and `core/log/src/lib.rs::Log`, [this](docs/x.md#there), [that](https://a.b).\n\
+                    ```\n`core/none`\n```\nAnd `storage/<name>`, `cargo xtask`.";
         let paths: Vec<String> = named(text).into_iter().map(|(path, _)| path).collect();
-        assert_eq!(paths, ["crates/log", "crates/log/src/lib.rs", "docs/x.md"]);
+        assert_eq!(paths, ["core/log", "core/log/src/lib.rs", "docs/x.md"]);
     }
 }

@@ -1,4 +1,4 @@
-//! Rules of single files: size, module docs, nothing unfinished, listeners only in `crates/net`.
+//! Rules of single files: size, module docs, nothing unfinished, listeners only in `core/net`.
 
 use super::Findings;
 use crate::Outcome;
@@ -8,25 +8,20 @@ use std::path::{Path, PathBuf};
 const WARN_LINES: usize = 600;
 const FAIL_LINES: usize = 1_000;
 
-/// Where our own code is.
-const ROOMS: &[&str] = &[
-    "compute", "crates", "modules", "gateways", "examples", "sim", "stead", "xtask", "fuzz", "tests",
-];
-
 /// What only these directories may write: words of a library that more than one room links.
 const WORDS: &[(&str, &[&str])] = &[
-    ("hyper::server", &["crates/net/"]),
-    ("hyper_util::server", &["crates/net/"]),
+    ("hyper::server", &["core/net/"]),
+    ("hyper_util::server", &["core/net/"]),
     (
         "TcpListener",
-        &["crates/net/", "crates/cluster/src/introduction.rs", "xtask/"],
+        &["core/net/", "core/cluster/src/introduction.rs", "xtask/"],
     ),
-    ("UnixListener", &["crates/net/", "xtask/"]),
-    ("openraft::", &["crates/cluster/"]),
-    ("redb::", &["crates/block/", "crates/view/"]),
+    ("UnixListener", &["core/net/", "xtask/"]),
+    ("openraft::", &["core/cluster/"]),
+    ("redb::", &["core/block/", "core/view/"]),
 ];
 
-/// Everything with one of these endings below the rooms, except what tools put there.
+/// Collects the source files below `dir`, without generated directories.
 fn walk(dir: &Path, found: &mut Vec<PathBuf>) -> Outcome {
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
@@ -69,12 +64,7 @@ fn ships(text: &str, word: &str) -> bool {
 /// All source files, relative to `root` and sorted.
 pub fn sources(root: &Path) -> Outcome<Vec<String>> {
     let mut files = Vec::new();
-    for room in ROOMS {
-        let dir = root.join(room);
-        if dir.is_dir() {
-            walk(&dir, &mut files)?;
-        }
-    }
+    walk(root, &mut files)?;
     files.sort();
     let relative = |file: &PathBuf| file.strip_prefix(root).unwrap_or(file).display().to_string();
     Ok(files.iter().map(relative).collect())
@@ -144,23 +134,19 @@ mod tests {
 
     #[test]
     fn each_rule_finds_its_breach() {
-        assert!(errors("crates/a/src/lib.rs", "//! Docs.\nfn main() {}\n").is_empty());
-        assert_eq!(errors("crates/a/src/lib.rs", "fn main() {}\n").len(), 1);
+        assert!(errors("core/a/src/lib.rs", "//! Docs.\nfn main() {}\n").is_empty());
+        assert_eq!(errors("core/a/src/lib.rs", "fn main() {}\n").len(), 1);
         assert_eq!(
-            errors(
-                "crates/a/src/lib.rs",
-                &format!("//! Docs.\n{}", "\n".repeat(1_000))
-            )
-            .len(),
+            errors("core/a/src/lib.rs", &format!("//! Docs.\n{}", "\n".repeat(1_000))).len(),
             1
         );
         let unfinished = format!("//! Docs.\nfn a() {{ {}) }}\n", concat!("tod", "o!("));
-        assert_eq!(errors("crates/a/src/lib.rs", &unfinished).len(), 1);
+        assert_eq!(errors("core/a/src/lib.rs", &unfinished).len(), 1);
         let listener = "//! Docs.\nuse tokio::net::TcpListener;\n";
-        assert_eq!(errors("gateways/a/src/lib.rs", listener).len(), 1);
-        assert!(errors("crates/net/src/lib.rs", listener).is_empty());
-        assert_eq!(errors("crates/cluster/src/join.rs", listener).len(), 1);
+        assert_eq!(errors("storage/a/src/lib.rs", listener).len(), 1);
+        assert!(errors("core/net/src/lib.rs", listener).is_empty());
+        assert_eq!(errors("core/cluster/src/join.rs", listener).len(), 1);
         let in_test = "//! Docs.\n#[cfg(test)]\nmod tests { use tokio::net::TcpListener; }\n";
-        assert!(errors("gateways/a/src/lib.rs", in_test).is_empty());
+        assert!(errors("storage/a/src/lib.rs", in_test).is_empty());
     }
 }

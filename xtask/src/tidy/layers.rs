@@ -1,137 +1,111 @@
-//! Who may import whom, of our own rooms and of other people's crates.
+//! The allowed imports between the workspace's directories, and of large third-party crates.
 
 use super::Findings;
 use crate::{Outcome, process};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
-/// Crates by layer, lowest first. A crate imports only from lower layers. A trailing `/` matches a directory.
-const LAYERS: &[&[&str]] = &[
-    &[
-        "crates/event",
-        "crates/runtime",
-        "crates/placement",
-        "crates/codes",
-        "crates/checksum",
-        "crates/cipher",
-        "crates/ldap",
-        "compute/model",
-        "patches/",
-        "xtask",
-    ],
-    &[
-        "crates/log",
-        "crates/block",
-        "crates/metrics",
-        "crates/sigv4",
-        "compute/compose",
-        "information/schema",
-        "compute/engine",
-    ],
-    &[
-        "crates/view",
-        "crates/cluster",
-        "crates/backup",
-        "crates/remote",
-        "crates/net",
-        "crates/plan",
-        "crates/mirror-fleet",
-    ],
-    &[
-        "crates/auth",
-        "crates/client",
-        "crates/power",
-        "crates/acme",
-        "stores/",
-        "sim",
-    ],
-    &[
-        "crates/objects",
-        "crates/guide",
-        "crates/mirror-sync",
-        "crates/mirror-serve",
-        "crates/mirror-appliance",
-    ],
-    &["crates/module"],
-    &["crates/node", "crates/cli", "crates/mirror-edge"],
-    &[
-        "crates/location",
-        "crates/journal",
-        "crates/image",
-        "crates/accounts",
-    ],
-    &["crates/database"],
-    &["modules/"],
-    &["crates/gateway"],
-    &[
-        "gateways/",
-        "compute/images",
-        "information/types",
-        "information/inventory",
-    ],
-    &[
-        "compute/registry",
-        "compute/scheduler",
-        "information/streams",
-        "information/process",
-    ],
-    &[
-        "compute/apps",
-        "compute/functions",
-        "compute/ingress",
-        "compute/vms",
-    ],
-    &["compute/ci"],
-    &["stead", "examples/", "tests/"],
+/// Each capability, and the crates that it may import besides its own and the core's. In all of these tables, a
+/// trailing `/` matches a directory.
+const CAPABILITIES: &[(&str, &[&str])] = &[
+    (
+        "compute/",
+        &["identity/accounts", "storage/nbd", "storage/volumes"],
+    ),
+    ("database/", &[]),
+    ("identity/", &[]),
+    (
+        "information/",
+        &[
+            "database/engine",
+            "database/models",
+            "lab/plan",
+            "mirror/fleet",
+            "mirror/module",
+        ],
+    ),
+    ("lab/", &[]),
+    ("mirror/", &["identity/acme"]),
+    ("operations/", &["information/ipfs", "lab/guide"]),
+    ("storage/", &[]),
 ];
 
-/// Other people's crates that one room keeps to itself. `gateways/` alone would be every gateway.
+/// The core's crates, lowest layer first. Each imports only from lower layers.
+const CORE: &[&[&str]] = &[
+    &[
+        "checksum",
+        "cipher",
+        "codes",
+        "event",
+        "placement",
+        "runtime",
+        "units",
+    ],
+    &["block", "hardware", "log", "metrics", "sigv4"],
+    &["backup", "cluster", "image", "net", "view"],
+    &["auth", "client"],
+    &["objects"],
+    &["module"],
+    &["journal"],
+    &["cli", "node"],
+];
+
+/// Crates that may import the core and every capability.
+const CONSUMERS: &[&str] = &["compat/", "examples/", "fuzz", "sim", "stead", "tests/"];
+
+/// Crates that import nothing from the workspace.
+const STANDALONE: &[&str] = &["patches/", "xtask"];
+
+/// Gateways, whose package names start with this, never import each other.
+const GATEWAY: &str = "stead-gateway-";
+
+/// Third-party crates, and the only places that may import them.
 const FENCES: &[(&str, &[&str])] = &[
-    ("openraft", &["crates/cluster"]),
-    ("iroh", &["crates/cluster"]),
-    ("mdns-sd", &["crates/cluster"]),
-    ("s3s", &["gateways/s3"]),
-    ("multer", &["gateways/s3"]),
-    ("rustls", &["crates/net", "xtask"]),
-    ("tokio-rustls", &["crates/net"]),
-    ("axum", &["crates/module", "gateways/api"]),
-    ("libp2p", &["gateways/bitswap"]),
-    ("redb", &["crates/block", "crates/view"]),
-    ("zstd", &["crates/log", "crates/mirror-sync", "compute/engine"]),
+    ("openraft", &["core/cluster"]),
+    ("iroh", &["core/cluster"]),
+    ("mdns-sd", &["core/cluster"]),
+    ("s3s", &["storage/s3"]),
+    ("multer", &["storage/s3"]),
+    ("rustls", &["core/net", "xtask"]),
+    ("tokio-rustls", &["core/net"]),
+    ("axum", &["core/module", "operations/api"]),
+    ("libp2p", &["information/bitswap"]),
+    ("redb", &["core/block", "core/view"]),
+    ("zstd", &["core/log", "mirror/sync", "compute/engine"]),
     (
         "clap",
         &[
             "stead",
-            "crates/cli",
-            "crates/location",
-            "modules/",
-            "gateways/",
+            "core/cli",
             "compute/",
+            "database/",
+            "identity/",
             "information/",
+            "lab/",
+            "mirror/",
+            "operations/",
+            "storage/",
         ],
     ),
-    ("opendal", &["stores/opendal"]),
-    ("pulldown-cmark", &["crates/guide"]),
-    ("indicatif", &["stead", "crates/cli"]),
-    (
-        "prometheus-client",
-        &["crates/metrics", "crates/net", "crates/objects"],
-    ),
-    ("chacha20poly1305", &["crates/auth"]),
+    ("opendal", &["storage/opendal"]),
+    ("pulldown-cmark", &["lab/guide"]),
+    ("indicatif", &["stead", "core/cli"]),
+    ("prometheus-client", &["core/metrics", "core/net", "core/objects"]),
+    ("chacha20poly1305", &["core/auth"]),
     (
         "mime_guess",
-        &["gateways/ipfs", "crates/mirror-serve", "modules/files"],
+        &["information/ipfs-gateway", "mirror/serve", "storage/files"],
     ),
-    ("dav-server", &["gateways/webdav"]),
-    ("fuser", &["gateways/fuse"]),
-    ("rusqlite", &["crates/database"]),
-    ("pgwire", &["gateways/postgres"]),
-    ("mlua", &["gateways/redis"]),
-    ("async-graphql", &["gateways/rest"]),
-    ("argon2", &["crates/accounts"]),
-    ("jsonwebtoken", &["modules/sso", "gateways/solid"]),
-    ("oxrdf", &["gateways/solid"]),
-    ("aws-lc-rs", &["modules/oidc"]),
+    ("dav-server", &["storage/webdav"]),
+    ("fuser", &["storage/fuse"]),
+    ("rusqlite", &["database/engine"]),
+    ("pgwire", &["database/postgres"]),
+    ("mlua", &["database/redis"]),
+    ("async-graphql", &["database/rest"]),
+    ("argon2", &["identity/accounts"]),
+    ("jsonwebtoken", &["identity/sso", "information/solid"]),
+    ("oxrdf", &["information/solid"]),
+    ("aws-lc-rs", &["identity/oidc"]),
     ("wasmtime", &["compute/functions"]),
 ];
 
@@ -196,25 +170,46 @@ fn matches(paths: &[&str], dir: &str) -> bool {
         .any(|path| *path == dir || (path.ends_with('/') && dir.starts_with(path)))
 }
 
-fn layer(dir: &str) -> Option<usize> {
-    LAYERS.iter().position(|paths| matches(paths, dir))
+fn core_layer(dir: &str) -> Option<usize> {
+    let name = dir.strip_prefix("core/")?;
+    CORE.iter().position(|names| names.contains(&name))
 }
 
-/// Every dependency is one that the design allows.
+fn capability(dir: &str) -> Option<&(&str, &[&str])> {
+    CAPABILITIES.iter().find(|(own, _)| dir.starts_with(own))
+}
+
+/// Whether the crate is in the core or in a capability.
+pub fn is_product(dir: &str) -> bool {
+    core_layer(dir).is_some() || capability(dir).is_some()
+}
+
+fn may_import(dir: &str, imported: &str) -> bool {
+    if let Some(own) = core_layer(dir) {
+        core_layer(imported).is_some_and(|layer| layer < own)
+    } else if let Some((own, others)) = capability(dir) {
+        matches(&["core/", own], imported) || matches(others, imported)
+    } else {
+        matches(CONSUMERS, dir) && is_product(imported)
+    }
+}
+
+/// Reports every dependency that the design does not allow.
 pub fn check(packages: &[Package], findings: &mut Findings) {
     for package in packages {
-        let Some(own) = layer(&package.dir) else {
+        let own = &package.dir;
+        if !is_product(own) && !matches(CONSUMERS, own) && !matches(STANDALONE, own) {
             findings.error(format!(
-                "{} has no layer: add it to xtask/src/tidy/layers.rs",
-                package.dir
+                "{own} has no import rule: add it to xtask/src/tidy/layers.rs"
             ));
             continue;
-        };
+        }
         for dependency in &package.dependencies {
+            let both_gateways = package.name.starts_with(GATEWAY) && dependency.name.starts_with(GATEWAY);
             if let Some(dir) = &dependency.dir
-                && layer(dir).is_none_or(|imported| imported >= own)
+                && (both_gateways || !may_import(own, dir))
             {
-                findings.error(format!("{} may not import {dir}", package.dir));
+                findings.error(format!("{own} may not import {dir}"));
             }
             let fence = FENCES.iter().find(|(name, _)| *name == dependency.name);
             if let Some((name, rooms)) = fence
@@ -234,9 +229,16 @@ pub fn check(packages: &[Package], findings: &mut Findings) {
 mod tests {
     use super::*;
 
+    fn name(dir: &str) -> String {
+        match dir {
+            "storage/nfs" | "storage/s3" => dir.replace("storage/", GATEWAY),
+            _ => dir.to_owned(),
+        }
+    }
+
     fn package(dir: &str, ours: &[&str], others: &[&str]) -> Package {
         let own = ours.iter().map(|dir| Dependency {
-            name: format!("stead-{dir}"),
+            name: name(dir),
             dir: Some((*dir).to_owned()),
         });
         let other = others.iter().map(|name| Dependency {
@@ -244,7 +246,7 @@ mod tests {
             dir: None,
         });
         Package {
-            name: dir.to_owned(),
+            name: name(dir),
             dir: dir.to_owned(),
             dependencies: own.chain(other).collect(),
         }
@@ -258,22 +260,26 @@ mod tests {
 
     #[test]
     fn an_import_against_the_layers_is_found() {
-        assert_eq!(errors(package("crates/log", &["crates/event"], &["serde"])), 0);
-        assert_eq!(errors(package("crates/log", &["crates/block"], &[])), 1);
-        assert_eq!(errors(package("crates/event", &["crates/runtime"], &[])), 1);
-        assert_eq!(errors(package("gateways/nfs", &["crates/gateway"], &[])), 0);
-        assert_eq!(errors(package("gateways/nfs", &["gateways/s3"], &[])), 1);
+        assert_eq!(errors(package("core/log", &["core/event"], &["serde"])), 0);
+        assert_eq!(errors(package("core/log", &["core/block"], &[])), 1);
+        assert_eq!(errors(package("core/event", &["core/runtime"], &[])), 1);
+        assert_eq!(errors(package("storage/nfs", &["storage/files"], &[])), 0);
+        assert_eq!(errors(package("storage/nfs", &["compat/gateway"], &[])), 1);
+        assert_eq!(errors(package("stead", &["compat/gateway"], &[])), 1);
+        assert_eq!(errors(package("storage/quotas", &["mirror/fleet"], &[])), 1);
+        assert_eq!(errors(package("core/node", &["lab/plan"], &[])), 1);
+        assert_eq!(errors(package("storage/nfs", &["storage/s3"], &[])), 1);
         assert_eq!(
-            errors(package("stead", &["gateways/s3", "crates/cluster"], &["clap"])),
+            errors(package("stead", &["storage/s3", "core/cluster"], &["clap"])),
             0
         );
-        assert_eq!(errors(package("crates/unheard-of", &[], &[])), 1);
+        assert_eq!(errors(package("core/unheard-of", &[], &[])), 1);
     }
 
     #[test]
     fn a_fenced_crate_elsewhere_is_found() {
-        assert_eq!(errors(package("crates/cluster", &[], &["openraft"])), 0);
-        assert_eq!(errors(package("crates/view", &[], &["openraft"])), 1);
-        assert_eq!(errors(package("gateways/nfs", &[], &["s3s"])), 1);
+        assert_eq!(errors(package("core/cluster", &[], &["openraft"])), 0);
+        assert_eq!(errors(package("core/view", &[], &["openraft"])), 1);
+        assert_eq!(errors(package("storage/nfs", &[], &["s3s"])), 1);
     }
 }

@@ -6,8 +6,8 @@ use crate::failure::Failure;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
-use stead_gateway::listen;
 use stead_guide::showcase::Figure;
+use stead_net::listen;
 use stead_runtime::{Clock, blocking};
 
 /// Written at once.

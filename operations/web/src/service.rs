@@ -1,0 +1,471 @@
+//! Requests: pages and files, the session, and what goes on to the API.
+
+use crate::assets::Assets;
+use crate::challenge::KeyProof;
+use crate::follow::Following;
+use crate::signin::Session;
+use crate::{Answer, Web, boxed, guard, headers};
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, COOKIE, HeaderValue, LOCATION, SET_COOKIE};
+use http::request::Parts;
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::{BodyExt, Full, Limited};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::{Deserialize, Serialize};
+use stead_auth::Identity;
+use stead_auth::access::{Action, Ask};
+use stead_auth::identity::via;
+use stead_codes::{self as codes, Code};
+use stead_metrics::Answered;
+use stead_module::ConsolePublic;
+use stead_net::listen::{Body, Peer, is_secure};
+use stead_objects::Guarded;
+
+/// The paths that are pages of the console. Which one is shown is the script's business.
+const PAGES: &[&str] = &[
+    "/",
+    "/buckets",
+    "/bucket",
+    "/bucket-settings",
+    "/object",
+    "/log",
+    "/keys",
+    "/cluster",
+    "/plan",
+    "/health",
+    "/guides",
+];
+/// The largest body of a sign-in, in bytes.
+const SIGN_IN_BYTES: usize = 4096;
+const CHALLENGE: &str = "/session/challenge";
+const HTML: &str = "text/html; charset=utf-8";
+
+/// `POST /session`
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum SignInRequest {
+    Link { token: String },
+    Key(KeyProof),
+}
+
+/// `GET /session`
+#[derive(Serialize)]
+struct SessionAnswer<'a> {
+    user: &'a str,
+    access_key: &'a str,
+    /// Whether the user may create buckets.
+    administrator: bool,
+    may_monitor: bool,
+    may_operate: bool,
+    may_read_log: bool,
+    may_manage_cluster: bool,
+    tenant: &'a str,
+    in_main_tenant: bool,
+    /// Whether the user signed in to an account.
+    has_account: bool,
+    read_only: bool,
+    csrf: &'a str,
+    expires_micros: i64,
+    node: String,
+    release: &'a str,
+}
+
+/// An error, in the form of the API's.
+#[derive(Serialize)]
+struct Problem<'a> {
+    r#type: String,
+    title: &'a str,
+    status: u16,
+    detail: &'a str,
+    code: String,
+    next: &'a str,
+}
+
+fn answer(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<Answer> {
+    let mut response = Response::new(boxed(Full::new(body.into())));
+    *response.status_mut() = status;
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response
+}
+
+fn problem(status: StatusCode, code: Code, detail: &str, next: &str) -> Response<Answer> {
+    let page = codes::page(code);
+    let body = Problem {
+        r#type: format!("urn:stead:{code}"),
+        title: page.map_or("", |page| page.title),
+        status: status.as_u16(),
+        detail,
+        code: code.to_string(),
+        next,
+    };
+    // Plain fields always have a JSON form.
+    answer(
+        status,
+        "application/problem+json",
+        serde_json::to_vec(&body).unwrap_or_default(),
+    )
+}
+
+fn redirect(to: &str) -> Response<Answer> {
+    let mut response = answer(StatusCode::SEE_OTHER, "text/plain; charset=utf-8", "");
+    response
+        .headers_mut()
+        .extend(HeaderValue::from_str(to).map(|to| (LOCATION, to)));
+    response
+}
+
+fn not_signed_in() -> Response<Answer> {
+    problem(
+        StatusCode::UNAUTHORIZED,
+        codes::UNSIGNED,
+        "you are not signed in, or your session has expired",
+        "sign in again",
+    )
+}
+
+impl Web {
+    /// The names in the node's certificates and in `web.url` count as well as `web.hosts`.
+    fn accepts_host(&self, host: &str) -> bool {
+        let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
+        let certificate = || {
+            self.0
+                .assets
+                .modules
+                .service::<stead_net::tls::ServerTls>()?
+                .certificate_for(name)
+        };
+        let is_public_url = || {
+            self.0
+                .assets
+                .modules
+                .console_url()
+                .is_some_and(|url| url.split("://").nth(1) == Some(host))
+        };
+        guard::is_ours(host, &self.0.options.hosts) || certificate().is_some() || is_public_url()
+    }
+
+    /// The declaration that opens a path to requests without a session.
+    fn public(&self, path: &str) -> Option<&ConsolePublic> {
+        let mut declared = self
+            .0
+            .assets
+            .modules
+            .declared::<ConsolePublic>()
+            .map(|(_, public)| public);
+        declared.find(|public| path.starts_with(public.prefix))
+    }
+
+    /// Answers one request.
+    pub(crate) async fn answer(&self, peer: Peer, request: Request<Body>) -> Response<Answer> {
+        let context = &self.0.context;
+        let began = context.clock.instant();
+        let (parts, body) = request.into_parts();
+        // What goes on to the API is counted there.
+        let public = self.public(parts.uri.path());
+        let counted = public.is_none() && !parts.uri.path().starts_with("/api/");
+        let mut response = match guard::host(&parts) {
+            Some(host) if public.is_some_and(|public| public.any_host || self.accepts_host(host)) => {
+                self.0
+                    .backend
+                    .call(Identity::anonymous(), peer, Request::from_parts(parts, body))
+                    .await
+            }
+            Some(host) if self.accepts_host(host) => self.route(peer, parts, body).await,
+            _ => answer(
+                StatusCode::MISDIRECTED_REQUEST,
+                "text/plain; charset=utf-8",
+                "This host name is not allowed. Open the console by IP address, or add the name to stead.toml: [web] hosts = [\"…\"].\n",
+            ),
+        };
+        headers::always(response.headers_mut());
+        if counted {
+            context.metrics.answered(Answered {
+                gateway: "web",
+                operation: "Page",
+                status: response.status().as_u16(),
+                took: context.clock.instant().saturating_duration_since(began),
+            });
+        }
+        response
+    }
+
+    async fn route(&self, peer: Peer, parts: Parts, body: Body) -> Response<Answer> {
+        let path = parts.uri.path();
+        if path == "/session" || (path == CHALLENGE && parts.method == Method::POST) {
+            return self.session(peer, parts, body).await;
+        }
+        if path.starts_with("/api/") {
+            return self.api(peer, parts, body).await;
+        }
+        if !guard::is_safe(&parts.method) {
+            return problem(
+                StatusCode::METHOD_NOT_ALLOWED,
+                codes::INVALID,
+                "method not allowed for a page",
+                "use GET",
+            );
+        }
+        self.page(&parts)
+    }
+
+    /// Pages and files. All but the pages themselves is the same for everybody, and in the source.
+    fn page(&self, parts: &Parts) -> Response<Answer> {
+        let (path, assets) = (parts.uri.path(), &self.0.assets);
+        if PAGES.contains(&path) || assets.is_module_page(path) {
+            return match self.session_of(parts) {
+                Some(_) => answer(StatusCode::OK, HTML, assets.index()),
+                None => redirect(&match parts.uri.query() {
+                    Some(query) => format!(
+                        "/signin?next={}",
+                        utf8_percent_encode(&format!("{path}?{query}"), NON_ALPHANUMERIC)
+                    ),
+                    None => "/signin".to_owned(),
+                }),
+            };
+        }
+        if path == "/signin" {
+            return answer(StatusCode::OK, HTML, assets.sign_in());
+        }
+        let kept = match path {
+            "/icon.svg" => Some(("image/svg+xml", Assets::icon(), "public, max-age=86400")),
+            path => assets
+                .find(path)
+                .map(|(kind, text)| (kind, text, "public, max-age=31536000, immutable")),
+        };
+        let Some((kind, text, keep)) = kept else {
+            return answer(
+                StatusCode::NOT_FOUND,
+                "text/plain; charset=utf-8",
+                "Page not found. The console is at /.\n",
+            );
+        };
+        let mut response = answer(StatusCode::OK, kind, text);
+        response
+            .headers_mut()
+            .insert(CACHE_CONTROL, HeaderValue::from_static(keep));
+        response
+    }
+
+    fn session_of(&self, parts: &Parts) -> Option<Session> {
+        let session = self
+            .0
+            .doors
+            .session(guard::cookie(&parts.headers, &self.0.cookie)?)?;
+        // A revoked key's sessions are over.
+        self.identity(&session.who)?;
+        Some(session)
+    }
+
+    /// `/session`: sign-in, who this is, sign-out.
+    async fn session(&self, peer: Peer, parts: Parts, body: Body) -> Response<Answer> {
+        if !guard::is_same_origin(&parts) {
+            return foreign();
+        }
+        match parts.method {
+            Method::POST if parts.uri.path() == CHALLENGE => {
+                let body = serde_json::json!({ "challenge": self.0.doors.challenge() });
+                answer(StatusCode::OK, "application/json", body.to_string())
+            }
+            Method::POST => self.sign_in(peer, &parts, body).await,
+            Method::GET => self.who(&parts),
+            Method::DELETE => self.sign_out(&parts),
+            _ => problem(
+                StatusCode::METHOD_NOT_ALLOWED,
+                codes::INVALID,
+                "method not allowed for a session",
+                "use POST, GET or DELETE",
+            ),
+        }
+    }
+
+    async fn sign_in(&self, peer: Peer, parts: &Parts, body: Body) -> Response<Answer> {
+        // JSON cannot be sent by a form of another page without a question that is not answered here.
+        let json = parts
+            .headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+        let bytes = match Limited::new(body, SIGN_IN_BYTES).collect().await {
+            Ok(whole) if json => whole.to_bytes(),
+            _ => Bytes::new(),
+        };
+        let (owner_key, context) = (self.owner_key(), &self.0.context);
+        let owner_key = Some(owner_key.as_str()).filter(|key| self.0.context.credentials().find(key).is_ok());
+        let entered = match serde_json::from_slice(&bytes) {
+            Ok(SignInRequest::Link { token }) => self.0.doors.enter(&token, owner_key),
+            Ok(SignInRequest::Key(proof)) => {
+                let (key, via) = (proof.access_key.clone(), via("web", peer));
+                if let Err(blocked) = context.check_throttle(&key, &via) {
+                    return problem(
+                        StatusCode::TOO_MANY_REQUESTS,
+                        codes::ACCESS_DENIED,
+                        &blocked.to_string(),
+                        "wait, and try again",
+                    );
+                }
+                let entered = self.0.doors.enter_with_key(proof);
+                context.record_attempt(&key, &via, entered.is_some());
+                match entered {
+                    None => return invalid_key(peer),
+                    entered => entered,
+                }
+            }
+            Err(_) => None,
+        };
+        let Some(entered) = entered else {
+            tracing::info!("rejected a used, expired or invalid sign-in link");
+            return problem(
+                StatusCode::FORBIDDEN,
+                codes::EXPIRED,
+                "this link has already been used or has expired",
+                "run `stead console` for a new one",
+            );
+        };
+        // Whoever signs in anew leaves the session of before.
+        if let Some(before) = guard::cookie(&parts.headers, &self.0.cookie) {
+            self.0.doors.leave(before);
+        }
+        let mut response = answer(StatusCode::OK, "application/json", "{}");
+        self.set_cookie(parts, &mut response, &entered.id, None);
+        response
+    }
+
+    /// `Secure` only over TLS: some browsers drop such a cookie on plain loopback.
+    fn set_cookie(&self, request: &Parts, response: &mut Response<Answer>, value: &str, age: Option<u32>) {
+        let age = age.map(|age| format!("; Max-Age={age}")).unwrap_or_default();
+        // A proxy that is not trusted may have terminated TLS.
+        let from_https = request
+            .headers
+            .get(http::header::ORIGIN)
+            .is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
+        let secure = if from_https || is_secure(&request.headers) {
+            "; Secure"
+        } else {
+            ""
+        };
+        let text = format!(
+            "{}={value}; Path=/; HttpOnly; SameSite=Strict{secure}{age}",
+            self.0.cookie
+        );
+        if let Ok(value) = HeaderValue::from_str(&text) {
+            response.headers_mut().insert(SET_COOKIE, value);
+        }
+    }
+
+    fn who(&self, parts: &Parts) -> Response<Answer> {
+        let session = self.session_of(parts);
+        let known = session.and_then(|session| Some((self.identity(&session.who)?, session)));
+        let Some((identity, session)) = known else {
+            // Not being signed in is an answer here, no error.
+            return answer(StatusCode::OK, "application/json", "{}");
+        };
+        let body = SessionAnswer {
+            user: &identity.principal.0,
+            access_key: &identity.access_key,
+            administrator: self
+                .0
+                .context
+                .access()
+                .check(&Ask::bucket(&identity, Action::CreateBucket, ""))
+                .is_ok(),
+            may_monitor: identity.may_monitor(),
+            may_read_log: identity.may_oversee(),
+            may_manage_cluster: identity.is_administrator() && identity.is_in_main_tenant(),
+            tenant: identity.tenant().unwrap_or(&self.0.context.tenant).as_str(),
+            in_main_tenant: identity.is_in_main_tenant(),
+            has_account: identity.is_session(),
+            may_operate: identity.is_administrator(),
+            read_only: identity.scope.read_only,
+            csrf: &session.csrf,
+            expires_micros: session.expires_micros,
+            node: self.0.context.node.to_string(),
+            release: env!("CARGO_PKG_VERSION"),
+        };
+        answer(
+            StatusCode::OK,
+            "application/json",
+            serde_json::to_vec(&body).unwrap_or_default(),
+        )
+    }
+
+    fn sign_out(&self, parts: &Parts) -> Response<Answer> {
+        let Some(session) = self.session_of(parts) else {
+            return not_signed_in();
+        };
+        if !guard::has_token(&parts.headers, &session.csrf) {
+            return foreign();
+        }
+        if let Some(id) = guard::cookie(&parts.headers, &self.0.cookie) {
+            self.0.doors.leave(id);
+        }
+        let mut response = answer(StatusCode::OK, "application/json", "{}");
+        self.set_cookie(parts, &mut response, "", Some(0));
+        response
+    }
+
+    /// On to the API, in the name of whoever signed in.
+    async fn api(&self, peer: Peer, mut parts: Parts, body: Body) -> Response<Answer> {
+        let Some(session) = self.session_of(&parts) else {
+            return not_signed_in();
+        };
+        let Some(identity) = self.identity(&session.who) else {
+            return not_signed_in();
+        };
+        let trusted = guard::is_safe(&parts.method) || guard::has_token(&parts.headers, &session.csrf);
+        if !trusted || !guard::is_same_origin(&parts) {
+            return foreign();
+        }
+        let id = guard::cookie(&parts.headers, &self.0.cookie)
+            .unwrap_or_default()
+            .to_owned();
+        // The cookie and whatever else vouches for somebody stay here.
+        parts.headers.remove(COOKIE);
+        parts.headers.remove(AUTHORIZATION);
+        parts.headers.remove(guard::CSRF);
+        let uri = parts.uri.clone();
+        let mut response = self
+            .0
+            .backend
+            .call(identity, peer, Request::from_parts(parts, body))
+            .await;
+        let streams = response
+            .headers()
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
+        headers::data(response.headers_mut(), &uri);
+        // A running download counts as activity; an open event stream does not.
+        let sessions = self.0.doors.clone();
+        let check = move || {
+            sessions
+                .is_open(&id, !streams)
+                .then_some(())
+                .ok_or("the console session has ended")
+        };
+        response = response.map(|body| boxed(Guarded::new(&self.0.context, body, check)));
+        if streams {
+            response = response.map(|body| boxed(Following::new(body, session.alive)));
+        }
+        response
+    }
+}
+
+/// The response does not reveal whether the key exists. The log omits the key, which may be a misplaced secret.
+fn invalid_key(peer: Peer) -> Response<Answer> {
+    tracing::info!(remote = ?peer.remote, "rejected a console sign-in with an invalid key");
+    problem(
+        StatusCode::FORBIDDEN,
+        codes::SIGNATURE,
+        "the access key or secret key is incorrect, or the key was revoked",
+        "check both and try again",
+    )
+}
+
+fn foreign() -> Response<Answer> {
+    problem(
+        StatusCode::FORBIDDEN,
+        codes::ACCESS_DENIED,
+        "the request did not originate from this console",
+        "reload the page and try again",
+    )
+}

@@ -1,0 +1,197 @@
+//! Who asks, and what they may: the node's access keys and rules of access behind `s3s`' two traits.
+
+use crate::actions::{self, Rule};
+use crate::errors;
+use crate::facts::Facts;
+use crate::redispatch::Verified;
+use crate::service::Arrival;
+use crate::target::query_value;
+use http::header::AUTHORIZATION;
+use http::request::Parts;
+use http::{Extensions, HeaderMap};
+use s3s::access::{S3Access, S3AccessContext};
+use s3s::auth::{Credentials, S3Auth, SecretKey};
+use s3s::{S3Result, s3_error};
+use std::sync::Arc;
+use stead_auth::access::{Action, Ask, Requirement};
+use stead_auth::identity::{Conditions, CredentialError};
+use stead_auth::{Caller, Identity};
+use stead_event::Via;
+use stead_objects::{ObjectError, ReadContext};
+
+/// The node's access keys, for `s3s`.
+#[derive(Clone)]
+pub struct Keys {
+    /// Where they are read.
+    pub context: ReadContext,
+    /// The region that requests are made to.
+    pub region: Arc<str>,
+}
+
+impl Keys {
+    /// The identity behind an access key.
+    pub fn find(&self, access_key: &str) -> S3Result<Arc<Identity>> {
+        self.context
+            .credentials()
+            .find(access_key)
+            .map_err(|error| match error {
+                CredentialError::Unknown(key) => errors::from_object(ObjectError::NoSuchAccessKey(key)),
+                CredentialError::View(error) => errors::from_object((*error).into()),
+                other => {
+                    tracing::error!(error = %other, "an access key cannot be used");
+                    s3_error!(InternalError, "{other}")
+                }
+            })
+    }
+
+    /// Whoever signed, or whoever did not.
+    pub fn signed_or_anonymous(&self, signer: Option<Arc<Identity>>) -> Arc<Identity> {
+        signer.unwrap_or_else(Identity::anonymous)
+    }
+
+    /// The identity that a verified signature names; anonymous, where there is none.
+    pub fn signed_by(&self, credentials: Option<&Credentials>) -> S3Result<Arc<Identity>> {
+        match credentials {
+            Some(credentials) => self.find(&credentials.access_key),
+            None => Ok(Identity::anonymous()),
+        }
+    }
+
+    /// A request, to a condition.
+    pub fn facts<'a>(
+        &'a self,
+        caller: &'a Caller,
+        headers: &'a HeaderMap,
+        query: Option<&'a str>,
+    ) -> Facts<'a> {
+        Facts {
+            caller,
+            headers,
+            query,
+            now: self.context.system_now(),
+            tags: None,
+            said: &[],
+            form_signed: None,
+            goes_on: false,
+            region: &self.region,
+        }
+    }
+
+    /// Whether a request goes on with an upload that its caller began, where a policy may ask about it.
+    pub fn goes_on(&self, caller: &Caller, bucket: &str, key: &str, upload: &str) -> S3Result<bool> {
+        let known = self
+            .context
+            .access()
+            .bucket(bucket)
+            .map_err(errors::from_object)?;
+        if caller.identity.is_anonymous() || known.is_none_or(|bucket| bucket.policy.is_none()) {
+            return Ok(false);
+        }
+        let names = self.context.views.names();
+        let found = names.and_then(|names| names.upload(bucket, key, upload));
+        let found = found.map_err(|error| errors::from_object(error.into()))?;
+        Ok(found.is_some_and(|upload| upload.actor == caller.identity.principal))
+    }
+
+    /// Refuses early, because S3 reports `AccessDenied` before other errors. The service accepts the permit.
+    pub fn permit(&self, ask: &Ask<'_>) -> S3Result<()> {
+        self.context
+            .access()
+            .permit(ask, Requirement::Allowed)
+            .map_err(errors::from_object)
+    }
+
+    /// Refuses an operation, by the name that `s3s` gives it, to whoever may not do it.
+    pub fn check_operation(
+        &self,
+        operation: &str,
+        facts: &Facts<'_>,
+        bucket: &str,
+        key: Option<&str>,
+    ) -> S3Result<()> {
+        self.check_payer(facts, bucket)?;
+        let who = &facts.caller.identity;
+        let action = match actions::rule(operation) {
+            Rule::Is(action) => action,
+            Rule::Own => return Ok(()),
+            Rule::Unknown => return who.check_administrator().map_err(errors::from_object),
+        };
+        let makes = matches!(operation, "PutObject" | "CopyObject" | "CreateMultipartUpload");
+        if let Some(key) = key.filter(|_| makes) {
+            return actions::check_put(self.context.access(), facts, bucket, key);
+        }
+        let version = query_value(facts.query, "versionId");
+        let upload = query_value(facts.query, "uploadId");
+        let ask = Ask {
+            key,
+            upload: upload.as_deref(),
+            ..Ask::bucket(who, action, bucket)
+        };
+        let goes_on = match (key, &upload) {
+            (Some(key), Some(upload)) if action == Action::PutObject => {
+                self.goes_on(facts.caller, bucket, key, upload)?
+            }
+            _ => false,
+        };
+        let facts = Facts { goes_on, ..*facts };
+        self.permit(&ask.version(version.as_deref()).values(&facts))
+    }
+}
+
+#[async_trait::async_trait]
+impl S3Auth for Keys {
+    async fn get_secret_key(&self, access_key: &str) -> S3Result<SecretKey> {
+        Ok(SecretKey::from(self.find(access_key)?.secret()))
+    }
+}
+
+#[async_trait::async_trait]
+impl S3Access for Keys {
+    async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result<()> {
+        let verified = context.extensions_mut().get::<Arc<Verified>>().cloned();
+        let identity = match &verified {
+            Some(verified) => verified.identity.clone(),
+            None => self.signed_by(context.credentials())?,
+        };
+        let caller = enter(context.extensions_mut(), identity);
+        let facts = match &verified {
+            Some(verified) => self.facts(&caller, &verified.headers, verified.uri.query()),
+            None => self.facts(&caller, context.headers(), context.uri().query()),
+        };
+        let path = context.s3_path();
+        let (bucket, key) = match path.as_object() {
+            Some((bucket, key)) => (bucket, Some(key)),
+            None => (path.as_bucket().unwrap_or_default(), None),
+        };
+        self.check_operation(context.s3_op().name(), &facts, bucket, key)
+    }
+}
+
+/// The access key that a request's header or query names. Nothing is verified.
+pub fn claimed_key(head: &Parts) -> Option<String> {
+    let key = |credential: &str| Some(credential.split('/').next()?.to_owned());
+    match head.headers.get(AUTHORIZATION) {
+        Some(value) => key(value.to_str().ok()?.split_once("Credential=")?.1),
+        None => key(&["X-Amz-Credential", "AWSAccessKeyId"]
+            .into_iter()
+            .find_map(|name| query_value(head.uri.query(), name))?),
+    }
+}
+
+/// Leaves the caller where the operation finds it.
+pub fn enter(extensions: &mut Extensions, identity: Arc<Identity>) -> Caller {
+    let caller = match extensions.get::<Arrival>() {
+        Some(arrival) => arrival.is_of(&identity).caller(&identity),
+        None => Caller::for_request(&identity, Via::default(), Conditions::default()),
+    };
+    extensions.insert(caller.clone());
+    caller
+}
+
+/// The caller that [`enter`] left.
+pub fn caller(extensions: &Extensions) -> S3Result<Caller> {
+    extensions
+        .get::<Caller>()
+        .cloned()
+        .ok_or_else(|| s3_error!(AccessDenied, "Requests must be signed."))
+}

@@ -1,0 +1,48 @@
+//! Ends a download when its access key is revoked or it loses read permission.
+
+use crate::data::Ask;
+use crate::facts::Facts;
+use crate::service::S3Gateway;
+use s3s::Body;
+use stead_auth::access::{self, Action, Object};
+use stead_objects::Guarded;
+use stead_view::ObjectRecord;
+
+impl S3Gateway {
+    /// Repeats the request's authorization while `body` is streamed.
+    pub(crate) fn guard_download(
+        &self,
+        ask: &Ask<'_>,
+        mut record: ObjectRecord,
+        version: Option<String>,
+        body: Body,
+    ) -> Body {
+        if body.bytes().is_some() {
+            return body;
+        }
+        let (keys, caller, headers) = (self.keys.clone(), ask.caller.clone(), ask.headers.clone());
+        let (bucket, key, query) = (
+            ask.bucket.to_owned(),
+            ask.key.to_owned(),
+            ask.query.map(str::to_owned),
+        );
+        // As in Amazon S3, the age of a signature counts only when the request starts.
+        let now = self.context().now();
+        let check = move || {
+            keys.context.check_not_revoked(&caller.identity)?;
+            keys.context.refresh_record(&bucket, &key, &mut record)?;
+            let facts = Facts {
+                now,
+                ..keys.facts(&caller, &headers, query.as_deref())
+            };
+            let request = access::Ask {
+                object: Object::There(&record),
+                ..access::Ask::object(&caller.identity, Action::GetObject, &bucket, &key)
+            };
+            keys.context
+                .access()
+                .check(&request.version(version.as_deref()).values(&facts))
+        };
+        Body::http_body(Guarded::new(self.context(), body, check))
+    }
+}
