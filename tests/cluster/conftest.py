@@ -15,6 +15,17 @@ sys.path.append(str(pathlib.Path(__file__).parent.parent / "s3"))
 WHY_NO_LAB = network.leave()
 
 
+def pytest_addoption(parser):
+    parser.addoption("--part", choices=["essential", "rest"], help="run only the essential tests, or only the others")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config, items):
+    """Unlike -m, --part does not report the other tests as deselected: they belong to another step."""
+    if part := config.getoption("part"):
+        items[:] = [item for item in items if bool(item.get_closest_marker("essential")) == (part == "essential")]
+
+
 def made(lab=None):
     directory = pathlib.Path(tempfile.mkdtemp(prefix="stead-cluster-"))
     cluster = Cluster(directory, lab)

@@ -180,6 +180,7 @@ def test_credentials_are_sealed_and_bad_receivers_are_rejected(cluster, hook):
     assert node.json("alert", "list")["receivers"] == []
 
 
+@pytest.mark.essential
 def test_ntfy(cluster):
     port = free_port()
     topic = f"http://127.0.0.1:{port}/stead"

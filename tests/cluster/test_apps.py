@@ -110,6 +110,7 @@ def test_updates_and_rollbacks_fail_no_request(node, tmp_path):
     assert [one["name"] for one in node.json("app", "show", "blog")["instances"]] == ["web.1"]
 
 
+@pytest.mark.essential
 def test_containers_and_their_volumes_survive_a_restart_of_the_node(node, tmp_path):
     count = "i=0; while :; do i=$$((i+1)); echo $$i >> /data/count; sync /data/count || exit; sleep 0.05; done"
     services = {"writer": {"image": "web:1", "command": ["sh", "-c", count], "volumes": ["data:/data"]}, "web": web("kept.test", ports=["8081:80"])}

@@ -65,6 +65,7 @@ def test_a_failure_before_and_ends_the_step(node, tmp_path):
     assert done.returncode == 1 and os.listdir(tmp_path / "out") == ["file"]
 
 
+@pytest.mark.essential
 def test_steps_run_in_local_containers(node, tmp_path):
     (tmp_path / "lock").write_text("1")
     done = run_here(node, tmp_path, PIPELINE, "--secret", "token")

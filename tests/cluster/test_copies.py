@@ -107,6 +107,7 @@ def test_a_new_node_takes_its_share(cluster):
     check_all(cluster.nodes[3], objects)
 
 
+@pytest.mark.essential
 def test_a_drained_node_holds_nothing_that_others_do_not_hold(cluster):
     cluster.settings = QUICK
     cluster.of(4)
@@ -131,6 +132,7 @@ def test_a_drained_node_holds_nothing_that_others_do_not_hold(cluster):
     cluster.settle()
 
 
+@pytest.mark.essential
 def test_the_collector_leaves_an_upload_through_another_node_alone(cluster):
     cluster.of(3)
     writer, other = cluster.nodes[:2]
@@ -173,6 +175,7 @@ def test_what_one_node_collected_does_not_come_back_from_another(cluster):
     wait_level(cluster, 3 * 3 * (len(kept) + len(gone)))
 
 
+@pytest.mark.essential
 def test_the_last_that_holds_data_is_not_drained(cluster):
     cluster.found()
     refused = cluster.nodes[0].run("node", "drain", cluster.nodes[0].status()["node"], check=False)

@@ -190,6 +190,7 @@ def test_the_shell_keeps_a_transaction_across_lines(node, db):
     assert sql(node, db, "select v from t") == [["a;b"]]
 
 
+@pytest.mark.essential
 def test_random_transactions_match_sqlite_across_kills_and_gc(cluster, tmp_path):
     node, model, rng = cluster.found(), sqlite3.connect(":memory:", isolation_level=None), random.Random(22)
     node.run("db", "create", "db")
@@ -220,6 +221,7 @@ def test_random_transactions_match_sqlite_across_kills_and_gc(cluster, tmp_path)
     wait_for(lambda: node.run("gc", "--grace", "0s") and local_bytes(node) < MIB, otherwise="GC freed too little")
 
 
+@pytest.mark.essential
 def test_commits_stay_out_of_the_log_and_are_in_backups(cluster, tmp_path):
     node = cluster.found()
     node.run("db", "create", "db")
@@ -256,6 +258,7 @@ def small_disk(cluster):
     yield from on_disks(cluster, 1)
 
 
+@pytest.mark.essential
 def test_a_full_disk_refuses_writes_and_loses_nothing(small_disk):
     [node] = small_disk.nodes
     node.run("db", "create", "db")

@@ -68,6 +68,7 @@ def test_large_objects_are_on_all_disks(alone, paths):
     assert alone.run("scrub").returncode == 0
 
 
+@pytest.mark.essential
 def test_a_disk_is_emptied_while_objects_are_put_and_taken_out(alone, paths):
     objects = some(10)
     put_all(alone, objects)

@@ -73,6 +73,7 @@ def test_however_many_read_at_once_with_a_node_lost_all_are_answered(cluster):
         assert all(readers.map(is_whole, range(80)))
 
 
+@pytest.mark.essential
 def test_what_was_acknowledged_while_a_node_was_away_survives_the_writer(cluster):
     cluster.settings = QUICK.replace("surplus_after_seconds = 1", "surplus_after_seconds = 600")
     cluster.of(3)

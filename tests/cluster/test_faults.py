@@ -74,6 +74,7 @@ def test_a_node_without_a_majority_is_alive_and_not_ready(three):
     wait_for(lambda: "STEAD-0052" not in warned(last))
 
 
+@pytest.mark.essential
 def test_writes_go_on_when_the_leader_is_killed_and_it_catches_up(three):
     leader = three.leader()
     others = [node for node in three.nodes if node is not leader]
@@ -120,6 +121,7 @@ def test_two_of_three_lost_nothing_is_accepted_and_it_says_why(three):
     assert three.nodes[2].s3().get_object(Bucket="box", Key="k")["Body"].read() == b"x"
 
 
+@pytest.mark.essential
 def test_all_lose_power_at_once_and_come_back_by_themselves(three):
     acknowledged = {}
     s3 = [node.s3() for node in three.nodes]
@@ -199,6 +201,7 @@ def test_a_node_whose_consensus_fails_ends_with_an_error_that_names_the_cause(cl
     assert "consensus failed" in node.log() and "No such file" in node.log(), node.log()
 
 
+@pytest.mark.essential
 def test_a_damaged_copy_is_answered_from_another_node_and_healed(three):
     s3 = three.nodes[0].s3()
     s3.create_bucket(Bucket="box")

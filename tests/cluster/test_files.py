@@ -176,6 +176,7 @@ def test_all_protocols_on_three_nodes_match_one_model(cluster, seed, steps):
                 compare(client, path)
 
 
+@pytest.mark.essential
 def test_a_snapshot_outlives_history_and_is_browsable(cluster, node, tmp_path):  # noqa: F811
     old = put(node, {"dir/changed": os.urandom(3 * MIB), "deleted": os.urandom(3 * MIB), "same": b"same"})
     node.run("snapshot", "create", "box", "monday")

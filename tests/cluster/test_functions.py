@@ -31,6 +31,7 @@ def invoke(node, path, body=None, key=None):
     return response.status, response.read().decode()
 
 
+@pytest.mark.essential
 def test_a_function_serves_requests_within_its_limits(node, probe):
     node.run("fn", "deploy", probe, "--timeout", "3s", "--memory", "8M")
     assert invoke(node, "probe/echo", "hello")[0] == 401 and invoke(node, "probe/echo", "hello", node.ready) == (200, "hello")

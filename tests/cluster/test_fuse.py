@@ -59,6 +59,7 @@ def test_keys_that_are_not_paths_are_hidden_and_kept(node, box):  # noqa: F811
     assert os.listdir(box / "only") == []
 
 
+@pytest.mark.essential
 def test_git_and_sqlite(box):
     git = "git -c user.name=test -c user.email=test@example.org -c gc.autoDetach=false"
     shell(f"git init -q --template= repo; cd repo; seq 9999 >a; git add a; {git} commit -qm one; git mv a b; {git} commit -qm two", box)
@@ -154,6 +155,7 @@ except OSError as error:
 """
 
 
+@pytest.mark.essential
 def test_a_crash_keeps_flushed_writes_and_reports_the_others(node, box):  # noqa: F811
     with subprocess.Popen([sys.executable, "-c", WRITER, box / "f"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as writer:
         writer.stdout.readline()

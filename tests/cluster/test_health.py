@@ -75,6 +75,7 @@ def delete_packs(node):
         pack.unlink()
 
 
+@pytest.mark.essential
 def test_every_kind_of_reference_is_named_when_packs_are_missing(node, tmp_path):
     s3 = node.s3()
     store(node, {"large": os.urandom(2 * MIB), "deleted": b"old", "empty": b"", "esc\x1b[2J": b"name"})
@@ -124,6 +125,7 @@ def test_all_losses_are_counted_across_pages(node, tmp_path):
     assert (references["total"], references["lost"], len(references["affected"])) == (1010, 1010, 1000)
 
 
+@pytest.mark.essential
 def test_damage_survives_a_crash_and_clears_when_repaired(node):
     objects = {key: os.urandom(200_000) for key in ("uploaded", "restored", "intact")}
     store(node, objects)

@@ -151,6 +151,7 @@ def names(*arguments):
     return [line.split("=")[1].split(",")[0] for line in done.stdout.splitlines() if line.startswith("dn: ")]
 
 
+@pytest.mark.essential
 def test_the_directory_is_read_only_and_shows_what_the_caller_may_see(cluster):
     node = cluster.found("--enable", "ldap")
     node.run("tenant", "create", "acme")

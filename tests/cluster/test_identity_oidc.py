@@ -157,6 +157,7 @@ def test_web_identity_tokens_buy_temporary_credentials(node, tmp_path):
     assert s3_code(writer.put_object, Bucket="box", Key="b") in ("AccessDenied", "InvalidAccessKeyId")
 
 
+@pytest.mark.essential
 def test_openid_client_signs_in_refreshes_and_logs_out(cluster, node):
     port = free_port()
     node.run("group", "create", "family")

@@ -160,6 +160,7 @@ def test_everything_is_copied_and_a_rerun_writes_nothing(cluster, minio):
     assert contents(s3, "locked") == contents(source, "locked")
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("versioned", [False, True])
 def test_a_rerun_copies_changes_and_keeps_local_ones(cluster, minio, versioned):
     source, bucket, node = minio.s3, minio.bucket("data", versioned), cluster.found()

@@ -7,6 +7,8 @@ import time
 import urllib.parse
 
 import boto3
+import pytest
+
 from botocore.config import Config
 
 from nodes import start_all, wait_for
@@ -117,6 +119,7 @@ def test_the_only_node_cannot_leave(cluster):
     first.s3().create_bucket(Bucket="still-there")
 
 
+@pytest.mark.essential
 def test_a_node_that_alone_holds_something_goes_only_when_it_is_drained(cluster):
     cluster.settings = QUICK
     a, b = cluster.found("--name", "a"), cluster.add("--name", "b")

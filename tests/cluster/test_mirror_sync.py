@@ -101,6 +101,7 @@ def key(tmp_path_factory):
     return SigningKey(tmp_path_factory.mktemp("gpg") / "key")
 
 
+@pytest.mark.essential
 def test_empty_upstream_and_mass_deletion(mirror, upstream):
     def keep(count):
         for file in upstream.root.iterdir():
@@ -122,6 +123,7 @@ def test_empty_upstream_and_mass_deletion(mirror, upstream):
     assert contents(mirror.tree) == contents(upstream.root)
 
 
+@pytest.mark.essential
 def test_a_directory_with_other_data_or_without_its_disk_is_refused(mirror, tmp_path):
     def refused(text):
         done = mirror.node.run("up", "--listen", "127.0.0.1:0", "--enable", "mirror", check=False)
@@ -294,6 +296,7 @@ def test_filters_links_and_modes(mirror, upstream, tmp_path):
     assert mirror.tree.stat().st_ino == inode, "an unchanged tree was published again"
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("transport", ["rsync", "http"])
 def test_apt_clients_never_see_a_half_synced_repository(mirror, upstream, key, tmp_path, transport):
     repository = AptRepository(upstream.root, key)

@@ -21,6 +21,7 @@ def stored_bytes(node):
     return node.status()["blocks"]["bytes"]
 
 
+@pytest.mark.essential
 def test_content_is_protected_until_no_database_or_history_needs_it(node):
     def sweep():
         return node.json("attachment", "sweep")
@@ -55,6 +56,7 @@ def test_content_is_protected_until_no_database_or_history_needs_it(node):
     wait_for(lambda: stored_bytes(node) < len(CONTENT) / 2)
 
 
+@pytest.mark.essential
 def test_a_failed_scan_releases_nothing(node, tmp_path):
     (tmp_path / "file").write_bytes(b"content")
     db, wide = Database(node), Database(node)

@@ -4,6 +4,8 @@ import errno
 import os
 import struct
 
+import pytest
+
 from shares import Nfs, errno_of, export, keys, libnfs, node  # noqa: F401
 from storage import MIB, check, put, refused, verify
 from test_backup import restored
@@ -11,6 +13,7 @@ from test_backup import restored
 NAME_TOO_LONG, NOT_EMPTY, STALE, BAD_HANDLE = 63, 66, 70, 10001
 
 
+@pytest.mark.essential
 def test_libnfs_and_s3_share_files(node, tmp_path):  # noqa: F811
     photo = put(node, {"2026/photo.jpg": os.urandom(3 * MIB + 7)})["2026/photo.jpg"]
     assert libnfs(node, "nfs-cat", "/box/2026/photo.jpg") == photo
@@ -97,6 +100,7 @@ def test_a_listing_continues_while_its_entries_are_deleted(node):  # noqa: F811
     assert seen == [f"{number:03}" for number in range(90)]
 
 
+@pytest.mark.essential
 def test_a_crash_changes_the_verifier_and_keeps_handles_and_commits(node):  # noqa: F811
     put(node, {"from/s3/file": b"x"})
     nfs, data = Nfs(node), os.urandom(MIB)

@@ -106,11 +106,13 @@ def test_a_backup_on_each_backend_restores_with_the_kit_alone(cluster, node, loc
     assert copy.json("backup", "create", "--target", "away")["snapshot"] == 3
 
 
+@pytest.mark.essential
 def test_the_first_format_of_encrypted_backups_restores(cluster):
     fixture = Path(__file__).parent.parent / "compat/offsite-1"
     assert restored(cluster, fixture / "kit.txt", "--at", fixture).output("cat", "box/note") == b"kept off site\n"
 
 
+@pytest.mark.essential
 def test_only_one_copy_of_a_cluster_writes_to_a_target(cluster, node, nas, tmp_path):
     objects, kit = put(node, mixed(large=0)), print_kit(node, "nas", tmp_path)
     node.run("backup", "create", "--target", "nas")
@@ -204,6 +206,7 @@ def test_a_mistyped_kit_names_the_line_and_creates_nothing(cluster, node, nas, t
     verify(bare.start(), objects)
 
 
+@pytest.mark.essential
 def test_a_destroyed_cluster_is_restored_from_a_friend_with_the_kit_alone(three, friend, tmp_path):
     first, second, _ = three.nodes
     first.s3().create_bucket(Bucket="box")

@@ -3,6 +3,8 @@
 import pathlib
 import time
 
+import pytest
+
 from botocore.exceptions import BotoCoreError, ClientError
 
 from nodes import wait_for
@@ -45,6 +47,7 @@ def test_a_leader_that_is_cut_off_decides_nothing_and_the_others_go_on(three_hos
         assert node.json("log", "verify")["ok"]
 
 
+@pytest.mark.essential
 def test_who_is_cut_off_collects_nothing(three_hosts):
     """It may have blocks that the others have named since."""
     leader = three_hosts.leader()

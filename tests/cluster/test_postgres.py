@@ -464,6 +464,7 @@ def test_node_postgres(url):
     assert databases.javascript("node_postgres.mjs", url).strip() == "passed"
 
 
+@pytest.mark.essential
 def test_psql_describes_the_schema(db, url):
     db.execute("""
         create table "Order items" (id integer references t on delete cascade, code text not null default 'x' unique);

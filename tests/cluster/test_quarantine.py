@@ -4,6 +4,8 @@ import json
 import pathlib
 import shutil
 
+import pytest
+
 from nodes import PATIENCE, Node, start_all, wait_for
 from test_partitions import get, put
 
@@ -92,6 +94,7 @@ def test_a_copy_is_refused_after_isolated_starts_and_a_crash_of_all_peers(three)
     assert get(member, "acknowledged").stdout == "acknowledged"
 
 
+@pytest.mark.essential
 def test_a_snapshot_of_a_running_follower_is_refused(three):
     leader = three.leader()
     leader.run("bucket", "create", "box")
@@ -129,6 +132,7 @@ def test_corrupt_verification_files_do_not_refuse_a_member(three):
     assert [alarm(node) for node in three.nodes] == ["", "", ""]
 
 
+@pytest.mark.essential
 def test_a_diverged_minority_stops_keeps_its_data_and_is_replaced(three):
     minority, *majority = fork(three)
     node_id = minority.status()["node"]

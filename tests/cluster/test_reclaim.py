@@ -113,6 +113,7 @@ def test_gc_works_with_no_free_byte_on_any_disk(cluster, disk):
     assert_intact(node, kept)
 
 
+@pytest.mark.essential
 def test_kills_during_compaction_lose_nothing(cluster, disk):
     path = disk(1)
     node = cluster.found()
@@ -159,6 +160,7 @@ def test_one_command_frees_every_full_member_and_reports_offline_ones(cluster, d
     assert (done.returncode, errors[offline]) == (1, "the node is offline")
 
 
+@pytest.mark.essential
 def test_free_now_keeps_locked_versions_and_running_uploads(three):
     first, second, _ = three.nodes
     s3 = first.s3()

@@ -2,6 +2,8 @@
 
 import os
 
+import pytest
+
 from test_copies import MIB, QUICK, leaves, put_all, wait_level
 from test_erasure import objects_of, store, striped
 
@@ -19,6 +21,7 @@ def readable(node, objects, bucket):
     return {key for key in objects if reads(key)}
 
 
+@pytest.mark.essential
 def test_one_of_three_goes_on_alone_with_all_that_it_has(three):
     s3 = three.nodes[0].s3()
     s3.create_bucket(Bucket="box")
@@ -66,6 +69,7 @@ def test_one_of_three_goes_on_alone_with_all_that_it_has(three):
     assert len(third.status()["nodes"]) == 3
 
 
+@pytest.mark.essential
 def test_what_would_be_lost_is_said_by_name_and_is_what_is_lost(cluster):
     cluster.settings = QUICK
     cluster.of(3)

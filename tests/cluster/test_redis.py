@@ -423,6 +423,7 @@ def test_more_connections_than_database_sessions(node, client):
         assert b"stead_redis_commands_total" in response.read()
 
 
+@pytest.mark.essential
 def test_valkey_cli(node, client):
     command = [
         "valkey-cli",

@@ -50,6 +50,7 @@ def code(response):
     return response.status, json.loads(response.body)["errors"][0]["code"]
 
 
+@pytest.mark.essential
 def test_podman_and_skopeo_push_and_pull(node, registry, tmp_path):
     podman = ["podman", "--root", tmp_path / "root", "--runroot", "/tmp/stead-podman", "--storage-driver=vfs", "--cgroup-manager=cgroupfs", "--events-backend=none"]
     remote, name = ["--tls-verify=false", "--creds", credentials(node.ready)], f"{registry.host}/tools/busybox"
@@ -97,6 +98,7 @@ def test_bad_input_is_refused(node, registry):
     assert code(reader.put("bad", "1", manifest)) == (403, "DENIED") and reader.send("HEAD", f"bad/blobs/{digest(b'layer')}").status == 200
 
 
+@pytest.mark.essential
 def test_gc_keeps_live_images_and_a_push_in_progress(node, registry):
     child, old = registry.manifest("gc", [b"live"]), registry.manifest("gc", [b"old"])
     link = {"mediaType": MANIFEST, "digest": digest(json.dumps(child).encode()), "size": len(json.dumps(child))}

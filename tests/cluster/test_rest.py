@@ -133,6 +133,7 @@ def api(node):
     return create(node)
 
 
+@pytest.mark.essential
 def test_postgrest_js(api):
     assert "checks passed" in databases.javascript("postgrest.mjs", api.url, api.token)
 

@@ -108,6 +108,7 @@ def test_a_bucket_moves_there_and_back_under_load_and_constant_gc(three, nas):
     verify(survivor, objects | put(survivor, mixed("later")))
 
 
+@pytest.mark.essential
 def test_an_upload_that_outlasts_a_move_back_is_recalled(node, nas):
     objects = moved(node) | {"late": os.urandom(12 * MIB)}
     url = urlsplit(node.s3().generate_presigned_url("put_object", {"Bucket": "box", "Key": "late"}))
@@ -128,6 +129,7 @@ def test_an_upload_that_outlasts_a_move_back_is_recalled(node, nas):
     verify(node, objects)
 
 
+@pytest.mark.essential
 def test_a_migration_resumes_after_all_nodes_are_killed(three, nas):
     first = prepare(three.nodes[0], nas)
     objects = put(first, mixed(large=8))
@@ -209,6 +211,7 @@ def test_wrong_bytes_are_never_served_and_an_upload_replaces_them(node, nas):
     assert check(node, "store-nas").startswith("ok")
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("damage", [Path.unlink, lambda path: os.truncate(path, path.stat().st_size - 1)])
 def test_gc_keeps_the_local_copy_of_a_lost_pack_and_scrub_repairs_it(node, nas, damage):
     objects = put(node, mixed())
@@ -248,6 +251,7 @@ def test_a_full_store_does_not_hold_up_another_and_its_move_resumes(node, tmp_pa
         subprocess.run(["umount", "--lazy", small], check=True)
 
 
+@pytest.mark.essential
 def test_gc_notices_lost_packs_and_keeps_recent_unknown_ones(node, nas):
     moved(node)
     known = packs(nas)[0]
@@ -325,6 +329,7 @@ def test_a_backup_includes_external_data_and_its_restore_leaves_the_store_alone(
     verify(node, objects | objects_later)
 
 
+@pytest.mark.essential
 def test_an_old_copy_of_the_data_directory_does_not_collect_the_store(cluster, node, nas):
     objects = moved(node)
     node.stop()

@@ -266,6 +266,7 @@ def test_events_count_towards_a_tenants_quota(node):
     assert len(ok(node, key, "GET", "streams/big")["events"]) == 1
 
 
+@pytest.mark.essential
 def test_a_subscriber_that_is_down_misses_nothing_across_a_failover(three):
     port, leader = free_port(), three.leader()
     survivor = next(own for own in three.nodes if own is not leader)

@@ -118,6 +118,7 @@ def test_quotas_and_usage(node):
     assert (report["used_bytes"], report["used_objects"], report["limits"]["buckets"]) == (2 * len(LARGE) + 15, 3, 1)
 
 
+@pytest.mark.essential
 def test_deletion_destroys_keys_and_frees_only_that_tenant(node):
     kept, keyring = tenant(node, "beta"), Path(node.data) / "keyring"
     before = set(keyring.read_text().splitlines())
@@ -140,6 +141,7 @@ def test_deletion_destroys_keys_and_frees_only_that_tenant(node):
     assert node.json("key", "rotate")["older_keys"] == 1
 
 
+@pytest.mark.essential
 def test_a_backup_restores_tenants_users_and_secrets_after_a_rotation(cluster, node, tmp_path):
     key = tenant(node, "acme")
     person(node, "acme/ana", "--role", "admin")
@@ -160,6 +162,7 @@ def test_a_backup_restores_tenants_users_and_secrets_after_a_rotation(cluster, n
     restored.s3().list_buckets()
 
 
+@pytest.mark.essential
 def test_a_lost_keyring_is_reported_and_destroys_nothing(node):
     key, keyring = tenant(node, "acme"), Path(node.data) / "keyring"
     node.stop()

@@ -143,6 +143,7 @@ def test_large_batches_expire_in_steps(db):
     assert db.sql("select count, sum from stead_rollups") == [[150_000, 150_000]]
 
 
+@pytest.mark.essential
 def test_prometheus_remote_write(node, db, tmp_path):
     port = free_port()
     config = {

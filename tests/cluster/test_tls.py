@@ -64,6 +64,7 @@ def assert_keys_are_sealed(node):
         assert "PRIVATE KEY" not in text and "key_pkcs8" not in text
 
 
+@pytest.mark.essential
 def test_every_listener_serves_http1_and_http2(cluster, tmp_path, monkeypatch):
     node = cluster.found("--tls", "auto", "--tls-name", "Stead.test")
     ca, endpoints = cluster_ca(node), node.ready["endpoints"]

@@ -108,6 +108,7 @@ def mutate(value, rng):
     return rng.choice([None, True, 1, 2, 7, 1.5, "red", "Red", "Green", "circle", [], [3, 4], {}, LINK])
 
 
+@pytest.mark.essential
 def test_the_parser_and_validator_agree_with_the_reference(node):
     rng = random.Random(1)
     cases = [*EXAMPLES.items(), *((name, mutate(value, rng)) for name, value in EXAMPLES.items() for _ in range(60))]

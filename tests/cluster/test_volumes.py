@@ -48,6 +48,7 @@ def error(request, *arguments):
     return raised.value.errno
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("write_back", ["false", "true"])
 def test_random_requests_match_a_model_across_kills_and_gc(node, write_back):
     node.run("volume", "set", "disk", "--write-back", write_back)
@@ -236,6 +237,7 @@ def test_snapshots_diff_clone_restore_and_schedule(node, tmp_path):
     assert snapshot(node, "list", "disk") == [] and content(node, "disk") == bytes(MIB)
 
 
+@pytest.mark.essential
 def test_a_backup_has_snapshots_and_the_writes_of_attached_volumes(cluster, node, tmp_path):
     old, new = os.urandom(4 * MIB), os.urandom(4 * MIB)
     with connect(node, "disk") as client:
@@ -296,6 +298,7 @@ def small_disk(cluster):
     yield from on_disks(cluster, 1)
 
 
+@pytest.mark.essential
 def test_a_full_disk_fails_writes_with_enospc_and_loses_nothing(small_disk):
     [node], data = small_disk.nodes, os.urandom(MIB)
     node.run("volume", "create", "disk", "--size", "1G")

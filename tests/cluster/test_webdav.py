@@ -8,12 +8,15 @@ import socket
 import subprocess
 from urllib.parse import urlsplit
 
+import pytest
+
 from shares import Dav, export, keys, node  # noqa: F401
 from storage import MIB, put, verify
 
 LOCK = b'<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype><owner>Ada Lovelace</owner></lockinfo>'
 
 
+@pytest.mark.essential
 def test_litmus(node, tmp_path):  # noqa: F811
     dav = Dav(node)
     done = subprocess.run(["litmus", "-k", f"{dav.url}/box/", dav.user, dav.password], cwd=tmp_path, capture_output=True, check=False)
@@ -57,6 +60,7 @@ def test_keys_policies_and_revocation(node):  # noqa: F811
     assert keys(node) == ["open", "private/file"]
 
 
+@pytest.mark.essential
 def test_bad_requests_change_nothing(node):  # noqa: F811
     objects, dav = put(node, {"dir/sub/file": b"kept", "file": b"old"}), Dav(node)
     assert [dav.move("/box/dir/sub/", "/box/dir/"), dav.move("/box/dir/", "/box/dir/sub/x/"), dav("DELETE", "/box/").status] == [403] * 3

@@ -92,6 +92,7 @@ def wait_expired(node, key):
     wait_for(lambda: get(node, key).returncode == 1, otherwise=f"{key} did not expire")
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("offset", [10 * YEAR, IN_1970], ids=["ahead", "1970"])
 @pytest.mark.parametrize("when", ["startup", "restored", "running"])
 def test_a_single_node_ignores_a_wrong_clock(cluster, offset, when):
@@ -166,6 +167,7 @@ def test_writes_before_the_clock_is_set_keep_their_lifetime(cluster):
     assert delete_version(node, "new").returncode == 0
 
 
+@pytest.mark.essential
 def test_a_jump_does_not_end_gc_grace_or_hide_later_history(cluster):
     node = cluster.found()
     populate(node)
@@ -179,6 +181,7 @@ def test_a_jump_does_not_end_gc_grace_or_hide_later_history(cluster):
     assert node.json("view", "rebuild")["equal"]
 
 
+@pytest.mark.essential
 def test_a_jump_does_not_allow_removing_retention(cluster):
     node = cluster.found()
     populate(node)

@@ -6,7 +6,6 @@ import uuid
 
 import pytest
 import urllib3
-from botocore.exceptions import ClientError
 
 from conftest import ENDPOINT, refused
 
@@ -42,13 +41,8 @@ def site(s3, bucket):
             {"Effect": "Allow", "Principal": "*", "Action": "s3:ListBucket", "Resource": f"arn:aws:s3:::{bucket}"},
         ],
     }
-    try:
-        s3.delete_public_access_block(Bucket=bucket)
-        s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps(everybody))
-    except ClientError as error:
-        if error.response["Error"]["Code"] == "NotImplemented":
-            pytest.skip("needs bucket policies")
-        raise
+    s3.delete_public_access_block(Bucket=bucket)
+    s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps(everybody))
     for key in ["index.html", "docs/index.html", "docs/page.html", "lost.html"]:
         put(s3, bucket, key, f"<h1>{key}</h1>")
     return bucket

@@ -1,54 +1,81 @@
-//! `cargo xtask fuzz`: the targets in `fuzz/`, each for a while, by cargo-fuzz (which needs a nightly compiler).
+//! `cargo xtask fuzz`: builds the targets in `fuzz/` with coverage counters, and runs them with libFuzzer.
 
 use crate::args::Args;
 use crate::{Outcome, paths, process};
+use std::fs;
 use std::process::Command;
 
-/// The targets' names, from their files.
-fn targets() -> Outcome<Vec<String>> {
-    let dir = paths::root().join("fuzz/fuzz_targets");
-    let entries = std::fs::read_dir(&dir).map_err(|why| format!("{}: {why}", dir.display()))?;
-    let mut names = Vec::new();
-    for entry in entries {
-        let path = entry?.path();
-        if path.extension().is_some_and(|end| end == "rs") {
-            names.extend(path.file_stem().map(|stem| stem.to_string_lossy().into_owned()));
+/// An input that takes longer counts as a finding.
+const TIMEOUT_SECONDS: u64 = 20;
+
+/// `cargo xtask fuzz [TARGET]... [--seconds N]`
+pub fn run(mut args: Args) -> Outcome {
+    // To libFuzzer, zero means no limit.
+    let seconds = args.number("--seconds", 60)?;
+    let wanted: Vec<_> = std::iter::from_fn(|| args.positional()).collect();
+    args.done()?;
+    let mut targets = Vec::new();
+    for entry in fs::read_dir(paths::root().join("fuzz/corpus"))? {
+        targets.push(entry?.file_name().to_string_lossy().into_owned());
+    }
+    targets.sort();
+    if let Some(name) = wanted.iter().find(|name| !targets.contains(name)) {
+        return Err(format!("unknown target {name:?}; choose from {}", targets.join(", ")).into());
+    }
+    targets.retain(|name| wanted.is_empty() || wanted.contains(name));
+    build()?;
+    let mut failed = Vec::new();
+    for target in targets {
+        if !fuzz(&target, seconds)? {
+            failed.push(target);
         }
     }
-    names.sort();
-    Ok(names)
+    match failed.is_empty() {
+        true => Ok(()),
+        false => Err(format!(
+            "findings in {}; fix them, and add the inputs to fuzz/corpus",
+            failed.join(", ")
+        )
+        .into()),
+    }
 }
 
-/// `cargo xtask fuzz [TARGET] [--seconds N]`
-pub fn run(mut args: Args) -> Outcome {
-    let seconds = args.number("--seconds", 60)?;
-    let wanted = args.positional();
-    args.done()?;
-    let all = targets()?;
-    let chosen: Vec<&String> = all
-        .iter()
-        .filter(|name| wanted.as_ref().is_none_or(|only| only == *name))
-        .collect();
-    if chosen.is_empty() {
-        return Err(format!("there is no such target; there are: {}", all.join(", ")).into());
+fn build() -> Outcome {
+    let status = process::cargo()
+        .args("build --locked --workspace --example libfuzzer --features stead-fuzz/link".split(' '))
+        .env(
+            "RUSTC_WORKSPACE_WRAPPER",
+            paths::root().join("fuzz/instrument.sh"),
+        )
+        .current_dir(paths::root())
+        .status()?;
+    Ok(status
+        .success()
+        .then_some(())
+        .ok_or("the fuzz targets do not build")?)
+}
+
+/// Returns whether the target passed. New inputs stay in the target directory, where the next run finds them.
+fn fuzz(target: &str, seconds: u64) -> Outcome<bool> {
+    let dir = paths::target().join("fuzz").join(target);
+    let (corpus, log) = (dir.join("corpus"), dir.join("log"));
+    fs::create_dir_all(&corpus)?;
+    fs::write(&log, "")?;
+    let mut command = Command::new(paths::target().join("debug/examples/libfuzzer"));
+    command
+        .env("STEAD_FUZZ_TARGET", target)
+        .arg(format!("-max_total_time={seconds}"))
+        .arg(format!("-timeout={TIMEOUT_SECONDS}"))
+        .arg(format!("-artifact_prefix={}/", dir.display()))
+        .args([corpus, paths::root().join("fuzz/corpus").join(target)]);
+    let passed = process::run_logged(&mut command, &log)?.success();
+    match passed {
+        true => println!("{target}: {}", process::tail(&log, 1)),
+        false => println!(
+            "{target}: FAILED, see {}\n{}",
+            log.display(),
+            process::tail(&log, 40)
+        ),
     }
-    if !process::installed("cargo-fuzz") {
-        return Err(
-            "cargo-fuzz is not installed: `cargo install cargo-fuzz --locked` \
-                    and `rustup toolchain install nightly`"
-                .into(),
-        );
-    }
-    for target in chosen {
-        println!("{target}: {seconds} s");
-        let limit = format!("-max_total_time={seconds}");
-        let mut command = Command::new("cargo");
-        command
-            .args(["+nightly", "fuzz", "run", target, "--", &limit])
-            .current_dir(paths::root());
-        if !command.status()?.success() {
-            return Err(format!("{target} found something; see fuzz/artifacts/{target}").into());
-        }
-    }
-    Ok(())
+    Ok(passed)
 }

@@ -39,9 +39,12 @@ const HELP: &str = "\
 Usage: cargo xtask <COMMAND>
 
 Checks and tests:
-  test [--full] [--skip-clients] [--only NAME]... [--jobs N] [--list]
-      Run all lints and tests. --full adds long tests and a rolling upgrade;
-      --list prints the step names for --only
+  test [AREA... | --all] [--full] [--resume] [--only NAME]... [--skip-clients]
+       [--jobs N] [--list]
+      Run the lints, the Rust tests, the safety tests and one client for each
+      capability. AREA, such as storage, runs that capability's whole suite,
+      and --all runs every area. --full adds the long tests. --resume skips
+      steps that passed on the same sources. --list prints steps and areas
   tidy
       Check crate layering, dependency boundaries, file sizes and docs
   crash [--rounds N] [--seed N] [--power-cut]
@@ -58,8 +61,8 @@ Checks and tests:
       Simulate clusters deterministically. --labs checks planner forecasts
   upgrade [--from REV] [--seconds N]
       Test a rolling upgrade from REV (default HEAD~1) under load
-  fuzz [TARGET] [--seconds N]
-      Run the targets in fuzz/ with cargo-fuzz
+  fuzz [TARGET]... [--seconds N]
+      Run the targets in fuzz/ with libFuzzer, by default each for a minute
 
 Packaging:
   package [--target TRIPLE | --binary PATH] [--only tar|deb|oci]...

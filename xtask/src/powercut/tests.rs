@@ -1,19 +1,14 @@
-//! The disk forgets exactly what it should. These need root and FUSE; elsewhere they say so and pass, for
-//! `cargo xtask crash --power-cut`, which cannot do without, fails there with the same words.
+//! The simulated disk loses exactly the unsynced writes. These tests need root and FUSE.
 
 use super::*;
 use crate::paths;
 use std::fs;
 use std::io::{Seek, SeekFrom, Write};
 
-fn disk(name: &str) -> Option<(PowerCut, PathBuf)> {
-    if !rustix::process::geteuid().is_root() || !Path::new("/dev/fuse").exists() {
-        eprintln!("not tested: mounting FUSE needs root and /dev/fuse");
-        return None;
-    }
+fn disk(name: &str) -> Outcome<(PowerCut, PathBuf)> {
     let at = paths::target().join("xtask-work").join(name);
     fs::create_dir_all(&at).expect("the target directory is writable");
-    Some((PowerCut::mount(&at).expect("FUSE mounts"), at))
+    Ok((PowerCut::mount(&at)?, at))
 }
 
 fn sync_directory(at: &Path) {
@@ -24,9 +19,7 @@ fn sync_directory(at: &Path) {
 
 #[test]
 fn only_what_was_synced_is_there_after_a_cut() -> Outcome {
-    let Some((mut disk, at)) = disk("powercut-test-1") else {
-        return Ok(());
-    };
+    let (mut disk, at) = disk("powercut-test-1")?;
     let mut file = File::create(at.join("kept"))?;
     file.write_all(&[1; 10_000])?;
     file.sync_data()?;
@@ -46,9 +39,7 @@ fn only_what_was_synced_is_there_after_a_cut() -> Outcome {
 
 #[test]
 fn names_are_kept_by_their_directory_alone() -> Outcome {
-    let Some((mut disk, at)) = disk("powercut-test-2") else {
-        return Ok(());
-    };
+    let (mut disk, at) = disk("powercut-test-2")?;
     fs::create_dir(at.join("in"))?;
     fs::write(at.join("in/old"), b"old")?;
     File::open(at.join("in/old"))?.sync_all()?;
@@ -73,9 +64,7 @@ fn names_are_kept_by_their_directory_alone() -> Outcome {
 
 #[test]
 fn shorter_files_and_many_names() -> Outcome {
-    let Some((mut disk, at)) = disk("powercut-test-3") else {
-        return Ok(());
-    };
+    let (mut disk, at) = disk("powercut-test-3")?;
     let file = File::create(at.join("file"))?;
     (&file).write_all(&[9; 9_000])?;
     file.sync_all()?;

@@ -50,7 +50,7 @@ fn command(program: &Path, binary: &Path, files: &Path) -> Command {
 
 /// Runs one script or program against a server of its own.
 pub(super) fn against(session: &Session, program: &Path, arguments: &[&str]) -> Outcome {
-    let name = session.name;
+    let name = session.step.name;
     let work = paths::scratch(&format!("client-{name}"))?;
     let files = work.join("work");
     std::fs::create_dir(&files)?;
@@ -192,10 +192,11 @@ pub fn ipfs(session: &Session) -> Outcome {
 /// Runs a pytest file or directory whose tests start their own nodes.
 pub fn standalone(session: &Session, file: &str) -> Outcome {
     let python = python()?;
-    let work = paths::scratch(&format!("client-{}", session.name))?;
+    let work = paths::scratch(&format!("client-{}", session.step.name))?;
     let mut command = command(&python, &binary(Build::Test)?, &work);
     command.env("STEAD_XTASK", process::own_binary()?);
     command.args(PYTEST).arg(format!("tests/{file}"));
+    command.args(session.step.part.map(|part| format!("--part={part}")));
     if session.full {
         // Overrides the marker filter in pytest.ini.
         command.args(["-m", ""]);

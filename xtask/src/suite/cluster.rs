@@ -2,7 +2,7 @@
 //!
 //! Each has its own pytest process and directories. Cluster tests also have their own network namespace.
 
-use super::steps::{Step, client, need};
+use super::steps::{Definition, client, need};
 use super::{Session, clients};
 use crate::{Outcome, paths};
 
@@ -42,7 +42,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
 ];
 
 /// Returns a step named `SUITE-SUBJECT` for each file `tests/SUITE/test_SUBJECT.py`.
-pub fn files(suite: &str) -> Outcome<Vec<Step>> {
+pub fn files(suite: &str) -> Outcome<Vec<Definition>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(paths::root().join("tests").join(suite))? {
         let file = entry?.path();
@@ -68,7 +68,12 @@ pub fn files(suite: &str) -> Outcome<Vec<Step>> {
 }
 
 fn run(session: &Session) -> Outcome {
-    let (suite, subject) = session.name.split_once('-').ok_or("invalid step name")?;
+    let (suite, subject) = session
+        .step
+        .definition
+        .name
+        .split_once('-')
+        .ok_or("invalid step name")?;
     match suite {
         "power" => need(&["/lib/nut/upsd", "/lib/nut/dummy-ups"])?,
         _ => need(&["ip", "faketime", "nginx", "openssl", "rclone", "restic", "s3cmd"])?,
@@ -151,14 +156,19 @@ fn run(session: &Session) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::suite::{chosen, steps};
+    use crate::suite::{catalog, select::Selection};
 
     #[test]
     fn every_file_with_tests_is_in_one_step() {
-        let all = steps::all().expect("the suite is there");
-        let chosen = chosen(&all, &["cluster".to_owned()]).expect("there are such steps");
+        let all = catalog::steps().expect("the suite is there");
+        let selection = Selection {
+            only: vec!["cluster".to_owned()],
+            ..Selection::default()
+        };
+        let chosen = selection.plan(&all).expect("there are such steps").steps;
         let mut run: Vec<String> = chosen
             .iter()
+            .filter(|step| step.name == step.definition.name)
             .map(|step| format!("test_{}.py", step.name.trim_start_matches("cluster-")))
             .collect();
         let mut there: Vec<String> = std::fs::read_dir(paths::root().join("tests/cluster"))

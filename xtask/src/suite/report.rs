@@ -1,8 +1,11 @@
 //! Prints the result of each step and the final summary.
 
+use super::catalog::Step;
 use super::counts::{self, Counts};
 use super::{NAMES, Session};
-use crate::process;
+use crate::{Outcome, process};
+use std::collections::BTreeMap;
+use std::io::Write;
 use std::time::Duration;
 
 /// Lines shown from the log of a failed step.
@@ -10,37 +13,55 @@ const LOG_LINES: usize = 400;
 /// Lines repeated in the summary, because CI systems often show only the end of the output.
 const SUMMARY_LINES: usize = 30;
 
+/// The cost of a step.
+#[derive(Clone, Copy)]
+pub struct Times {
+    pub wall: Duration,
+    pub cpu: Duration,
+}
+
 /// The test counts and times of a finished step.
 #[derive(Default)]
 pub struct StepResult {
     name: &'static str,
     counts: Counts,
-    wall: Duration,
-    cpu: Duration,
+    /// `None` if `--resume` reused the result.
+    times: Option<Times>,
     /// The end of the log, if the step failed.
     failure: Option<String>,
 }
 
 impl StepResult {
+    pub fn passed(&self) -> bool {
+        self.counts.failed == 0
+    }
+
     fn print(&self) {
         let Counts {
             passed,
             failed,
             not_run,
         } = self.counts;
+        let times = self
+            .times
+            .map_or("  in an earlier run".into(), |Times { wall, cpu }| {
+                format!(
+                    "{:>7.1} s wall {:>7.1} s CPU",
+                    wall.as_secs_f64(),
+                    cpu.as_secs_f64()
+                )
+            });
         println!(
-            "{:<NAMES$} {:<6} {passed:>5} passed {failed:>3} failed {not_run:>3} not run {:>7.1} s wall {:>7.1} s CPU",
+            "{:<NAMES$} {:<6} {passed:>5} passed {failed:>3} failed {not_run:>3} not run {times}",
             self.name,
             if failed == 0 { "ok" } else { "FAILED" },
-            self.wall.as_secs_f64(),
-            self.cpu.as_secs_f64(),
         );
     }
 }
 
 /// Reads and prints a step's result. A step that reports no tests counts as one test.
-pub fn step(session: &Session, error: Option<String>, wall: Duration, cpu: Duration) -> StepResult {
-    let name = session.name;
+pub fn step(session: &Session, error: Option<String>, times: Option<Times>) -> StepResult {
+    let name = session.step.name;
     let mut counts = counts::from_log(&session.log);
     if error.is_some() || counts.failed > 0 {
         counts.failed = counts.failed.max(1);
@@ -56,8 +77,7 @@ pub fn step(session: &Session, error: Option<String>, wall: Duration, cpu: Durat
     let result = StepResult {
         name,
         counts,
-        wall,
-        cpu,
+        times,
         failure: (counts.failed > 0).then(|| process::tail(&session.log, SUMMARY_LINES)),
     };
     result.print();
@@ -65,11 +85,14 @@ pub fn step(session: &Session, error: Option<String>, wall: Duration, cpu: Durat
 }
 
 /// Prints all results and the excluded steps with their reasons. Returns the totals.
-pub fn summary(results: &[StepResult], excluded: &[(&str, &str)], wall: Duration) -> Counts {
+pub fn summary(results: &[StepResult], excluded: &[(&str, String)], wall: Duration) -> Counts {
     println!();
     let mut total = StepResult {
         name: "total",
-        wall,
+        times: Some(Times {
+            wall,
+            cpu: results.iter().filter_map(|result| Some(result.times?.cpu)).sum(),
+        }),
         ..StepResult::default()
     };
     for result in results {
@@ -77,11 +100,14 @@ pub fn summary(results: &[StepResult], excluded: &[(&str, &str)], wall: Duration
         total.counts.passed += result.counts.passed;
         total.counts.failed += result.counts.failed;
         total.counts.not_run += result.counts.not_run;
-        total.cpu += result.cpu;
     }
+    let mut by_reason = BTreeMap::<_, Vec<_>>::new();
     for (name, reason) in excluded {
-        println!("{name:<NAMES$} not run: {reason}");
+        by_reason.entry(reason).or_default().push(*name);
         total.counts.not_run += 1;
+    }
+    for (reason, names) in by_reason {
+        println!("not run, {reason}: {}", names.join(" "));
     }
     for result in results {
         if let Some(log) = &result.failure {
@@ -91,4 +117,16 @@ pub fn summary(results: &[StepResult], excluded: &[(&str, &str)], wall: Duration
     total.print();
     println!("{} passed, {} failed", total.counts.passed, total.counts.failed);
     total.counts
+}
+
+/// Prints the steps for `--list`.
+pub fn list(steps: &[&Step]) -> Outcome {
+    let line = |step: &&Step| {
+        let tier = format!("{:?}", step.tier).to_lowercase();
+        format!(
+            "{:<NAMES$} {:<11} {tier:<7} {}\n",
+            step.name, step.area, step.definition.what
+        )
+    };
+    Ok(std::io::stdout().write_all(String::from_iter(steps.iter().map(line)).as_bytes())?)
 }

@@ -1,47 +1,16 @@
 //! Runs steps concurrently, longest first, while their expected CPU use fits the machine.
 //!
 //! Most steps mainly wait. The CPU budget lets many of those overlap without starving the nodes under test,
-//! which would cause elections and timeouts. The estimates are in `costs.txt`.
+//! which would cause elections and timeouts. The estimates are in `steps.txt`.
 
-use super::steps::Step;
+use super::catalog::Step;
 use crate::Outcome;
 use std::cmp::Reverse;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc;
 
-const COSTS: &str = include_str!("costs.txt");
 /// CPU budget per core, in percent. It exceeds 100 because steps rarely peak together.
 const BUDGET_PER_CORE: usize = 115;
-
-/// The expected cost of a step.
-struct Cost {
-    seconds: usize,
-    /// Average CPU use, in percent of one core.
-    load: usize,
-}
-
-fn parse(line: &str) -> Option<(&str, Cost)> {
-    let mut fields = line.split_whitespace();
-    let name = fields.next()?;
-    let seconds = fields.next()?.parse().ok()?;
-    let cpu: usize = fields.next()?.parse().ok()?;
-    let load = (100 * cpu).checked_div(seconds)?;
-    Some((name, Cost { seconds, load }))
-}
-
-fn cost(step: &Step) -> Cost {
-    let listed = COSTS
-        .lines()
-        .filter_map(parse)
-        .find(|(name, _)| *name == step.name);
-    listed.map_or(
-        Cost {
-            seconds: 30,
-            load: 25,
-        },
-        |(_, cost)| cost,
-    )
-}
 
 struct Queue<'a> {
     pending: Vec<&'a Step>,
@@ -53,8 +22,12 @@ struct Queue<'a> {
 impl<'a> Queue<'a> {
     fn new(steps: &[&'a Step], jobs: usize, cores: usize) -> Self {
         let mut pending = steps.to_vec();
-        let blocks_others = |step: &Step| steps.iter().any(|other| other.after.contains(&step.name));
-        pending.sort_by_key(|step| Reverse((blocks_others(step), cost(step).seconds)));
+        let blocks_others = |step: &Step| {
+            steps
+                .iter()
+                .any(|other| other.definition.after.contains(&step.name))
+        };
+        pending.sort_by_key(|step| Reverse((blocks_others(step), step.seconds)));
         Self {
             pending,
             running: Vec::new(),
@@ -65,11 +38,11 @@ impl<'a> Queue<'a> {
 
     /// Marks the first step that can start now as running.
     fn start(&mut self) -> Option<&'a Step> {
-        let load: usize = self.running.iter().map(|step| cost(step).load).sum();
+        let load: usize = self.running.iter().map(|step| step.load).sum();
         let index = self.pending.iter().position(|step| {
             let mut unfinished = self.pending.iter().chain(&self.running);
-            let blocked = unfinished.any(|other| step.after.contains(&other.name));
-            let fits = load == 0 || load + cost(step).load <= self.budget;
+            let blocked = unfinished.any(|other| step.definition.after.contains(&other.name));
+            let fits = load == 0 || load + step.load <= self.budget;
             !blocked && fits && self.running.len() < self.jobs
         })?;
         let step = self.pending.remove(index);
@@ -83,7 +56,11 @@ impl<'a> Queue<'a> {
 }
 
 /// Calls `perform` for each step, at most `jobs` at once. Returns the results in the order of `steps`.
-pub fn run<T: Send>(steps: &[&Step], jobs: usize, perform: impl Fn(&Step) -> T + Sync) -> Outcome<Vec<T>> {
+pub fn run<'a, T: Send>(
+    steps: &[&'a Step],
+    jobs: usize,
+    perform: impl Fn(&'a Step) -> T + Sync,
+) -> Outcome<Vec<T>> {
     let mut queue = Queue::new(steps, jobs, std::thread::available_parallelism()?.get());
     let (sender, finished) = mpsc::channel();
     let mut results = Vec::new();
@@ -111,32 +88,23 @@ pub fn run<T: Send>(steps: &[&Step], jobs: usize, perform: impl Fn(&Step) -> T +
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::suite::steps;
-
-    #[test]
-    fn every_cost_names_a_step() {
-        let all = steps::all().unwrap();
-        for line in COSTS.lines().filter(|line| !line.starts_with('#')) {
-            let (name, _) = parse(line).expect(line);
-            assert!(all.iter().any(|step| step.name == name), "{name}");
-        }
-    }
+    use crate::suite::catalog;
 
     #[test]
     fn every_step_runs_after_its_prerequisites_and_within_the_limits() {
-        let all = steps::all().unwrap();
+        let all = catalog::steps().unwrap();
         for (jobs, cores) in [(1, 8), (12, 1), (12, 2), (12, 64)] {
             let mut queue = Queue::new(&all.iter().collect::<Vec<_>>(), jobs, cores);
             let mut finished = Vec::new();
             for _ in &all {
                 while let Some(step) = queue.start() {
                     assert!(
-                        step.after.iter().all(|name| finished.contains(name)),
+                        step.definition.after.iter().all(|name| finished.contains(name)),
                         "{}",
                         step.name
                     );
-                    let load: usize = queue.running.iter().map(|step| cost(step).load).sum();
-                    assert!(load <= queue.budget.max(cost(step).load));
+                    let load: usize = queue.running.iter().map(|step| step.load).sum();
+                    assert!(load <= queue.budget.max(step.load));
                     assert!(queue.running.len() <= jobs);
                 }
                 let name = queue.running[0].name;

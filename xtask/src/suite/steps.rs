@@ -1,14 +1,15 @@
-//! The steps of the test suite, in the order of the summary. `schedule` decides when each one runs.
+//! The commands of the steps. `steps.txt` gives each its area and tier.
 
 use super::{Session, clients, cluster, console, helia, licences, scripts, tools};
 use crate::revision::RELEASE;
 use crate::server::{self, Build};
 use crate::{Outcome, paths, process};
+use std::path::Path;
 use std::process::Command;
 
-/// One step.
+/// How to run a step.
 #[derive(Clone, Copy)]
-pub struct Step {
+pub struct Definition {
     /// What `--only` takes, and the log's name.
     pub name: &'static str,
     /// In a few words.
@@ -17,37 +18,38 @@ pub struct Step {
     pub client: bool,
     /// Whether it needs the `stead` binary.
     pub needs_binary: bool,
-    /// Whether it runs only with `--full` or when selected by its exact name.
-    pub full_only: bool,
     /// Steps that must finish first, if they are selected.
     pub after: &'static [&'static str],
     /// Does it; an error is a failure, and so is a failed test in the log.
     pub run: fn(&Session) -> Outcome,
 }
 
-const fn step(name: &'static str, what: &'static str, run: fn(&Session) -> Outcome) -> Step {
-    Step {
+const fn step(name: &'static str, what: &'static str, run: fn(&Session) -> Outcome) -> Definition {
+    Definition {
         name,
         what,
         client: false,
         needs_binary: true,
-        full_only: false,
         after: &["build"],
         run,
     }
 }
 
 /// A step that needs only the source tree, so it can run during the build.
-const fn source(name: &'static str, what: &'static str, run: fn(&Session) -> Outcome) -> Step {
-    Step {
+const fn source(name: &'static str, what: &'static str, run: fn(&Session) -> Outcome) -> Definition {
+    Definition {
         needs_binary: false,
         after: &[],
         ..step(name, what, run)
     }
 }
 
-pub(super) const fn client(name: &'static str, what: &'static str, run: fn(&Session) -> Outcome) -> Step {
-    Step {
+pub(super) const fn client(
+    name: &'static str,
+    what: &'static str,
+    run: fn(&Session) -> Outcome,
+) -> Definition {
+    Definition {
         name,
         what,
         client: true,
@@ -55,16 +57,9 @@ pub(super) const fn client(name: &'static str, what: &'static str, run: fn(&Sess
     }
 }
 
-impl Step {
+impl Definition {
     const fn after(self, after: &'static [&'static str]) -> Self {
         Self { after, ..self }
-    }
-
-    const fn full_only(self) -> Self {
-        Self {
-            full_only: true,
-            ..self
-        }
     }
 
     const fn needs_tools(self) -> Self {
@@ -73,11 +68,11 @@ impl Step {
 }
 
 /// Returns every step.
-pub fn all() -> Outcome<Vec<Step>> {
+pub fn all() -> Outcome<Vec<Definition>> {
     Ok([FIXED, &cluster::files("cluster")?, &cluster::files("power")?].concat())
 }
 
-const FIXED: &[Step] = &[
+const FIXED: &[Definition] = &[
     source("format", "rustfmt", |session| {
         cargo(session, &["fmt", "--all", "--check"])
     }),
@@ -163,12 +158,12 @@ const FIXED: &[Step] = &[
             )
         },
     ),
-    step(
+    client(
         "chaos-power-cut",
         "linearizability under process, network and disk faults",
         |session| chaos(session, "--minutes=1 --power-cut"),
     ),
-    step(
+    client(
         "chaos-startup",
         "a rollback and wrong clocks at startup, under load",
         |session| {
@@ -177,28 +172,23 @@ const FIXED: &[Step] = &[
                 "--minutes=0 --fault=rollback --fault=boot-1970 --fault=boot-future",
             )
         },
-    )
-    .full_only(),
-    step("chaos-real-disks", "linearizability on real disks", |session| {
+    ),
+    client("chaos-real-disks", "linearizability on real disks", |session| {
         chaos(session, "--minutes=1")
-    })
-    .full_only(),
-    step("chaos-witness", "linearizability with a witness", |session| {
+    }),
+    client("chaos-witness", "linearizability with a witness", |session| {
         chaos(session, "--minutes=1 --witness")
-    })
-    .full_only(),
+    }),
     step(
         "upgrade",
         "a rolling upgrade from the last release, under load",
         |session| tried(session, &["upgrade", "--from", RELEASE]),
-    )
-    .full_only(),
+    ),
     step(
         "cargo-install",
         "cargo install --locked --git, then S3 outside the checkout",
         super::install::from_git,
-    )
-    .full_only(),
+    ),
     step("bit-rot", "a flipped bit in each kind of file", |session| {
         tried(session, &["torture", "bit-rot"])
     }),
@@ -234,8 +224,7 @@ const FIXED: &[Step] = &[
         "pictures",
         "the planner's pictures and page to print in Chromium: texts apart, inside, readable",
         console::pictures,
-    )
-    .full_only(),
+    ),
     client(
         "ipfs",
         "the gateway specifications' cases over their CAR fixtures",
@@ -245,8 +234,7 @@ const FIXED: &[Step] = &[
         "helia",
         "helia fetches by the trustless gateway and Bitswap, and refuses changed blocks",
         helia::helia,
-    )
-    .full_only(),
+    ),
     client("cids", "object CIDs against ipfs-unixfs-importer", clients::cids),
     client(
         "guides",
@@ -284,10 +272,8 @@ fn own(arguments: &[&str]) -> Outcome<Command> {
 }
 
 fn chaos(session: &Session, options: &str) -> Outcome {
-    // Without these programs the run leaves out some faults and lists them.
-    if let Err(error) = need(&["ip", "unshare", "faketime"]) {
-        println!("{error}");
-    }
+    // `chaos` itself only warns about faults that it cannot inject.
+    need(&["ip", "unshare", "faketime"])?;
     let arguments: Vec<_> = ["chaos"].into_iter().chain(options.split(' ')).collect();
     tried(session, &arguments)
 }
@@ -297,6 +283,16 @@ fn tests(session: &Session) -> Outcome {
     command.envs(session.full.then_some(("STEAD_TEST_FULL", "1")));
     if process::installed("cargo-nextest") {
         command.args(["nextest", "run"]);
+        // A filter, unlike --package, keeps the features of the workspace's build.
+        for package in crate::tidy::packages(&paths::root())? {
+            if session
+                .folders
+                .iter()
+                .any(|folder| Path::new(&package.dir).starts_with(folder))
+            {
+                command.arg(format!("--filterset=package(={})", package.name));
+            }
+        }
     } else {
         command.arg("test");
     }
@@ -311,7 +307,8 @@ fn tests(session: &Session) -> Outcome {
 /// Runs at the lowest priority, on the CPU time that the tests leave unused.
 fn lints(session: &Session) -> Outcome {
     rustix::process::nice(19)?;
-    let arguments = "clippy --quiet --workspace --all-targets --locked --keep-going -- -D warnings";
+    let arguments = "clippy --quiet --workspace --lib --bins --tests --examples \
+                     --features stead-fuzz/driver --locked --keep-going -- -D warnings";
     logged(session, process::cargo().args(arguments.split(' ')))
 }
 

@@ -1,6 +1,6 @@
 //! Other people's programs that tests need: installed where that is ours to do, else named with the command.
 
-use super::{NAMES, clients, console, helia};
+use super::{NAMES, clients, console};
 use crate::{Outcome, paths, process};
 use std::ffi::OsString;
 use std::fs::File;
@@ -17,11 +17,12 @@ pub fn lock(name: &str) -> Outcome<File> {
 
 /// Installs the tools ahead of time, during the build. Each step still checks for the ones it needs.
 pub fn install_all() -> Outcome {
-    programs(&PACKAGES.iter().map(|(program, _)| *program).collect::<Vec<_>>())?;
+    // Ceph is large, and no default step needs it.
+    let names = PACKAGES.iter().map(|(program, _)| *program);
+    programs(&Vec::from_iter(names.filter(|name| !name.starts_with("ceph"))))?;
     programs(&CONDA.iter().map(|(program, _)| *program).collect::<Vec<_>>())?;
     clients::python()?;
     console::scripts()?;
-    helia::scripts()?;
     database_clients()?;
     identity_peers()?;
     wasm_tools()?;

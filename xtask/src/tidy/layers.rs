@@ -115,6 +115,10 @@ pub struct Package {
     pub name: String,
     /// Its directory, from the root.
     pub dir: String,
+    /// Whether the manifest turns off the unit tests of the library.
+    pub skips_tests: bool,
+    /// Whether it turns off the library's doc tests.
+    pub skips_doctests: bool,
     /// What it depends on outside of its tests.
     dependencies: Vec<Dependency>,
 }
@@ -155,7 +159,11 @@ pub fn packages(root: &Path) -> Outcome<Vec<Package>> {
                 dir,
             });
         }
+        let mut targets = package["targets"].as_array().into_iter().flatten();
+        let library = targets.find(|target| target["kind"][0] == "lib");
         packages.push(Package {
+            skips_tests: library.is_some_and(|library| library["test"] == false),
+            skips_doctests: library.is_some_and(|library| library["doctest"] == false),
             name: text(&package["name"]),
             dir,
             dependencies,
@@ -248,6 +256,8 @@ mod tests {
         Package {
             name: name(dir),
             dir: dir.to_owned(),
+            skips_tests: false,
+            skips_doctests: false,
             dependencies: own.chain(other).collect(),
         }
     }

@@ -5,9 +5,11 @@
 
 mod docs;
 mod files;
+mod hidden_tests;
 mod layers;
 
 pub use files::sources;
+pub use layers::packages;
 
 use crate::args::Args;
 use crate::{Outcome, paths};
@@ -38,6 +40,7 @@ fn check() -> Outcome<Findings> {
     let packages = layers::packages(&root)?;
     layers::check(&packages, &mut findings);
     files::check(&root, &mut findings)?;
+    hidden_tests::check(&root, &packages, &mut findings)?;
     docs::check(&root, &packages, &mut findings)?;
     Ok(findings)
 }

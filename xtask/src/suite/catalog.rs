@@ -1,0 +1,136 @@
+//! Joins the definitions of the steps with their areas, tiers and costs in `steps.txt`.
+
+use super::steps::{self, Definition};
+use crate::Outcome;
+
+/// The suffix of a step that runs only the `essential` tests of a file.
+const ESSENTIAL: &str = ".essential";
+/// The area of the build, the lints and the Rust tests.
+pub const COMMON: &str = "common";
+
+/// The smallest run that includes a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tier {
+    /// `cargo xtask test`
+    Default,
+    /// `cargo xtask test AREA`, or `--all`.
+    Area,
+    /// `--full`
+    Full,
+}
+
+/// A unit of the suite, with its own process and log.
+pub struct Step {
+    pub name: &'static str,
+    /// The capability's folder, or [`COMMON`].
+    pub area: &'static str,
+    pub tier: Tier,
+    /// Expected wall time.
+    pub seconds: usize,
+    /// Expected average CPU use, in percent of one core.
+    pub load: usize,
+    /// The `--part` option of `tests/cluster/conftest.py`, if the step runs only a part of its file.
+    pub part: Option<&'static str>,
+    pub definition: Definition,
+}
+
+/// Returns every step, in the order of the summary.
+pub fn steps() -> Outcome<Vec<Step>> {
+    parse(include_str!("steps.txt"), &steps::all()?)
+        .map_err(|error| format!("xtask/src/suite/steps.txt: {error}").into())
+}
+
+fn parse(table: &'static str, definitions: &[Definition]) -> Outcome<Vec<Step>> {
+    let mut steps: Vec<Step> = Vec::new();
+    for line in table
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+    {
+        let step = row(line, definitions).map_err(|error| format!("{error} in `{line}`"))?;
+        if steps.iter().any(|other| other.name == step.name) {
+            return Err(format!("{} has two rows", step.name).into());
+        }
+        steps.push(step);
+    }
+    for Definition { name, .. } in definitions {
+        let split = steps
+            .iter()
+            .any(|step| step.name.strip_suffix(ESSENTIAL) == Some(name));
+        let step = steps.iter_mut().find(|step| step.name == *name);
+        step.ok_or_else(|| format!("add a row for {name}"))?.part = split.then_some("rest");
+    }
+    Ok(steps)
+}
+
+fn row(line: &'static str, definitions: &[Definition]) -> Outcome<Step> {
+    let [name, area, tier, wall, cpu] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+        return Err("expected five columns".into());
+    };
+    let file = name.strip_suffix(ESSENTIAL);
+    let definition = definitions
+        .iter()
+        .find(|definition| definition.name == file.unwrap_or(name));
+    let seconds = wall.parse::<usize>()?.max(1);
+    Ok(Step {
+        name,
+        area,
+        tier: match tier {
+            "default" => Tier::Default,
+            "area" => Tier::Area,
+            "full" => Tier::Full,
+            _ => return Err("unknown tier".into()),
+        },
+        seconds,
+        load: 100 * cpu.parse::<usize>()? / seconds,
+        part: file.map(|_| "essential"),
+        definition: *definition.ok_or("unknown step")?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::paths;
+
+    #[test]
+    fn every_step_has_exactly_one_row() {
+        let format = &steps::all().unwrap()[..1];
+        assert!(parse("format common default 1 1", format).is_ok());
+        for (table, expected) in [
+            ("", "add a row for format"),
+            ("format.essential common default 1 1", "add a row for format"),
+            ("format common default 1 1\nformat core area 1 1", "two rows"),
+            ("other common default 1 1", "unknown step"),
+        ] {
+            let error = parse(table, format).err().unwrap().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn every_area_is_a_folder_with_a_real_client_in_the_default_tier() {
+        let all = steps().unwrap();
+        for Step { area, .. } in all.iter().filter(|step| step.area != COMMON) {
+            assert!(paths::root().join(area).join("README.md").is_file(), "{area}");
+            let mut default = all.iter().filter(|step| step.tier == Tier::Default);
+            assert!(
+                default.any(|step| step.area == *area && step.definition.client),
+                "{area}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_file_is_split_if_and_only_if_it_has_essential_tests() {
+        for step in steps().unwrap() {
+            let file = format!("tests/{}.py", step.definition.name.replacen('-', "/test_", 1));
+            let text = std::fs::read_to_string(paths::root().join(file)).unwrap_or_default();
+            assert_eq!(
+                text.contains("mark.essential"),
+                step.part.is_some(),
+                "{}",
+                step.name
+            );
+        }
+    }
+}
