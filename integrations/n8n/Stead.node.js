@@ -45,7 +45,8 @@ async function upload(call) {
 
 /** @param {Call} call */
 async function list({ client, text }) {
-  const [[bucket, ...prefix], objects] = [text('prefix').split('/'), []];
+  const [bucket, ...prefix] = text('prefix').split('/');
+  const objects = [];
   let cursor;
   do {
     const page = await client.call('GET', `objects/${bucket}`, { query: { prefix: prefix.join('/'), cursor } });
@@ -71,6 +72,7 @@ function append({ client, text, json }) {
 
 /** @param {Call} call */
 async function read({ client, text }) {
+  /** @type {object[]} */
   const events = [];
   for (let page = { events: [], next: 0, more: true }; page.more;) {
     page = await client.call('GET', `streams/${text('stream')}`, { query: { after: page.next } });
@@ -124,7 +126,8 @@ class Stead {
 
   /** @this {any} n8n's IExecuteFunctions */
   async execute() {
-    const [client, output] = [new Client(await this.getCredentials('steadApi')), []];
+    const client = new Client(await this.getCredentials('steadApi'));
+    const output = [];
     for (const index of this.getInputData().keys()) {
       /** @param {string} name */
       const text = (name) => this.getNodeParameter(name, index);

@@ -14,11 +14,10 @@ from pathlib import Path
 import resp
 from accounts import enrol, ok, own_key, person, piped, policy, s3
 from databases import now, sql
+from information import add_schema
 from nbd import FUA, connect, fill
 from nodes import BINARY, Node
 from shares import mounted
-
-from information import add_schema
 
 FIXTURES = Path(__file__).parent.parent / "compat"
 PARTS = [b"first part " * 500_000, b"last part"]

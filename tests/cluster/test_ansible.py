@@ -8,11 +8,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from containers import Machine, packages
-from nodes import BINARY
-
 from compute import Registry, busybox, compute_cluster
+from containers import Machine, packages
 from information import INTEGRATIONS, add_schema
+from nodes import BINARY
 
 COLLECTION = INTEGRATIONS / "ansible"
 

@@ -6,7 +6,6 @@ import subprocess
 from pathlib import Path
 
 import pytest
-
 from compute import (
     ECHO_DISK,
     Registry,

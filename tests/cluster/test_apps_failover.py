@@ -6,9 +6,6 @@ import time
 from pathlib import Path
 
 import pytest
-from lab import NET
-from nodes import wait_for
-
 from compute import (
     POSTGRES,
     Registry,
@@ -23,6 +20,8 @@ from compute import (
     stead,
     up,
 )
+from lab import NET
+from nodes import wait_for
 
 ADDRESS, HOST = f"{NET}.100", "shop.example.org"
 MODULES = ["apps", "ci", "floating-ip", "ingress", "registry"]

@@ -7,7 +7,6 @@ import tarfile
 
 import pytest
 from accounts import piped
-
 from compute import Registry, Repository, busybox, compute_cluster, stead
 
 PIPELINE = """

@@ -8,10 +8,9 @@ from urllib.parse import urlsplit
 import pytest
 from access import fetch, is_aborted, stalled_upload
 from accounts import ok
+from compute import basic, build_probe
 from conftest import made
 from nodes import wait_for
-
-from compute import basic, build_probe
 
 
 @pytest.fixture(scope="module")

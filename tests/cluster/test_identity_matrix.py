@@ -26,11 +26,10 @@ from botocore import UNSIGNED, xform_name
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.utils import ArgumentGenerator
+from compute import Registry, basic
 from conftest import made
 from databases import sql
 from shares import Nfs, NfsError
-
-from compute import Registry, basic
 
 CANARY = "canary-of-main"
 CALLERS = ["anonymous", "revoked", "other", "reader", "writer"]

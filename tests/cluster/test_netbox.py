@@ -12,12 +12,11 @@ import psycopg
 import pytest
 from access import fetch
 from accounts import command
+from compute import compute_cluster, stead
+from information import postgres
 from nodes import wait_for
 from servers import free_port, running
 from test_vms import ECHO_DISK
-
-from compute import compute_cluster, stead
-from information import postgres
 
 URL, TOKEN = "http://127.0.0.1:8000", "nbt_steadtestkey." + "t" * 40
 CONFIGURATION = """

@@ -5,7 +5,6 @@ import os
 import struct
 
 import pytest
-
 from shares import Nfs, errno_of, export, keys, libnfs, node  # noqa: F401
 from storage import MIB, check, put, refused, verify
 from test_backup import restored

@@ -6,9 +6,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from nodes import BINARY
-
 from information import INTEGRATIONS, postgres
+from nodes import BINARY
 
 PROCESS = INTEGRATIONS / "invoice/process.yaml"
 

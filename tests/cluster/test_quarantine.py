@@ -5,7 +5,6 @@ import pathlib
 import shutil
 
 import pytest
-
 from nodes import PATIENCE, Node, start_all, wait_for
 from test_partitions import get, put
 

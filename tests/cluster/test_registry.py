@@ -8,9 +8,8 @@ import subprocess
 import time
 
 import pytest
-from nodes import wait_for
-
 from compute import MANIFEST, Registry, busybox, compute_cluster, digest, layer
+from nodes import wait_for
 
 INDEX = "application/vnd.oci.image.index.v1+json"
 

@@ -3,9 +3,8 @@
 import select
 
 from access import fetch, read_until_closed, stalled_upload
-from servers import free_port
-
 from information import javascript
+from servers import free_port
 
 PUBLIC = """@prefix acl: <http://www.w3.org/ns/auth/acl#>.
 <#all> a acl:Authorization; acl:agentClass <http://xmlns.com/foaf/0.1/Agent>; acl:default <./>; acl:mode acl:Read."""

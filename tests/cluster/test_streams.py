@@ -12,10 +12,9 @@ from pathlib import Path
 import pytest
 from accounts import call, ok, own_key, person, piped, policy, send
 from conftest import made
+from information import events, javascript, put
 from nodes import wait_for
 from servers import free_port
-
-from information import events, javascript, put
 
 
 @pytest.fixture(scope="module")

@@ -10,9 +10,8 @@ from accounts import call, ok, piped, s3, s3_code
 from botocore.exceptions import ClientError
 from conftest import made
 from databases import Refused, request
-from shares import Dav, Nfs, NfsError
-
 from information import add_schema, events, javascript, put
+from shares import Dav, Nfs, NfsError
 
 BILLING = """
 type Customer struct { name String }

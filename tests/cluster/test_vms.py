@@ -5,11 +5,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from compute import ECHO_DISK, compute_cluster, request, stead
 from guest import build_initrd
 from lab import NET
 from nodes import BINARY, wait_for
-
-from compute import ECHO_DISK, compute_cluster, request, stead
 
 # The guest reads the NoCloud disk as cloud-init does, and keeps a file on its boot disk.
 SCRIPT = """

@@ -9,7 +9,6 @@ import subprocess
 from urllib.parse import urlsplit
 
 import pytest
-
 from shares import Dav, export, keys, node  # noqa: F401
 from storage import MIB, put, verify
 

@@ -50,7 +50,8 @@ Checks and tests:
   crash [--rounds N] [--seed N] [--power-cut]
       Kill a node under load. --power-cut also discards unsynced writes
   torture [NAME]...
-      Test bit rot, a full disk, slow or idle clients, and error handling
+      Test a single node: bit-rot, disk-full, slow-clients, idle-connections,
+      refusals or volume-power-cut
   chaos [--minutes N] [--seed N] [--nodes 3|5] [--witness] [--power-cut]
         [--fault NAME]... [--no-guest] [--no-redis] [--keep] [--json]
       Inject faults into a cluster under S3, lock, SQL and Redis load, and

@@ -15,14 +15,13 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).parents[3] / "tests/cluster"))
 
+import compute
 import lab
 import test_apps_failover as shop
 from access import fetch
 from accounts import ok
 from nodes import Node, wait_for
 from servers import running
-
-import compute
 
 ROUNDS = int(sys.argv[1])
 LAYER_MIB = 256

@@ -13,10 +13,9 @@ sys.path.append(str(Path(__file__).parents[3] / "tests/cluster"))
 import umadb
 from accounts import ok
 from conftest import made
+from information import add_schema
 from nodes import Node
 from servers import free_port, running
-
-from information import add_schema
 
 ROUNDS = int(sys.argv[1])
 REQUESTS = 32 * 200 * ROUNDS

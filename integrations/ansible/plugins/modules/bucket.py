@@ -27,7 +27,7 @@ def main() -> None:
     options = {"versioned": {"type": "bool", "default": False}, "copies": {"type": "int"}, "schema": {"type": "str"}}
     stead = Stead({"name": {"type": "str", "required": True}, "state": STATE, **options})
     name, copies, schema = (stead.options[option] for option in ("name", "copies", "schema"))
-    bucket = next((own for own in stead.read("bucket", "list")["buckets"] if own["name"] == name), {})
+    bucket: dict = next((own for own in stead.read("bucket", "list")["buckets"] if own["name"] == name), {})
     if stead.options["state"] == "absent":
         if bucket:
             stead.change("bucket", "delete", "--", name)
