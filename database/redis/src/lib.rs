@@ -139,5 +139,7 @@ pub fn fuzz_requests(input: &[u8]) {
     );
     let (pattern, text) = input.split_at(input.len() / 2);
     glob::matches(pattern, text);
-    _ = lua::pattern::search(text, pattern, 0, &|| true);
+    // Backtracking can be exponential. In a script, the timeout ends it.
+    let checks = std::cell::Cell::new(0);
+    _ = lua::pattern::search(text, pattern, 0, &|| checks.replace(checks.get() + 1) < 16);
 }
