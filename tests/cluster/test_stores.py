@@ -179,6 +179,20 @@ def test_history_multipart_copies_and_offline_reads_work(node):
     assert node.output("cat", "box/o6", "--at", str(position)) == old
 
 
+@pytest.mark.essential
+def test_gc_deletes_nothing_while_a_members_pins_are_unknown(cluster, node, nas):
+    for key in moved(node):
+        node.s3().delete_object(Bucket="box", Key=key)
+    other, before = cluster.of(2).nodes[1], set(packs(nas))
+    other.kill()
+    assert "are unknown" in refused(node, "gc", "--retention", "0s", "--grace", "0s")
+    assert before <= set(packs(nas))
+    other.start()
+    cluster.settle()
+    node.run("gc", "--retention", "0s", "--grace", "0s")
+    assert before - set(packs(nas))
+
+
 def test_gc_frees_deleted_objects_and_rewrites_sparse_packs(node, nas):
     objects = moved(node) | put(node, {f"small{number}": os.urandom(20_000) for number in range(40)})
     settle(node)

@@ -184,12 +184,22 @@ impl Worker {
 
     /// The roots that a snapshot at `position` may miss: a copy pins its source, and then appears in the log.
     async fn roots_in_use(&self, mut position: u64) -> Result<Vec<Cid>, StateError> {
-        let pins = self
+        let mut roots = Vec::new();
+        for (node, pins) in self
             .host
-            .broadcast::<Vec<String>>(&Request::StorePins, PINS_TIMEOUT)
-            .await;
-        let pins = pins.into_iter().flat_map(|(_, pins)| pins.unwrap_or_default());
-        let mut roots: Vec<Cid> = pins.filter_map(|cid| cid.parse().ok()).collect();
+            .request_members::<Vec<String>>(&Request::StorePins, PINS_TIMEOUT)
+            .await
+        {
+            let pins = pins.map_err(|error| {
+                let node = self.host.cluster().display_name(&node);
+                StateError::Unavailable(format!(
+                    "the blocks in use on node {node} are unknown ({error}); start or remove that node"
+                ))
+            })?;
+            for pin in pins {
+                roots.push(pin.parse::<Cid>().map_err(StateError::invalid)?);
+            }
+        }
         let context = self.host.context();
         context.log().caught_up().await?;
         let end = context.views.position(&context.tenant);
