@@ -15,6 +15,8 @@ const INODES_PER_EVENT: usize = 100;
 
 pub struct Edit<'a> {
     pub tree: &'a Tree<'a>,
+    /// The MD5 of the content that [`Self::update`] writes, for clients that keep one in the metadata.
+    pub md5: Option<[u8; 16]>,
     batch: Batch,
     /// The content of directory markers.
     empty: Content,
@@ -71,6 +73,7 @@ impl<'a> Edit<'a> {
             batch: share.files.objects.batch(&share.bucket, &share.caller),
             rows: BTreeMap::new(),
             root: None,
+            md5: None,
             is_empty: true,
         })
     }
@@ -133,6 +136,7 @@ impl<'a> Edit<'a> {
             attributes::change_xattrs(&mut version.metadata, &change.xattrs)?;
             if let Some(content) = content {
                 version.content = content.clone();
+                crate::checksum::replace(&mut version, self.md5);
             }
             if entry.key.is_empty() {
                 self.tree.authorize_write("")?;

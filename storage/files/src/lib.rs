@@ -9,8 +9,10 @@
 mod api;
 mod attributes;
 mod changes;
+mod checksum;
 mod edit;
 mod error;
+mod flush;
 mod locks;
 mod namespace;
 mod pending;
@@ -104,6 +106,7 @@ impl Module for FilesModule {
             locks: Default::default(),
         });
         locks::start(&files);
+        flush::start(&files);
         host.provide(files);
         Ok(())
     }

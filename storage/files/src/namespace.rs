@@ -15,6 +15,15 @@ const MAX_RENAME_ENTRIES: usize = 10_000;
 const MAX_RENAME_BYTES: usize = 14 << 20;
 const SETGID: u32 = 0o2000;
 
+/// The destinations that a rename may replace.
+#[derive(Clone, Copy, PartialEq)]
+enum Replace {
+    Nothing,
+    /// A file with a file, or an empty directory with a directory.
+    SameKind,
+    Anything,
+}
+
 pub(crate) fn check_name(name: &str) -> Result<()> {
     match name {
         _ if name.len() > MAX_NAME_BYTES => Err(ErrorKind::NameTooLong.into()),
@@ -100,6 +109,24 @@ impl Share {
 
     /// Renames a file, or a directory with everything in it. With `replace`, an existing destination is removed.
     pub async fn rename(&self, from: (Node, &str), to: (Node, &str), replace: bool) -> Result<()> {
+        self.rename_with(
+            from,
+            to,
+            if replace {
+                Replace::SameKind
+            } else {
+                Replace::Nothing
+            },
+        )
+        .await
+    }
+
+    /// Like [`Self::rename`], but replaces any destination, even a directory with contents.
+    pub async fn rename_over(&self, from: (Node, &str), to: (Node, &str)) -> Result<()> {
+        self.rename_with(from, to, Replace::Anything).await
+    }
+
+    async fn rename_with(&self, from: (Node, &str), to: (Node, &str), replace: Replace) -> Result<()> {
         writable(from.0).and(writable(to.0))?;
         self.edit(|edit| {
             let tree = edit.tree;
@@ -108,8 +135,24 @@ impl Share {
             if source.is_directory() && to_directory.key.starts_with(&source.key) {
                 return Err(ErrorKind::Invalid.with("a directory cannot be moved into itself"));
             }
-            let key = match tree.child(&to_directory, to.1)?.filter(|_| replace) {
+            let key = match tree
+                .child(&to_directory, to.1)?
+                .filter(|_| replace != Replace::Nothing)
+            {
                 Some(old) if old.inode == source.inode => return Ok(()),
+                Some(old)
+                    if old.is_directory()
+                        && source.key.starts_with(&old.key)
+                        && replace == Replace::Anything =>
+                {
+                    return Err(ErrorKind::NotEmpty.into());
+                }
+                Some(old)
+                    if replace == Replace::Anything && (old.is_directory() || source.is_directory()) =>
+                {
+                    tokio::task::block_in_place(|| delete_tree(edit, old))?;
+                    child_key(&to_directory, to.1, source.is_directory())
+                }
                 Some(old) => {
                     check_removable(tree, &old, source.is_directory())?;
                     release(edit, &old)?;
@@ -146,6 +189,21 @@ fn existing(tree: &Tree<'_>, directory: &Entry, name: &str) -> Result<Entry> {
     }
 }
 
+fn child_key(directory: &Entry, name: &str, is_directory: bool) -> String {
+    format!("{}{name}{}", directory.key, if is_directory { "/" } else { "" })
+}
+
+/// Deletes a file, or a directory with everything in it.
+fn delete_tree(edit: &mut Edit<'_>, root: Entry) -> Result<()> {
+    let entries = match root.is_directory() {
+        true => subtree(edit.tree, &root, 0)?,
+        false => vec![root],
+    };
+    entries
+        .iter()
+        .try_for_each(|entry| edit.unlink(entry).and_then(|()| edit.delete(entry)))
+}
+
 /// Requires a name to be free, and returns its key.
 pub(crate) fn claim(
     edit: &mut Edit<'_>,
@@ -153,7 +211,7 @@ pub(crate) fn claim(
     name: &str,
     is_directory: bool,
 ) -> Result<String> {
-    let key = format!("{}{name}{}", directory.key, if is_directory { "/" } else { "" });
+    let key = child_key(directory, name, is_directory);
     if edit.tree.child(directory, name)?.is_some() {
         return edit.tree.authorize_write(&key).and(Err(ErrorKind::Exists.into()));
     }

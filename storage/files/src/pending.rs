@@ -3,8 +3,8 @@
 //! A file's *verifier* changes whenever its uncommitted writes may have been lost. Clients compare the verifiers of their
 //! writes with that of the commit.
 
+use crate::checksum;
 use crate::edit::{Edit, MAX_ATTEMPTS, writable};
-
 use crate::{Change, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, Node, Result, Share, Stat, Time};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
@@ -20,8 +20,8 @@ use stead_objects::Editor;
 use stead_view::ObjectRecord;
 use tokio::sync::OwnedMutexGuard;
 
-/// A file that is not written for this long is committed.
-const IDLE: Duration = Duration::from_secs(30);
+/// The longest time that a write stays uncommitted.
+const WRITE_BACK_INTERVAL: Duration = Duration::from_secs(30);
 /// Changed leaves that one file keeps in memory.
 pub const MAX_DIRTY_LEAVES: usize = 8;
 /// Above this total, writers first store their leaves, and then commit every write.
@@ -44,7 +44,7 @@ pub struct Writes {
     is_closed: AtomicBool,
 }
 
-/// Outlives its commit by at least [`IDLE`], so a reader that found none has not missed one.
+/// Outlives its commit by at least [`WRITE_BACK_INTERVAL`], so a reader that found none has not missed one.
 pub struct Slot {
     pending: Arc<tokio::sync::Mutex<Option<Pending>>>,
     used: Mutex<Instant>,
@@ -87,6 +87,20 @@ impl Writes {
 
     fn verifier(&self, inode: u64) -> &AtomicU64 {
         &self.verifiers[(inode % self.verifiers.len() as u64) as usize]
+    }
+
+    /// Commits the writes to one bucket, or to all.
+    pub async fn flush(&self, bucket: Option<&str>) {
+        let slots: Vec<_> = self.slots.lock().values().cloned().collect();
+        for slot in slots {
+            let mut slot = slot.pending.lock().await;
+            if slot
+                .as_ref()
+                .is_some_and(|pending| bucket.is_none_or(|bucket| bucket == pending.share.bucket))
+            {
+                commit_in_background(&mut slot).await;
+            }
+        }
     }
 
     /// Commits all writes and refuses new ones.
@@ -380,8 +394,11 @@ async fn commit(slot: &mut Option<Pending>) -> Result<()> {
         });
         let (tree, mut pending) = (tree?, pending.ok_or(ErrorKind::Io)?);
         let links = tree.links(pending.inode)?;
-        pending.rebase(links[0].file()?).await?;
+        let current = links[0].file()?;
+        pending.rebase(current).await?;
+        pending.editor.keep_parity_of(current);
         let (content, mut edit) = (pending.editor.finish().await?, Edit::new(&tree).await?);
+        edit.md5 = checksum::recompute(&pending.editor, current, share.files.host.context().now()).await;
         edit.update(&links, &pending.change, Some(&content))?;
         let result = edit.commit().await;
         pending.committed = result.is_ok();
@@ -399,30 +416,32 @@ async fn commit(slot: &mut Option<Pending>) -> Result<()> {
     Err(ErrorKind::Unavailable.with("too many concurrent changes"))
 }
 
-/// Commits a file once it is idle, and then removes its slot.
+/// The writer learns of a failure from the verifier.
+async fn commit_in_background(slot: &mut Option<Pending>) {
+    if let Err(error) = commit(slot).await
+        && error.kind != ErrorKind::Stale
+    {
+        tracing::warn!(%error, "cannot commit a file's writes");
+    }
+}
+
+/// Commits a file periodically, and removes its slot once it is idle.
 async fn write_back(writes: Arc<Writes>, id: (u64, u64), slot: Arc<Slot>) {
     let mut was_clean = false;
     loop {
         let used = *slot.used.lock();
-        tokio::time::sleep(IDLE).await;
+        tokio::time::sleep(stead_runtime::scaled(WRITE_BACK_INTERVAL)).await;
         let mut pending = slot.pending.lock().await;
         {
             let mut slots = writes.slots.lock();
-            if *slot.used.lock() != used {
-                was_clean = false;
-                continue;
-            }
+            was_clean &= *slot.used.lock() == used;
             // The map and this task hold the only references.
             if was_clean && pending.is_none() && Arc::strong_count(&slot) <= 2 {
                 slots.remove(&id);
                 return;
             }
         }
-        if let Err(error) = commit(&mut pending).await
-            && error.kind != ErrorKind::Stale
-        {
-            tracing::warn!(%error, "cannot commit a file's writes");
-        }
+        commit_in_background(&mut pending).await;
         was_clean = pending.is_none();
     }
 }

@@ -95,6 +95,26 @@ impl Share {
     /// Copies a file, from this bucket or another, by sharing its blocks.
     pub async fn copy(&self, source: Download, path: &[&str], replace: bool) -> Result<()> {
         self.upload(path, false, false).await?;
+        self.copy_object(source, path, replace).await
+    }
+
+    /// Like [`Self::copy`], to the path of a directory. The directory hides the copy until it is removed.
+    pub async fn copy_behind_directory(&self, source: Download, path: &[&str]) -> Result<()> {
+        writable(self.resolve(path).await?.node)?;
+        self.copy_object(source, path, true).await
+    }
+
+    /// Fails unless the caller may delete this file.
+    pub async fn check_delete(&self, path: &[&str]) -> Result<()> {
+        writable(self.resolve(path).await?.node)?;
+        Ok(self
+            .files
+            .objects
+            .batch(&self.bucket, &self.caller)
+            .delete(&path.join("/"))?)
+    }
+
+    async fn copy_object(&self, source: Download, path: &[&str], replace: bool) -> Result<()> {
         let request = stead_objects::CopyRequest {
             source_bucket: source.share.bucket,
             source_key: source.key,

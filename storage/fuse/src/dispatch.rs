@@ -19,9 +19,6 @@ use stead_files::{
     Change, DirEntry, Kind, LockRange, MAX_NAME_BYTES, NewFile, Node, Stat, Time, Usage, Xattrs,
 };
 
-/// The file handle of a file that is open for writing.
-const WRITER: FileHandle = FileHandle(1);
-
 pub struct Dispatcher(pub Arc<Mount>);
 
 /// Runs `$work` in a task, and replies with `$ok` or with its error.
@@ -333,8 +330,7 @@ impl Filesystem for Dispatcher {
                     });
                 }
 
-                mount.opened(node, for_writing);
-                reply.opened(FileHandle(for_writing.into()), FopenFlags::empty());
+                reply.opened(mount.opened(node, for_writing), FopenFlags::empty());
             }
         )
     }
@@ -364,12 +360,12 @@ impl Filesystem for Dispatcher {
             reply,
             |mount| mount.call::<Stat>(request?).await.map_err(retry),
             |stat| {
-                mount.opened(stat.node, true);
+                let handle = mount.opened(stat.node, true);
                 reply.created(
                     &Duration::ZERO,
                     &mount.attributes(stat),
                     Generation(0),
-                    WRITER,
+                    handle,
                     FopenFlags::empty(),
                 );
             }
@@ -404,16 +400,20 @@ impl Filesystem for Dispatcher {
         _: FileHandle,
         offset: u64,
         data: &[u8],
-        _: WriteFlags,
-        _: OpenFlags,
+        write_flags: WriteFlags,
+        flags: OpenFlags,
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
         let (data, len) = (Bytes::copy_from_slice(data), data.len() as u32);
+        let appends = flags.0 & libc::O_APPEND != 0 && !write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         respond!(
             self,
             reply,
-            |mount| mount.write(mount.node(ino), offset, data).await,
+            |mount| match appends {
+                true => mount.append(mount.node(ino), data).await,
+                false => mount.write(mount.node(ino), offset, data).await,
+            },
             |()| reply.written(len)
         )
     }
@@ -448,25 +448,25 @@ impl Filesystem for Dispatcher {
         respond!(self, reply, |mount| extend(&mount).await, |()| reply.ok())
     }
 
-    fn flush(&self, _: &Call, ino: INodeNo, _: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
+    fn flush(&self, _: &Call, ino: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
         let node = self.0.node(ino);
         respond!(
             self,
             reply,
             |mount| mount
-                .flush(node)
+                .close(node, handle)
                 .await
                 .and(mount.unlock(node, owner.0, 0, u64::MAX).await),
             |()| reply.ok()
         )
     }
 
-    fn fsync(&self, _: &Call, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+    fn fsync(&self, _: &Call, ino: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
         let node = self.0.node(ino);
         respond!(
             self,
             reply,
-            |mount| mount.flush(node).await.and(mount.check_locks(node)),
+            |mount| mount.sync(node, handle).await.and(mount.check_locks(node)),
             |()| reply.ok()
         )
     }
@@ -482,7 +482,7 @@ impl Filesystem for Dispatcher {
         reply: ReplyEmpty,
     ) {
         let node = self.0.node(ino);
-        self.0.closed(node, handle == WRITER);
+        self.0.closed(node, handle);
         let release = async move |mount: &Mount| {
             if let Some(owner) = flock_owner {
                 let _ = mount.unlock(node, owner.0, 0, u64::MAX).await;

@@ -160,6 +160,7 @@ impl Mount {
                 true => tokio::time::sleep(POLL).await,
             }
         }
+        self.forget_stat(node);
         self.invalidate(node).await;
         Ok(())
     }

@@ -2,7 +2,8 @@
 
 use crate::mount::{Mount, Result, TTL};
 use bytes::Bytes;
-use fuser::Errno;
+use fuser::{Errno, FileHandle};
+use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::time::Instant;
 use stead_files::wire::Request;
@@ -11,8 +12,8 @@ use stead_runtime::{Rng, blocking};
 
 #[derive(Default)]
 pub struct OpenFile {
-    handles: usize,
-    writers: usize,
+    handles: HashMap<u64, Handle>,
+    last_handle: u64,
     /// The verifier of the uncommitted writes, and a count of all writes.
     verifier: Option<u64>,
     writes: u64,
@@ -20,13 +21,29 @@ pub struct OpenFile {
     stat: Option<(Stat, Instant)>,
     /// Attribute changes that wait for the flush. Archivers make several to each file.
     change: Change,
-    /// Whether the node has lost writes that no flush has reported yet.
-    lost: bool,
     /// The temporary name that keeps an unlinked file.
     hidden: Option<(Node, String)>,
 }
 
+/// One `open` call. Child processes and duplicated descriptors share it.
+struct Handle {
+    for_writing: bool,
+    /// Set when writes to the file are lost. Only `fsync` clears it, because any process may close a descriptor.
+    error: Option<Errno>,
+}
+
 impl OpenFile {
+    /// Records lost changes in every handle, whichever request noticed the loss.
+    fn fail(&mut self, error: Errno) {
+        for handle in self.handles.values_mut() {
+            handle.error.get_or_insert(error);
+        }
+    }
+
+    fn has_writer(&self) -> bool {
+        self.handles.values().any(|handle| handle.for_writing)
+    }
+
     fn recent(&self, now: Instant) -> Option<Stat> {
         self.stat
             .as_ref()
@@ -36,26 +53,68 @@ impl OpenFile {
 }
 
 impl Mount {
-    pub fn opened(&self, node: Node, for_writing: bool) {
+    pub fn opened(&self, node: Node, for_writing: bool) -> FileHandle {
         let mut open = self.open.lock();
         let file = open.entry(node).or_default();
-        file.handles += 1;
-        file.writers += usize::from(for_writing);
+        file.last_handle += 1;
+        file.handles.insert(
+            file.last_handle,
+            Handle {
+                for_writing,
+                error: None,
+            },
+        );
+        FileHandle(file.last_handle)
     }
 
     /// Counts a close at once, so that a following unlink does not take the file for open.
-    pub fn closed(&self, node: Node, for_writing: bool) {
+    pub fn closed(&self, node: Node, handle: FileHandle) {
         if let Some(file) = self.open.lock().get_mut(&node) {
-            file.handles -= 1;
-            file.writers -= usize::from(for_writing);
+            file.handles.remove(&handle.0);
         }
+    }
+
+    fn with_handle<T>(
+        &self,
+        node: Node,
+        handle: FileHandle,
+        action: impl FnOnce(&mut Handle) -> T,
+    ) -> Result<T> {
+        let mut open = self.open.lock();
+        let handle = open
+            .get_mut(&node)
+            .and_then(|file| file.handles.get_mut(&handle.0));
+        handle.map(action).ok_or(Errno::EBADF)
+    }
+
+    fn lost_writes(&self, file: &mut OpenFile) -> Errno {
+        self.warn("the node lost writes before they were flushed; the program gets an I/O error".into());
+        file.fail(Errno::EIO);
+        Errno::EIO
+    }
+
+    /// Handles `fsync`. It fails if writes were lost since the handle's last one.
+    pub async fn sync(&self, node: Node, handle: FileHandle) -> Result<()> {
+        let flushed = self.flush(node).await;
+        self.with_handle(node, handle, |handle| handle.error.take())?
+            .map_or(flushed, Err)
+    }
+
+    /// Handles the `close` of one descriptor.
+    pub async fn close(&self, node: Node, handle: FileHandle) -> Result<()> {
+        if !self.with_handle(node, handle, |handle| handle.for_writing)? {
+            return Ok(());
+        }
+        let flushed = self.flush(node).await;
+        self.with_handle(node, handle, |handle| handle.error)?
+            .map_or(flushed, Err)
     }
 
     /// Commits what memory maps wrote after the last close, and removes a temporary name.
     pub async fn release(&self, node: Node) -> Result<()> {
         let flushed = self.flush(node).await;
         let hidden = match self.open.lock().entry(node) {
-            Entry::Occupied(file) if file.get().handles == 0 => file.remove().hidden,
+            Entry::Occupied(file) if file.get().handles.is_empty() => file.remove().hidden,
             _ => None,
         };
         if let Some((directory, name)) = hidden {
@@ -104,12 +163,18 @@ impl Mount {
         Ok(())
     }
 
+    /// Writes at the end of the file. The kernel's offset is a cached size, which misses the appends of other mounts.
+    /// The request still names an offset, so it is safe to repeat.
+    pub async fn append(&self, node: Node, data: Bytes) -> Result<()> {
+        self.write(node, self.stat(node).await?.size, data).await
+    }
+
     pub async fn set(&self, node: Node, change: Change) -> Result<Stat> {
         let is_plain = change.size.is_none()
             && change.xattrs.is_empty()
             && ![change.atime, change.mtime].contains(&Some(Time::Now));
         let mut is_open = false;
-        if let Some(file) = self.open.lock().get_mut(&node).filter(|file| file.writers > 0) {
+        if let Some(file) = self.open.lock().get_mut(&node).filter(|file| file.has_writer()) {
             if let Some(stat) = file.recent(self.clock.instant()).filter(|_| is_plain) {
                 file.change.merge(&change, 0);
                 return Ok(stat);
@@ -146,6 +211,9 @@ impl Mount {
             .filter(|file| file.change == change)
         {
             (file.change, file.stat) = (Change::default(), None);
+            if let Err(error) = &sent {
+                file.fail(*error);
+            }
         }
         Ok(sent?.1)
     }
@@ -154,15 +222,18 @@ impl Mount {
     fn wrote(&self, stat: Stat, verifier: u64) {
         let mut open = self.open.lock();
         let file = open.entry(stat.node).or_default();
-        file.lost |= file
+        if file
             .verifier
             .replace(verifier)
-            .is_some_and(|earlier| earlier != verifier);
+            .is_some_and(|earlier| earlier != verifier)
+        {
+            self.lost_writes(file);
+        }
         file.writes += 1;
         file.stat = Some((stat, self.clock.instant()));
     }
 
-    /// Makes this mount's writes to a file durable, or reports once that some were lost.
+    /// Makes this mount's writes to a file durable, or fails if some were lost.
     pub async fn flush(&self, node: Node) -> Result<()> {
         // Without the attributes, no further change is left waiting.
         self.forget_stat(node);
@@ -179,15 +250,15 @@ impl Mount {
             Some(verifier) => verifier,
             None => self.call(Request::Sync(node)).await?,
         };
-        let lost = self.open.lock().get_mut(&node).is_some_and(|file| {
-            file.verifier = file.verifier.filter(|_| file.writes != writes);
-            std::mem::take(&mut file.lost)
-        });
-        if lost || verifier != expected {
-            self.warn("the node lost writes before they were flushed; the program got an I/O error".into());
-            return Err(Errno::EIO);
+        let mut open = self.open.lock();
+        let Some(file) = open.get_mut(&node) else {
+            return Ok(());
+        };
+        file.verifier = file.verifier.filter(|_| file.writes != writes);
+        match verifier == expected {
+            true => Ok(()),
+            false => Err(self.lost_writes(file)),
         }
-        Ok(())
     }
 
     /// Flushes and releases all files. Returns whether that succeeded.
@@ -196,6 +267,12 @@ impl Mount {
         let mut succeeded = true;
         for node in nodes {
             succeeded &= self.flush(node).await.is_ok();
+            let has_error = |file: &OpenFile| {
+                file.handles
+                    .values()
+                    .any(|handle| handle.for_writing && handle.error.is_some())
+            };
+            succeeded &= !self.open.lock().get(&node).is_some_and(has_error);
             let hidden = self
                 .open
                 .lock()
@@ -212,7 +289,7 @@ impl Mount {
     pub async fn keeping_open(&self, directory: Node, name: &str, remove: Request) -> Result<()> {
         self.open.lock().values_mut().for_each(|file| file.stat = None);
         let mut hidden = None;
-        if self.open.lock().values().any(|file| file.handles > 0)
+        if self.open.lock().values().any(|file| !file.handles.is_empty())
             && let Ok(stat) = self
                 .call::<Stat>(Request::Lookup(directory, name.to_owned()))
                 .await
@@ -221,7 +298,7 @@ impl Mount {
                 .open
                 .lock()
                 .get(&stat.node)
-                .is_some_and(|file| file.handles > 0 && file.hidden.is_none())
+                .is_some_and(|file| !file.handles.is_empty() && file.hidden.is_none())
         {
             let temporary = format!(".fuse_hidden{}", hex::encode(Rng::system().bytes::<8>()));
             // A full quota must not prevent the removal.
@@ -236,7 +313,7 @@ impl Mount {
                 .open
                 .lock()
                 .get_mut(&node)
-                .filter(|file| file.handles > 0 && removed.is_ok())
+                .filter(|file| !file.handles.is_empty() && removed.is_ok())
                 .map(|file| file.hidden = Some((directory, name.clone())));
             if is_kept.is_none() {
                 self.call::<()>(Request::Remove(directory, name, false)).await?;

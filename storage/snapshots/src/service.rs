@@ -126,6 +126,9 @@ impl Snapshots {
         if !is_valid || name.len() > 64 {
             return Err(ApiError::invalid(format!("invalid snapshot name {name:?}")).next("use up to 64 letters, digits, dots, hyphens and underscores, starting with a letter or digit"));
         }
+        if let Some(files) = self.host.registry().service::<stead_files::Files>() {
+            files.flush(Some(bucket)).await;
+        }
         let batch = self.guarded(caller, bucket, (bucket, name), &Created {}).await?;
         let (existing, refuse) = (self.list(bucket)?, |message| {
             ApiError::new(StatusCode::CONFLICT, codes::CONFLICT, message)

@@ -2,6 +2,7 @@
 
 mod file;
 mod locks;
+mod overwrite;
 mod server;
 mod session;
 

@@ -172,6 +172,20 @@ impl Server {
                     .await
             }
         };
+        if response.status() == StatusCode::NO_CONTENT
+            && let Err(error) = session.remove_postponed().await
+        {
+            let message = format!("The copy is complete, but old files remain in the destination: {error}");
+            session.report(error);
+            return Err((
+                session
+                    .0
+                    .failure
+                    .get()
+                    .map_or(StatusCode::CONFLICT, |(status, _)| *status),
+                message,
+            ));
+        }
         // The library has no status for some errors, and no place for their cause.
         match session
             .0
@@ -254,15 +268,18 @@ async fn check_paths(session: &Session, parts: &Parts) -> Result<(), Refusal> {
             "The destination must be in a bucket, and must neither contain the source nor be inside it",
         );
     }
-    match session.stat(&source_path).await.map(|stat| stat.kind) {
-        Ok(Kind::Directory) if method == "MOVE" && source[0] != destination[0] => {
-            return Err((
-                StatusCode::BAD_GATEWAY,
-                "A directory cannot move to another bucket; copy it instead".into(),
-            ));
-        }
-        Ok(Kind::Directory) | Err(_) => {}
-        Ok(_) => _ = session.0.replaced.set(destination.join("/")),
+    let changes_bucket = method == "MOVE" && source.first() != destination.first();
+    if changes_bucket
+        && session
+            .stat(&source_path)
+            .await
+            .is_ok_and(|stat| stat.kind == Kind::Directory)
+    {
+        return Err((
+            StatusCode::BAD_GATEWAY,
+            "A directory cannot move to another bucket; copy it instead".into(),
+        ));
     }
+    session.0.destination.protect(&destination);
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The file system of one request. Its root lists the buckets.
 
 use crate::file::{Entry, File, Metadata};
+use crate::overwrite::Overwrite;
 use crate::server::Server;
 use dav_server::davpath::DavPath;
 use dav_server::fs::{
@@ -23,8 +24,7 @@ pub struct Context {
     pub caller: Caller,
     /// The status and cause of the first error that the library cannot report.
     pub failure: OnceLock<(StatusCode, String)>,
-    /// The file that a copy or move replaces atomically, so that it must not be deleted first.
-    pub replaced: OnceLock<String>,
+    pub destination: Overwrite,
     /// The ETag that the request's conditions were evaluated against.
     seen: OnceLock<Option<String>>,
     bucket: String,
@@ -39,7 +39,7 @@ impl Context {
             server,
             caller,
             failure: OnceLock::new(),
-            replaced: OnceLock::new(),
+            destination: Overwrite::default(),
             seen: OnceLock::new(),
             is_conditional: ["if-match", "if-none-match", "if-unmodified-since", "if"]
                 .iter()
@@ -162,17 +162,57 @@ impl Session {
 
     async fn copy_file(&self, from: &DavPath, to: &DavPath) -> Result<()> {
         let ((source, stat), (destination, names)) = (self.resolve(from).await?, self.split(to)?);
-        destination
-            .copy(source.download(stat.node).await?, &names, self.0.overwrite)
-            .await
+        let (content, path) = (source.download(stat.node).await?, segments(to)?);
+        match !self.0.destination.reuse(&path, false) && self.0.destination.contains(&path) {
+            true => destination.copy_behind_directory(content, &names).await,
+            false => destination.copy(content, &names, self.0.overwrite).await,
+        }
+    }
+
+    /// Renames a file that a copied directory replaces, and deletes it only if the copy succeeds.
+    async fn set_aside(&self, path: &DavPath) -> Result<()> {
+        let (share, directory, name) = self.parent(path).await?;
+        let id = u32::from_le_bytes(self.0.server.host.context().rng.bytes());
+        let aside = format!("{}.replaced-{id:08x}", &name[..name.floor_char_boundary(200)]);
+        share
+            .rename((directory, name), (directory, &aside), false)
+            .await?;
+        let mut path = segments(path)?;
+        path.pop();
+        path.push(&aside);
+        self.0.destination.add_file(&path);
+        Ok(())
     }
 
     async fn remove(&self, path: &DavPath, is_directory: bool) -> Result<()> {
-        if !is_directory && self.0.replaced.get() == Some(&segments(path)?.join("/")) {
-            return Ok(());
+        let path = segments(path)?;
+        match self.0.destination.postpone(&path, is_directory) {
+            true => Ok(()),
+            false => self.remove_now(&path, is_directory).await,
         }
-        let (share, directory, name) = self.parent(path).await?;
-        share.remove(directory, name, is_directory).await
+    }
+
+    async fn remove_now(&self, path: &[&str], is_directory: bool) -> Result<()> {
+        let [bucket, parents @ .., name] = path else {
+            return Err(ErrorKind::NotPermitted.into());
+        };
+        let share = self.0.server.files.share(bucket, self.0.caller.clone());
+        share
+            .remove(share.resolve(parents).await?.node, name, is_directory)
+            .await
+    }
+
+    /// Deletes the entries of the old destination that were not replaced.
+    pub async fn remove_postponed(&self) -> Result<()> {
+        for (path, is_directory) in self.0.destination.take().into_iter().rev() {
+            let path: Vec<_> = path.iter().map(String::as_str).collect();
+            match self.remove_now(&path, is_directory).await {
+                // An implicit directory can vanish with its last entry.
+                Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::NotDirectory) => {}
+                result => result?,
+            }
+        }
+        Ok(())
     }
 
     async fn properties(&self, path: &DavPath) -> Result<Vec<DavProp>> {
@@ -261,10 +301,17 @@ impl DavFileSystem for Session {
 
     fn create_dir<'a>(&'a self, path: &'a DavPath) -> FsFuture<'a, ()> {
         self.run(async move {
+            let names = segments(path)?;
+            if self.0.destination.reuse(&names, true) {
+                return Ok(());
+            }
+            if self.0.destination.reuse(&names, false) {
+                self.set_aside(path).await?;
+            }
             if self.stat(path).await.is_ok() {
                 return Err(ErrorKind::Exists.into());
             }
-            if let [bucket] = segments(path)?[..] {
+            if let [bucket] = names[..] {
                 return match self
                     .0
                     .server
@@ -308,14 +355,21 @@ impl DavFileSystem for Session {
     fn rename<'a>(&'a self, from: &'a DavPath, to: &'a DavPath) -> FsFuture<'a, ()> {
         self.run(async move {
             if segments(from)?.first() != segments(to)?.first() {
+                let (source, names) = self.split(from)?;
+                source.check_delete(&names).await?;
                 self.copy_file(from, to).await?;
                 return self.remove(from, false).await;
             }
             let ((share, from, from_name), (_, to, to_name)) =
                 (self.parent(from).await?, self.parent(to).await?);
-            share
-                .rename((from, from_name), (to, to_name), self.0.overwrite)
-                .await
+            match self.0.destination.take().is_empty() {
+                true => {
+                    share
+                        .rename((from, from_name), (to, to_name), self.0.overwrite)
+                        .await
+                }
+                false => share.rename_over((from, from_name), (to, to_name)).await,
+            }
         })
     }
 

@@ -10,7 +10,7 @@ use md5::{Digest, Md5};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use stead_block::unixfs::{DagBuilder, LEAF_BYTES, Leaves};
-use stead_block::{Block, BlockWriter, Pin};
+use stead_block::{Block, BlockWriter, Pin, stripe};
 use stead_event::body::Part;
 use stead_event::{Cid, cids};
 use stead_log::command::INLINE_MAX;
@@ -64,6 +64,8 @@ pub struct Editor {
     open_run: Option<(Arc<Run>, u64)>,
     /// Inner nodes that need not be written again.
     known: HashSet<Cid>,
+    /// The stripe list of the original. Its leaves may have no other redundancy.
+    stripes: Option<Cid>,
     writer: Option<BlockWriter>,
     pins: Vec<Pin>,
 }
@@ -84,6 +86,7 @@ impl Objects {
             },
             open_run: None,
             known: HashSet::new(),
+            stripes: None,
             writer: None,
             pins: Vec::new(),
         };
@@ -97,6 +100,7 @@ impl Objects {
             context.store.clone(),
         );
         editor.pins.push(store.pin(&[root]));
+        editor.keep_parity_of(base);
         blocking(move || {
             let read = |cid: &Cid| {
                 editor.known.insert(*cid);
@@ -148,6 +152,11 @@ fn runs(record: &ObjectRecord, secret: Option<&Secret>) -> Result<Vec<Arc<Run>>,
     salts.into_iter().map(run).collect()
 }
 
+fn etag_prefix(root: &Cid) -> String {
+    let digest = root.hash().digest();
+    hex::encode(digest.get(..16).unwrap_or(digest)) + "-"
+}
+
 impl Editor {
     /// The largest object that can be edited. Its list of leaves takes 64 MiB.
     pub const MAX_BYTES: u64 = 1 << 40;
@@ -160,6 +169,22 @@ impl Editor {
                 size,
                 max: Self::MAX_BYTES,
             }),
+        }
+    }
+
+    /// Whether an editor wrote the content of this version, and it has several leaves.
+    pub fn wrote(record: &ObjectRecord) -> bool {
+        record
+            .cid
+            .is_some_and(|root| record.etag.starts_with(&etag_prefix(&root)))
+    }
+
+    /// Keeps the parity of the current version, which may have been erasure-coded since it was opened.
+    pub fn keep_parity_of(&mut self, current: &ObjectRecord) {
+        if let Some(list) = current.stripes
+            && self.stripes.replace(list) != Some(list)
+        {
+            self.pins.push(self.objects.context().store.pin(&[list]));
         }
     }
 
@@ -271,18 +296,13 @@ impl Editor {
             });
         }
         let root = self.store_tree().await?;
+        let stripes = self.store_stripe_list().await?;
         if let Some(writer) = self.writer.take() {
             self.pins.push(writer.finish().await?.pin);
         }
         let mut parts = self.parts();
         // The MD5 would require reading everything. The suffix tells S3 clients that this ETag is not one.
-        let etag = md5.unwrap_or_else(|| {
-            format!(
-                "{}-{}",
-                hex::encode(&root.hash().digest()[..16]),
-                parts.len().max(1)
-            )
-        });
+        let etag = md5.unwrap_or_else(|| format!("{}{}", etag_prefix(&root), parts.len().max(1)));
         let salt = parts.first().and_then(|part| part.salt.clone());
         let encryption = self
             .secret
@@ -295,6 +315,7 @@ impl Editor {
         Ok(Content {
             parts,
             encryption,
+            stripes,
             ..content(root, etag)
         })
     }
@@ -324,6 +345,36 @@ impl Editor {
             self.put_node(node).await?;
         }
         Ok(finished.root)
+    }
+
+    /// Lists the original's stripes that still contain a leaf. New leaves are replicated instead.
+    async fn store_stripe_list(&mut self) -> Result<Option<Cid>, ObjectError> {
+        let Some(list) = self.stripes else { return Ok(None) };
+        let stored = self.leaves.iter().filter_map(|leaf| match leaf.data {
+            Data::Stored(digest, _) => Some(digest),
+            _ => None,
+        });
+        let (stored, store) = (
+            stored.collect::<HashSet<_>>(),
+            self.objects.context().store.clone(),
+        );
+        let blocks = blocking(move || {
+            let (mut kept, mut scheme) = (Vec::new(), None);
+            stripe::each(list, &mut |cid| store.read(cid), &mut |cid, stripe| {
+                let mut digests = stripe.data.iter().filter_map(|(leaf, _)| cids::digest(leaf));
+                kept.extend(digests.any(|digest| stored.contains(&digest)).then_some(cid));
+                scheme = Some(stripe.scheme);
+            })?;
+            scheme.map_or(Ok(Vec::new()), |scheme| stripe::list(scheme, kept))
+        })
+        .await?;
+        let root = blocks.last().map(|block| block.cid);
+        if root != Some(list) {
+            for block in blocks {
+                self.put_node(block).await?;
+            }
+        }
+        Ok(root)
     }
 
     async fn put_node(&mut self, node: Block) -> Result<(), ObjectError> {

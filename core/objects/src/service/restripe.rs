@@ -4,7 +4,8 @@
 //! does not change. Done by whoever leads; what was begun and not ended is begun anew.
 //! Not done: states that are no version any more. They stay as they were until they are forgotten.
 
-use super::{ObjectError, Objects, keep_wanted};
+use super::{Editor, ObjectError, Objects, keep_wanted};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,7 +13,7 @@ use stead_block::stripe::{self, Scheme};
 use stead_block::unixfs::{LEAF_BYTES, Leaves};
 use stead_block::{Block, Keep};
 use stead_event::body::ObjectStriped;
-use stead_event::{Cid, Via};
+use stead_event::{Cid, Via, cids};
 use stead_log::Precondition;
 use stead_runtime::blocking;
 use stead_view::{ObjectRecord, VersionEntry, VersionQuery};
@@ -141,8 +142,10 @@ impl Restriping {
         };
         let stores = self.objects.context().stores();
         let is_external = || stores.is_some_and(|stores| stores.is_external(bucket, record.seq));
-        let wanted = scheme.filter(|_| record.size > LEAF_BYTES as u64 && !is_external());
-        if self.listed(record.stripes)? == wanted {
+        // A truncated file can have one leaf that is still in a stripe.
+        let is_large = record.size > LEAF_BYTES as u64 || record.stripes.is_some();
+        let wanted = scheme.filter(|_| is_large && !is_external());
+        if self.listed(record.stripes)? == wanted && !self.has_outgrown_stripes(cid, record).await? {
             return Ok(false);
         }
         let (stripes, pin) = match wanted {
@@ -180,6 +183,28 @@ impl Restriping {
             Err(ObjectError::NoSuchVersion { .. }) => Ok(false),
             appended => appended.map(|_| true),
         }
+    }
+
+    /// Whether edits have left more than an eighth of a file's leaves replicated. A last leaf often is.
+    async fn has_outgrown_stripes(&self, root: Cid, record: &ObjectRecord) -> Result<bool, ObjectError> {
+        let Some(list) = record.stripes.filter(|_| Editor::wrote(record)) else {
+            return Ok(false);
+        };
+        let (store, size) = (self.objects.context().store.clone(), record.size);
+        blocking(move || {
+            let mut replicated = HashSet::new();
+            for leaf in Leaves::new(|cid: &Cid| store.read(cid), root, size, None) {
+                replicated.insert(cids::digest(&leaf?.cid));
+            }
+            let total = replicated.len();
+            stripe::each(list, &mut |cid| store.read(cid), &mut |_, stripe| {
+                for (leaf, _) in &stripe.data {
+                    replicated.remove(&cids::digest(leaf));
+                }
+            })?;
+            Ok(replicated.len() > 1 + total / 8)
+        })
+        .await
     }
 
     /// The scheme of a list of stripes.
