@@ -114,6 +114,21 @@ def test_quorum_loss_alerts_once_across_restarts(cluster, hook, crash):
     hook.expect("consensus", "firing", "resolved")
 
 
+@pytest.mark.essential
+def test_an_alert_counts_objects_but_does_not_name_them(cluster, hook):
+    cluster.settings = FAST
+    node = cluster.found()
+    node.run("alert", "add", "ops", "--webhook", hook.url)
+    node.s3().create_bucket(Bucket="home")
+    node.s3().put_object(Bucket="home", Key="diagnosis.pdf", Body=bytes(200_000))
+    node.stop()
+    for pack in pathlib.Path(node.data, "blocks").glob("*.pack"):
+        pack.unlink()
+    assert "diagnosis.pdf" in node.start().run("doctor", check=False).stdout
+    assert "1 object" in json.dumps(hook.expect("blocks", "firing"))
+    assert "diagnosis" not in json.dumps([body for _, _, body in hook.requests])
+
+
 def test_checks_alert_after_the_receiver_comes_back(cluster, hook, tmp_path):
     # No disk here has SMART, so a script stands in for smartctl.
     passed = {"smart_status": {"passed": True}}

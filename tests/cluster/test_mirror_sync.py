@@ -279,6 +279,23 @@ def test_mistakes_in_the_fleet_file_and_options_are_named(mirror):
     assert refused.returncode == 2 and token[-40:] not in refused.stderr
 
 
+@pytest.mark.essential
+def test_an_embargoed_release_is_downloaded_once_and_published_when_it_opens(mirror, upstream):
+    for name in ("45/live.iso", "draft"):
+        upstream.write(name, "unreleased")
+    (upstream.root / "45").chmod(0o750)
+    (upstream.root / "draft").chmod(0o640)
+    mirror.configure("")
+    mirror.sync()
+    with open(next(mirror.tree.parents[1].glob("work/*/embargoed/45/live.iso")), "rb") as download:
+        mirror.sync()
+        assert os.listdir(mirror.tree) == ["readme"]
+        (upstream.root / "45").chmod(0o755)
+        mirror.sync()
+        assert sorted(os.listdir(mirror.tree)) == ["45", "readme"]
+        assert os.path.samestat(os.fstat(download.fileno()), (mirror.tree / "45/live.iso").stat())
+
+
 def test_filters_links_and_modes(mirror, upstream, tmp_path):
     for name in ("a.iso", "keep.iso", "tool"):
         upstream.write(name, "data")

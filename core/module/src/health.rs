@@ -34,3 +34,23 @@ pub fn fail(name: &str, message: impl Into<String>, next: impl Into<String>) -> 
         ..warn(name, message, next)
     }
 }
+
+const NAMES_MARK: &str = "; affected: ";
+
+/// Ends a message with the names of some of `total` objects. Alerts often go to third parties, and leave this part out.
+pub fn with_names(summary: String, names: impl IntoIterator<Item = String>, total: u64) -> String {
+    let names = Vec::from_iter(names);
+    let message = summary + NAMES_MARK + &names.join(", ");
+    match total.saturating_sub(names.len() as u64) {
+        0 => message,
+        more => format!("{message} and {more} more"),
+    }
+}
+
+/// Removes the names that [`with_names`] added, also from a message that quotes another.
+pub fn without_names(mut check: Check) -> Check {
+    if let Some(start) = check.message.find(NAMES_MARK) {
+        check.message.truncate(start);
+    }
+    check
+}

@@ -12,6 +12,7 @@ use stead_backup::{BackupError, Repository, Root, Source};
 use stead_block::BlockError;
 use stead_client::wire::LastBackup;
 use stead_event::{ChainHead, Cid, Position, Tenant};
+use stead_module::health::with_names;
 use stead_module::text::count;
 use stead_module::{Failure, codes};
 use stead_objects::{ObjectError, WriteContext};
@@ -84,10 +85,14 @@ pub fn require_complete(created: &Created) -> Result<(), Failure> {
         return Ok(());
     };
     let objects = count(created.missing.names.len() as u64, "object");
-    let message =
-        format!("the snapshot is incomplete: the cluster could not read {objects}, including {first:?}");
+    let message = format!("the snapshot is incomplete: the cluster could not read {objects}");
+    let message = with_names(
+        message,
+        [format!("{first:?}")],
+        created.missing.names.len() as u64,
+    );
     Err(Failure::new(codes::BACKUP_DAMAGED, message)
-        .next("bring offline nodes and disks back, run `stead scrub`, and repeat the backup"))
+        .next("bring offline nodes and disks back, free space on full ones, run `stead scrub`, and repeat the backup"))
 }
 
 /// Refuses a `target`, which need not exist yet, inside the directory that it is copied from.

@@ -176,7 +176,9 @@ fn require_complete(missing: &Missing) -> Result<(), Failure> {
         return Ok(());
     };
     let objects = count(missing.names.len() as u64, "object");
-    let message = format!("the snapshot lacks data of {objects}, including {first:?}");
+    let message = format!("the snapshot lacks data of {objects}");
+    let message =
+        stead_module::health::with_names(message, [format!("{first:?}")], missing.names.len() as u64);
     Err(Failure::new(codes::BACKUP_DAMAGED, message).next(
         "`stead backup verify` lists them; choose an intact snapshot with --snapshot, or restore the rest \
          with --allow-incomplete",

@@ -5,10 +5,10 @@
 use crate::apt::Suites;
 use crate::error::{Error, NO_SPACE, Result, TIMEOUT, UPSTREAM, bail};
 use crate::inventory::Inventory;
-use crate::rsync;
 use crate::store::{Store, Tree, remove};
 use crate::supervisor::Shared;
 use crate::verify::{HashCache, Verifier, invalidate, sha256};
+use crate::{embargo, rsync};
 use std::cell::Cell;
 use std::fs;
 use std::path::Path;
@@ -187,6 +187,7 @@ impl Attempt {
                 Ok(inventory)
             }),
             None => rsync::transfer(self, store, url).and_then(|()| {
+                embargo::withhold(store)?;
                 let inventory = Inventory::scan(store, &self.job)?;
                 Verifier::new(store, &self.job.project, &mut cache, self.shared.now())
                     .run(&inventory.indexes)?;

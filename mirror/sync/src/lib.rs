@@ -8,6 +8,7 @@ mod apt;
 mod attempt;
 mod directory;
 mod download;
+mod embargo;
 mod error;
 pub mod index;
 mod inventory;

@@ -64,14 +64,16 @@ fn copy(attempt: &Attempt, store: &Store, url: &str, checksum: bool) -> Result {
     ]);
     command.args([
         "--perms",
-        "--chmod=D755,Fa+r,Fu+w,Fgo-w,a-st",
+        "--chmod=Dug+x,ug+r,u+w,go-w,a-st",
         "--out-format=%i %l",
     ]);
     // Compare nanoseconds, or a second change within one second is never noticed.
     command.arg("--modify-window=-1");
     command.arg("--partial-dir").arg(store.work.join("partial"));
-    if store.live.exists() {
-        command.arg("--link-dest").arg(&store.live);
+    for known in [&store.live, &store.embargoed()] {
+        if known.exists() {
+            command.arg("--link-dest").arg(known);
+        }
     }
     command.args(
         filters(&attempt.job)

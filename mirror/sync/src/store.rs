@@ -172,6 +172,11 @@ impl Store {
         self.save()
     }
 
+    /// Holds the downloads that must not be published yet.
+    pub fn embargoed(&self) -> PathBuf {
+        self.work.join("embargoed")
+    }
+
     /// Frees the space of unpublished downloads.
     pub fn discard_stage(&self) -> Result<()> {
         // With a recorded intent, recovery relies on the stage being complete.
@@ -179,6 +184,7 @@ impl Store {
             remove(&self.stage)?;
         }
         remove(&self.scratch)?;
+        remove(&self.embargoed())?;
         remove(&self.work.join("partial"))
     }
 

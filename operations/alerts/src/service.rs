@@ -188,7 +188,10 @@ impl Alerts {
         };
         let (at, checks) = &*latest.0.borrow();
         if at.elapsed() < MAX_CHECK_AGE {
-            return (checks.clone(), !checks.is_empty());
+            return (
+                checks.iter().cloned().map(health::without_names).collect(),
+                !checks.is_empty(),
+            );
         }
         let message = format!("the health checks have not finished for {MAX_CHECK_AGE:?}");
         (

@@ -182,9 +182,12 @@ fn backup(
 
 fn describe(missing: &Missing) -> Option<String> {
     let first = missing.names.first()?;
-    Some(format!(
-        "the newest snapshot lacks data of {}, including {first:?}",
-        count(missing.names.len() as u64, "object")
+    let total = missing.names.len() as u64;
+    let summary = format!("the newest snapshot lacks data of {}", count(total, "object"));
+    Some(stead_module::health::with_names(
+        summary,
+        [format!("{first:?}")],
+        total,
     ))
 }
 

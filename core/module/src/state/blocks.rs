@@ -51,6 +51,13 @@ impl Staged {
 }
 
 impl Transaction {
+    /// Sends the following blocks only to their replicas. Otherwise small ones travel with the event, which saves a sync
+    /// but stores them on witnesses too.
+    pub fn keep_blocks_off_witnesses(&mut self) {
+        let store = &self.state.host.context().store;
+        self.blocks.writer.get_or_insert_with(|| store.writer());
+    }
+
     /// Stores content of any size, reading 1 MiB at a time.
     pub async fn put_blob(&mut self, mut content: impl AsyncRead + Unpin) -> Result<Blob, StateError> {
         let (mut tree, buffers) = (DagBuilder::new(), Buffers::new(IDLE_BUFFERS));

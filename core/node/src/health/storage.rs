@@ -191,9 +191,6 @@ pub(super) fn redundancy(node: &NodeState) -> Option<Check> {
 
 fn examples(report: &ReferenceReport, state: Availability, total: u64) -> String {
     let affected = report.affected.iter().filter(|object| object.state == state);
-    let names: Vec<_> = affected.take(EXAMPLES).map(ToString::to_string).collect();
-    match total.saturating_sub(names.len() as u64) {
-        0 => names.join(", "),
-        more => format!("{} and {more} more", names.join(", ")),
-    }
+    let names = affected.take(EXAMPLES).map(ToString::to_string);
+    stead_module::health::with_names(count(total, "object"), names, total)
 }

@@ -86,6 +86,7 @@ impl Models {
             }
         });
         let mut transaction = self.host.state().transaction(caller);
+        transaction.keep_blocks_off_witnesses();
         let blob = match (transaction.put_blob(StreamReader::new(content)).await, failure) {
             _ if size > MAX_BYTES => {
                 return Err(Error::new(
