@@ -191,6 +191,16 @@ def test_the_shell_keeps_a_transaction_across_lines(node, db):
 
 
 @pytest.mark.essential
+def test_the_shell_keeps_its_session_between_transactions(node, db):
+    sql(node, db, "create table p (id primary key); create table c (p references p on delete cascade); insert into p values (1); insert into c values (1)")
+    terminal, other = pty.openpty()
+    with subprocess.Popen([BINARY, "--data", node.data, "db", "shell", db], stdin=other, stdout=other, env=os.environ | {"TERM": "dumb"}) as shell:
+        os.write(terminal, b"pragma foreign_keys = off;\ncreate temp table x as select 2;\nbegin;\ndrop table p;\ncommit;\ninsert into c select * from x;\n.quit\n")
+        assert shell.wait(PATIENCE) == 0
+    assert sql(node, db, "select * from c") == [[1], [2]]
+
+
+@pytest.mark.essential
 def test_random_transactions_match_sqlite_across_kills_and_gc(cluster, tmp_path):
     node, model, rng = cluster.found(), sqlite3.connect(":memory:", isolation_level=None), random.Random(22)
     node.run("db", "create", "db")

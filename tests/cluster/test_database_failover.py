@@ -32,8 +32,10 @@ def test_any_node_serves_and_a_killed_primary_loses_nothing(three):
     request(a, "db", "insert into t values (1)")
     unfinished = Transaction(a, "db")
     unfinished("begin; delete from t")
+    session = request(a, "db", "pragma foreign_keys = off", interactive=True, keep_session=True)["session"]
     first.kill()
     assert sql(b, "db", COUNT) == [[8]]
+    assert request(a, "db", "pragma foreign_keys", transaction=session)["results"][0]["rows"] == [[0]]
     with pytest.raises(Refused, match="rolled back|has changed|may or may not"):
         unfinished("commit")
     sql(a, "db", "insert into t values (1)")

@@ -13,7 +13,7 @@ use stead_module::api::{Json, JsonBody, Path, Service};
 use stead_module::auth::Caller;
 use stead_runtime::Rng;
 
-/// Beyond this number, the transaction that has been idle longest is rolled back.
+/// Beyond this number, the session that has been idle longest ends. Those without a transaction go first.
 const MAX_TRANSACTIONS: usize = 64;
 
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -31,7 +31,10 @@ pub struct SqlRequest {
     /// Lets a transaction stay open after the request. A statement's error is then reported in `error`.
     #[serde(default)]
     pub interactive: bool,
-    /// Continues the transaction of an earlier response from the same node.
+    /// With `interactive`, keeps the session's settings and temporary tables after its transaction ends.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_session: bool,
+    /// Continues the `transaction` or `session` of an earlier response from the same node.
     pub transaction: Option<String>,
 }
 
@@ -42,6 +45,9 @@ pub struct SqlResponse {
     /// Set while an interactive transaction is open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transaction: Option<String>,
+    /// Set if the request had `keep_session`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session: Option<String>,
     /// Why a statement of an interactive request failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
@@ -75,8 +81,11 @@ impl Transactions {
 
     fn keep(&self, key: [String; 3], session: Session) {
         let mut open = self.open.lock();
-        let ranks = || open.values().map(|(rank, _)| *rank);
-        let (oldest, newest) = (ranks().min(), ranks().max());
+        let newest = open.values().map(|(rank, _)| *rank).max();
+        let oldest = open
+            .values()
+            .min_by_key(|(rank, session)| (session.status() != Status::Idle, *rank));
+        let oldest = oldest.map(|(rank, _)| *rank);
         if open.len() >= MAX_TRANSACTIONS {
             open.retain(|_, (rank, _)| Some(*rank) != oldest);
         }
@@ -185,7 +194,7 @@ pub async fn run(
             kept.ok_or_else(|| {
                 Error::new(
                     "25P03",
-                    "the transaction was rolled back, or belongs to another node",
+                    "the session has ended and any open transaction was rolled back, or it belongs to another node",
                 )
             })?
             .1
@@ -197,6 +206,7 @@ pub async fn run(
     let mut response = SqlResponse {
         results: Vec::new(),
         transaction: None,
+        session: None,
         error: None,
         sqlstate: None,
     };
@@ -205,9 +215,10 @@ pub async fn run(
         return result.map(|()| Json(response));
     }
     (response.error, response.sqlstate) = result.err().map(|error| (error.message, error.sqlstate)).unzip();
-    if session.status() != Status::Idle {
+    response.transaction = (session.status() != Status::Idle).then(|| id.clone());
+    response.session = request.keep_session.then_some(id);
+    if response.transaction.is_some() || request.keep_session {
         transactions.keep(key, session);
-        response.transaction = Some(id);
     }
     Ok(Json(response))
 }

@@ -12,6 +12,7 @@ mod error;
 mod files;
 mod history;
 mod monitor;
+mod pragmas;
 mod primary;
 mod procedure;
 mod queue;

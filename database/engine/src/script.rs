@@ -8,7 +8,7 @@ pub fn quote(identifier: &str) -> String {
 }
 
 /// Words, quoted text and single other characters. Whitespace and comments are skipped.
-fn tokens(sql: &str) -> impl Iterator<Item = Range<usize>> {
+pub(crate) fn tokens(sql: &str) -> impl Iterator<Item = Range<usize>> {
     let (bytes, mut at) = (sql.as_bytes(), 0);
     let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..);
     let through = move |from: usize, end: &str| {

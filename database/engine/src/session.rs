@@ -1,12 +1,14 @@
 //! A client's connection to a database, from any node. It follows the primary across failovers.
 
 use crate::backend::{Backend, Options, Reply};
+use crate::pragmas::Pragmas;
 use crate::primary::{Head, Primary};
 use crate::routing::{ROUTE_TIMEOUT, Route};
 use crate::rpc::{self, Request, Response, Role};
 use crate::snapshot::Snapshot;
 use crate::statement::{Describe, Execute, Fetch};
 use crate::{Databases, Description, Error, Procedure, Rows, Value, keyword};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,6 +87,9 @@ pub struct Session {
     version: u64,
     requests: u64,
     contacted: Instant,
+    pragmas: Pragmas,
+    /// The primary may have a new connection for this session, which lacks the pragmas.
+    reconnected: bool,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -111,6 +116,8 @@ impl Session {
             version: 0,
             requests: 0,
             contacted: Instant::now(),
+            pragmas: Pragmas::default(),
+            reconnected: false,
         };
         session.set_timeout(Duration::ZERO);
         Ok(session)
@@ -197,6 +204,9 @@ impl Session {
                 parameters,
             })
             .await;
+        if result.is_ok() {
+            self.pragmas.record(sql);
+        }
         if self.status == Status::Failed && (rollback || keyword == "COMMIT" || keyword == "END") {
             self.status = Status::Idle;
             if rollback {
@@ -266,7 +276,12 @@ impl Session {
         let mut lock = procedure.writes();
         loop {
             let options = self.options(lock)?;
-            let reply = match self.link().await {
+            let link = self.link().await;
+            if link.is_ok() && self.status == Status::Idle && self.reconnected && !self.pragmas.is_empty() {
+                self.restore_pragmas().await?;
+                continue;
+            }
+            let reply = match link {
                 Ok(Link::Local(backend, _)) => backend.call(procedure.clone(), options, Ok).await,
                 Ok(Link::Remote(node, session)) => {
                     let call = Request::Call {
@@ -314,6 +329,29 @@ impl Session {
         }
     }
 
+    /// Without this, a failover would turn foreign keys back on in the middle of a migration.
+    fn restore_pragmas(&mut self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let (pragmas, mut result) = (std::mem::take(&mut self.pragmas), Ok(()));
+            (self.reconnected, self.contacted) = (false, Instant::now());
+            for sql in pragmas.statements() {
+                result = self
+                    .call(Execute {
+                        sql,
+                        parameters: Vec::new(),
+                    })
+                    .await
+                    .map(drop);
+                if result.is_err() {
+                    self.reconnected = true;
+                    break;
+                }
+            }
+            self.pragmas = pragmas;
+            result
+        })
+    }
+
     fn options(&mut self, lock: bool) -> Result<Options, Error> {
         let may_write = match self.authorize(true) {
             Err(error) if !error.is("25006") => {
@@ -351,6 +389,8 @@ impl Session {
                 if self.contacted.elapsed() > 3 * WATCH_INTERVAL
                     || !databases.is_writer(&self.name, self.shared.database, &node) =>
             {
+                // The primary drops the connections of idle remote sessions.
+                self.reconnected |= self.contacted.elapsed() > 3 * WATCH_INTERVAL;
                 match databases.route(&self.name, self.shared.database, None).await? {
                     Route::Remote(primary) if primary == node => return Ok(Link::Remote(node, session)),
                     route => route,
@@ -403,6 +443,7 @@ impl Session {
     }
 
     fn unlink(&mut self) {
+        self.reconnected = true;
         let (databases, database) = (self.shared.databases.clone(), self.shared.database);
         let link = self.shared.link.lock().take_if(|_| !self.fixed);
         match link {

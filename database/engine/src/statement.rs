@@ -105,12 +105,6 @@ fn parameters(statement: &rusqlite::Statement<'_>) -> impl Iterator<Item = (usiz
     })
 }
 
-fn sets_foreign_keys(pragma: &str) -> bool {
-    let name = pragma.split_once(['=', '(']).map_or("", |(name, _)| name);
-    name.split([' ', '.', '\t', '\n'])
-        .any(|word| word.eq_ignore_ascii_case("foreign_keys"))
-}
-
 /// Passes each full chunk to `emit`, and returns the rest.
 fn run(
     db: &Context<'_>,
@@ -124,10 +118,10 @@ fn run(
     };
     // A pragma may take effect when it is prepared.
     let reusable = keyword(sql) != "PRAGMA";
-    if !reusable && !db.is_autocommit() && sets_foreign_keys(sql) {
+    if !reusable && !db.is_autocommit() && crate::pragmas::setting(sql) == Some("foreign_keys") {
         return Err(Error::new(
             "25001",
-            "PRAGMA foreign_keys has no effect inside a transaction; put a BEGIN after it",
+            "PRAGMA foreign_keys has no effect inside a transaction; put a BEGIN after it, and in psql send it alone",
         ));
     }
     let (mut statement, changes) = (db.prepare_cached(sql)?, db.total_changes());

@@ -109,12 +109,13 @@ pub async fn run(global: &Global, client: &Client, query: Query) -> Result<(), F
 
 async fn shell(global: &Global, client: &Client, name: &str, mut request: SqlRequest) -> Result<(), Failure> {
     let terminal = |error| Failure::io("cannot use the terminal", &std::io::Error::other(error));
-    request.interactive = true;
-    send(global, client, name, &request).await?;
+    (request.interactive, request.keep_session) = (true, true);
+    request.transaction = send(global, client, name, &request).await?.session;
+    let mut in_transaction = false;
     output::aside(HELP);
     let mut editor = DefaultEditor::new().map_err(terminal)?;
     loop {
-        let state = if request.transaction.is_some() { "*" } else { "" };
+        let state = if in_transaction { "*" } else { "" };
         let prompt = format!(
             "{name}{state}{} ",
             if request.sql.is_empty() { ">" } else { "..." }
@@ -144,23 +145,18 @@ async fn shell(global: &Global, client: &Client, name: &str, mut request: SqlReq
             continue;
         }
         editor.add_history_entry(request.sql.trim()).map_err(terminal)?;
-        match send(global, client, name, &request).await {
-            Ok(response) => {
-                response
-                    .error
-                    .as_ref()
-                    .inspect(|error| output::aside(format_args!("error: {error}")));
-                request.transaction = response.transaction;
-            }
-            // The remaining statements of a pasted transaction must not commit by themselves.
-            Err(failure) if request.transaction.is_some() => return Err(failure),
-            Err(failure) => output::aside(failure),
+        // If the session is lost, the rest of a pasted script must not run without its transaction and settings.
+        let response = send(global, client, name, &request).await?;
+        if let Some(error) = response.error {
+            output::aside(format_args!("error: {error}"));
         }
+        in_transaction = response.transaction.is_some();
         request.sql.clear();
     }
-    if request.transaction.is_some() {
-        request.sql = "ROLLBACK".to_owned();
-        send(global, client, name, &request).await?;
+    (request.sql, request.keep_session) = (if in_transaction { "ROLLBACK" } else { "" }.to_owned(), false);
+    let closed = send(global, client, name, &request).await;
+    if in_transaction {
+        closed?;
         output::aside("The open transaction was rolled back.");
     }
     Ok(())
