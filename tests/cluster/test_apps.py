@@ -13,8 +13,6 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from access import fetch, read_until_closed
 from accounts import call, ok, own_key, person, piped, policy
-from nodes import BINARY, Node, wait_for
-
 from compute import (
     Registry,
     busybox,
@@ -26,6 +24,7 @@ from compute import (
     stead,
     up,
 )
+from nodes import BINARY, Node, wait_for
 
 HEALTH = {"test": "wget -qO- 127.0.0.1", "interval": "1s", "retries": 2}
 
@@ -33,7 +32,10 @@ HEALTH = {"test": "wget -qO- 127.0.0.1", "interval": "1s", "retries": 2}
 @pytest.fixture(scope="module")
 def node():
     for cluster in compute_cluster(["apps", "ingress", "registry", "oidc"]):
+        # The packaged service has this umask.
+        previous = os.umask(0o077)
         node = cluster.found()
+        os.umask(previous)
         node.base = gzip.compress(busybox(), 1)
         Registry(node).push("web:1", [node.base])
         yield node
@@ -122,6 +124,26 @@ def test_containers_and_their_volumes_survive_a_restart_of_the_node(node, tmp_pa
     numbers = wait_for(lambda: (found := shell(node, "kept", "writer", "cat /data/count").stdout.split())[before + 3 :] and found)
     assert numbers == [str(number + 1) for number in range(len(numbers))]
     assert shell(node, "kept", "writer", "wget -qO- web").stdout == "one" and get(node, "kept.test") == (200, "one")
+
+
+@pytest.mark.essential
+def test_a_snapshot_has_unsynced_files_and_needs_no_recovery(node, tmp_path):
+    services = {"web": {"image": "web:1", "volumes": ["data:/data"]}}
+    up(node, tmp_path, "frozen", json.dumps({"services": services, "volumes": {"data": {"x-stead": {"size": "16M"}}}}))
+    shell(node, "frozen", "web", "echo before > /data/file")
+    stead(node, "volume", "snapshot", "create", "frozen.data@s")
+    shell(node, "frozen", "web", "echo after > /data/file")
+    stead(node, "volume", "export", "frozen.data@s", tmp_path / "image")
+    assert subprocess.check_output(["debugfs", "-R", "cat /data/file", tmp_path / "image"]) == b"before\n"
+    assert b"needs_recovery" not in subprocess.check_output(["dumpe2fs", "-h", tmp_path / "image"])
+
+
+def test_an_unprivileged_user_reads_its_secret_in_an_image_of_many_layers(node, tmp_path):
+    Registry(node).push("deep:1", [node.base, *(layer({f"file{number}": b"x"}) for number in range(13))])
+    (tmp_path / "token").write_text("secret")
+    service = {"image": "deep:1", "user": "1234", "command": ["sleep", "600"], "secrets": ["token"]}
+    up(node, tmp_path, "deep", json.dumps({"services": {"web": service}, "secrets": {"token": {"file": "token"}}}))
+    assert shell(node, "deep", "web", "umask; cat /file* /run/secrets/token").stdout == "0022\n" + "x" * 13 + "secret"
 
 
 def test_a_volume_is_mounted_again_after_a_failure_and_can_grow(node, tmp_path):

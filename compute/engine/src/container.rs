@@ -87,7 +87,9 @@ impl Container {
     }
 
     fn runtime(&self, arguments: &[&str]) -> Command {
-        let mut runtime = command(programs::runtime(), ["--root"]);
+        // The runtime passes its umask on to mount points and to `exec`, and the service's is 077.
+        let mut runtime = command("sh", ["-c", r#"umask 022 && exec "$0" --root "$@""#]);
+        runtime.arg(programs::find(programs::runtime()).unwrap_or_else(|| programs::runtime().into()));
         runtime.arg(self.root.join("runtime")).args(arguments);
         runtime
     }
@@ -124,6 +126,8 @@ impl Container {
         fs::write(self.directory.join("layers"), &lower)?;
         let options = format!("lowerdir={lower},upperdir={own}/upper,workdir={own}/work");
         let mut mount = command("mount", ["-t", "overlay", "-o", &options, "overlay"]);
+        // Since util-linux 2.39, the default system call limits each option to 255 bytes, or eight layers.
+        mount.env("LIBMOUNT_FORCE_MOUNT2", "always");
         output(mount.arg(self.rootfs()).current_dir(&self.root), "")
             .await
             .map(drop)

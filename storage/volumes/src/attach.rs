@@ -90,7 +90,7 @@ impl Volumes {
         let (Request::VolumeStatus(name) | Request::VolumeSync(name) | Request::VolumeDisconnect(name)) =
             &request;
         match (&request, self.claims.disk(name)) {
-            (Request::VolumeSync(_), Some(disk)) => match disk.sync().await {
+            (Request::VolumeSync(_), Some(disk)) => match self.sync_frozen(&disk).await {
                 Err(failure) if !failure.is(DETACHED) => return Err(failure),
                 _ => {}
             },

@@ -28,7 +28,7 @@ mod worker;
 pub use cli::image::upload;
 pub use export::{Completion, Export, ExportInfo, ExportName};
 pub use overlay::fuzz_record;
-pub use reserved::Reservations;
+pub use reserved::{Freezer, Reservations};
 pub use service::Volumes;
 
 use stead_image::{overlay, tree};

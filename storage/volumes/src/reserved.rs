@@ -1,18 +1,39 @@
 //! Volumes that a workload owns. Its client reconnects transparently, so nobody else may change them in between.
 
 use crate::admin::check_size;
+use crate::disk::Disk;
 use crate::overlay::{Extent, Overlay};
 use crate::service::{Volumes, block_failure};
 use crate::state::{Created, Image};
 use crate::{IN_USE, NOT_FOUND};
 use bytes::Bytes;
+use std::sync::Arc;
 use stead_module::Failure;
 
 /// A service that names the workload that uses a volume, if any.
 #[allow(clippy::type_complexity)]
 pub struct Reservations(pub Box<dyn Fn(&str) -> Result<Option<String>, Failure> + Send + Sync>);
 
+/// A module that mounts volumes provides this service, as an `Arc<dyn Freezer>`.
+#[stead_module::async_trait]
+pub trait Freezer: Send + Sync {
+    /// If this node has mounted the volume, writes its cache back and holds new writes until the result is dropped.
+    async fn freeze(&self, volume: &str) -> std::io::Result<Option<Box<dyn Send>>>;
+}
+
 impl Volumes {
+    /// Writes a checkpoint that includes the page cache of the workload. A broken file system can still be copied.
+    pub(crate) async fn sync_frozen(&self, disk: &Disk) -> Result<(), Failure> {
+        let frozen = match self.host.registry().service::<Arc<dyn Freezer>>() {
+            Some(freezer) => freezer.freeze(&disk.name).await,
+            None => Ok(None),
+        };
+        if let Err(error) = &frozen {
+            tracing::warn!(volume = disk.name, %error, "cannot freeze the file system; the copy has only synced files");
+        }
+        disk.sync().await
+    }
+
     /// The caller must have made a linearizable read.
     pub(crate) fn require_unreserved(&self, name: &str) -> Result<(), Failure> {
         let Some(reservations) = self.host.registry().service::<Reservations>() else {
@@ -34,7 +55,7 @@ impl Volumes {
     }
 
     /// Grows a volume that is smaller than `size`.
-    pub async fn grow(self: &std::sync::Arc<Self>, name: &str, size: u64) -> Result<(), Failure> {
+    pub async fn grow(self: &Arc<Self>, name: &str, size: u64) -> Result<(), Failure> {
         match self.current(name).await?.volume.image.size < size {
             true => self.resize(&self.system, name, size, false).await,
             false => Ok(()),

@@ -3,6 +3,7 @@
 pub mod addresses;
 mod dns;
 mod firewall;
+mod freeze;
 mod health;
 pub mod logs;
 mod overlay;

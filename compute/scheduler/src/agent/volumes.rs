@@ -23,7 +23,7 @@ use stead_engine::{archive, ignore_missing, list};
 use stead_module::net::{Listener, listen};
 use stead_module::{Failure, codes};
 use stead_runtime::{TaskKind, blocking};
-use stead_volumes::{Export, Volumes};
+use stead_volumes::{Export, Freezer, Volumes};
 use stead_workload::{Instance, Mount, Workload};
 use subtle::ConstantTimeEq;
 use tokio::sync::OwnedMutexGuard;
@@ -111,6 +111,24 @@ fn extents(file: &File) -> impl Iterator<Item = Result<(u64, Bytes), Failure>> {
     })
 }
 
+#[stead_module::async_trait]
+impl Freezer for Agent {
+    async fn freeze(&self, volume: &str) -> io::Result<Option<Box<dyn Send>>> {
+        let snapshot = self.scheduler.snapshot().map_err(io::Error::other)?;
+        let mut leases = list(&self.root.join("volumes")).into_iter();
+        let lease =
+            leases.find(|lease| lease.split('@').next() == Some(volume) && self.holds(&snapshot, lease));
+        // A virtual machine has no daemon: its guest mounts the volume.
+        match lease
+            .map(|lease| self.directory(&lease))
+            .filter(|directory| daemon(directory).is_some())
+        {
+            Some(directory) => Ok(Some(Box::new(super::freeze::freeze(&directory).await?))),
+            None => Ok(None),
+        }
+    }
+}
+
 impl Agent {
     /// `VOLUME@WORKLOAD-SERIAL`.
     pub(super) fn lease(&self, workload: &Workload, instance: &Instance, volume: &str) -> String {
@@ -142,6 +160,7 @@ impl Agent {
     }
 
     pub(super) async fn serve_volumes(self: &Arc<Self>) -> io::Result<()> {
+        self.host().provide::<Arc<dyn Freezer>>(Arc::new(self.clone()));
         fs::create_dir_all(self.root.join("nbd"))?;
         let (listener, this) = (Listener::unix(&self.socket()).await?, self.clone());
         let handler = move |stream| {
