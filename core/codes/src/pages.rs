@@ -83,7 +83,8 @@ pages! {
         "If the node still runs, try `stead backup create DIR` before stopping it; `stead scrub` repairs sealed \
          segments. Otherwise replace a cluster member (`stead approve CODE --instead-of NODE`). On a single node, \
          export objects with `stead cp -r`, which works offline, and run `stead backup restore`. If only the end \
-         of the log is missing, you can instead copy log/, blocks/, secret.key, keyring, root.json and any stead.toml \
+         of the log is missing, you can instead copy log/, blocks/, journal/, tenants/, secret.key, \
+         keyring, root.json and any stead.toml \
          to an empty directory and run `stead up` on it (last-resort start).";
     RAFT_DAMAGED = 32: "The write-ahead log is damaged",
         "Entries written to raft/ since the last checkpoint are missing or corrupt. The node refuses to start, \

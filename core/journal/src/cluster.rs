@@ -1,5 +1,6 @@
 //! Connects the journals of a module to the mesh, and chooses their replicas.
 
+use crate::placement::{Member, Topology};
 use crate::rpc::{Operation, Outcome};
 use crate::{Descriptor, JournalError, Journals, Writer};
 use bytes::Bytes;
@@ -10,7 +11,6 @@ use stead_event::{NodeId, cids};
 use stead_module::Host;
 use stead_module::machine::SleepInhibitor;
 
-const REPLICAS: usize = 3;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The members that could store a new journal.
@@ -19,22 +19,33 @@ struct Candidates {
     online: Vec<NodeId>,
     /// The replicas that a journal needs. Like a block, it needs two unless the cluster has fewer than three.
     required: usize,
+    topology: Topology,
 }
 
 impl Candidates {
     async fn find(host: &Host, subject: &str) -> Self {
         let (mut nodes, own) = (host.cluster().nodes().await, &host.context().node);
+        let members = nodes.iter().map(|node| Member {
+            id: node.node.clone(),
+            domains: node.facts.domains.clone(),
+            voter: node.voter,
+        });
+        let topology = Topology(members.collect());
         nodes.retain(|node| !node.witness && !node.draining && !node.out);
-        let required = if nodes.len() < REPLICAS { 1 } else { 2 };
+        let required = if nodes.len() < 3 { 1 } else { 2 };
         nodes.retain(|node| node.node == *own || (node.up != Some(false) && !node.asleep));
-        // Block placement spreads its owners over failure domains.
+        // Block placement spreads the load over the members.
         let placement = host.cluster().block_placement();
         let owners = placement.map_or_else(Vec::new, |placement| {
             placement.owners(&cids::raw(subject.as_bytes()))
         });
         let mut online: Vec<_> = nodes.into_iter().map(|node| node.node).collect();
         online.sort_by_key(|node| (node != own, !owners.contains(node)));
-        Self { online, required }
+        Self {
+            online,
+            required,
+            topology,
+        }
     }
 }
 
@@ -64,7 +75,7 @@ impl Journals {
             node: context.node.clone(),
             lease,
 
-            dir: host.data().join("journal").join(host.name()),
+            dir: host.data().join(crate::DIRECTORY).join(host.name()),
             space: context.space.clone(),
             clock: context.clock.clone(),
             rng: context.rng.clone(),
@@ -89,6 +100,7 @@ impl Journals {
         host.provide(Arc::new(SleepInhibitor(Box::new(move || {
             !this.loaded.lock().is_empty()
         }))));
+        host.provide(journals.clone());
         journals
     }
 
@@ -104,33 +116,44 @@ impl Journals {
         if candidates.online.len() > candidates.required {
             candidates.online.retain(|node| Some(node) != unreachable);
         }
-
-        self.create_on(&candidates.online, candidates.required, REPLICAS)
+        let count = candidates.topology.choose(&mut candidates.online);
+        self.create_on(&candidates.online, candidates.required, count)
             .await
     }
 
-    /// Creates a journal to [switch](Writer::switch) to, if a replica has failed or left, or if another member could
-    /// add one. Fails if such a journal is needed but would be no better.
+    /// Creates a journal to [switch](Writer::switch) to, if a replica has failed or left, or if other members would
+    /// be safer. Fails if such a journal is needed but would be no better.
     pub async fn create_replacement(
         self: &Arc<Self>,
         host: &Host,
         subject: &str,
         writer: &Writer,
     ) -> Result<Option<Descriptor>, JournalError> {
-        let (Candidates { mut online, required }, current) =
-            (Candidates::find(host, subject).await, writer.descriptor());
+        let (
+            Candidates {
+                mut online,
+                required,
+                topology,
+            },
+            current,
+        ) = (Candidates::find(host, subject).await, writer.descriptor());
         let stalling = writer.stalling_replicas();
         online.retain(|node| !stalling.contains(node));
         let degraded =
             writer.failing_replicas() > 0 || current.replicas.iter().any(|node| !online.contains(node));
-        if !degraded && current.replicas.len() >= online.len().min(REPLICAS) {
+        let count = topology.choose(&mut online);
+        let is_better =
+            |replicas: &[NodeId]| degraded || topology.risk(replicas) < topology.risk(&current.replicas);
+        if !is_better(&online[..count]) {
             return Ok(None);
         }
-        let required = if degraded {
-            required
-        } else {
-            current.replicas.len() + 1
-        };
-        self.create_on(&online, required, REPLICAS).await.map(Some)
+        let new = self.create_on(&online, required, count).await?;
+        if is_better(&new.replicas) {
+            return Ok(Some(new));
+        }
+        self.remove(new);
+        Err(JournalError::unavailable(
+            "a member that should store a journal replica is full or does not respond",
+        ))
     }
 }

@@ -31,16 +31,23 @@ pub(crate) fn encode(sequence: u64, parts: &[&[u8]]) -> Bytes {
     frame.into()
 }
 
-/// Yields whole frames, starting at sequence number `first`, until the input ends or is invalid.
-pub(crate) fn split(mut input: Bytes, first: u64) -> impl Iterator<Item = Bytes> {
+/// Follows the length fields, starting at sequence number `first`. Yields each frame, and whether it is valid.
+pub(crate) fn walk(mut input: Bytes, first: u64) -> impl Iterator<Item = (Bytes, bool)> {
     (first..u64::MAX).map_while(move |sequence| {
         let (length, rest) = input.split_first_chunk()?;
         let (crc, rest) = rest.split_first_chunk()?;
-        let payload = rest.get(..u32::from_le_bytes(*length) as usize)?;
-        let valid = !payload.is_empty() && checksum(sequence, payload) == u32::from_le_bytes(*crc);
+        let payload = rest
+            .get(..u32::from_le_bytes(*length) as usize)
+            .filter(|payload| !payload.is_empty())?;
+        let valid = checksum(sequence, payload) == u32::from_le_bytes(*crc);
         let size = HEADER_BYTES + payload.len();
-        valid.then(|| input.split_to(size))
+        Some((input.split_to(size), valid))
     })
+}
+
+/// Yields whole frames, starting at sequence number `first`, until the input ends or is invalid.
+pub(crate) fn split(input: Bytes, first: u64) -> impl Iterator<Item = Bytes> {
+    walk(input, first).map_while(|(frame, valid)| valid.then_some(frame))
 }
 
 /// Panics unless the frames that are accepted from `input` encode to the same bytes.
@@ -48,6 +55,7 @@ pub(crate) fn split(mut input: Bytes, first: u64) -> impl Iterator<Item = Bytes>
 pub fn fuzz_frames(input: &[u8]) {
     let frames = split(Bytes::copy_from_slice(input), 0).zip(0..);
     let encoded = frames.map(|(frame, sequence)| encode(sequence, &[&frame[HEADER_BYTES..]]));
+    assert!(crate::segments::Extent::of(Bytes::copy_from_slice(input), 0).bytes <= input.len());
     assert!(input.starts_with(&encoded.collect::<Vec<_>>().concat()));
 }
 

@@ -1,33 +1,44 @@
 //! A replicated single-writer journal for high-rate data, such as volume writes and database pages.
 //!
-//! Records bypass Raft. They are synced on a majority of up to three members, and kept until the owning module has
+//! Records bypass Raft. They are synced on a majority of up to five members, and kept until the owning module has
 //! turned them into blocks. The module's events decide which journal is current:
 //!
 //! 1. [`Journals::create`] makes an empty journal. The module commits its [`Descriptor`], then starts a [`Writer`].
 //! 2. For a checkpoint, the module commits its new root with a sequence number, then calls [`Writer::truncate`].
 //! 3. To take over, another node calls [`Journals::seal`] and [`Journals::read`], and commits the replayed state.
 //!
+//! The module also declares an [`Owner`], so that the node can account for its journals.
+//!
 //! Each commit must expect the revision at which the descriptor was read. A journal has one writer in its lifetime, so
 //! replicas never disagree about a record; they differ only in length.
 
 mod cluster;
 mod frame;
+mod inventory;
+mod placement;
 mod recovery;
 mod replica;
 mod rpc;
+mod salvage;
+mod segments;
 #[cfg(test)]
 mod tests;
 mod writer;
 
 pub use frame::{MAX_RECORD_BYTES, fuzz_frames};
+pub use inventory::{Active, Owner, inventory};
 pub use recovery::{Sealed, Takeover};
 pub use rpc::Journals;
+pub use salvage::adopt_replicas;
 pub use writer::Writer;
 
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_module::{Failure, codes};
+
+/// Holds the replicas, in the directory of each tenant.
+const DIRECTORY: &str = "journal";
 
 /// The default lease. A replica refuses to be sealed for this long after the writer's last request.
 pub const LEASE: Duration = Duration::from_secs(6);
@@ -44,6 +55,12 @@ pub struct Descriptor {
 }
 
 impl Descriptor {
+    /// How many more replicas may be lost if only these nodes are available. `None` if recovery needs more already.
+    pub fn spare_replicas(&self, is_available: impl Fn(&NodeId) -> bool) -> Option<usize> {
+        let available = self.replicas.iter().filter(|node| is_available(node));
+        available.count().checked_sub(self.read_quorum())
+    }
+
     fn write_quorum(&self) -> usize {
         self.replicas.len() / 2 + 1
     }

@@ -44,7 +44,11 @@ impl Journals {
                     .await,
             )
         };
-        let mut requests: FuturesUnordered<_> = journal.replicas.iter().map(seal).collect();
+        let replicas = match crate::salvage::is_adopted(&self.dir.join(&journal.id)) {
+            true => std::slice::from_ref(&self.node),
+            false => &journal.replicas,
+        };
+        let mut requests: FuturesUnordered<_> = replicas.iter().map(seal).collect();
         let (mut ends, mut errors, mut skip) =
             (Vec::new(), Vec::new(), usize::from(takeover.writer_unreachable));
         loop {
@@ -91,30 +95,34 @@ impl Journals {
         sealed: &Sealed,
         checkpoint: u64,
     ) -> Result<Vec<Bytes>, JournalError> {
-        let (mut records, mut failed) = (Vec::new(), Vec::new());
-        for (end, node) in &sealed.ends {
-            loop {
-                let from = checkpoint + records.len() as u64;
-                if from >= *end {
-                    break;
-                }
+        let mut records = Vec::new();
+        // Replicas may be damaged in different places, so each read tries all of them.
+        let reached = 'reading: loop {
+            let from = checkpoint + records.len() as u64;
+            for (_, node) in sealed.ends.iter().filter(|(end, _)| *end > from) {
                 let response = self.request(node, &sealed.id, Operation::Read { from }).await;
                 let frames = frame::split(response.unwrap_or_default().frames, from);
                 records.extend(frames.map(|frame| frame.slice(frame::HEADER_BYTES..)));
-                if checkpoint + records.len() as u64 == from {
-                    failed.push((*end, node));
-                    break;
+                if checkpoint + records.len() as u64 > from {
+                    continue 'reading;
                 }
             }
+            break from;
+        };
+        let failed: Vec<_> = sealed.ends.iter().filter(|(end, _)| *end > reached).collect();
+        let Some((end, node)) = failed.first() else {
+            return Ok(records);
+        };
+        let problem = format!(
+            "cannot read journal record {reached} from node {}: {} of {} writes since the last checkpoint cannot be replayed",
+            node.short(),
+            end - reached,
+            end - checkpoint
+        );
+        if failed.len() > sealed.spare {
+            return Err(JournalError::Unavailable(problem));
         }
-        let reached = checkpoint + records.len() as u64;
-        failed.retain(|(end, _)| *end > reached);
-        match failed.get(sealed.spare) {
-            None => Ok(records),
-            Some((_, node)) => Err(JournalError::Unavailable(format!(
-                "cannot read journal record {reached} from node {}",
-                node.short()
-            ))),
-        }
+        tracing::warn!(journal = sealed.id, "{problem}; discarding them");
+        Ok(records)
     }
 }

@@ -1,8 +1,10 @@
 //! One replica on this node's disk. All methods block.
 //!
-//! A replica is a directory of segment files, each named after the sequence number of its first frame. Its records are
-//! consecutive, and start at or before the writer's last checkpoint.
+//! A replica is a directory of [segments](crate::segments). Its records are consecutive, and start at or before the
+//! writer's last checkpoint. A damaged replica keeps its files and its end, so that recovery notices the missing
+//! records. It refuses appends, which makes a running writer move to a new journal.
 
+use crate::segments::{Segments, WATERMARK_FILE, encode_watermark};
 use crate::{JournalError, frame};
 use bytes::Bytes;
 use std::fs::{self, File};
@@ -16,13 +18,13 @@ const SEGMENT_BYTES: u64 = 8 << 20;
 /// Small appends extend the file by this many zeros, so that most syncs write no file system metadata.
 const PADDING_BYTES: usize = 512 << 10;
 const SEALED_FILE: &str = "sealed";
-/// The extension carries the format version.
-const EXTENSION: &str = ".v1";
 
 pub(crate) struct Replica {
-    dir: PathBuf,
-    /// The first sequence number of each segment, ascending.
-    segments: Vec<u64>,
+    segments: Segments,
+    watermark: Option<File>,
+    /// The writer's last checkpoint, if it has sent one since loading.
+    checkpoint: u64,
+    damaged: bool,
     tail: Option<Tail>,
     /// The sequence number after the last synced record.
     pub end: u64,
@@ -51,45 +53,70 @@ impl Replica {
 
     /// Opens an existing replica, and drops a torn tail.
     pub fn load(dir: PathBuf, now: Instant) -> io::Result<Self> {
-        let mut segments = Vec::new();
-        for entry in fs::read_dir(&dir)? {
-            let name = entry?.file_name();
-            let first = name.to_str().and_then(|name| name.strip_suffix(EXTENSION));
-            segments.extend(first.and_then(|first| first.parse::<u64>().ok()));
-        }
-        segments.sort_unstable();
-        let mut replica = Self {
-            sealed: dir.join(SEALED_FILE).try_exists()?,
-            dir,
-            segments,
-            tail: None,
-            end: 0,
-            renewed: now,
-        };
-        if let Some(&first) = replica.segments.last() {
-            let frames = replica.frames(first)?;
-            let used = frames.iter().map(|frame| frame.len() as u64).sum();
-            let file = File::options().write(true).open(replica.path(first))?;
+        let segments = Segments::list(&dir)?;
+        let (extent, mut tail) = (segments.tail()?, None);
+        if extent.damaged {
+            tracing::error!(?dir, "a journal replica is damaged");
+        } else if let Some(&first) = segments.starts.last() {
+            let (file, used) = (
+                File::options().write(true).open(segments.path(first))?,
+                extent.bytes as u64,
+            );
             file.set_len(used)?;
             // The previous process may have been killed before its sync.
             file.sync_all()?;
-            replica.end = first + frames.len() as u64;
-            replica.tail = Some(Tail {
+            tail = Some(Tail {
                 file,
                 used,
                 length: used,
             });
         }
-        sync_directory(&replica.dir)?;
-        Ok(replica)
+        sync_directory(&dir)?;
+        Ok(Self {
+            sealed: dir.join(SEALED_FILE).try_exists()?,
+            segments,
+            watermark: None,
+            checkpoint: 0,
+            damaged: extent.damaged,
+            tail,
+            end: extent.end,
+            renewed: now,
+        })
     }
 
-    fn path(&self, first: u64) -> PathBuf {
-        self.dir.join(format!("{first:020}{EXTENSION}"))
+    /// Reads all records that no checkpoint covers.
+    pub fn verify(&mut self, checkpoint: u64) -> io::Result<()> {
+        let result = self
+            .check_files()
+            .and_then(|()| self.segments.verify(checkpoint.max(self.checkpoint)..self.end));
+        self.damaged |= result.is_err();
+        result
     }
 
-    fn frames(&self, first: u64) -> io::Result<Vec<Bytes>> {
-        Ok(frame::split(fs::read(self.path(first))?.into(), first).collect())
+    /// Writes to a file that was deleted or truncated still succeed, but a restart would lose them.
+    fn check_files(&self) -> io::Result<()> {
+        let (path, used) = match self.segments.starts.last().zip(self.tail.as_ref()) {
+            Some((first, tail)) => (self.segments.path(*first), tail.used),
+            None => (self.segments.dir.clone(), 0),
+        };
+        match fs::metadata(path)?.len() < used {
+            true => Err(io::Error::other("a segment was truncated")),
+            false => Ok(()),
+        }
+    }
+
+    fn write_watermark(&mut self) -> io::Result<()> {
+        let file = match self.watermark.take() {
+            Some(file) => file,
+            None => File::options()
+                .write(true)
+                .create(true)
+                .truncate(false)
+                .open(self.segments.dir.join(WATERMARK_FILE))?,
+        };
+        self.watermark
+            .insert(file)
+            .write_all_at(&encode_watermark(self.end), 0)
     }
 
     /// Renews the lease, syncs the new frames and drops segments before `checkpoint`. Frames that would leave a gap
@@ -105,15 +132,29 @@ impl Replica {
         if self.sealed {
             return Err(JournalError::Sealed);
         }
-        self.renewed = now;
+        if !self.damaged
+            && let Err(error) = self.check_files()
+        {
+            tracing::error!(dir = ?self.segments.dir, %error, "a journal replica is damaged");
+            self.damaged = true;
+        }
+        if self.damaged {
+            return Err(JournalError::unavailable("the journal replica is damaged"));
+        }
+        (self.renewed, self.checkpoint) = (now, checkpoint.max(self.checkpoint));
         if checkpoint > self.end
             || (checkpoint == self.end && self.tail.as_ref().is_some_and(|tail| tail.used > 0))
         {
             self.start_segment(checkpoint)?;
         }
-        while self.segments.get(1).is_some_and(|next| *next <= checkpoint) {
-            fs::remove_file(self.path(self.segments[0]))?;
-            self.segments.remove(0);
+        while self
+            .segments
+            .starts
+            .get(1)
+            .is_some_and(|next| *next <= checkpoint)
+        {
+            fs::remove_file(self.segments.path(self.segments.starts[0]))?;
+            self.segments.starts.remove(0);
         }
         let Some(duplicates) = self.end.checked_sub(first) else {
             return Ok(self.end);
@@ -131,6 +172,7 @@ impl Replica {
             }
             self.write(&frames[known.iter().sum()..])?;
             self.end += new.len() as u64;
+            self.write_watermark()?;
         }
         Ok(self.end)
     }
@@ -138,11 +180,11 @@ impl Replica {
     fn start_segment(&mut self, first: u64) -> io::Result<()> {
         // If this fails, the file may exist. The previous segment must then not grow past its start.
         self.tail = None;
-        let file = File::create(self.path(first))?;
+        let file = File::create(self.segments.path(first))?;
         self.end = first;
-        sync_directory(&self.dir)?;
-        self.segments.push(first);
-        self.segments.dedup();
+        sync_directory(&self.segments.dir)?;
+        self.segments.starts.push(first);
+        self.segments.starts.dedup();
         self.tail = Some(Tail {
             file,
             used: 0,
@@ -174,27 +216,20 @@ impl Replica {
             if lease.is_some_and(|lease| now < self.renewed + lease) {
                 return Err(JournalError::Leased);
             }
-            File::create(self.dir.join(SEALED_FILE))?.sync_all()?;
-            sync_directory(&self.dir)?;
+            File::create(self.segments.dir.join(SEALED_FILE))?.sync_all()?;
+            sync_directory(&self.segments.dir)?;
             self.sealed = true;
         }
         Ok(self.end)
     }
 
-    /// The frames from `from` to the end of its segment.
+    /// See [`Segments::read`].
     pub fn read(&self, from: u64) -> Result<Bytes, JournalError> {
-        let first = self.segments.iter().rfind(|first| **first <= from);
-        let first = *first.ok_or_else(|| JournalError::unavailable("the records were truncated"))?;
-        let frames = self.frames(first)?;
-        Ok(frames
-            .get((from - first) as usize..)
-            .unwrap_or_default()
-            .concat()
-            .into())
+        Ok(self.segments.read(from)?.concat().into())
     }
 
     pub fn remove(&mut self) -> io::Result<()> {
         self.sealed = true;
-        fs::remove_dir_all(&self.dir)
+        fs::remove_dir_all(&self.segments.dir)
     }
 }

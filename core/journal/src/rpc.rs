@@ -110,7 +110,7 @@ impl Journals {
         Ok(response)
     }
 
-    fn replica(&self, id: &str) -> Result<Arc<Mutex<Replica>>, JournalError> {
+    pub(crate) fn replica(&self, id: &str) -> Result<Arc<Mutex<Replica>>, JournalError> {
         let mut loaded = self.loaded.lock();
         if let Some(replica) = loaded.get(id) {
             return Ok(replica.clone());

@@ -1,5 +1,7 @@
 //! Three nodes in one process, with real files and a network that tests can cut.
 
+mod damage;
+
 use crate::{Descriptor, JournalError, Journals, LEASE, Takeover, Writer};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -82,6 +84,7 @@ impl Lab {
             .into_iter()
             .flatten()
             .map(|entry| entry.unwrap().path())
+            .filter(|path| !path.ends_with(crate::segments::WATERMARK_FILE))
             .collect()
     }
 

@@ -53,7 +53,7 @@ impl NodeInfo for NodeState {
 
     async fn cluster(&self) -> Result<wire::Cluster, ApiError> {
         let running = self.running()?;
-        Ok(members::cluster(&running.raft, &self.read.node).await)
+        Ok(members::cluster(&running.raft, self).await)
     }
 
     async fn warnings(&self) -> Vec<wire::Warning> {

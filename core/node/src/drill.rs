@@ -1,6 +1,7 @@
 //! Drills: what may fail fails for a while, where everything is forecast to go on.
 
 use super::members;
+use super::state::NodeState;
 use std::sync::Arc;
 use stead_client::wire::{self, ClusterNode, NodeLoss};
 use stead_cluster::{ClusterError, RaftLog};
@@ -10,13 +11,13 @@ use stead_module::api::ApiError;
 /// Finds what is meant, forecasts what its failure does now, and cuts it off unless something is forecast to stop.
 pub(super) async fn begin(
     raft: &Arc<RaftLog>,
-    own: &NodeId,
+    node: &NodeState,
     wanted: &wire::BeginDrill,
 ) -> Result<wire::Drill, ApiError> {
     if !(5..=600).contains(&wanted.seconds) {
         return Err(ApiError::invalid("a drill must last 5 to 600 seconds"));
     }
-    let cluster = members::cluster(raft, own).await;
+    let cluster = members::cluster(raft, node).await;
     let loss = find(&cluster, &wanted.what)?.clone();
     let cut: Vec<&ClusterNode> = cluster
         .nodes

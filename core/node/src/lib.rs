@@ -24,6 +24,7 @@ mod health;
 mod history_size;
 pub mod inventory;
 mod join_target;
+mod journals;
 mod key_files;
 mod last_backup;
 mod listen;

@@ -3,6 +3,8 @@
 use super::join_target::{JoinTarget, all_like};
 use crate::config::Live;
 use crate::directory::{self, Directory, RootCredential, write_private};
+use crate::journals::{self, InUse};
+use crate::state::NodeState;
 use crate::{inventory, machine};
 use ed25519_dalek::SigningKey;
 use http::StatusCode;
@@ -297,8 +299,14 @@ pub(super) fn find<'a>(nodes: &'a [NodeStatus], name: &str) -> Result<&'a NodeSt
 }
 
 /// The cluster as the API tells it.
-pub(super) async fn cluster(raft: &Arc<RaftLog>, own: &NodeId) -> wire::Cluster {
-    let (mut nodes, waiting, copies) = tokio::join!(raft.nodes(), raft.waiting(), raft.copies());
+pub(super) async fn cluster(raft: &Arc<RaftLog>, state: &NodeState) -> wire::Cluster {
+    let own = &state.read.node;
+    let (mut nodes, waiting, copies, is_current) = tokio::join!(
+        raft.nodes(),
+        raft.waiting(),
+        raft.copies(),
+        journals::catch_up(state)
+    );
     // A member that has just failed is marked offline while the requests above time out.
     if nodes
         .iter()
@@ -306,9 +314,28 @@ pub(super) async fn cluster(raft: &Arc<RaftLog>, own: &NodeId) -> wire::Cluster 
     {
         nodes = raft.nodes().await;
     }
-    let survival = raft.survival(&nodes, &copies).await;
-    let survivable = raft.survivable_once_verified(&nodes).await;
-    let (can_lose, because) = can_lose(&nodes, &survival);
+    let mut survival = raft.survival(&nodes, &copies).await;
+    let mut survivable = raft.survivable_once_verified(&nodes).await;
+    let (mut can_lose, mut because) = can_lose(&nodes, &survival);
+    // Without a quorum, no journal can be created, so the local list is the best there is.
+    let journals = InUse::read(state, &nodes).filter(|_| is_current || survival.spare_votes.is_none());
+    for loss in &mut survival.losses {
+        loss.data_stays &= journals.as_ref().is_some_and(|journals| journals.survive(loss));
+        loss.service_goes_on &= loss.data_stays;
+    }
+    survivable.retain(|loss| journals.as_ref().is_none_or(|journals| journals.survive(loss)));
+    match journals.as_ref().map(InUse::weakest) {
+        None if can_lose > 0 => {
+            (can_lose, because) = (0, "this node cannot list the current journals yet".into())
+        }
+        Some(Some((spare, journal))) if (spare as u64) < can_lose => {
+            (can_lose, because) = (
+                spare as u64,
+                format!("the journal of {journal} has too few replicas online for more"),
+            );
+        }
+        _ => {}
+    }
     let waiting = waiting.into_iter().map(|waiting| wire::WaitingNode {
         id: waiting.node.to_string(),
         name: waiting.label,

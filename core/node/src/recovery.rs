@@ -66,13 +66,24 @@ pub async fn losses(
     let read = ambient
         .context(own.clone(), store, views, tail, secrets, (registry, &data))
         .await?;
-    let looked = blocking(move || look(&data, &own, (&read.store, &read.views, &read.tail), progress)).await;
+    let registry = registry.clone();
+    let looked = blocking(move || {
+        look(
+            &data,
+            &own,
+            &registry,
+            (&read.store, &read.views, &read.tail),
+            progress,
+        )
+    })
+    .await;
     looked.map_err(|why| Failure::new(codes::START, format!("cannot inspect the local data: {why}")))
 }
 
 fn look(
     data: &Path,
     own: &NodeId,
+    registry: &Registry,
     (store, views, tail): (&BlockStore, &Views, &Tail),
     progress: impl FnMut(u64, u64),
 ) -> Result<Losses, Why> {
@@ -93,6 +104,10 @@ fn look(
     let mut tally = missing(&names, store, &known.ahead.blocks, progress)?;
     add_module_rows(&names, store, &known.ahead.blocks, &mut tally)?;
     losses.unchecked = names.unknown_roots()?;
+    match stead_journal::inventory(registry, views) {
+        Ok(journals) => add_journals(journals, own, &mut tally),
+        Err(error) => losses.unchecked = Some(error.to_string()),
+    }
     tally.tell(&mut losses);
     Ok(losses)
 }
@@ -160,6 +175,19 @@ fn add_module_rows(
         }
     }
     Ok(())
+}
+
+/// Adds the journals whose acknowledged writes may be only on the other members.
+fn add_journals(mut journals: Vec<stead_journal::Active>, own: &NodeId, tally: &mut Tally) {
+    journals.retain(|journal| journal.descriptor.spare_replicas(|node| node == own).is_none());
+    for journal in journals {
+        tally.add(LostName {
+            bucket: "(journals)".into(),
+            key: format!("the last writes of {journal}"),
+            version: None,
+            bytes: 0,
+        });
+    }
 }
 
 fn has_tree(store: &BlockStore, in_wal: &HashSet<Cid>, root: Cid) -> Result<bool, Why> {

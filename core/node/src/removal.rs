@@ -1,8 +1,10 @@
 //! Letting a member go for good, unless data would be lost with it.
 
 use super::members::{api_error, find};
+use crate::journals::{self, InUse};
+use crate::state::NodeState;
 use std::time::Duration;
-use stead_cluster::{ClusterError, NodeStatus, RaftLog, Survival};
+use stead_cluster::{ClusterError, NodeStatus, Survival};
 use stead_event::NodeId;
 use stead_module::api::ApiError;
 use stead_placement::map::DomainKind;
@@ -23,14 +25,15 @@ struct Objection {
 }
 
 /// Makes a node no member any more; with `force`, whatever is lost.
-pub(super) async fn remove(raft: &RaftLog, name: &str, force: bool) -> Result<(), ApiError> {
+pub(super) async fn remove(state: &NodeState, name: &str, force: bool) -> Result<(), ApiError> {
+    let raft = &state.running()?.raft;
     let nodes = raft.nodes().await;
     let node = find(&nodes, name).map_err(api_error)?.node.clone();
     for _ in 0..TRIES {
         let judged = if force {
             None
         } else {
-            Some(check(raft, &node).await?)
+            Some(check(state, &node).await?)
         };
         // Two that hold the same may each go alone, and not both: the second is looked at anew.
         if raft.remove(&node, judged).await.map_err(api_error)? {
@@ -44,13 +47,17 @@ pub(super) async fn remove(raft: &RaftLog, name: &str, force: bool) -> Result<()
 }
 
 /// Refuses where something would be lost, or where that is not known in time. Answers for which membership it was looked.
-async fn check(raft: &RaftLog, node: &NodeId) -> Result<(u64, u64), ApiError> {
+async fn check(state: &NodeState, node: &NodeId) -> Result<(u64, u64), ApiError> {
+    let raft = &state.running()?.raft;
     let until = Instant::now() + COMPARED;
     loop {
         let (nodes, copies) = tokio::join!(raft.nodes(), raft.copies());
         let survival = raft.survival(&nodes, &copies).await;
-        let Some(Objection { why, may_pass }) = judge(&nodes, &survival, node, copies.contains_key(node))
-        else {
+        let objection = match judge(&nodes, &survival, node, copies.contains_key(node)) {
+            None if nodes.len() > 1 => check_journals(state, &nodes, node).await,
+            objection => objection,
+        };
+        let Some(Objection { why, may_pass }) = objection else {
             return Ok(nodes.first().map_or((0, 0), |node| node.described_at));
         };
         if may_pass && Instant::now() < until {
@@ -67,6 +74,20 @@ async fn check(raft: &RaftLog, node: &NodeId) -> Result<(u64, u64), ApiError> {
             false => error,
         });
     }
+}
+
+/// Also protects a member that is offline, because its journals become usable again if it returns.
+async fn check_journals(state: &NodeState, members: &[NodeStatus], node: &NodeId) -> Option<Objection> {
+    let name = &members.iter().find(|member| member.node == *node)?.label;
+    let is_current = journals::catch_up(state).await;
+    let why = match InUse::read(state, members).filter(|_| is_current) {
+        None => ClusterError::NoLeader("cannot list the current journals".into()),
+        Some(journals) => ClusterError::Refused(format!(
+            "recent writes of {} cannot be recovered without {name}: start any offline nodes, and run `stead node drain {name}`",
+            journals.needing(node)?
+        )),
+    };
+    Some(Objection { why, may_pass: true })
 }
 
 /// What speaks against letting `gone` go now; `answers` where it has just answered this node.

@@ -3,6 +3,7 @@
 //! Promises: a run by itself goes on behind a stop where it was, and the machine does not fall asleep under a run, nor
 //! over one that is due. Never: stops the node; what fails is logged and tried again.
 
+mod journals;
 mod kept;
 
 use super::state::NodeState;
@@ -291,6 +292,7 @@ async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scr
         node.reverify_logs(!found.lost.is_empty()).await;
     }
     if found.complete {
+        journals::verify(node, &mut found).await?;
         let mut references = health::check_references(node).await?;
         if is_whole && rewrite_packs(node, &mut found, references.is_ok()).await {
             references = health::check_references(node).await?;

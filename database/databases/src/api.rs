@@ -34,6 +34,9 @@ pub struct RecoverDatabase {
     /// Discards transactions whose journal replicas are lost.
     #[serde(default)]
     pub force: bool,
+    /// The database's tenant. Only the cluster's administrator may name another than its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
 }
 
 type Reply = Result<Json<Info>, Error>;
@@ -122,6 +125,14 @@ async fn recover(
     Path(name): Name,
     JsonBody(request): JsonBody<RecoverDatabase>,
 ) -> Reply {
+    if let Some(tenant) = &request.tenant
+        && caller.identity.tenant().is_none_or(|own| own.as_str() != tenant)
+    {
+        return databases
+            .recover_for_tenant(&caller, tenant, &name, request.force)
+            .await
+            .map(Json);
+    }
     databases.recover_journal(&caller, &name, request.force).await?;
     databases.show(&caller, &name).await.map(Json)
 }

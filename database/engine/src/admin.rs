@@ -268,6 +268,28 @@ impl Databases {
         Ok(())
     }
 
+    /// Runs [`Self::recover_journal`] in another tenant, for the cluster's administrator.
+    pub async fn recover_for_tenant(
+        &self,
+        caller: &Caller,
+        tenant: &str,
+        name: &str,
+        force: bool,
+    ) -> Result<Info, Error> {
+        if !caller.identity.is_administrator() || !caller.identity.is_in_main_tenant() {
+            return Err(Error::new(
+                "42501",
+                "only the cluster's administrator can name a tenant",
+            ));
+        }
+        let tenant = tenant
+            .parse()
+            .map_err(|_| Error::invalid(format!("invalid tenant {tenant:?}")))?;
+        let databases = self.host.for_tenant(&tenant).await?.require::<Self>()?;
+        databases.recover_journal(&databases.system, name, force).await?;
+        databases.show(&databases.system, name).await
+    }
+
     /// Moves the journal into a checkpoint. With `force`, transactions whose journal replicas are lost are discarded.
     pub async fn recover_journal(
         self: &Arc<Self>,

@@ -67,6 +67,7 @@ stead_module::settings! {
 pub fn declare(manifest: Manifest) -> Manifest {
     let manifest = manifest
         .state(state::schema())
+        .declare(state::journal_owner())
         .settings::<Settings>()
         .declare(procedure::<statement::Execute>())
         .declare(procedure::<statement::Fetch>())

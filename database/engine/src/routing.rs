@@ -239,9 +239,15 @@ impl Databases {
                 return Ok(true);
             }
             Err(error) => {
+                let context = self.host.context();
+                let option = if context.is_main() {
+                    String::new()
+                } else {
+                    format!(" --tenant {}", context.tenant)
+                };
                 return Err(Error::unavailable(format!(
-                    "cannot recover database {name}: {error}; start those nodes, or if they are lost, discard the missing \
-                     transactions with `stead db recover {name} --force`"
+                    "cannot recover database {name}: {error}; bring offline nodes back, or if their journals are lost or \
+                     damaged, discard the missing transactions with `stead db recover {name} --force{option}`"
                 )));
             }
         };

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use stead_event::Timestamp;
 use stead_image::tree::Link;
-use stead_journal::Descriptor;
+use stead_journal::{Descriptor, Owner};
 use stead_module::state::{Blob, EventKind, Position, Recorded, Schema, StateError, Table, Writer};
 
 pub const DATABASES: Table<Database> = Table::new("databases");
@@ -139,6 +139,22 @@ fn prune(tables: &mut Writer<'_, '_>, name: &str, keep_from: Position) -> Result
         .into_iter()
         .take_while(|(_, checkpoint)| checkpoint.position < keep_from);
     dropped.try_for_each(|(key, _)| tables.remove(&HISTORY, key))
+}
+
+pub fn journal_owner() -> Owner {
+    Owner::new("database", |tables| {
+        let rows = tables.scan(&DATABASES, &[], None, usize::MAX)?.into_iter();
+        let attached = rows.filter_map(|(name, database)| Some((name, database.attachment?)));
+        Ok(attached
+            .map(|(name, at)| {
+                (
+                    String::from_utf8_lossy(&name).into_owned(),
+                    at.journal,
+                    at.sequence,
+                )
+            })
+            .collect())
+    })
 }
 
 pub fn schema() -> Schema {

@@ -28,10 +28,16 @@ pub async fn run(databases: Arc<Databases>) {
                 continue;
             };
             attached = true;
-            // Each node recovers its own journals, and the leader those of offline nodes.
+            // Each node recovers its own journals, and the leader those of nodes that are offline or unable to.
             let abandoned = match writer == context.node {
                 true => databases.role(database.id) == Role::None,
-                false => context.leads() && databases.ping(&writer, database.id).await.is_none(),
+                false => {
+                    context.leads()
+                        && matches!(
+                            databases.ping(&writer, database.id).await,
+                            None | Some(Role::None)
+                        )
+                }
             };
             // Boxed, because every tenant has this worker, and recovery is large.
             if abandoned && let Err(error) = Box::pin(databases.sync(&name)).await {

@@ -252,7 +252,9 @@ async fn drain(global: &Global, node: &str, undo: bool, wait: bool) -> Result<u8
 /// Waits until every node that takes copies has all that belongs there. The node that is asked has to know of the drain,
 /// else it would speak of the time before; and of one that is out nobody knows what only it has.
 async fn wait_for_copies(global: &Global, client: &Client, drained: &str) -> Result<(), Failure> {
-    let spinner = progress::spinner("replicas", global.json);
+    const JOURNAL_HINT: &str = "Still waiting for the journals of volumes and databases; `stead status` shows why. \
+        If the node's disk is full, free space there, or run `stead volume detach NAME` on another node.";
+    let (spinner, mut journal_polls) = (progress::spinner("replicas", global.json), 0);
     loop {
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
         if let Some(own) = named(&cluster, drained)
@@ -274,11 +276,22 @@ async fn wait_for_copies(global: &Global, client: &Client, drained: &str) -> Res
             .iter()
             .filter(takes)
             .filter(|node| !node.copies.as_ref().is_some_and(|copies| copies.level));
-        let Some(first) = behind.next() else {
-            spinner.finish_and_clear();
-            return Ok(());
+        let is_needed = |loss: &wire::NodeLoss| loss.ids == [drained] && !loss.data_stays;
+        let waiting = match behind.next() {
+            Some(first) => format!("{}: {}", first.name, copies_of(first)),
+            None if cluster.losses.iter().any(is_needed) => {
+                journal_polls += 1;
+                if journal_polls == 30 {
+                    output::aside(JOURNAL_HINT);
+                }
+                "moving journals".to_owned()
+            }
+            None => {
+                spinner.finish_and_clear();
+                return Ok(());
+            }
         };
-        progress::message(&spinner, &format!("{}: {}", first.name, copies_of(first)));
+        progress::message(&spinner, &waiting);
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
     }
 }

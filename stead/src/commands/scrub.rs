@@ -38,7 +38,7 @@ pub(super) async fn run(global: &Global, args: &Scrub) -> Result<u8, Failure> {
     let problems = [
         (report.damaged.len() as u64, "damaged block"),
         (report.unlinked_packs.len() as u64, "deleted pack"),
-        (report.lost.len() as u64, "lost log segment"),
+        (report.lost.len() as u64, "damaged log or journal segment"),
         (references.lost, "lost object"),
         (references.unverified, "unverified object"),
     ];
@@ -82,9 +82,7 @@ fn print_files(report: &Scrubbed) {
         }
     }
     for file in &report.restored {
-        output::line(format_args!(
-            "fixed {file} was damaged and has been restored from its blocks"
-        ));
+        output::line(format_args!("fixed {file} was damaged and has been restored"));
     }
     for lost in &report.lost {
         output::line(format_args!("fail  {} is damaged: {}", lost.file, lost.why));

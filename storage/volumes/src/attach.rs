@@ -81,6 +81,12 @@ pub enum Status {
     Busy,
 }
 
+fn force_hint(name: &str) -> String {
+    format!(
+        "bring offline nodes back; if their journals are lost or damaged, `stead volume detach {name} --force` discards the missing writes"
+    )
+}
+
 fn in_use(name: &str) -> Failure {
     Failure::new(IN_USE, format!("volume {name} is attached to another client"))
 }
@@ -195,9 +201,11 @@ impl Volumes {
                 Err(JournalError::Leased) => tokio::time::sleep(5 * POLL).await,
                 Err(_) if self.current(name).await?.volume.attachment != volume.attachment => {}
                 Err(error) => {
-                    return Err(Failure::new(codes::UNAVAILABLE, format!("cannot recover volume {name}: {error}")).next(format!(
-                        "bring the nodes back; if they are lost, `stead volume detach {name} --force` discards the missing writes"
-                    )));
+                    return Err(Failure::new(
+                        codes::UNAVAILABLE,
+                        format!("cannot recover volume {name}: {error}"),
+                    )
+                    .next(force_hint(name)));
                 }
             }
         }
@@ -223,7 +231,10 @@ impl Volumes {
             return Ok(());
         };
         let (records, mut overlay) = (
-            self.journals.read(sealed, attachment.sequence).await?,
+            self.journals
+                .read(sealed, attachment.sequence)
+                .await
+                .map_err(|error| Failure::from(error).next(force_hint(name)))?,
             Overlay::default(),
         );
         for record in &records {

@@ -80,6 +80,7 @@ impl Module for VolumesModule {
         let manifest = Manifest::new("volumes", "Block volumes and their snapshots")
             .always_on()
             .state(state::schema())
+            .declare(state::journal_owner())
             .routes(api::routes())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
             .declare(ConsolePage {

@@ -4,7 +4,7 @@ use crate::tree::Link;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_event::{Position, Timestamp};
-use stead_journal::Descriptor;
+use stead_journal::{Descriptor, Owner};
 use stead_module::state::{EventKind, Recorded, Schema, StateError, Table, Writer};
 
 pub const VOLUMES: Table<Volume> = Table::new("volumes");
@@ -114,6 +114,22 @@ fn change<E>(
     change(&mut volume);
     tables.put(&VOLUMES, &event.subject, &volume)?;
     Ok(volume)
+}
+
+pub fn journal_owner() -> Owner {
+    Owner::new("volume", |tables| {
+        let rows = tables.scan(&VOLUMES, &[], None, usize::MAX)?.into_iter();
+        let attached = rows.filter_map(|(name, volume)| Some((name, volume.attachment?)));
+        Ok(attached
+            .map(|(name, at)| {
+                (
+                    String::from_utf8_lossy(&name).into_owned(),
+                    at.journal,
+                    at.sequence,
+                )
+            })
+            .collect())
+    })
 }
 
 pub fn schema() -> Schema {

@@ -3,7 +3,7 @@
 //! With nothing to do, the worker waits for the next event instead of a timer.
 
 use crate::IN_USE;
-use crate::attach::Request;
+use crate::attach::{Request, Status};
 use crate::service::Volumes;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,21 +26,28 @@ pub async fn run(volumes: Arc<Volumes>) {
         let (previous, mut problems) = (std::mem::take(&mut offline_since), Vec::new());
         for (name, volume) in &active {
             if let Some(journal) = volume.attachment.as_ref().map(|attachment| &attachment.journal) {
-                // Each node recovers its own attachments, and the leader those of offline nodes.
+                // Each node recovers its own attachments, and the leader those of nodes that are offline or unable to.
                 let mut responsible = journal.writer == context.node;
                 let status = Request::VolumeStatus(name.clone());
-                if !responsible && context.leads() && volumes.request(&journal.writer, status).await.is_err()
+                if !responsible
+                    && context.leads()
+                    && matches!(
+                        volumes.request(&journal.writer, status).await,
+                        Err(_) | Ok(Status::Idle)
+                    )
                 {
                     let since = *previous.get(&journal.id).unwrap_or(&context.clock.instant());
                     offline_since.insert(journal.id.clone(), since);
-                    responsible = since.elapsed() >= scaled(OFFLINE_TIMEOUT);
+                    let members = volumes.host.cluster().nodes().await;
+                    responsible = since.elapsed() >= scaled(OFFLINE_TIMEOUT)
+                        || members.iter().all(|member| member.node != journal.writer);
                 }
                 if responsible
                     && let Some(claim) = volumes.claims.try_claim(name)
                     && let Err(failure) = volumes.recover(&claim, false).await
                     && !failure.is(IN_USE)
                 {
-                    problems.push(failure.message);
+                    problems.push(format!("{}; {}", failure.message, failure.next));
                 }
             }
             if context.leads()

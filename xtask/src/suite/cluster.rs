@@ -27,6 +27,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ),
     ("import", &["minio"]),
     ("ipfs_dht", &["ipfs"]),
+    ("journals", &["nbdinfo"]),
     ("types", &["chromium"]),
     ("mirror_edge", &["curl", "pebble"]),
     ("nfs", &["nfs-cp"]),

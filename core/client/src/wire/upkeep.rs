@@ -61,10 +61,10 @@ pub struct Scrubbed {
     /// Sealed log segments read; zero if the node is stopped.
     #[serde(default)]
     pub segments: u64,
-    /// Damaged segment files that were restored from their blocks.
+    /// Damaged log segments and journal replicas that were repaired.
     #[serde(default)]
     pub restored: Vec<String>,
-    /// Damaged segment files whose blocks are also damaged.
+    /// Damaged log segments and journal replicas that could not be repaired.
     #[serde(default)]
     pub lost: Vec<LostSegment>,
     /// Pack files that were deleted or moved while the node had them open.
@@ -88,7 +88,7 @@ impl Scrubbed {
     }
 }
 
-/// A sealed segment that could not be repaired.
+/// A sealed segment or journal replica that could not be repaired.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct LostSegment {
     pub file: String,

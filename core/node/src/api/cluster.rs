@@ -159,7 +159,7 @@ async fn begin_drill(
     node: NodeRef,
     JsonBody(request): JsonBody<wire::BeginDrill>,
 ) -> Result<Json<wire::Drill>, ApiError> {
-    drill::begin(&node.running()?.raft, &node.read.node, &request)
+    drill::begin(&node.running()?.raft, &node, &request)
         .await
         .map(Json)
 }
@@ -213,6 +213,6 @@ async fn remove(
     Path(name): Path<String>,
     Query(query): Query<wire::RemoveAsked>,
 ) -> Result<StatusCode, ApiError> {
-    removal::remove(&node.running()?.raft, &name, query.force).await?;
+    removal::remove(&node, &name, query.force).await?;
     Ok(StatusCode::NO_CONTENT)
 }

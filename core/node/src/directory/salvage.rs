@@ -1,4 +1,4 @@
-//! Starts a new node from `log/` and `blocks/` alone, when the rest of a data directory is lost.
+//! Starts a new node from the log, blocks and journals alone, when the rest of a data directory is lost.
 
 use super::{FOREIGN_ALLOWED, ROOT_FILE, SECRET_KEY, write_private};
 use std::io::{BufRead, BufReader};
@@ -10,7 +10,15 @@ pub(super) fn applies(data: &Path) -> bool {
     // A link may lead into a live node.
     let is_dir = |name| fs::symlink_metadata(data.join(name)).is_ok_and(|meta| meta.is_dir());
     let allowed = |name: &str| {
-        ["log", "blocks", SECRET_KEY, stead_auth::keyring::FILE].contains(&name)
+        [
+            "log",
+            "blocks",
+            "journal",
+            "tenants",
+            SECRET_KEY,
+            stead_auth::keyring::FILE,
+        ]
+        .contains(&name)
             || FOREIGN_ALLOWED.contains(&name)
             || name.starts_with('.')
             || name == ROOT_FILE && data.join(SECRET_KEY).exists()
@@ -27,6 +35,7 @@ pub(super) fn prepare(data: &Path) -> io::Result<()> {
     if !data.join(SECRET_KEY).exists() {
         tracing::warn!("secret.key is missing: existing access keys and encrypted objects are unusable");
     }
+    stead_journal::adopt_replicas(data)?;
     for tenant in fs::read_dir(data.join("log"))? {
         let tenant = tenant?;
         if tenant.file_type()?.is_dir() {

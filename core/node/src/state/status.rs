@@ -11,7 +11,7 @@ impl NodeState {
     pub(crate) async fn status_now(&self) -> Result<wire::Status, ApiError> {
         let cluster = async {
             match &self.running {
-                Some(running) => members::cluster(&running.raft, &self.read.node).await,
+                Some(running) => members::cluster(&running.raft, self).await,
                 None => wire::Cluster::default(),
             }
         };

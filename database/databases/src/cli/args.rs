@@ -133,6 +133,9 @@ pub enum Action {
         /// Discard the transactions whose journal replicas are lost
         #[arg(long)]
         force: bool,
+        /// The tenant that owns the database; needs the cluster's administrator
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
     },
     /// Delete a database and its history
     #[command(visible_alias = "rm", after_help = "Example:\n  stead db delete shop-test")]

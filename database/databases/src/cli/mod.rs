@@ -107,19 +107,19 @@ pub async fn run(global: &Global, Command::Db(action): Command) -> Result<u8, Fa
                 .await?;
             confirm(global, "changed", client::read(response).await?);
         }
-        Action::Recover { name, force } => {
+        Action::Recover { name, force, tenant } => {
+            confirm(
+                global,
+                "recovered",
+                client
+                    .post(url(&name).segment("recover"), &RecoverDatabase { force, tenant })
+                    .await?,
+            );
             if force {
                 output::aside(
                     "Acknowledged commits that no remaining node has are lost; check the latest data.",
                 );
             }
-            confirm(
-                global,
-                "recovered",
-                client
-                    .post(url(&name).segment("recover"), &RecoverDatabase { force })
-                    .await?,
-            );
         }
         Action::Delete { name } => {
             client.call(Method::DELETE, url(&name)).await?;

@@ -71,7 +71,7 @@ function work(name, what, url, body, words, reload) {
  */
 function scrubbed(report) {
   const problems = [
-    [report.damaged.length, 'damaged block'], [report.unlinked_packs.length, 'deleted pack'], [report.lost.length, 'lost log segment'],
+    [report.damaged.length, 'damaged block'], [report.unlinked_packs.length, 'deleted pack'], [report.lost.length, 'damaged log or journal segment'],
     ...['lost', 'unverified', 'degraded', 'skipped'].map((state) => [report.references?.[state], `${state} object`]),
   ].filter(([number]) => number > 0).map(([number, noun]) => many(number, noun));
   if (!report.complete) problems.push('interrupted');
