@@ -82,7 +82,14 @@ fn print_files(report: &Scrubbed) {
         }
     }
     for file in &report.restored {
-        output::line(format_args!("fixed {file} was damaged and has been restored"));
+        let source = if file.contains(".jsonl") {
+            "its blocks"
+        } else {
+            "its writer's memory"
+        };
+        output::line(format_args!(
+            "fixed {file} was damaged and has been restored from {source}"
+        ));
     }
     for lost in &report.lost {
         output::line(format_args!("fail  {} is damaged: {}", lost.file, lost.why));
