@@ -104,7 +104,8 @@ pub fn run(mut args: Args) -> Outcome {
         let step = all.iter().find(|step| step.name == name).ok_or("unknown step")?;
         return (step.definition.run)(&session(step));
     }
-    let sources = match resume::fingerprint(&paths::root()) {
+    let sources = match resume::fingerprint(&paths::root(), std::env::var_os("STEAD_BIN").map(PathBuf::from))
+    {
         Err(error) if resume => return Err(format!("--resume needs a Git checkout: {error}").into()),
         sources => sources.ok(),
     };

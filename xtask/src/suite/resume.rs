@@ -9,8 +9,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Hashes the files that Git does not ignore, and the binary in `STEAD_BIN`.
-pub fn fingerprint(root: &Path) -> Outcome<String> {
+/// Hashes the files that Git does not ignore, and a binary that is tested instead of their build.
+pub fn fingerprint(root: &Path, binary: Option<PathBuf>) -> Outcome<String> {
     let arguments = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
     let listing = process::output(Command::new("git").args(arguments).current_dir(root))?;
     let mut files: Vec<_> = listing
@@ -18,7 +18,7 @@ pub fn fingerprint(root: &Path) -> Outcome<String> {
         .map(|file| root.join(file))
         .collect();
     files.sort();
-    files.extend(std::env::var_os("STEAD_BIN").map(PathBuf::from));
+    files.extend(binary);
     let mut hash = Sha256::new();
     for file in files.iter().filter(|file| file.is_file()) {
         hash.update(file.as_os_str().as_encoded_bytes());
@@ -74,7 +74,7 @@ mod tests {
         git(&["init"])?;
         fs::write(root.join(".gitignore"), "*.passed")?;
         fs::write(root.join("source"), "one")?;
-        let stamp = || Stamp::new(&root.join("step.log"), fingerprint(&root).ok());
+        let stamp = || Stamp::new(&root.join("step.log"), fingerprint(&root, None).ok());
         assert!(!stamp().is_current());
         stamp().record()?;
         git(&["add", "source"])?;
