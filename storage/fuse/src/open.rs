@@ -187,6 +187,10 @@ impl Mount {
             Some(verifier) => self.wrote(stat.clone(), verifier),
             None => self.forget_stat(node),
         }
+        // Releases arrive asynchronously. If the last writer's overtook this request, nothing else would flush it.
+        if is_open && !self.open.lock().get(&node).is_some_and(OpenFile::has_writer) {
+            self.release(node).await?;
+        }
         Ok(stat)
     }
 
