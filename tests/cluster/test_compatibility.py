@@ -150,7 +150,8 @@ def test_ended_bindings_and_webhook_owners_of_format_2_open_whole(cluster):
 def test_databases_volumes_and_journals_of_format_2_open_whole(cluster):
     node = empty_node(cluster)
     unpack("journals-2", node.data)
-    node.start().run("gc", "--free-now")
+    # Unlike --free-now, this keeps the history of databases.
+    node.start().run("gc", "--retention", "0s", "--grace", "0s")
     [[past]], teas = sql(node, "shop", "select time from marks"), "select name from teas"
     assert sql(node, "shop", teas) == [["green"], ["black"]]
     assert sql(node, "shop", teas, "--at", past) == sql(node, "branch", teas) == [["green"]]

@@ -17,7 +17,8 @@ def node(cluster):
 
 
 def stored_bytes(node):
-    node.run("gc", "--free-now")
+    # Unlike --free-now, this keeps the history of databases.
+    node.run("gc", "--retention", "0s", "--grace", "0s")
     return node.status()["blocks"]["bytes"]
 
 

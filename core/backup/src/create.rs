@@ -1,6 +1,6 @@
 //! Creates a snapshot of a running cluster.
 //!
-//! A backup holds no lock in the cluster, so garbage collection may delete a block before it is copied. The backup then
+//! A backup protects only module data, so garbage collection may delete other blocks before it copies them. The backup then
 //! repeats at a newer position, which no longer refers to that block, and copies only the difference. A block that is
 //! referenced and unreadable in two consecutive passes is reported as missing.
 

@@ -25,8 +25,8 @@ pub mod unixfs;
 
 pub use backend::{Backend, MemoryBackend};
 pub use block_store::{
-    BlockStore, BlockWriter, CollectOptions, CollectReport, Evicted, External, ExternalRead, Holds, Mark,
-    Marks, Need, Pin, WriteGuard, Written,
+    BlockStore, BlockWriter, CollectOptions, CollectReport, Evicted, External, ExternalRead, Holds, InUse,
+    Mark, Marks, Need, Pin, ReadGuard, WriteGuard, Written,
 };
 pub use checked_file::CheckedFile;
 pub use conformance::{backend_conformance, store_conformance};

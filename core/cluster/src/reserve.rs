@@ -14,6 +14,8 @@ const ACCOUNT_BYTES: u64 = 14 << 20;
 const ACCOUNT_OWNER: &str = "identity";
 /// Owner of the extension event that prunes history.
 const PRUNE_OWNER: &str = "names";
+/// Owners and kinds of module events that release data without deleting their subject.
+const RELEASING: [(&str, &str); 2] = [("databases", "configured"), ("volumes", "snapshot-deleted")];
 /// Prefix of the bucket documents that are snapshots.
 const SNAPSHOT_DOCUMENT: &str = "stead-snapshot/";
 
@@ -35,7 +37,13 @@ pub(crate) fn admits(append: &Append, space: &Space) -> bool {
                 Some(DELETE_BYTES)
             }
             Body::Ext(ext) if ext.owner == PRUNE_OWNER => Some(bytes.max(PRUNE_BYTES)),
-            Body::Ext(ext) if ext.envelope().is_some_and(|envelope| envelope.deletes) => Some(DELETE_BYTES),
+            Body::Ext(ext)
+                if ext.envelope().is_some_and(|envelope| {
+                    envelope.deletes || RELEASING.contains(&(&ext.owner, &envelope.kind))
+                }) =>
+            {
+                Some(DELETE_BYTES)
+            }
             Body::Ext(ext) if ext.owner == ACCOUNT_OWNER => Some(ACCOUNT_BYTES),
             _ => None,
         });

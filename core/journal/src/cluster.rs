@@ -74,7 +74,8 @@ impl Journals {
         let journals = Arc::new(Self {
             node: context.node.clone(),
             lease,
-
+            restored_at: stead_module::stores::restored_at(host.data()),
+            threads: Some(&crate::rpc::THREADS),
             dir: host.data().join(crate::DIRECTORY).join(host.name()),
             space: context.space.clone(),
             clock: context.clock.clone(),

@@ -5,7 +5,7 @@
 //!
 //! 1. [`Journals::create`] makes an empty journal. The module commits its [`Descriptor`], then starts a [`Writer`].
 //! 2. For a checkpoint, the module commits its new root with a sequence number, then calls [`Writer::truncate`].
-//! 3. To take over, another node calls [`Journals::seal`] and [`Journals::read`], and commits the replayed state.
+//! 3. After a failure, any node calls [`Journals::take_over`], and the module commits the replayed state.
 //!
 //! The module also declares an [`Owner`], so that the node can account for its journals.
 //!
@@ -21,6 +21,7 @@ mod replica;
 mod rpc;
 mod salvage;
 mod segments;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -30,6 +31,7 @@ pub use inventory::{Active, Owner, inventory};
 pub use recovery::{Sealed, Takeover};
 pub use rpc::Journals;
 pub use salvage::adopt_replicas;
+pub use takeover::{Attachment, Ownership, Resource, WriterStatus};
 pub use writer::Writer;
 
 use serde::{Deserialize, Serialize};

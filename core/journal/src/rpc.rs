@@ -18,7 +18,7 @@ const CREATION_GRACE: Duration = Duration::from_secs(600);
 const ID_BYTES: usize = 16;
 
 /// Separate from the shared pool, so that syncs and other blocking work do not delay each other.
-static THREADS: Threads = Threads::new(16);
+pub(crate) static THREADS: Threads = Threads::new(16);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Operation {
@@ -51,7 +51,10 @@ pub struct Journals {
     pub(crate) node: NodeId,
     pub(crate) dir: PathBuf,
     pub(crate) lease: Duration,
-
+    /// The log position of the backup that the data directory was restored from, or 0.
+    pub(crate) restored_at: u64,
+    /// Runs local requests. The simulation has none, and runs them inline.
+    pub(crate) threads: Option<&'static Threads>,
     pub(crate) space: Space,
     pub(crate) clock: Clock,
     pub(crate) rng: Rng,
@@ -61,12 +64,22 @@ pub struct Journals {
 }
 
 impl Journals {
+    /// Like [`Clock::shared_instant`], but follows the simulation's virtual time.
+    pub(crate) fn now(&self) -> std::time::Instant {
+        let slept = self.clock.slept();
+        tokio::time::Instant::now().into_std() + slept
+    }
+
     pub(crate) async fn request(self: &Arc<Self>, node: &NodeId, id: &str, operation: Operation) -> Outcome {
         if *node != self.node {
             return (self.transport)(node.clone(), id.to_owned(), operation).await;
         }
         let (this, id) = (self.clone(), id.to_owned());
-        THREADS.run(move || this.handle(&id, operation)).await
+        let handle = move || this.handle(&id, operation);
+        match self.threads {
+            Some(threads) => threads.run(handle).await,
+            None => handle(),
+        }
     }
 
     pub(crate) async fn request_each(
@@ -91,7 +104,7 @@ impl Journals {
         }
         let replica = self.replica(id)?;
         let (mut replica, mut response) = (replica.lock(), Response::default());
-        let now = self.clock.shared_instant();
+        let now = self.now();
         match operation {
             Operation::Create => {}
             Operation::Append {
@@ -115,10 +128,7 @@ impl Journals {
         if let Some(replica) = loaded.get(id) {
             return Ok(replica.clone());
         }
-        let replica = Arc::new(Mutex::new(Replica::load(
-            self.dir.join(id),
-            self.clock.shared_instant(),
-        )?));
+        let replica = Arc::new(Mutex::new(Replica::load(self.dir.join(id), self.now())?));
         loaded.insert(id.to_owned(), replica.clone());
         Ok(replica)
     }
@@ -207,7 +217,7 @@ impl Journals {
             for (id, had_records) in stored {
                 let Ok(replica) = this.replica(&id) else { continue };
                 let mut replica = replica.lock();
-                if had_records || this.clock.shared_instant() > replica.renewed + CREATION_GRACE {
+                if had_records || this.now() > replica.renewed + CREATION_GRACE {
                     this.unload(&id, &mut replica)?;
                     remaining -= 1;
                 }

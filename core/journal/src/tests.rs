@@ -1,6 +1,7 @@
 //! Three nodes in one process, with real files and a network that tests can cut.
 
 mod damage;
+mod simulation;
 
 use crate::{Descriptor, JournalError, Journals, LEASE, Takeover, Writer};
 use bytes::Bytes;
@@ -48,6 +49,8 @@ impl Lab {
         let journals = Journals {
             node: id(node),
             lease: LEASE,
+            restored_at: 0,
+            threads: Some(&crate::rpc::THREADS),
             dir: self.dir.path().join(node.to_string()),
             space: Space::new(self.dir.path(), reserve),
             clock: Clock::from_source(self.time.clone()),

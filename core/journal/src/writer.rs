@@ -96,7 +96,7 @@ impl Writer {
             frames: VecDeque::new(),
             backlog: 0,
             replicas: Vec::new(),
-            started: journals.clock.shared_instant(),
+            started: journals.now(),
         };
         let writer = Self {
             shared: Arc::new(Shared {
@@ -117,7 +117,7 @@ impl Writer {
         let mut state = self.shared.state.lock();
         state.replicas = vec![Progress::default(); journal.replicas.len()];
         state.journal = journal.clone();
-        state.started = self.shared.journals.clock.shared_instant();
+        state.started = self.shared.journals.now();
         drop(state);
         let senders = (0..journal.replicas.len()).map(|index| {
             let sender = self.shared.clone().replicate(journal.clone(), index);
@@ -198,10 +198,7 @@ impl Writer {
     /// Waits until the lease is valid. No other writer exists then, so the owner may serve a read.
     pub async fn lease(&self) -> Result<(), JournalError> {
         self.wait(|state| {
-            let (now, lease) = (
-                self.shared.journals.clock.shared_instant(),
-                self.shared.journals.lease,
-            );
+            let (now, lease) = (self.shared.journals.now(), self.shared.journals.lease);
             let valid = |replica: &Progress| {
                 replica
                     .renewed
@@ -215,7 +212,7 @@ impl Writer {
     /// The replicas that have not responded for a whole lease, if the journal has no quorum without them.
     pub(crate) fn stalling_replicas(&self) -> Vec<NodeId> {
         let (state, journals) = (self.shared.state.lock(), &self.shared.journals);
-        let now = journals.clock.shared_instant();
+        let now = journals.now();
         let is_silent = |replica: &Progress| now >= replica.renewed.unwrap_or(state.started) + journals.lease;
         let stalled = state.count(is_silent) >= state.journal.read_quorum();
         let replicas = state.journal.replicas.iter().zip(&state.replicas);
@@ -259,7 +256,7 @@ impl Shared {
                 frames => frames.concat().into(),
             };
             let (sent, append) = (
-                self.journals.clock.shared_instant(),
+                self.journals.now(),
                 Operation::Append {
                     first,
                     frames,

@@ -2,7 +2,11 @@
 
 use crate::Registry;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use std::time::Duration;
+use stead_block::ReadGuard;
 use stead_event::{Cid, cids};
+use tokio::time::Instant;
 
 /// A service that moves a module's recent writes into the log and blocks, which are all that a backup copies.
 /// It returns the names of what it could not move, and does not prevent the backup of everything else.
@@ -28,4 +32,42 @@ pub async fn prepare(registry: &Registry) -> Vec<(String, Cid)> {
         }));
     }
     missing
+}
+
+/// A service that protects the volumes and databases which another process is backing up.
+#[derive(Default)]
+pub struct BackupLease(Mutex<Option<(Vec<ReadGuard>, Instant)>>);
+
+impl BackupLease {
+    const TIMEOUT: Duration = Duration::from_secs(300);
+    /// The number of concurrent backups that are protected.
+    const MAX_GUARDS: usize = 4;
+
+    /// Keeps a guard while any backup reads blocks.
+    pub fn acquire(&self, guard: ReadGuard) {
+        let mut lease = self.0.lock();
+        let mut guards = lease.take().map(|(guards, _)| guards).unwrap_or_default();
+        guards.insert(0, guard);
+        guards.truncate(Self::MAX_GUARDS);
+        *lease = Some((guards, Instant::now()));
+    }
+
+    /// Records that a backup is still reading.
+    pub fn renew(&self) {
+        if let Some((_, renewed)) = &mut *self.0.lock() {
+            *renewed = Instant::now();
+        }
+    }
+
+    /// Ends the lease after a backup, unless it is shared with another.
+    pub fn finish(&self) {
+        self.0.lock().take_if(|(guards, _)| guards.len() == 1);
+    }
+
+    /// Ends a lease that was not renewed.
+    pub fn expire(&self) {
+        self.0
+            .lock()
+            .take_if(|(_, renewed)| renewed.elapsed() > Self::TIMEOUT);
+    }
 }

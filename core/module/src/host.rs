@@ -292,6 +292,14 @@ impl Host {
             .collect()
     }
 
+    /// Whether the cluster considers a member offline, as opposed to slow.
+    pub async fn is_offline(&self, node: &NodeId) -> bool {
+        let members = self.cluster().nodes().await;
+        members
+            .iter()
+            .any(|member| member.node == *node && member.up == Some(false))
+    }
+
     /// Asks the program that owns the node to stop it.
     pub fn request_stop(&self) {
         self.core.stop_requested.send_replace(true);

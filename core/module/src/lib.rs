@@ -20,6 +20,7 @@ mod registry;
 pub mod s3;
 pub mod selector;
 pub mod settings;
+pub mod space;
 pub mod state;
 pub mod stores;
 pub mod tenants;

@@ -50,6 +50,7 @@ pub(super) fn spawn(ambient: &Ambient, operations: Arc<NodeState>) {
     ambient.tasks.spawn(TaskKind::Background, "settings", follow);
     super::health::spawn(ambient, &operations);
     scrub::spawn(ambient, operations.clone());
+    ambient.until_stopped("reclaim", collect::Reclaimer::start(&operations).run());
     ambient.until_stopped("gc", async move { collect::by_itself(&operations).await });
 }
 

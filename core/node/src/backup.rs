@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_backup::{BackupError, Repository, Root, Source};
-use stead_block::BlockError;
+use stead_block::{BlockError, ReadGuard};
 use stead_client::wire::LastBackup;
 use stead_event::{ChainHead, Cid, Position, Tenant};
 use stead_module::health::with_names;
@@ -68,6 +68,7 @@ impl Backups {
             data: node.data.clone(),
             context: running.write.clone(),
             runtime: Handle::current(),
+            guard: ReadGuard::default(),
             roots: Box::new(std::iter::empty()),
             missing: Handle::current().block_on(stead_module::backup::prepare(&node.registry)),
         };
@@ -114,6 +115,8 @@ struct LocalSource {
     data: PathBuf,
     context: WriteContext,
     runtime: Handle,
+    /// Volumes and databases are rewritten while the backup runs.
+    guard: ReadGuard,
     /// The data that modules could not prepare.
     missing: Vec<(String, stead_event::Cid)>,
     roots: Box<dyn Iterator<Item = Result<Root, BackupError>> + Send>,
@@ -134,6 +137,10 @@ impl Source for LocalSource {
         let names = self.context.views.names().map_err(source_error)?;
         module_state::require_roots(&names, "backup")
             .map_err(|failure| BackupError::Source(failure.into()))?;
+        self.guard = self
+            .context
+            .store
+            .guard(names.module_roots().map_err(source_error)?);
         let heads = names.heads().map_err(source_error)?;
         for (tenant, head) in &heads {
             // Lines become readable just after their transaction commits.

@@ -3,10 +3,13 @@
 //! Promises: one that was missed is made up for some minutes after the next start or waking, and the nodes of a cluster do
 //! not all collect at once. Never: stops the node; what fails is logged and tried again.
 
+mod in_use;
 mod once;
 mod pause;
+mod superseded;
 
 pub(super) use once::{run, run_as_member};
+pub(super) use superseded::Reclaimer;
 
 use super::due::{after, share, until};
 use super::state::NodeState;

@@ -11,6 +11,7 @@ use stead_block::local::WriteGuard;
 use stead_client::wire;
 use stead_cluster::NodeStatus;
 use stead_module::api::ApiError;
+use stead_module::space::{Discard, Discardable};
 
 /// Compacting large disks takes hours. An offline member fails much sooner, with its connection.
 const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -37,6 +38,15 @@ pub(super) fn compact_percent(options: &wire::Collect) -> u8 {
     }
 }
 
+/// Drops the discardable data of all modules and tenants. Returns whether there was any.
+pub(super) async fn discard(node: &NodeState, reason: Discard) -> Result<bool, ApiError> {
+    let mut dropped = false;
+    for module in node.registry.all_services::<Arc<dyn Discardable>>() {
+        dropped |= module.discard(reason).await?;
+    }
+    Ok(dropped)
+}
+
 /// Handles collection requests from peers.
 pub(super) fn serve_peers(node: &Arc<NodeState>) {
     let shared = node.clone();
@@ -56,6 +66,12 @@ pub(super) async fn on_all_nodes(
     options: wire::Collect,
 ) -> Result<wire::ClusterCollected, ApiError> {
     let raft = &node.running()?.raft;
+    let mut discard_error = None;
+    if options.retention_secs == Some(0) && !options.dry_run {
+        ballast::give_up(&node.data, &node.read.space);
+        // The collection runs regardless, and may free the space that a second attempt needs.
+        discard_error = discard(node, Discard::Requested).await.err();
+    }
     let request = serde_json::to_vec(&Request::Collect(options))
         .map_err(|error| ApiError::internal(error.to_string()))?;
     let mut replies: BTreeMap<_, _> = raft
@@ -74,7 +90,10 @@ pub(super) async fn on_all_nodes(
         wire::NodeCollected {
             id: member.node.to_string(),
             name: member.label,
-            error: outcome.as_ref().err().cloned(),
+            error: outcome.as_ref().err().cloned().or_else(|| {
+                let error = discard_error.as_ref().filter(|_| member.node == node.read.node)?;
+                Some(format!("database history was kept: {error}. Repeat the command"))
+            }),
             result: outcome.ok(),
         }
     };

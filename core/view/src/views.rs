@@ -4,7 +4,7 @@ use crate::DATA_TENANT;
 use crate::database::{self, Points, Progress};
 use crate::engine::Paths;
 use crate::error::ViewError;
-use crate::modules::{ModuleStatus, Modules, Reader, StateError};
+use crate::modules::{ModuleStatus, Modules, Reader, ReleasedRoots, StateError};
 use crate::shared::Shared;
 use crate::tables::Snapshot;
 use crate::{Config, Keys, Locks, Names, Published, Segments, applied, engine};
@@ -197,6 +197,11 @@ impl Views {
     /// A snapshot of one tenant's tables of a module. Fails unless this node has folded all their events.
     pub fn module(&self, module: &str, tenant: &Tenant) -> Result<Reader, StateError> {
         Reader::new(self.snapshot()?, &self.shared.modules, module, tenant)
+    }
+
+    /// The roots that modules have released on this node.
+    pub fn released_roots(&self) -> &ReleasedRoots {
+        &self.shared.modules.released
     }
 
     /// Every module that has events in a log, once per tenant.

@@ -5,7 +5,7 @@ use crate::{export, import};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use stead_database::{Databases, Error, Info, Session};
+use stead_database::{Databases, Details, Error, Session};
 use stead_event::Timestamp;
 use stead_module::api::{
     Access, Endpoint, Json, JsonBody, Path, Service, StatusCode, delete, get, post, put,
@@ -25,7 +25,11 @@ pub struct CreateDatabase {
 #[serde(deny_unknown_fields)]
 pub struct ConfigureDatabase {
     /// How long past states are kept.
-    pub history_secs: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_secs: Option<u64>,
+    /// The space that they may take. Zero selects the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_max_bytes: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -39,7 +43,7 @@ pub struct RecoverDatabase {
     pub tenant: Option<String>,
 }
 
-type Reply = Result<Json<Info>, Error>;
+type Reply = Result<Json<Details>, Error>;
 pub type Name = Path<String>;
 
 #[rustfmt::skip]
@@ -47,16 +51,16 @@ pub fn routes() -> Vec<Endpoint> {
     let (tag, database) = ("databases", "/api/v1/databases/{name}");
     let (file, table) = ("/api/v1/databases/{name}/file", "/api/v1/databases/{name}/tables/{table}");
     let routes = [
-        get("/api/v1/databases", tag, "Lists the databases", list).json::<Vec<Info>>(),
-        get(database, tag, "Describes a database", show).json::<Info>(),
-        post(database, tag, "Creates a database or a branch", create).takes::<CreateDatabase>().json::<Info>(),
-        put(database, tag, "Sets a database's history", configure).takes::<ConfigureDatabase>().json::<Info>(),
+        get("/api/v1/databases", tag, "Lists the databases", list).json::<Vec<Details>>(),
+        get(database, tag, "Describes a database", show).json::<Details>(),
+        post(database, tag, "Creates a database or a branch", create).takes::<CreateDatabase>().json::<Details>(),
+        put(database, tag, "Sets a database's history", configure).takes::<ConfigureDatabase>().json::<Details>(),
         delete(database, tag, "Deletes a database", remove).status(204),
         post("/api/v1/databases/{name}/recover", tag, "Recovers a database's journal", recover)
-            .takes::<RecoverDatabase>().json::<Info>(),
+            .takes::<RecoverDatabase>().json::<Details>(),
         post("/api/v1/databases/{name}/sql", tag, "Runs SQL statements", query::run)
             .takes::<SqlRequest>().json::<SqlResponse>(),
-        put(file, tag, "Creates a database from a SQLite file", import::file).takes_bytes().json::<Info>(),
+        put(file, tag, "Creates a database from a SQLite file", import::file).takes_bytes().json::<Details>(),
         get(file, tag, "A database as a SQLite file", export::file)
             .query::<export::FileQuery>().bytes("application/vnd.sqlite3"),
         post(table, tag, "Adds rows from CSV or JSON Lines", import::rows)
@@ -85,12 +89,15 @@ pub async fn connect(
     }
 }
 
-async fn list(Service(databases): Service<Databases>, caller: Caller) -> Result<Json<Vec<Info>>, Error> {
-    databases.list(&caller).await.map(Json)
+async fn list(Service(databases): Service<Databases>, caller: Caller) -> Result<Json<Vec<Details>>, Error> {
+    let all = databases.list(&caller).await?.into_iter();
+    all.map(|info| databases.details(info))
+        .collect::<Result<_, _>>()
+        .map(Json)
 }
 
 async fn show(Service(databases): Service<Databases>, caller: Caller, Path(name): Name) -> Reply {
-    databases.show(&caller, &name).await.map(Json)
+    databases.details(databases.show(&caller, &name).await?).map(Json)
 }
 
 async fn create(
@@ -104,7 +111,7 @@ async fn create(
         (None, None) => databases.create(&caller, &name).await?,
         (None, Some(_)) => return Err(Error::invalid("`at` requires `from`")),
     }
-    databases.show(&caller, &name).await.map(Json)
+    databases.details(databases.show(&caller, &name).await?).map(Json)
 }
 
 async fn configure(
@@ -113,10 +120,13 @@ async fn configure(
     Path(name): Name,
     JsonBody(request): JsonBody<ConfigureDatabase>,
 ) -> Reply {
+    if request.history_secs.or(request.history_max_bytes).is_none() {
+        return Err(Error::invalid("give `history_secs` or `history_max_bytes`"));
+    }
     databases
-        .set_history(&caller, &name, request.history_secs)
+        .limit_history(&caller, &name, request.history_secs, request.history_max_bytes)
         .await?;
-    databases.show(&caller, &name).await.map(Json)
+    databases.details(databases.show(&caller, &name).await?).map(Json)
 }
 
 async fn recover(
@@ -134,7 +144,7 @@ async fn recover(
             .map(Json);
     }
     databases.recover_journal(&caller, &name, request.force).await?;
-    databases.show(&caller, &name).await.map(Json)
+    databases.details(databases.show(&caller, &name).await?).map(Json)
 }
 
 async fn remove(

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use std::fs::File;
 use std::time::Duration;
 use stead_database::rusqlite::{self, OptionalExtension, params_from_iter};
-use stead_database::{Column, Context, Databases, Error, Info, Procedure, Session, Type, Value, quote};
+use stead_database::{Column, Context, Databases, Details, Error, Procedure, Session, Type, Value, quote};
 use stead_module::Failure;
 use stead_module::api::{Body, HeaderMap, Json, Path, Query, Service, body};
 use stead_module::auth::Caller;
@@ -72,7 +72,7 @@ pub async fn file(
     Path(name): Name,
     headers: HeaderMap,
     content: Body,
-) -> Result<Json<Info>, Error> {
+) -> Result<Json<Details>, Error> {
     let ((), file) = receive(
         &databases,
         databases.check_new(&caller, &name).await,
@@ -81,7 +81,7 @@ pub async fn file(
     )
     .await?;
     databases.import(&caller, &name, file).await?;
-    databases.show(&caller, &name).await.map(Json)
+    databases.details(databases.show(&caller, &name).await?).map(Json)
 }
 
 /// In a file with decimal commas, `12.500` may mean 12500.

@@ -2,11 +2,12 @@
 
 use crate::service::{Current, LEASE};
 use crate::state::{Configured, Created, DATABASES, Database, Deleted, Image};
-use crate::{Databases, Error, METRICS, SYSTEM, history};
+use crate::takeover::Recovery;
+use crate::{Databases, Error, METRICS, SYSTEM, history, retention};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use stead_event::Timestamp;
-use stead_journal::{JournalError, Takeover};
+use stead_journal::{JournalError, Ownership, Takeover};
 use stead_module::auth::Caller;
 use stead_module::state::{StateError, Transaction};
 
@@ -14,6 +15,7 @@ const MAX_NAME_BYTES: usize = 63;
 const MAX_DATABASES: usize = 1000;
 const DEFAULT_HISTORY_SECS: u64 = 86_400;
 const MAX_HISTORY_SECS: u64 = 3650 * 86_400;
+const MAX_HISTORY_BYTES: u64 = 1 << 50;
 
 /// A database's properties.
 #[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
@@ -37,7 +39,35 @@ pub struct Info {
     pub journal_replicas: Vec<String>,
 }
 
+/// A database's properties, with the size of its history.
+#[derive(Clone, Debug, Serialize, Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "DatabaseInfo")]
+#[non_exhaustive]
+pub struct Details {
+    /// The other properties.
+    #[serde(flatten)]
+    pub info: Info,
+    /// The space that past states take, before replication.
+    #[serde(default)]
+    pub history_bytes: u64,
+    /// The oldest states are dropped beyond this size.
+    #[serde(default)]
+    pub history_max_bytes: u64,
+}
+
 impl Databases {
+    /// Adds the size of the history to a result of [`Self::show`] or [`Self::list`].
+    pub fn details(&self, info: Info) -> Result<Details, Error> {
+        let tables = self.host.state().read_local(&self.system)?;
+        let all = history::checkpoints(&tables, &info.name, usize::MAX)?;
+        let database = tables.get(&DATABASES, &info.name)?;
+        Ok(Details {
+            info,
+            history_bytes: retention::used_bytes(&all),
+            history_max_bytes: database.map_or(0, |database| retention::budget(&database, &all)),
+        })
+    }
+
     pub(crate) fn info(&self, name: &str, database: &Database) -> Result<Info, Error> {
         let oldest = history::checkpoints(&self.host.state().read_local(&self.system)?, name, 1)?.pop();
         let (journal, label) = (database.attachment.as_ref().map(|at| &at.journal), |node| {
@@ -185,13 +215,14 @@ impl Databases {
         loop {
             let (snapshot, Current { revision, .. }) =
                 self.snapshot(self.open(caller, source).await?, at).await?;
-            let (root, _pins) = self
+            let (root, pins) = self
                 .storage
                 .tree
                 .clone()
                 .store(snapshot.base.root, snapshot.overlay())
                 .await?;
             let mut transaction = self.host.state().transaction(caller);
+            transaction.keep_pinned(&Arc::new(pins));
             transaction.reuse(source, revision, root.map(|root| root.cid));
             if self
                 .commit_new(
@@ -222,18 +253,30 @@ impl Databases {
 
     /// Sets how long past states are kept, and drops older ones.
     pub async fn set_history(&self, caller: &Caller, name: &str, history_secs: u64) -> Result<(), Error> {
-        if history_secs > MAX_HISTORY_SECS {
-            return Err(Error::invalid("the history may be at most 3650 days"));
+        self.limit_history(caller, name, Some(history_secs), None).await
+    }
+
+    /// Changes the given limits of the history, and drops what exceeds them. Zero bytes selects the default budget.
+    pub async fn limit_history(
+        &self,
+        caller: &Caller,
+        name: &str,
+        secs: Option<u64>,
+        max_bytes: Option<u64>,
+    ) -> Result<(), Error> {
+        if secs > Some(MAX_HISTORY_SECS) || max_bytes > Some(MAX_HISTORY_BYTES) {
+            return Err(Error::invalid("the history may be at most 3650 days and 1 PiB"));
         }
         loop {
-            let (current, mut transaction) = self.manage(caller, name).await?;
-            transaction.append(
-                name,
-                &Configured {
-                    history_secs,
-                    keep_from: self.keep_from(&current, history_secs)?,
-                },
-            )?;
+            let (mut current, mut transaction) = self.manage(caller, name).await?;
+            let mut event = Configured {
+                history_secs: secs.unwrap_or(current.database.history_secs),
+                history_max_bytes: max_bytes,
+                keep_from: 0,
+            };
+            event.apply(&mut current.database);
+            event.keep_from = self.keep_from(&current, 0)?;
+            transaction.append(name, &event)?;
             if committed(transaction).await? {
                 return Ok(());
             }
@@ -275,7 +318,7 @@ impl Databases {
         tenant: &str,
         name: &str,
         force: bool,
-    ) -> Result<Info, Error> {
+    ) -> Result<Details, Error> {
         if !caller.identity.is_administrator() || !caller.identity.is_in_main_tenant() {
             return Err(Error::new(
                 "42501",
@@ -287,7 +330,7 @@ impl Databases {
             .map_err(|_| Error::invalid(format!("invalid tenant {tenant:?}")))?;
         let databases = self.host.for_tenant(&tenant).await?.require::<Self>()?;
         databases.recover_journal(&databases.system, name, force).await?;
-        databases.show(&databases.system, name).await
+        databases.details(databases.show(&databases.system, name).await?)
     }
 
     /// Moves the journal into a checkpoint. With `force`, transactions whose journal replicas are lost are discarded.
@@ -297,31 +340,19 @@ impl Databases {
         name: &str,
         force: bool,
     ) -> Result<(), Error> {
-        self.manage(caller, name).await.map(drop)?;
+        let id = self.manage(caller, name).await?.0.database.id;
         let result = self.sync(name).await;
-        let (Err(error), true) = (&result, force) else {
+        if result.is_ok() || !force {
             return result;
-        };
-        let current = self.current(name).await?;
-        let claim = self.try_claim(current.database.id).ok_or_else(|| error.clone())?;
-        match self
-            .recover(
-                &claim,
-                current,
-                Takeover {
-                    accept_loss: true,
-                    ..Takeover::default()
-                },
-            )
-            .await?
-        {
-            true => Ok(()),
-            false => result,
+        }
+        match Recovery::new(self, name, id, &mut None).attempt(true).await? {
+            Ownership::Detached => Ok(()),
+            _ => result,
         }
     }
 }
 
-async fn committed(transaction: Transaction) -> Result<bool, Error> {
+pub async fn committed(transaction: Transaction) -> Result<bool, Error> {
     match transaction.commit().await {
         Err(StateError::Conflict) => Ok(false),
         result => Ok(result.map(|_| true)?),

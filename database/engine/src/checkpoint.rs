@@ -7,7 +7,9 @@ use crate::{Databases, Error, history};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_block::Written;
 use stead_event::Timestamp;
+use stead_image::tree::PAGE_BYTES;
 use stead_journal::Descriptor;
 use stead_module::state::{StateError, Transaction};
 use stead_runtime::scaled;
@@ -33,6 +35,7 @@ pub struct Change<'a> {
     pub from: (Image, &'a Descriptor, u64),
     /// The new image, whose blocks are pinned, and the time of its last transaction.
     pub to: Option<(Image, Timestamp)>,
+    pub pins: &'a [Arc<Written>],
     pub records: &'a [Bytes],
     pub then: Then,
 }
@@ -47,15 +50,17 @@ impl Databases {
         records: &[Bytes],
         then: Then,
     ) -> Result<Option<Image>, Error> {
-        let (mut to, mut _pins) = (None, None);
+        let (mut to, mut pins) = (None, None);
         if let Some(last) = records.last() {
-            let (root, pins) = self
+            let bytes = snapshot.changed_pages() * PAGE_BYTES + records.iter().map(Bytes::len).sum::<usize>();
+            self.host.make_space(bytes as u64).await;
+            let (root, written) = self
                 .storage
                 .tree
                 .clone()
                 .store(snapshot.base.root, snapshot.overlay())
                 .await?;
-            (to, _pins) = (
+            (to, pins) = (
                 Some((
                     Image {
                         size: snapshot.size,
@@ -63,7 +68,7 @@ impl Databases {
                     },
                     Record::time(last)?,
                 )),
-                Some(pins),
+                Some(Arc::new(written)),
             );
         }
         let from = (snapshot.base, journal, snapshot.end - records.len() as u64);
@@ -73,6 +78,7 @@ impl Databases {
                 Change {
                     from,
                     to,
+                    pins: pins.as_slice(),
                     records,
                     then,
                 },
@@ -91,10 +97,7 @@ impl Databases {
                 current => current?,
             };
             let Database {
-                image,
-                attachment,
-                history_secs,
-                ..
+                image, attachment, ..
             } = &current.database;
             if *image != base
                 || !attachment
@@ -109,9 +112,14 @@ impl Databases {
                 current.revision,
                 change.to.and_then(|(image, _)| Some(image.root?.cid)),
             );
+            change.pins.iter().for_each(|pins| transaction.keep_pinned(pins));
             if let Some((image, time)) = change.to {
+                let tree = self.storage.tree.clone();
+                let superseded =
+                    stead_runtime::blocking(move || tree.superseded_bytes(base.root, image.root)).await?;
+                let history_bytes = superseded + change.records.iter().map(Bytes::len).sum::<usize>() as u64;
                 let (keep_from, records) = (
-                    self.keep_from(&current, *history_secs)?,
+                    self.keep_from(&current, history_bytes)?,
                     history::store(&mut transaction, change.records).await?,
                 );
                 transaction.append(
@@ -122,6 +130,7 @@ impl Databases {
                         time,
                         earliest: earliest.unwrap_or(time),
                         records,
+                        history_bytes,
                         keep_from,
                     },
                 )?;
@@ -169,7 +178,10 @@ impl Primary {
         // Another node has taken over, or an attempt that timed out has committed. Recovery handles both.
         let image = image.ok_or_else(|| self.stop())?;
         let mut state = self.state.lock();
-        state.head.snapshot.rebase(image, snapshot.end);
+        state
+            .head
+            .snapshot
+            .rebase(&self.databases.storage.tree, image, snapshot.end);
         state.records.drain(..records.len());
         self.journal.truncate(snapshot.end);
         self.databases.monitor.checkpoints.inc();
@@ -177,19 +189,20 @@ impl Primary {
     }
 
     /// Commits a large transaction. The caller holds the write lock, and started from a checkpoint of all records.
-    pub async fn commit_image(&self, image: Image) -> Result<(), Error> {
+    pub async fn commit_image(&self, image: Image, pins: &[Arc<Written>]) -> Result<(), Error> {
         let _lock = self.checkpoint_lock.lock().await;
         let (snapshot, journal) = (self.head().snapshot, self.journal.descriptor());
         let change = Change {
             from: (snapshot.base, &journal, snapshot.end),
             to: Some((image, self.now())),
+            pins,
             records: &[],
             then: Then::Continue,
         };
         match self.databases.commit(&self.name, change).await {
             Ok(true) => {
                 let mut state = self.state.lock();
-                state.head.snapshot = Snapshot::new(image, snapshot.end);
+                state.head.snapshot = self.databases.storage.snapshot(image, snapshot.end);
                 self.publish(&mut state);
                 Ok(())
             }
@@ -226,6 +239,7 @@ impl Primary {
         }
         // Idle sessions may keep this primary in memory.
         self.journal.close();
+        self.state.lock().head.snapshot.guard = Default::default();
     }
 
     /// Expires sessions. Returns when the database is idle, or no longer attached to this node.

@@ -116,6 +116,7 @@ impl Engine {
         (self.connection, self.lock) = (None, None);
         let mut view = self.view.lock();
         view.refresh();
+        view.release();
         // SQLite's own rollback was refused.
         view.failure = None;
     }
@@ -168,14 +169,15 @@ impl Engine {
             Ok(result) => result,
             Err(error) => {
                 self.reset();
+                // The response waits for the records that the request may have seen.
+                view.lock().refresh();
                 Err(error)
             }
         };
         let mut view = view.lock();
         let seen = (view.head.version, view.head.snapshot.end);
-        // An idle connection must not keep an old snapshot in memory.
-        if view.primary.is_some() && !self.in_transaction() {
-            view.head = Default::default();
+        if !self.in_transaction() {
+            view.release();
         }
         Outcome {
             result,

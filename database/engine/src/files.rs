@@ -1,11 +1,12 @@
 //! Local storage: the shared block cache, and unnamed temporary files.
 
 use crate::Error;
+use crate::snapshot::Snapshot;
+use crate::state::Image;
 use crate::vfs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
-use stead_block::BlockStore;
 use stead_image::tree::Tree;
 use stead_module::Host;
 use tempfile::SpooledTempFile;
@@ -16,7 +17,7 @@ const SPOOL_MEMORY_BYTES: usize = 512 << 10;
 
 pub struct Storage {
     pub tree: Arc<Tree>,
-    store: BlockStore,
+    host: Host,
     pub directory: PathBuf,
 }
 
@@ -24,18 +25,35 @@ impl Storage {
     pub fn new(host: &Host) -> Arc<Self> {
         let store = host.context().store.clone();
         Arc::new(Self {
-            tree: Arc::new(Tree::with_cache(store.clone(), CACHE_BYTES)),
-            store,
+            tree: Arc::new(Tree::with_cache(store, CACHE_BYTES)),
+            host: host.clone(),
             directory: host.data().to_owned(),
         })
     }
 
     /// Fails if the bytes would use the disk's reserve.
     pub fn require_space(&self, bytes: usize) -> Result<(), Error> {
-        self.store
+        self.host
+            .context()
+            .store
             .has_space_for(bytes as u64)
             .then_some(())
             .ok_or_else(Error::disk_full)
+    }
+
+    /// Like [`Self::require_space`], but lets the node free space first. Blocking.
+    pub fn make_space(&self, bytes: usize) -> Result<(), Error> {
+        self.require_space(bytes).or_else(|error| {
+            let freed = tokio::runtime::Handle::current().block_on(self.host.make_space(bytes as u64));
+            freed.then_some(()).ok_or(error)
+        })
+    }
+
+    /// A snapshot of a checkpoint that stays readable after the history has dropped it.
+    pub fn snapshot(&self, base: Image, end: u64) -> Snapshot {
+        let mut snapshot = Snapshot::new(base, end);
+        snapshot.guard = self.tree.guard(base.root);
+        snapshot
     }
 
     pub fn spool(self: &Arc<Self>) -> Spool {

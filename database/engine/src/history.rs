@@ -7,10 +7,7 @@ use crate::{Databases, Error};
 use bytes::{Buf, BufMut, Bytes};
 use std::sync::Arc;
 use stead_event::Timestamp;
-use stead_module::state::{Blob, Position, Reader, Transaction};
-
-/// Limits the space that the history of a busy database takes.
-const MAX_CHECKPOINTS: usize = 500;
+use stead_module::state::{Blob, Reader, Transaction};
 
 pub fn checkpoints(tables: &Reader, name: &str, limit: usize) -> Result<Vec<Checkpoint>, Error> {
     let rows = tables.scan(&HISTORY, history_prefix(name).as_bytes(), None, limit)?;
@@ -36,31 +33,13 @@ pub async fn store(transaction: &mut Transaction, records: &[Bytes]) -> Result<O
 }
 
 impl Databases {
-    /// The position of the oldest checkpoint that `history_secs` of history need. The latest one always stays.
-    pub(crate) fn keep_from(&self, current: &Current, history_secs: u64) -> Result<Position, Error> {
-        let cutoff = self
-            .host
-            .context()
-            .retention_now()
-            .plus_secs(-(history_secs as i64));
-        let all = checkpoints(&current.tables, &current.name, usize::MAX)?;
-        let expired = all
-            .iter()
-            .take_while(|checkpoint| self.host.context().corrected(checkpoint.time) <= cutoff)
-            .count();
-        let first = expired
-            .saturating_sub(1)
-            .max(all.len().saturating_sub(MAX_CHECKPOINTS - 1));
-        Ok(all.get(first).map_or(0, |checkpoint| checkpoint.position))
-    }
-
     /// Applies `records` to a checkpoint.
     pub(crate) async fn replay(
         &self,
         (base, sequence): (Image, u64),
         records: Vec<Bytes>,
     ) -> Result<Snapshot, Error> {
-        let (tree, mut snapshot) = (self.storage.tree.clone(), Snapshot::new(base, sequence));
+        let (tree, mut snapshot) = (self.storage.tree.clone(), self.storage.snapshot(base, sequence));
         let replay = move || {
             for record in &records {
                 snapshot.replay(&tree, &Record::decode(record)?)?;
@@ -88,12 +67,14 @@ impl Databases {
         }
         let current = self.current(&name).await?.with_id(id)?;
         let Some(at) = at else {
-            return Ok((Snapshot::new(current.database.image, 0), current));
+            return Ok((self.storage.snapshot(current.database.image, 0), current));
         };
         let all = checkpoints(&current.tables, &name, usize::MAX)?;
         let last = all.iter().rposition(|checkpoint| checkpoint.earliest <= at);
         let (previous, checkpoint) = match last {
-            Some(last) if all[last].time <= at => return Ok((Snapshot::new(all[last].image, 0), current)),
+            Some(last) if all[last].time <= at => {
+                return Ok((self.storage.snapshot(all[last].image, 0), current));
+            }
             Some(last @ 1..) => (&all[last - 1], &all[last]),
             _ => {
                 let oldest = all.first().map(|first| first.time).unwrap_or_default();
@@ -102,6 +83,11 @@ impl Databases {
                 )));
             }
         };
+        let roots = [
+            previous.image.root.map(|root| root.cid),
+            checkpoint.records.map(|blob| blob.cid),
+        ];
+        let _guard = self.host.context().store.guard(roots.into_iter().flatten());
         let mut records = Vec::new();
         if let Some(blob) = checkpoint.records {
             let mut content = Bytes::from(self.host.state().read_blob(blob, None).await?);

@@ -3,10 +3,16 @@
 use crate::Databases;
 use crate::error::DEGRADED;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::time::Duration;
 use stead_metrics::prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use stead_module::Host;
 use stead_module::codes::Code;
 use stead_module::health::{self, Check};
+use tokio::time::Instant;
+
+/// How long health reports that history was dropped for lack of space.
+const SHORTENED_WARNING: Duration = Duration::from_secs(3600);
 
 #[derive(Default)]
 pub struct Monitor {
@@ -17,6 +23,8 @@ pub struct Monitor {
     sessions: Gauge,
     /// The failures in the worker's last pass.
     pub problems: Mutex<Vec<String>>,
+    /// When each database last lost history for lack of space.
+    pub shortened: Mutex<BTreeMap<String, Instant>>,
 }
 
 impl Monitor {
@@ -81,6 +89,17 @@ impl Databases {
             .into_iter()
             .map(|problem| health::warn("databases", problem, next))
             .collect();
+        let mut shortened = self.monitor.shortened.lock();
+        shortened.retain(|_, at| at.elapsed() < SHORTENED_WARNING);
+        checks.extend(shortened.keys().map(|name| {
+            let message =
+                format!("the history of database {name} was shortened, because the disk was nearly full");
+            health::warn(
+                "databases",
+                message,
+                "free or add disk space; this warning ends an hour later",
+            )
+        }));
         if checks.is_empty() && !primaries.is_empty() {
             checks.push(health::ok(
                 "databases",

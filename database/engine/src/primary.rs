@@ -73,16 +73,14 @@ impl Primary {
         journal: Descriptor,
     ) -> Arc<Self> {
         let version = u64::from_le_bytes(databases.host.context().rng.bytes()) >> 1;
+        let snapshot = databases.storage.snapshot(image, 0);
         Arc::new(Self {
             journal: Writer::start(databases.journals.clone(), journal),
             databases,
             name: name.to_owned(),
             id,
             state: Mutex::new(State {
-                head: Head {
-                    snapshot: Snapshot::new(image, 0),
-                    version,
-                },
+                head: Head { snapshot, version },
                 records: Vec::new(),
             }),
             write_lock: Arc::default(),
@@ -145,7 +143,7 @@ impl Primary {
         // The changes need space in the journal, and again as blocks.
         self.databases
             .storage
-            .require_space(2 * changed * stead_image::tree::PAGE_BYTES)?;
+            .make_space(2 * changed * stead_image::tree::PAGE_BYTES)?;
         let mut state = self.state.lock();
         if self.stopped.is_cancelled() {
             return Err(self.moved());

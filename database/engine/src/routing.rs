@@ -1,17 +1,17 @@
 //! Finds a database's primary, or makes this node the primary after fencing the previous one.
 
-use crate::checkpoint::Then;
 use crate::primary::Primary;
 use crate::rpc::{Request, Response, Role};
 use crate::service::{Current, LEASE};
-use crate::state::{Attached, Attachment};
+use crate::state::Attached;
+use crate::takeover::Recovery;
 use crate::{Databases, Error};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
-use stead_journal::{JournalError, Takeover};
+use stead_journal::Ownership;
 use stead_module::state::{Position, StateError};
 use stead_runtime::TaskKind;
 
@@ -150,121 +150,23 @@ impl Databases {
         id: Position,
         unreachable: &mut Option<NodeId>,
     ) -> Result<Option<Route>, Error> {
-        let mut first = true;
+        let mut recovery = Recovery::new(self, name, id, unreachable);
         loop {
             if let Some(primary) = self.primary(id) {
                 return Ok(Some(Route::Local(primary)));
             }
-            let current = self.current(name).await?.with_id(id)?;
-            let Some(writer) = current
-                .database
-                .attachment
-                .as_ref()
-                .map(|at| at.journal.writer.clone())
-            else {
-                return Ok(None);
-            };
-            let role = match writer == self.host.context().node {
-                true => Some(Role::None),
-                // A writer that is alive keeps its lease, so it need not be asked again at first.
-                false
-                    if unreachable.as_ref() == Some(&writer)
-                        && (first || self.role(id) == Role::Changing) =>
-                {
-                    None
-                }
-                false => self.ping(&writer, id).await,
-            };
-            first = false;
-            match role {
-                Some(Role::Primary) => return Ok(Some(Route::Remote(writer))),
-                Some(Role::Changing) => {}
-                Some(Role::None) | None => {
-                    *unreachable = role.is_none().then_some(writer);
-                    let takeover = Takeover {
-                        writer_stopped: role.is_some(),
-                        writer_unreachable: role.is_none(),
-                        accept_loss: false,
-                    };
-                    let recovered = match self.try_claim(id) {
-                        Some(claim) => self.recover(&claim, current, takeover).await,
-                        None => Ok(false),
-                    };
-                    match recovered {
-                        Ok(true) => continue,
-                        Ok(false) => {}
-                        // Another node may have the space.
-                        Err(error) if error.is("53100") && self.delegate(name, id).await.is_some() => {}
-                        Err(error) => return Err(error),
-                    }
-                }
+            match recovery.attempt(false).await {
+                Ok(Ownership::Detached) => return Ok(None),
+                Ok(Ownership::Active(writer)) => return Ok(Some(Route::Remote(writer))),
+                Ok(_) => {}
+                // A large transaction of the previous primary has changed the image, but not the attachment.
+                Err(error) if error.is("40001") => {}
+                // Another node may have the space.
+                Err(error) if error.is("53100") && self.delegate(name, id).await.is_some() => {}
+                Err(error) => return Err(error),
             }
             tokio::time::sleep(POLL).await;
         }
-    }
-
-    /// Seals and replays the journal of `current`. Returns false if its writer still holds the lease.
-    pub(crate) async fn recover(
-        &self,
-        _: &Claim,
-        current: Current,
-        mut takeover: Takeover,
-    ) -> Result<bool, Error> {
-        let (name, database) = (current.name, current.database);
-        drop(current.tables);
-        let Some(Attachment {
-            journal,
-            sequence,
-            position,
-        }) = &database.attachment
-        else {
-            return Ok(true);
-        };
-        // A backup holds no journals.
-        takeover.accept_loss |= *position <= stead_module::stores::restored_at(self.host.data());
-        let deadline = tokio::time::Instant::now() + LEASE;
-        let read = loop {
-            match self.journals.seal(journal, takeover).await {
-                Ok(sealed) => break self.journals.read(&sealed, *sequence).await,
-                Err(JournalError::Leased) if tokio::time::Instant::now() < deadline => {
-                    tokio::time::sleep(POLL).await
-                }
-                Err(JournalError::Leased) => return Ok(false),
-                Err(error) => break Err(error),
-            }
-        };
-        let records = match read {
-            Ok(records) => records,
-            Err(_) if self.current(&name).await?.database.attachment != database.attachment => {
-                return Ok(true);
-            }
-            Err(error) => {
-                let context = self.host.context();
-                let option = if context.is_main() {
-                    String::new()
-                } else {
-                    format!(" --tenant {}", context.tenant)
-                };
-                return Err(Error::unavailable(format!(
-                    "cannot recover database {name}: {error}; bring offline nodes back, or if their journals are lost or \
-                     damaged, discard the missing transactions with `stead db recover {name} --force{option}`"
-                )));
-            }
-        };
-        let snapshot = self.replay((database.image, *sequence), records.clone()).await?;
-        if self
-            .checkpoint(&name, journal, &snapshot, &records, Then::Detach)
-            .await?
-            .is_some()
-        {
-            tracing::info!(
-                database = name,
-                records = records.len(),
-                "replayed a database's journal"
-            );
-            self.journals.remove(journal.clone());
-        }
-        Ok(true)
     }
 
     /// Becomes the primary, unless another node is faster.

@@ -17,6 +17,7 @@ use stead_journal::Journals;
 use stead_module::auth::access::Operation;
 use stead_module::auth::{Caller, Identity};
 use stead_module::backup::BeforeBackup;
+use stead_module::space::Discardable;
 use stead_module::state::{Position, Reader};
 use stead_module::{Failure, Host};
 use stead_objects::{Quota, Usage};
@@ -104,6 +105,7 @@ impl Databases {
             worker::prepare_backup(this.clone()).boxed()
         }))));
         host.spawn("databases", worker::run(databases.clone()));
+        host.provide(Arc::new(databases.clone() as Arc<dyn Discardable>));
         host.provide(databases);
     }
 

@@ -10,6 +10,7 @@ use bytes::{Buf, BufMut, Bytes};
 use rpds::HashTrieMapSync;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use stead_block::ReadGuard;
 use stead_event::Timestamp;
 use stead_image::overlay::{Extent, Overlay};
 use stead_image::tree::{MAX_SIZE, PAGE_BYTES, Tree};
@@ -28,6 +29,8 @@ pub type Pages = BTreeMap<u64, Vec<u8>>;
 pub struct Snapshot {
     /// The checkpoint below `pages`.
     pub base: Image,
+    /// Keeps the blocks of `base`.
+    pub guard: ReadGuard,
     pub size: u64,
     /// The number of the next journal record.
     pub end: u64,
@@ -77,6 +80,7 @@ impl Snapshot {
     pub fn new(base: Image, end: u64) -> Self {
         Self {
             base,
+            guard: ReadGuard::default(),
             size: base.size,
             end,
             pages: Default::default(),
@@ -173,10 +177,10 @@ impl Snapshot {
     }
 
     /// Moves to a checkpoint of the records before `end`.
-    pub fn rebase(&mut self, base: Image, end: u64) {
+    pub fn rebase(&mut self, tree: &Tree, base: Image, end: u64) {
         let later = self.pages.iter().filter(|(_, (record, _))| *record >= end);
         self.pages = later.map(|(index, page)| (*index, page.clone())).collect();
-        self.base = base;
+        (self.base, self.guard) = (base, tree.guard(base.root));
     }
 }
 
@@ -233,19 +237,8 @@ mod tests {
             // A checkpoint commits some transactions after it has started.
             match checkpointed.take_if(|_| step % 3 == 0) {
                 None => _ = checkpointed.get_or_insert_with(|| primary.clone()),
-                Some(Snapshot {
-                    base,
-                    size,
-                    end,
-                    pages,
-                }) => {
-                    let overlay = Snapshot {
-                        base,
-                        size,
-                        end,
-                        pages,
-                    }
-                    .overlay();
+                Some(snapshot @ Snapshot { base, size, end, .. }) => {
+                    let overlay = snapshot.overlay();
                     let sink = &mut |block: stead_block::Block| {
                         store.append_unsynced(&[(block.cid, block.bytes)]).map(drop)
                     };
@@ -253,7 +246,7 @@ mod tests {
                         size,
                         root: tree.update(base.root, &overlay, sink).unwrap(),
                     };
-                    primary.rebase(image, end);
+                    primary.rebase(&tree, image, end);
                     replica = Snapshot::new(image, end);
                 }
             }

@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 use stead_event::Timestamp;
 use stead_image::tree::Link;
-use stead_journal::{Descriptor, Owner};
+use stead_journal::{Attachment, Descriptor, Owner};
 use stead_module::state::{Blob, EventKind, Position, Recorded, Schema, StateError, Table, Writer};
 
-pub const DATABASES: Table<Database> = Table::new("databases");
+pub const DATABASES: Table<Database> = Table::new("databases").rewritten();
 /// Keyed by [`history_prefix`] and position.
-pub const HISTORY: Table<Checkpoint> = Table::new("history");
+pub const HISTORY: Table<Checkpoint> = Table::new("history").rewritten();
 
 pub fn history_prefix(name: &str) -> String {
     format!("{name}@")
@@ -29,18 +29,11 @@ pub struct Database {
     /// The canonical id of the user who created it. Empty for the administrator.
     pub owner: String,
     pub history_secs: u64,
+    /// `None` selects the default.
+    pub history_max_bytes: Option<u64>,
     /// The last checkpoint.
     pub image: Image,
     pub attachment: Option<Attachment>,
-}
-
-/// Exists from the moment a node may write until its last record is in the image.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub struct Attachment {
-    pub journal: Descriptor,
-    /// The first record that the image lacks.
-    pub sequence: u64,
-    pub position: Position,
 }
 
 /// A retained state.
@@ -54,6 +47,8 @@ pub struct Checkpoint {
     pub image: Image,
     /// The records that lead to it from the previous checkpoint. A large transaction has none.
     pub records: Option<Blob>,
+    /// The space that going back to the previous checkpoint takes: the records and the superseded blocks.
+    pub history_bytes: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -66,8 +61,21 @@ pub struct Created {
 #[derive(Serialize, Deserialize)]
 pub struct Configured {
     pub history_secs: u64,
+    /// `None` keeps the budget, and zero selects the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_max_bytes: Option<u64>,
     /// Checkpoints before this position are dropped.
     pub keep_from: Position,
+}
+
+impl Configured {
+    pub fn apply(&self, database: &mut Database) {
+        database.history_secs = self.history_secs;
+        database.history_max_bytes = self
+            .history_max_bytes
+            .or(database.history_max_bytes)
+            .filter(|bytes| *bytes > 0);
+    }
 }
 
 /// Starts an attachment, or moves it to another journal.
@@ -84,6 +92,9 @@ pub struct Checkpointed {
     pub time: Timestamp,
     pub earliest: Timestamp,
     pub records: Option<Blob>,
+    /// Older releases neither write nor read it.
+    #[serde(default)]
+    pub history_bytes: u64,
     pub keep_from: Position,
 }
 
@@ -158,7 +169,7 @@ pub fn journal_owner() -> Owner {
 }
 
 pub fn schema() -> Schema {
-    Schema::new(1)
+    Schema::new(2)
         .on::<Created>(|tables, event| {
             let (
                 Created {
@@ -178,6 +189,7 @@ pub fn schema() -> Schema {
                     earliest: time,
                     image,
                     records: None,
+                    history_bytes: 0,
                 },
             )?;
             let database = Database {
@@ -187,21 +199,16 @@ pub fn schema() -> Schema {
                 history_secs,
                 image,
                 attachment: None,
+                history_max_bytes: None,
             };
             tables.put(&DATABASES, event.subject, &database)
         })
         .on::<Configured>(|tables, event| {
             prune(tables, &event.subject, event.data.keep_from)?;
-            change(tables, &event, |database| {
-                database.history_secs = event.data.history_secs
-            })
+            change(tables, &event, |database| event.data.apply(database))
         })
         .on::<Attached>(|tables, event| {
-            let attachment = Attachment {
-                journal: event.data.journal.clone(),
-                sequence: event.data.sequence,
-                position: event.position,
-            };
+            let attachment = Attachment::new(event.data.journal.clone(), event.data.sequence, event.position);
             change(tables, &event, |database| database.attachment = Some(attachment))
         })
         .on::<Checkpointed>(|tables, event| {
@@ -212,6 +219,7 @@ pub fn schema() -> Schema {
                     time,
                     earliest,
                     records,
+                    history_bytes,
                     keep_from,
                 },
                 position,
@@ -226,6 +234,7 @@ pub fn schema() -> Schema {
                     earliest: *earliest,
                     image: *image,
                     records: *records,
+                    history_bytes: *history_bytes,
                 },
             )?;
             change(tables, &event, |database| {

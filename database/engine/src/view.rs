@@ -38,7 +38,7 @@ pub struct View {
 struct Spilled {
     snapshot: Snapshot,
     /// Protects the new blocks from GC.
-    pins: Vec<Written>,
+    pins: Vec<Arc<Written>>,
 }
 
 /// Splits `length` bytes at `offset` at page boundaries, into offsets and buffer ranges.
@@ -71,6 +71,13 @@ impl View {
             self.head = primary.head();
         }
         (self.size, self.dirty, self.spilled) = (self.head.snapshot.size, Pages::new(), None);
+    }
+
+    /// An idle connection must keep neither the pages nor the blocks of an old snapshot.
+    pub fn release(&mut self) {
+        if self.primary.is_some() {
+            self.head = Head::default();
+        }
     }
 
     pub fn is_latest(&self) -> bool {
@@ -106,7 +113,7 @@ impl View {
                 }
             }
         };
-        self.storage.require_space(self.dirty.len() * PAGE as usize)?;
+        self.storage.make_space(self.dirty.len() * PAGE as usize)?;
         spilled
             .snapshot
             .advance(self.size, std::mem::take(&mut self.dirty));
@@ -121,7 +128,7 @@ impl View {
             root,
         };
         spilled.snapshot = Snapshot::new(image, 0);
-        spilled.pins.push(pins);
+        spilled.pins.push(Arc::new(pins));
         self.spilled = Some(spilled);
         Ok(image)
     }
@@ -156,7 +163,11 @@ impl View {
         };
         match record.filter(|record| record.len() <= MAX_RECORD_BYTES) {
             Some(record) => primary.append(&record, self.size, std::mem::take(&mut self.dirty))?,
-            None => Handle::current().block_on(primary.commit_image(self.spill()?))?,
+            None => {
+                let image = self.spill()?;
+                let pins = self.spilled.as_ref().map_or(&[][..], |spilled| &spilled.pins);
+                Handle::current().block_on(primary.commit_image(image, pins))?;
+            }
         }
         self.refresh();
         Ok(true)

@@ -19,6 +19,7 @@ use stead_auth::Caller;
 use stead_codes as codes;
 use stead_event::{Cid, Position, Tenant};
 use stead_module::api::{get, put};
+use stead_module::backup::BackupLease;
 use stead_objects::ObjectError;
 use stead_runtime::blocking;
 use stead_view::Names;
@@ -68,6 +69,11 @@ fn authorize(caller: &Caller) -> Result<(), ApiError> {
     )
 }
 
+/// A stopped node frees nothing, so its lease has no effect.
+fn lease(shared: &Shared) -> Arc<BackupLease> {
+    shared.api.registry().service().unwrap_or_default()
+}
+
 async fn state(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
@@ -92,6 +98,7 @@ async fn state(
             format!("backup refused: {reason}"),
         ));
     }
+    lease(&shared).acquire(shared.context().store.guard(names.module_roots()?));
     let mut heads = Vec::new();
     for (tenant, head) in names.heads()? {
         // Lines become readable just after their transaction commits.
@@ -150,6 +157,7 @@ async fn log(
     Query(Lines { tenant, from, limit }): Query<Lines>,
 ) -> Result<Response, ApiError> {
     authorize(&caller)?;
+    lease(&shared).renew();
     let lines = blocking(move || shared.context().tail.read(&tenant, from, limit.min(PAGE))).await;
     let lines = lines.map_err(|error| ObjectError::LogDamaged(error.to_string()))?;
     let parts: Vec<&[u8]> = lines.iter().flat_map(|line| [&line.bytes[..], b"\n"]).collect();
@@ -167,6 +175,7 @@ async fn block(
     Query(Block { cid }): Query<Block>,
 ) -> Result<Bytes, ApiError> {
     authorize(&caller)?;
+    lease(&shared).renew();
     let cid: Cid = cid
         .parse()
         .map_err(|_| ApiError::invalid("cid is not a valid CID"))?;
@@ -188,6 +197,7 @@ async fn record(
 ) -> Result<StatusCode, ApiError> {
     authorize(&caller)?;
     let outcome = body::json(&headers, body).await?;
+    lease(&shared).finish();
     blocking(move || shared.node().record_backup(outcome)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -198,13 +198,14 @@ impl Volumes {
         check(self.current(name).await?.volume.snapshots)?;
         self.require_unreserved(name)?;
         let claim = self.claim(name).await?;
-        let (fenced, _) = self.fence(&claim, true).await?;
-        if let Some(rbd) = fenced.rbd.clone() {
+        let fenced = self.fence(&claim).await?;
+        let rbd = self.current(name).await?.volume.rbd;
+        if let Some(rbd) = rbd {
             self.remove_rbd(rbd).await?;
         }
         let delete = self.change(caller, name, |current, transaction| {
             check(current.volume.snapshots)?;
-            if current.volume.attachment != fenced.attachment {
+            if current.volume.attachment != fenced {
                 require_detached(current)?;
             }
             Ok(transaction.append(name, &Deleted {})?)

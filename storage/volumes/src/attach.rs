@@ -1,9 +1,8 @@
-//! Grants one client at a time access to a volume, and recovers attachments whose node has stopped.
+//! Grants one client at a time access to a volume.
 
 use crate::disk::Disk;
-use crate::overlay::{Extent, Overlay};
 use crate::service::{Current, Volumes};
-use crate::state::{Attached, Attachment, Checkpointed, Detached, Volume};
+use crate::state::Attached;
 use crate::{DETACHED, IN_USE, checkpoint};
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -12,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use stead_event::NodeId;
-use stead_journal::{JournalError, LEASE, Sealed, Takeover, Writer};
+use stead_journal::{Attachment, Writer};
 use stead_module::auth::Caller;
 use stead_module::{Failure, codes};
 use stead_runtime::TaskKind;
@@ -29,7 +28,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Claims(Arc<Mutex<HashMap<String, Option<Arc<Disk>>>>>);
 
 /// The exclusive right to attach or recover a volume on this node.
-pub struct Claim(Claims, String);
+pub struct Claim(Claims, pub String);
 
 impl Drop for Claim {
     fn drop(&mut self) {
@@ -81,13 +80,7 @@ pub enum Status {
     Busy,
 }
 
-fn force_hint(name: &str) -> String {
-    format!(
-        "bring offline nodes back; if their journals are lost or damaged, `stead volume detach {name} --force` discards the missing writes"
-    )
-}
-
-fn in_use(name: &str) -> Failure {
+pub fn in_use(name: &str) -> Failure {
     Failure::new(IN_USE, format!("volume {name} is attached to another client"))
 }
 
@@ -136,7 +129,7 @@ impl Volumes {
     }
 
     /// Sleeps briefly, or fails if a volume has had `status` for too long.
-    async fn wait(&self, name: &str, status: Status, since: Instant) -> Result<(), Failure> {
+    pub(crate) async fn wait(&self, name: &str, status: Status, since: Instant) -> Result<(), Failure> {
         let waited = self.host.context().clock.instant() - since;
         match status {
             Status::Attached if waited > RECONNECT_GRACE => Err(in_use(name)),
@@ -160,112 +153,6 @@ impl Volumes {
         }
     }
 
-    /// Makes sure that no node can write the volume. Returns it, with its sealed journal if it was not detached.
-    pub(crate) async fn fence(
-        self: &Arc<Self>,
-        Claim(_, name): &Claim,
-        force: bool,
-    ) -> Result<(Volume, Option<Sealed>), Failure> {
-        let context = self.host.context();
-        let since = context.clock.instant();
-        loop {
-            let volume = self.current(name).await?.volume;
-            let Some(Attachment {
-                journal, position, ..
-            }) = &volume.attachment
-            else {
-                return Ok((volume, None));
-            };
-            let status = match journal.writer == context.node {
-                true => Some(Status::Idle),
-                false => self
-                    .request(&journal.writer, Request::VolumeStatus(name.clone()))
-                    .await
-                    .ok(),
-            };
-            if let Some(status @ (Status::Attached | Status::Busy)) = status {
-                self.wait(name, status, since).await?;
-                continue;
-            }
-            let takeover = Takeover {
-                writer_stopped: status.is_some(),
-                writer_unreachable: false,
-                // A backup holds no journals.
-                accept_loss: force || *position <= stead_module::stores::restored_at(self.host.data()),
-            };
-            match self.journals.seal(journal, takeover).await {
-                Ok(sealed) => return Ok((volume, Some(sealed))),
-                Err(JournalError::Leased) if context.clock.instant() > since + 4 * LEASE => {
-                    return Err(in_use(name));
-                }
-                Err(JournalError::Leased) => tokio::time::sleep(5 * POLL).await,
-                Err(_) if self.current(name).await?.volume.attachment != volume.attachment => {}
-                Err(error) => {
-                    return Err(Failure::new(
-                        codes::UNAVAILABLE,
-                        format!("cannot recover volume {name}: {error}"),
-                    )
-                    .next(force_hint(name)));
-                }
-            }
-        }
-    }
-
-    /// Replays the journal of a stale attachment, if there is one. Fails if the volume has a client.
-    pub(crate) async fn recover(self: &Arc<Self>, claim: &Claim, force: bool) -> Result<(), Failure> {
-        let name = &claim.1;
-        while let (volume, Some(sealed)) = self.fence(claim, force).await? {
-            // The writer's final checkpoint or another node's recovery may win the race.
-            if let Err(failure) = self.replay(name, &volume, &sealed).await
-                && self.current(name).await?.volume.attachment == volume.attachment
-            {
-                let message = format!("cannot recover volume {name}: {}", failure.message);
-                return Err(Failure { message, ..failure });
-            }
-        }
-        Ok(())
-    }
-
-    async fn replay(&self, name: &str, volume: &Volume, sealed: &Sealed) -> Result<(), Failure> {
-        let Some(attachment) = &volume.attachment else {
-            return Ok(());
-        };
-        let (records, mut overlay) = (
-            self.journals
-                .read(sealed, attachment.sequence)
-                .await
-                .map_err(|error| Failure::from(error).next(force_hint(name)))?,
-            Overlay::default(),
-        );
-        for record in &records {
-            let unknown = || {
-                Failure::new(
-                    codes::MODULE_STATE,
-                    format!("the journal of volume {name} has an unknown record"),
-                )
-            };
-            overlay.insert(Extent::decode(0, record).ok_or_else(unknown)?);
-        }
-        let (root, _pins) = self.store(self.tree(), volume.image.root, overlay).await?;
-        let sequence = attachment.sequence + records.len() as u64;
-        let commit = self.change(&self.system, name, |current, transaction| {
-            if current.volume.attachment != volume.attachment {
-                return Err(in_use(name));
-            }
-            current.reuse(transaction, root);
-            transaction.append(name, &Checkpointed { root, sequence })?;
-            Ok(transaction.append(name, &Detached {})?)
-        });
-        commit.await?;
-        tracing::info!(
-            volume = name,
-            records = records.len(),
-            "replayed a volume's journal"
-        );
-        self.journals.remove(attachment.journal.clone());
-        Ok(())
-    }
-
     /// Attaches a volume to this node. It stays attached until the disk is stopped.
     pub(crate) async fn attach(self: &Arc<Self>, caller: &Caller, name: &str) -> Result<Arc<Disk>, Failure> {
         let claim = self.claim(name).await?;
@@ -284,12 +171,7 @@ impl Volumes {
         });
         let volume = commit.await?;
         let journal = Writer::start(self.journals.clone(), journal);
-        let disk = Arc::new(Disk::new(
-            name,
-            &volume,
-            self.host.context().store.clone(),
-            journal,
-        ));
+        let disk = Arc::new(Disk::new(name, &volume, self.host.clone(), journal));
         self.claims.0.lock().insert(name.to_owned(), Some(disk.clone()));
         let opened = match volume.rbd {
             Some(rbd) => self.open_rbd(&disk, rbd).await,

@@ -189,7 +189,7 @@ async fn try_checkpoint(volumes: &Volumes, disk: &Disk, then: Then<'_>) -> Resul
         Then::Switch(new) if uses(&volume, new) => volume.image.root,
         _ if !uses(&volume, &journal) => return Err(disk.stop("another node has taken over")),
         _ => {
-            let (root, _pins) = volumes
+            let (root, pins) = volumes
                 .store(disk.tree.clone(), volume.image.root, overlay)
                 .await?;
             let commit = volumes.change(&volumes.system, &disk.name, |current, transaction| {
@@ -199,6 +199,7 @@ async fn try_checkpoint(volumes: &Volumes, disk: &Disk, then: Then<'_>) -> Resul
                     return Err(retry());
                 }
                 if !pending.is_empty() {
+                    transaction.keep_pinned(&pins);
                     current.reuse(transaction, root);
                     transaction.append(&disk.name, &Checkpointed { root, sequence })?;
                 }

@@ -10,9 +10,8 @@ use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use stead_block::BlockStore;
 use stead_journal::{JournalError, Writer};
-use stead_module::{Failure, codes};
+use stead_module::{Failure, Host, codes};
 use stead_runtime::Threads;
 use stead_store_ceph::RbdImage;
 use tokio::sync::{Notify, watch};
@@ -44,7 +43,7 @@ pub struct Disk {
     pub changed: watch::Sender<()>,
     /// Why the attachment has ended.
     stopped: watch::Sender<Option<Failure>>,
-    store: BlockStore,
+    host: Host,
 }
 
 #[derive(Default)]
@@ -91,12 +90,12 @@ pub async fn read(
 }
 
 impl Disk {
-    pub fn new(name: &str, volume: &Volume, store: BlockStore, journal: Writer) -> Self {
+    pub fn new(name: &str, volume: &Volume, host: Host, journal: Writer) -> Self {
         Self {
             name: name.to_owned(),
             size: volume.image.size,
             write_back: volume.write_back,
-            tree: Arc::new(Tree::new(store.clone())),
+            tree: Arc::new(Tree::new(host.context().store.clone())),
             journal,
             rbd: OnceLock::new(),
             state: Mutex::new(State {
@@ -106,7 +105,7 @@ impl Disk {
             wake: Notify::new(),
             changed: watch::Sender::new(()),
             stopped: watch::Sender::new(None),
-            store,
+            host,
         }
     }
 
@@ -193,6 +192,9 @@ impl Disk {
         };
         while start < end {
             let part = change.clip(&(start..start + step));
+            if let Some(data) = &part.data {
+                self.require_space(data.len()).await?;
+            }
             let (mut changed, deadline) = (self.changed.subscribe(), Instant::now() + STALL_TIMEOUT);
             while !self.try_write(&part)? {
                 // A slow checkpoint is backpressure; only a failing one is a stall.
@@ -209,13 +211,25 @@ impl Disk {
         Ok(())
     }
 
+    async fn require_space(&self, bytes: usize) -> Result<(), Failure> {
+        // The backlog needs space in the journal and again as blocks.
+        let needed = || 2 * (self.journal.backlog() + bytes) as u64;
+        if self.host.context().store.has_space_for(needed()) {
+            return Ok(());
+        }
+        // A checkpoint empties the backlog, and releases the blocks that it overwrites.
+        if self.state.lock().failure.is_none() {
+            self.sync().await?;
+        }
+        match self.host.make_space(needed()).await {
+            true => Ok(()),
+            false => Err(Failure::new(codes::DISK_FULL, "the node's disk is full")),
+        }
+    }
+
     /// Returns false if the write must wait.
     fn try_write(&self, change: &Extent) -> Result<bool, Failure> {
         let (data, backlog) = (change.data.as_deref().unwrap_or_default(), self.journal.backlog());
-        // The backlog needs space in the journal and again as blocks.
-        if !data.is_empty() && !self.store.has_space_for(2 * (backlog + data.len()) as u64) {
-            return Err(Failure::new(codes::DISK_FULL, "the node's disk is full"));
-        }
         let mut state = self.state.lock();
         if state.paused || self.is_stopped() {
             return Ok(false);

@@ -21,6 +21,7 @@ mod reserved;
 mod service;
 mod snapshots;
 mod state;
+mod takeover;
 mod transfer;
 
 mod worker;

@@ -1,6 +1,7 @@
 //! The volume service: shared state, reads of the tables, and conditional changes.
 
 use crate::attach::{Claims, Request};
+use crate::disk::CHECKPOINT_BYTES;
 use crate::monitor::Monitor;
 use crate::overlay::Overlay;
 use crate::state::{Image, SNAPSHOTS, VOLUMES, Volume, snapshot_key};
@@ -141,7 +142,13 @@ impl Volumes {
         tree: Arc<Tree>,
         root: Option<Link>,
         overlay: Overlay,
-    ) -> Result<(Option<Link>, stead_block::Written), Failure> {
-        tree.store(root, overlay).await.map_err(block_failure)
+    ) -> Result<(Option<Link>, Arc<stead_block::Written>), Failure> {
+        let mut result = tree.clone().store(root, overlay.clone()).await;
+        if matches!(result, Err(BlockError::Full)) && self.host.make_space(CHECKPOINT_BYTES as u64).await {
+            result = tree.store(root, overlay).await;
+        }
+        result
+            .map(|(root, pins)| (root, Arc::new(pins)))
+            .map_err(block_failure)
     }
 }

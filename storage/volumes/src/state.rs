@@ -4,12 +4,12 @@ use crate::tree::Link;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_event::{Position, Timestamp};
-use stead_journal::{Descriptor, Owner};
+use stead_journal::{Attachment, Descriptor, Owner};
 use stead_module::state::{EventKind, Recorded, Schema, StateError, Table, Writer};
 
-pub const VOLUMES: Table<Volume> = Table::new("volumes");
+pub const VOLUMES: Table<Volume> = Table::new("volumes").rewritten();
 /// Keyed by [`snapshot_key`].
-pub const SNAPSHOTS: Table<Snapshot> = Table::new("snapshots");
+pub const SNAPSHOTS: Table<Snapshot> = Table::new("snapshots").rewritten();
 
 pub fn snapshot_key(volume: &str, snapshot: &str) -> String {
     format!("{volume}@{snapshot}")
@@ -52,15 +52,6 @@ pub struct Rbd {
     /// A later store of the same name has another id.
     pub store_id: u64,
     pub image: String,
-}
-
-/// Exists from the moment a node may write until its last record is in the image.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub struct Attachment {
-    pub journal: Descriptor,
-    /// The first record that the image lacks.
-    pub sequence: u64,
-    pub position: Position,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -159,11 +150,7 @@ pub fn schema() -> Schema {
             change(tables, &event, |volume| volume.image = event.data.image).map(drop)
         })
         .on::<Attached>(|tables, event| {
-            let attachment = Attachment {
-                journal: event.data.journal.clone(),
-                sequence: event.data.sequence,
-                position: event.position,
-            };
+            let attachment = Attachment::new(event.data.journal.clone(), event.data.sequence, event.position);
             change(tables, &event, |volume| volume.attachment = Some(attachment)).map(drop)
         })
         .on::<Checkpointed>(|tables, event| {

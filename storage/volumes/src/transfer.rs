@@ -90,7 +90,9 @@ impl Volumes {
             self.sync(name).await?;
         }
         let (Image { size, root }, tree) = (self.current(name).await?.image(snapshot)?, self.tree());
+        let guard = tree.guard(root);
         let read = move |start: u64| {
+            let _guard = &guard;
             disk::read(
                 tree.clone(),
                 root,

@@ -28,6 +28,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("import", &["minio"]),
     ("ipfs_dht", &["ipfs"]),
     ("journals", &["nbdinfo"]),
+    ("rewrites", &["nbdinfo"]),
     ("types", &["chromium"]),
     ("mirror_edge", &["curl", "pebble"]),
     ("nfs", &["nfs-cp"]),

@@ -6,7 +6,7 @@
 //!
 //! A pinned node protects its descendants. To copy a tree, pin its root and then check that the source still exists.
 
-use super::{BlockStore, Holds, Marks, Need, WriteGuard};
+use super::{BlockStore, Holds, InUse, Marks, Need, WriteGuard};
 use crate::BlockError;
 use crate::key::Key;
 use std::collections::HashSet;
@@ -84,19 +84,25 @@ impl BlockStore {
     where
         I: IntoIterator<Item = Result<(Cid, Need), BlockError>>,
     {
-        let _exclusive = self.0.collecting.lock();
-        let _writes = self.protect_writes();
-        let started = self.now_seconds();
-        let (mut reachable, unreadable) = self.mark(roots(), holds, &options)?;
+        self.reclaim(&[], || (roots(), InUse::default()), holds, options)
+    }
+
+    pub(super) fn sweep(
+        &self,
+        (mut reachable, unreadable): (Marks, u64),
+        released: Option<Marks>,
+        started: u64,
+        options: CollectOptions,
+    ) -> Result<CollectReport, BlockError> {
         self.0.collected.forget(&mut reachable);
         let report = CollectReport {
             unreadable,
             ..CollectReport::default()
         };
-        if !options.dry_run {
-            if unreadable > 0 {
-                return Ok(report);
-            }
+        if !options.dry_run && unreadable > 0 {
+            return Ok(report);
+        }
+        if !options.dry_run && released.is_none() {
             self.0
                 .collected
                 .begin(started.saturating_sub(options.grace.as_secs()));
@@ -107,6 +113,7 @@ impl BlockStore {
             store: self,
             started,
             reachable: Some(reachable),
+            released,
             failure: None,
         };
         self.0.backend.sweep(&mut sweep)?;
@@ -136,6 +143,8 @@ pub struct Sweep<'a> {
     /// Ages are measured at the start of the run.
     started: u64,
     reachable: Option<Marks>,
+    /// The blocks that have no grace period.
+    released: Option<Marks>,
     /// An error from reading the marks. The affected blocks are retained.
     failure: Option<BlockError>,
 }
@@ -152,9 +161,15 @@ impl Sweep<'_> {
             self.failure = Some(error);
             true
         });
-        let recent = grace > 0 && self.started < stored_at.saturating_add(grace);
+        let recent = !reachable
+            && grace > 0
+            && self.started < stored_at.saturating_add(grace)
+            && !self
+                .released
+                .as_mut()
+                .is_some_and(|released| released.retains(key).unwrap_or(false));
         self.report.reachable += u64::from(reachable);
-        self.report.protected += u64::from(recent && !reachable);
+        self.report.protected += u64::from(recent);
         reachable || recent
     }
 
@@ -167,8 +182,11 @@ impl Sweep<'_> {
     ) -> Result<bool, BlockError> {
         let shared = &self.store.0;
         let remove = || {
-            // Record it first, or repair could fetch the block back from a peer.
-            shared.collected.note(key);
+            // Record it first, or repair could fetch the block back from a peer. A released block must remain
+            // fetchable, because an offline peer may be about to reference it again.
+            if self.released.is_none() {
+                shared.collected.note(key);
+            }
             remove()
         };
         let deleted = self.options.dry_run || shared.pins.unless_pinned(key, remove).transpose()?.is_some();
@@ -183,6 +201,11 @@ impl Sweep<'_> {
 
     /// Frees the mark set, for example before a long compaction. All further blocks are retained.
     pub fn release_marks(&mut self) {
-        self.reachable = None;
+        (self.reachable, self.released) = (None, None);
+    }
+
+    /// Whether this run frees released trees.
+    pub(crate) fn is_reclaiming(&self) -> bool {
+        self.released.is_some()
     }
 }

@@ -1,11 +1,11 @@
 //! The mark phase of GC: finds the blocks that roots and pins reach.
 
 use super::marks::{Mark, MarkWriter, Marks};
-use super::{BlockStore, CollectOptions};
+use super::{BlockStore, CollectOptions, InUse};
 use crate::key::Key;
 use crate::{BlockError, ipld};
 use bytes::Bytes;
-use std::collections::HashSet;
+use std::collections::HashMap;
 use stead_event::{Cid, cids};
 
 /// Inner nodes that are remembered to avoid a second visit.
@@ -25,13 +25,22 @@ pub enum Need {
 /// Tells whether the store with an id holds a block.
 pub type Holds<'a> = &'a dyn Fn(u64, &Key) -> Result<bool, BlockError>;
 
+/// The handling of an inner node that this node cannot read.
+#[derive(PartialEq)]
+enum Missing {
+    FetchOrFail,
+    FetchOrSkip,
+    Skip,
+}
+
 struct Marker<'a> {
     store: &'a BlockStore,
     options: &'a CollectOptions,
     holds: Holds<'a>,
     marks: MarkWriter,
-    /// Full keys, because a collision would lose data.
-    visited: HashSet<(Key, Need)>,
+    /// Full keys, because a collision would lose data. The value tells whether the node links to other inner nodes.
+    visited: HashMap<(Key, Need), bool>,
+    missing: Missing,
     unreadable: u64,
 }
 
@@ -44,17 +53,28 @@ impl BlockStore {
         holds: Holds<'_>,
         options: &CollectOptions,
     ) -> Result<(Marks, u64), BlockError> {
-        let directory = self
-            .packs()
-            .map_or_else(std::env::temp_dir, |packs| packs.index_directory());
-        let mut marker = Marker {
-            store: self,
-            options,
-            holds,
-            marks: MarkWriter::new(directory),
-            visited: HashSet::new(),
-            unreadable: 0,
-        };
+        self.mark_with(roots, &InUse::default(), holds, options)
+    }
+
+    /// Marks the blocks that this node's inner nodes lead to.
+    pub(super) fn mark_local(&self, roots: &[Cid]) -> Result<Marks, BlockError> {
+        let options = CollectOptions::default();
+        let mut marker = Marker::new(self, &|_, _| Ok(false), &options);
+        marker.missing = Missing::Skip;
+        roots
+            .iter()
+            .try_for_each(|root| marker.mark_tree(*root, Need::Here))?;
+        marker.marks.finish()
+    }
+
+    pub(super) fn mark_with(
+        &self,
+        roots: impl IntoIterator<Item = Result<(Cid, Need), BlockError>>,
+        in_use: &InUse,
+        holds: Holds<'_>,
+        options: &CollectOptions,
+    ) -> Result<(Marks, u64), BlockError> {
+        let mut marker = Marker::new(self, holds, options);
         for root in roots {
             let (root, need) = root?;
             marker.mark_tree(root, need)?;
@@ -67,6 +87,14 @@ impl BlockStore {
                 marker.mark_tree(cid, Need::Here)?;
             }
         }
+        // These follow the roots, which must not find a skipped node already visited.
+        marker.missing = Missing::FetchOrSkip;
+        for root in &in_use.trees {
+            marker.mark_tree(*root, Need::Here)?;
+        }
+        for prefix in &in_use.blocks {
+            marker.marks.add_prefix(*prefix, Mark::Keep);
+        }
         Ok((marker.marks.finish()?, marker.unreadable))
     }
 
@@ -76,10 +104,29 @@ impl BlockStore {
     }
 }
 
-impl Marker<'_> {
+impl<'a> Marker<'a> {
+    fn new(store: &'a BlockStore, holds: Holds<'a>, options: &'a CollectOptions) -> Self {
+        let directory = store
+            .packs()
+            .map_or_else(std::env::temp_dir, |packs| packs.index_directory());
+        Self {
+            store,
+            options,
+            holds,
+            marks: MarkWriter::new(directory),
+            visited: HashMap::new(),
+            missing: Missing::FetchOrFail,
+            unreadable: 0,
+        }
+    }
+
     fn mark_tree(&mut self, root: Cid, need: Need) -> Result<(), BlockError> {
         if self.visited.len() >= MAX_VISITED {
-            self.visited.clear();
+            // Versions of a large image share most of their branches.
+            self.visited.retain(|_, is_branch| *is_branch);
+            if self.visited.len() >= MAX_VISITED / 2 {
+                self.visited.clear();
+            }
         }
         let mut pending = vec![root];
         while let Some(cid) = pending.pop() {
@@ -97,13 +144,14 @@ impl Marker<'_> {
                 _ => Mark::Keep,
             };
             self.marks.add(&key, mark);
-            if cid.codec() == cids::RAW || self.visited.contains(&(key, need)) {
+            if cid.codec() == cids::RAW || self.visited.contains_key(&(key, need)) {
                 continue;
             }
             let links = self.links(&cid)?;
             // Revisiting a node that links only to data is cheap. Revisiting others could take exponential time.
-            if self.visited.len() < MAX_VISITED || links.iter().any(|link| link.codec() != cids::RAW) {
-                self.visited.insert((key, need));
+            let is_branch = links.iter().any(|link| link.codec() != cids::RAW);
+            if self.visited.len() < MAX_VISITED || is_branch {
+                self.visited.insert((key, need), is_branch);
             }
             pending.extend(links);
         }
@@ -115,6 +163,7 @@ impl Marker<'_> {
             Ok(links) => return Ok(links),
             Err(BlockError::NotFound(_)) if self.options.absent.contains(cid) => {}
             Err(error @ (BlockError::Io { .. } | BlockError::IndexRebuilding)) => return Err(error),
+            Err(_) if self.missing != Missing::FetchOrFail => {}
             Err(error) => {
                 tracing::error!(%cid, %error, "cannot read an inner tree node; skipping garbage collection");
                 self.unreadable += 1;
@@ -127,7 +176,9 @@ impl Marker<'_> {
     fn read_node(&self, cid: &Cid) -> Result<Bytes, BlockError> {
         let local = self.store.read_local(cid);
         match (&local, self.store.0.replicator.get()) {
-            (Err(BlockError::NotFound(_) | BlockError::Damaged { .. }), Some(peers)) => {
+            (Err(BlockError::NotFound(_) | BlockError::Damaged { .. }), Some(peers))
+                if self.missing != Missing::Skip =>
+            {
                 peers.fetch(cid).map_or(local, |fetched| Ok(fetched.bytes))
             }
             _ => local,

@@ -116,7 +116,11 @@ impl MarkWriter {
     }
 
     pub fn add(&mut self, key: &Key, mark: Mark) {
-        let value = key.prefix() & !MARK_BITS | mark as u64;
+        self.add_prefix(key.prefix(), mark);
+    }
+
+    pub fn add_prefix(&mut self, prefix: u64, mark: Mark) {
+        let value = prefix & !MARK_BITS | mark as u64;
         let (full, open) = &mut self.partitions[(value >> 56) as usize];
         open.push(value);
         if open.len() < PAGE_MARKS {

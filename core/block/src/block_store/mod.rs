@@ -12,6 +12,7 @@ mod marks;
 mod partitions;
 mod pin;
 mod read;
+mod reclaim;
 mod replication;
 mod whole;
 mod writer;
@@ -22,6 +23,7 @@ pub use gc::{CollectOptions, CollectReport, Sweep};
 pub use mark::{Holds, Need};
 pub use marks::{Mark, Marks};
 pub use pin::{Pin, Pins, WriteGuard};
+pub use reclaim::{InUse, ReadGuard};
 pub use writer::{BlockWriter, Written};
 
 use crate::backend::{Backend, Key, Properties, SyncMode};
@@ -43,6 +45,7 @@ struct Shared {
     properties: Properties,
     clock: Clock,
     pins: Arc<Pins>,
+    readers: reclaim::Readers,
     /// Serializes GC runs.
     collecting: Mutex<()>,
     collected: collected::Collected,
@@ -68,6 +71,7 @@ impl BlockStore {
             backend,
             clock,
             pins: Arc::default(),
+            readers: Default::default(),
             collecting: Mutex::default(),
             collected: Default::default(),
             replicator: OnceLock::new(),

@@ -91,6 +91,11 @@ impl Pins {
         table.counts.keys().chain(released).copied().collect()
     }
 
+    /// The digest prefixes of the blocks that are pinned now.
+    pub(super) fn prefixes(&self) -> Vec<u64> {
+        self.table.lock().counts.keys().map(Key::prefix).collect()
+    }
+
     /// Runs `delete` unless the block is protected or already being deleted. A new pin on this block waits for it
     /// to return. Other pins do not wait, so `delete` may perform I/O.
     pub fn unless_pinned<T>(&self, key: &Key, delete: impl FnOnce() -> T) -> Option<T> {

@@ -16,12 +16,19 @@ use stead_event::Cid;
 /// Blocks deleted per batch.
 const SWEEP_BLOCKS: usize = 16 * 1024;
 
+/// Together, these bound the number of packs that are closed before they are full.
+const MIN_GENERATION_BYTES: u64 = 16 << 20;
+const GENERATIONS: u64 = 16;
+
 /// Bytes of live records, by pack number.
 type LiveBytes = HashMap<u32, u64>;
 
 impl Inner {
     pub(super) fn sweep(&self, sweep: &mut Sweep<'_>) -> Result<(), BlockError> {
         let _exclusive = self.maintenance.lock();
+        if sweep.is_reclaiming() {
+            self.start_generation()?;
+        }
         // The walk sees only the saved index, and dead entries may only refer to durable records.
         self.flush()?;
         let ends = self
@@ -32,6 +39,18 @@ impl Inner {
         let live = self.delete_garbage(sweep)?;
         sweep.release_marks();
         Compaction::new(self, sweep.options, &mut sweep.report).run(&ends, &live)
+    }
+
+    /// Closes the packs that are large for this store. Rewritten blocks of one age tend to become garbage together, so
+    /// their pack can then be removed with little copying.
+    fn start_generation(&self) -> Result<(), BlockError> {
+        let limit = MIN_GENERATION_BYTES.max(self.index.totals().bytes / GENERATIONS);
+        for (number, covered) in self.covered()? {
+            if covered.pack >= limit {
+                self.close_pack(number);
+            }
+        }
+        Ok(())
     }
 
     fn delete_garbage(&self, sweep: &mut Sweep<'_>) -> Result<LiveBytes, BlockError> {

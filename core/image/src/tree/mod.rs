@@ -15,7 +15,7 @@ use cache::Cache;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 use std::sync::Arc;
-use stead_block::{BlockError, BlockStore};
+use stead_block::{BlockError, BlockStore, ReadGuard};
 use stead_event::Cid;
 
 /// The unit of allocation.
@@ -169,6 +169,24 @@ impl Tree {
             }
         }
         Ok(())
+    }
+
+    /// Keeps a tree readable after a checkpoint has replaced it.
+    pub fn guard(&self, root: Option<Link>) -> ReadGuard {
+        self.store.guard(root.map(|root| root.cid))
+    }
+
+    /// The size of the data blocks that `old` has and `new` no longer has in the same region.
+    pub fn superseded_bytes(&self, old: Option<Link>, new: Option<Link>) -> Result<u64, BlockError> {
+        if old.is_none() || old == new {
+            return Ok(0);
+        }
+        let (old, new) = (self.node(old)?, self.node(new)?);
+        let blocks = old.blocks.iter().filter(|block| !new.blocks.contains(block));
+        let data = blocks.map(|(_, pages)| Ok(u64::from(*pages) * PAGE_BYTES as u64));
+        let below =
+            |(index, child): &(u8, Link)| self.superseded_bytes(Some(*child), new.child(usize::from(*index)));
+        data.chain(old.children.iter().map(below)).sum()
     }
 
     /// The first `limit` ranges of pages from `offset` on whose content differs. Shared subtrees are skipped.

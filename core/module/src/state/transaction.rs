@@ -4,8 +4,10 @@ use super::blocks::Staged;
 use super::{EventKind, FEATURE, Reader, Schema, State, StateError, feature};
 use ipld_core::ipld::Ipld;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use stead_auth::Caller;
+use stead_block::Written;
 use stead_event::Position;
 use stead_event::body::Envelope;
 use stead_log::{Append, Draft, LogError, Precondition};
@@ -20,6 +22,8 @@ const MAX_DEPTH: usize = 16;
 /// Members report their features a few seconds after they start.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const REPORT_POLL: Duration = Duration::from_millis(100);
+/// An append with an unknown outcome may still commit, so its blocks stay pinned this long.
+const UNKNOWN_OUTCOME_GRACE: Duration = Duration::from_secs(120);
 
 /// Events, blocks and preconditions that commit together or not at all.
 ///
@@ -34,6 +38,7 @@ pub struct Transaction {
     expect: BTreeSet<(String, Position)>,
     require: Vec<Precondition>,
     attached: Vec<Draft>,
+    pins: Vec<Arc<Written>>,
 }
 
 impl Transaction {
@@ -46,6 +51,7 @@ impl Transaction {
             expect: BTreeSet::new(),
             require: Vec::new(),
             attached: Vec::new(),
+            pins: Vec::new(),
         }
     }
 
@@ -62,6 +68,11 @@ impl Transaction {
     /// Adds [another transaction's events](Self::into_events), which precede this one's.
     pub fn attach(&mut self, events: impl IntoIterator<Item = Draft>) {
         self.attached.extend(events);
+    }
+
+    /// Keeps blocks that the caller has stored pinned for as long as the transaction may commit.
+    pub fn keep_pinned(&mut self, blocks: &Arc<Written>) {
+        self.pins.push(blocks.clone());
     }
 
     /// Adds an event. It may link only to blocks that this transaction has stored or [reused](Self::reuse).
@@ -113,18 +124,24 @@ impl Transaction {
         }
         wait_for_support(&self.state, self.required_features()?).await?;
         let append = self.take_append()?;
-        let pin = match self.blocks.writer {
-            Some(writer) => Some(writer.finish().await?),
-            None => None,
-        };
+        if let Some(writer) = self.blocks.writer {
+            self.pins.push(Arc::new(writer.finish().await?));
+        }
+        let (pins, host) = (self.pins, self.state.host.clone());
         let context = self.state.host.context();
         let log = context.log().clone();
         // A separate task keeps the blocks pinned until the outcome is known, even if the caller is cancelled.
         let task = context
             .tasks
             .spawn(TaskKind::Connection, "module-commit", async move {
-                let _pin = pin;
-                log.append(append).await
+                let result = log.append(append).await;
+                if matches!(result, Err(LogError::Unavailable(_))) && !pins.is_empty() {
+                    host.spawn("module-pins", async move {
+                        tokio::time::sleep(UNKNOWN_OUTCOME_GRACE).await;
+                        drop(pins);
+                    });
+                }
+                result
             });
         let appended = task
             .await

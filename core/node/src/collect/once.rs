@@ -3,13 +3,14 @@
 use crate::due::until;
 use crate::state::NodeState;
 use crate::{module_state, overview, reclaim, root};
+use std::collections::HashSet;
 use std::time::Duration;
-use stead_block::{BlockError, CollectOptions, Need};
+use stead_block::{BlockError, CollectOptions, InUse, Need};
 use stead_client::wire;
 use stead_event::{Cid, Timestamp};
 use stead_module::api::ApiError;
-use stead_objects::WriteContext;
 use stead_objects::stores::{DataPlacement, StoreCollection};
+use stead_objects::{ReadContext, WriteContext};
 use stead_runtime::blocking;
 use stead_view::published::Index;
 
@@ -78,12 +79,12 @@ async fn on_disks(
         );
     }
     let pruned = !options.dry_run && prune(node, &running.write, before).await?;
-    let (views, store) = (node.read.views.clone(), node.read.store.clone());
-    let (index, now) = (node.read.published().cloned(), node.read.clock.now_micros());
-    let partial = node.read.views.published()?.pins()?.into_iter();
-    let partial: Vec<_> = partial.filter(|pin| pin.partial).map(|pin| pin.cid).collect();
-    let of = store.clone();
-    let absent = blocking(move || stead_objects::partial::absent(&of, &partial)).await;
+    let (read, absent) = (node.read.clone(), absent(node).await?);
+    // The grace period covers the writers of all members, so only readers matter here. They yield if there is none.
+    let mut in_use = InUse::default();
+    if !grace.is_zero() {
+        in_use.trees = super::in_use::gather(&running.host).await.0.trees;
+    }
     let (grace, verify_clock) = block_grace(node, grace.max(uploading));
     let how = CollectOptions {
         grace,
@@ -101,18 +102,17 @@ async fn on_disks(
         let (_held, placement) = (new_writes, placement.as_deref());
         let keep = || {
             let jumped = verify_clock().err().map(Err);
-            let public = old_roots(index, now).map(|root| Ok((root?, Need::AnyCopy)));
-            jumped
-                .into_iter()
-                .chain(public)
-                .chain(roots(&views, before, placement))
+            (
+                jumped.into_iter().chain(all_roots(&read, before, placement)),
+                in_use,
+            )
         };
         let holds = |id, key: &stead_block::backend::Key| {
             placement.map_or(Ok(false), |placement| {
-                placement.holds(id, key, store.contains(&key.cid()))
+                placement.holds(id, key, read.store.contains(&key.cid()))
             })
         };
-        store.collect_with(keep, &holds, how)
+        read.store.reclaim(&[], keep, &holds, how)
     })
     .await
     .map_err(stead_objects::ObjectError::from)?;
@@ -130,11 +130,35 @@ async fn on_disks(
     Ok((result, before))
 }
 
+/// The inner nodes that partial IPFS pins lack on purpose.
+pub(super) async fn absent(node: &NodeState) -> Result<HashSet<Cid>, ApiError> {
+    let (pins, store) = (node.read.views.published()?.pins()?, node.read.store.clone());
+    let partial: Vec<_> = pins.iter().filter(|pin| pin.partial).map(|pin| pin.cid).collect();
+    Ok(blocking(move || stead_objects::partial::absent(&store, &partial)).await)
+}
+
+/// Takes a snapshot of everything that GC must keep.
+pub(super) fn all_roots<'a>(
+    read: &ReadContext,
+    since: Timestamp,
+    placement: Option<&'a dyn DataPlacement>,
+) -> impl Iterator<Item = Result<(Cid, Need), BlockError>> + use<'a> {
+    let public = old_roots(read.published().cloned(), read.clock.now_micros());
+    public
+        .map(|root| Ok((root?, Need::AnyCopy)))
+        .chain(roots(&read.views, since, placement))
+}
+
 /// Converts a grace period in retention time to cluster time, which block timestamps use. The returned check
 /// fails if cluster time has since jumped forward, which would shorten the grace period.
-fn block_grace(node: &NodeState, grace: Duration) -> (Duration, impl Fn() -> Result<(), BlockError> + use<>) {
+pub(super) fn block_grace(
+    node: &NodeState,
+    grace: Duration,
+) -> (Duration, impl Fn() -> Result<(), BlockError> + use<>) {
     let read = node.read.clone();
-    let (started, cutoff, now) = (read.clock.instant(), node.clock.cutoff(grace), read.now());
+    let started = read.clock.instant();
+    let cutoff = (!grace.is_zero() && grace < Duration::MAX).then(|| node.clock.cutoff(grace));
+    let now = read.now();
     let verify = move || {
         if until(read.now(), now) <= started.elapsed() + Duration::from_secs(5) {
             return Ok(());
@@ -142,12 +166,10 @@ fn block_grace(node: &NodeState, grace: Duration) -> (Duration, impl Fn() -> Res
         let cause = std::io::Error::other("the clock jumped; run GC again");
         Err(BlockError::io("determine block ages", cause))
     };
-    let extended = if grace.is_zero() {
-        grace
-    } else {
-        until(now, cutoff).max(grace)
-    };
-    (extended, verify)
+    (
+        cutoff.map_or(grace, |cutoff| until(now, cutoff).max(grace)),
+        verify,
+    )
 }
 
 /// Appends the event that forgets states superseded before `before`, if it could forget any. Answers

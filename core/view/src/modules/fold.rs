@@ -1,7 +1,7 @@
 //! Folds module events, and records for each module and tenant whether its tables are complete.
 
 use super::layout::{Revision, Scope, Section};
-use super::{Schema, StateError, Writer};
+use super::{ReleasedRoots, Schema, StateError, Writer};
 use crate::error::ViewError;
 use crate::projection::Projection;
 use crate::tables::{AnyTable, Read, Snapshot, TableId, Tables};
@@ -18,6 +18,7 @@ use stead_log::Append;
 #[derive(Clone, Default)]
 pub struct Modules {
     schemas: Arc<BTreeMap<&'static str, Schema>>,
+    pub(crate) released: Arc<ReleasedRoots>,
     on_first_event: Option<Arc<dyn Fn() -> io::Result<()> + Send + Sync>>,
 }
 
@@ -64,7 +65,7 @@ impl Modules {
         }
         Ok(Self {
             schemas: Arc::new(modules),
-            on_first_event: None,
+            ..Self::default()
         })
     }
 
@@ -166,7 +167,7 @@ impl Projection for Modules {
         }
         let folded_with = status.version.take();
         if let Some(schema) = schema.filter(|schema| folded_with == Some(schema.version)) {
-            let mut writer = Writer::new(tables, &scope);
+            let mut writer = Writer::new(tables, &scope, &self.released);
             let envelope = envelope.ok_or_else(|| "unknown event format".to_owned());
             let result = envelope.and_then(|envelope| schema.fold(&mut writer, event, envelope));
             writer.finish()?;

@@ -6,12 +6,14 @@
 
 mod fold;
 mod layout;
+mod released;
 mod schema;
 mod table;
 
 pub(crate) use fold::revisions_match;
 pub use fold::{ModuleStatus, Modules};
 pub(crate) use layout::{decode_roots, root_rows};
+pub use released::ReleasedRoots;
 pub use schema::{EventKind, Recorded, Schema};
 pub use table::{Reader, Table, Writer};
 

@@ -1,7 +1,7 @@
 //! Typed access to the tables of one module and tenant.
 
 use super::layout::{Roots, Scope, Section};
-use super::{Modules, StateError};
+use super::{Modules, ReleasedRoots, StateError};
 use crate::error::ViewError;
 use crate::tables::{AnyTable, Read, Snapshot, Tables, successor};
 use ipld_core::ipld::Ipld;
@@ -20,6 +20,7 @@ const LINK_TAG: [u8; 2] = [0xd8, 42];
 /// Every `Cid` in a row is a GC root: its blocks are kept, repaired, checked and backed up while the row exists.
 pub struct Table<V> {
     name: &'static str,
+    rewritten: bool,
     row: PhantomData<fn() -> V>,
 }
 
@@ -28,8 +29,17 @@ impl<V> Table<V> {
     pub const fn new(name: &'static str) -> Self {
         Self {
             name,
+            rewritten: false,
             row: PhantomData,
         }
+    }
+
+    /// Frees the blocks of replaced and removed rows within minutes, without a grace period. A long read of them needs a
+    /// [`ReadGuard`](stead_block::ReadGuard).
+    #[must_use]
+    pub const fn rewritten(mut self) -> Self {
+        self.rewritten = true;
+        self
     }
 }
 
@@ -134,15 +144,17 @@ impl Reader {
 pub struct Writer<'a, 't> {
     tables: &'a mut Tables<'t>,
     scope: &'a Scope,
+    released: &'a ReleasedRoots,
     /// The first database error. It aborts the batch even if the fold ignores it.
     failure: OnceCell<ViewError>,
 }
 
 impl<'a, 't> Writer<'a, 't> {
-    pub(super) fn new(tables: &'a mut Tables<'t>, scope: &'a Scope) -> Self {
+    pub(super) fn new(tables: &'a mut Tables<'t>, scope: &'a Scope, released: &'a ReleasedRoots) -> Self {
         Self {
             tables,
             scope,
+            released,
             failure: OnceCell::new(),
         }
     }
@@ -184,19 +196,31 @@ impl<'a, 't> Writer<'a, 't> {
             let decoded: Ipld = serde_ipld_dagcbor::from_slice(&bytes).map_err(StateError::invalid)?;
             decoded.references(&mut links);
         }
-        let result = self.write(table.name, key.as_ref(), Some(&bytes), &Roots(links));
+        let result = self.write(table, key.as_ref(), Some(&bytes), &Roots(links));
         self.check(result)
     }
 
     /// Removes a row, if it exists. GC may then free its blocks.
     pub fn remove<V>(&mut self, table: &Table<V>, key: impl AsRef<[u8]>) -> Result<(), StateError> {
-        let result = self.write(table.name, key.as_ref(), None, &Roots(Vec::new()));
+        let result = self.write(table, key.as_ref(), None, &Roots(Vec::new()));
         self.check(result)
     }
 
-    fn write(&mut self, table: &str, key: &[u8], row: Option<&[u8]>, roots: &Roots) -> Result<(), ViewError> {
+    fn write<V>(
+        &mut self,
+        table: &Table<V>,
+        key: &[u8],
+        row: Option<&[u8]>,
+        roots: &Roots,
+    ) -> Result<(), ViewError> {
         let [row_key, roots_key] =
-            [Section::Rows, Section::Roots].map(|section| self.scope.row(section, table, key));
+            [Section::Rows, Section::Roots].map(|section| self.scope.row(section, table.name, key));
+        if table.rewritten
+            && let Some(Roots(previous)) = self.tables.value(AnyTable::Modules, &roots_key)?
+        {
+            let released = previous.into_iter().filter(|root| !roots.0.contains(root));
+            released.for_each(|root| self.released.push(root));
+        }
         match row {
             Some(row) => self.tables.put(AnyTable::Modules, &row_key, row)?,
             None => _ = self.tables.remove(AnyTable::Modules, &row_key)?,

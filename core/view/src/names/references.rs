@@ -245,6 +245,17 @@ impl Names {
         Ok(None)
     }
 
+    /// The roots in the tables of all modules and tenants.
+    pub fn module_roots(&self) -> Result<Vec<Cid>, ViewError> {
+        let (mut roots, mut from) = (Vec::new(), Some(Vec::new()));
+        while let Some(key) = from {
+            let mut page = Vec::new();
+            from = self.module_references(Some(&key), super::roots::PAGE, &mut page)?;
+            roots.extend(page.iter().map(|reference| reference.root));
+        }
+        Ok(roots)
+    }
+
     /// Fills the page with references of modules, and returns the key to continue from.
     fn module_references(
         &self,

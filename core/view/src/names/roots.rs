@@ -6,7 +6,7 @@ use crate::tables::{Read, TableId};
 use stead_event::{Cid, Timestamp};
 
 /// References read at a time.
-const PAGE: usize = 4096;
+pub(super) const PAGE: usize = 4096;
 
 impl Names {
     /// The reason why [`Self::references`] omits a module's blocks, if it does. Check it before treating unlisted

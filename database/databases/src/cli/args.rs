@@ -116,14 +116,19 @@ pub enum Action {
         #[command(flatten)]
         at: At,
     },
-    /// Set how long past states are kept
-    #[command(after_help = "Example:\n  stead db set shop --history 7d")]
+    /// Set how long past states are kept, and how much space they may take
+    #[command(
+        after_help = "Examples:\n  stead db set shop --history 7d\n  stead db set shop --history-size 10GiB"
+    )]
     Set {
         /// The database
         name: String,
         /// A duration such as 12h or 7d
-        #[arg(long, value_name = "DURATION")]
-        history: String,
+        #[arg(long, value_name = "DURATION", required_unless_present = "history_size")]
+        history: Option<String>,
+        /// A size such as 10GiB, or `auto`: the database's size plus 64 MiB, for each day of history
+        #[arg(long, value_name = "SIZE", value_parser = budget)]
+        history_size: Option<u64>,
     },
     /// Move a database's journal into a checkpoint
     #[command(after_help = "Example:\n  stead db recover shop --force")]
@@ -143,4 +148,12 @@ pub enum Action {
         /// The database
         name: String,
     },
+}
+
+/// The API takes zero for the default.
+fn budget(text: &str) -> Result<u64, String> {
+    match text {
+        "auto" => Ok(0),
+        _ => text.parse().map(|size: stead_units::Size| size.0.max(1)),
+    }
 }

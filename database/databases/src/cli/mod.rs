@@ -11,7 +11,7 @@ use serde::Serialize;
 use stead_cli::client::{self, Needs, Url, find};
 use stead_cli::output::{self, Align, Table, duration, moment, size};
 use stead_cli::{Global, when};
-use stead_database::Info;
+use stead_database::Details;
 use stead_module::failure::{self, Failure};
 
 fn url(name: &str) -> Url {
@@ -31,24 +31,29 @@ fn print<T: Serialize>(global: &Global, value: T, text: impl FnOnce(T)) {
     }
 }
 
-fn confirm(global: &Global, action: &str, info: Info) {
-    print(global, info, |info| {
+fn confirm(global: &Global, action: &str, details: Details) {
+    print(global, details, |Details { info, .. }| {
         output::line(format_args!("{action} database {}", info.name))
     });
 }
 
-fn list(databases: Vec<Info>) {
+fn list(databases: Vec<Details>) {
     let columns = [
         ("Name", Align::Left),
         ("Size", Align::Right),
+        ("History", Align::Right),
         ("Primary", Align::Left),
         ("Created", Align::Left),
     ];
     let mut table = Table::new(&columns).or("No databases. Create one with `stead db create NAME`.");
-    for info in databases {
+    for Details {
+        info, history_bytes, ..
+    } in databases
+    {
         table.row([
             info.name,
             size(info.size_bytes),
+            size(history_bytes),
             info.node.unwrap_or_else(|| "idle".to_owned()),
             moment(info.created),
         ]);
@@ -56,7 +61,14 @@ fn list(databases: Vec<Info>) {
     table.print();
 }
 
-fn show(info: Info) {
+fn show(
+    Details {
+        info,
+        history_bytes,
+        history_max_bytes,
+        ..
+    }: Details,
+) {
     let mut table = Table::new(&[("", Align::Left), ("", Align::Left)]);
     for (label, value) in [
         ("Name", info.name),
@@ -65,6 +77,10 @@ fn show(info: Info) {
         (
             "History",
             format!("{}, back to {}", duration(info.history_secs), info.oldest),
+        ),
+        (
+            "History size",
+            format!("{} of {}", size(history_bytes), size(history_max_bytes)),
         ),
         (
             "Primary",
@@ -98,9 +114,18 @@ pub async fn run(global: &Global, Command::Db(action): Command) -> Result<u8, Fa
         }
         Action::Import(transfer) => files::import(global, &client, transfer).await?,
         Action::Export { transfer, at } => files::export(global, &client, transfer, at.parse()?).await?,
-        Action::Set { name, history } => {
+        Action::Set {
+            name,
+            history,
+            history_size,
+        } => {
             let request = ConfigureDatabase {
-                history_secs: when::duration(&history)?.as_secs(),
+                history_secs: history
+                    .as_deref()
+                    .map(when::duration)
+                    .transpose()?
+                    .map(|history| history.as_secs()),
+                history_max_bytes: history_size,
             };
             let response = client
                 .send(client::json_request(Method::PUT, url(&name), &request)?)

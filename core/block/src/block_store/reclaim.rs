@@ -1,0 +1,126 @@
+//! Frees released trees without a grace period, and lets readers retain the trees that they still need.
+//!
+//! The grace period protects blocks whose reference may yet commit. The blocks of a released tree have had theirs, so
+//! they need protection only from readers, and from writers that store the same content again.
+
+use super::{BlockStore, CollectOptions, CollectReport, Need};
+use crate::BlockError;
+use parking_lot::Mutex;
+use std::sync::{Arc, Weak};
+use stead_event::Cid;
+
+/// Keeps whole trees from [`BlockStore::reclaim`] until its last clone is dropped. Unlike a pin, it also applies on peers.
+#[derive(Clone, Debug, Default)]
+#[must_use = "the trees are protected only while the guard lives"]
+pub struct ReadGuard {
+    _roots: Option<Arc<[Cid]>>,
+}
+
+/// The guards of one store.
+#[derive(Default)]
+pub(super) struct Readers(Mutex<Vec<Weak<[Cid]>>>);
+
+/// The data that running operations need. GC keeps whatever it finds of it.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct InUse {
+    /// The roots of trees that are being read.
+    pub trees: Vec<Cid>,
+    /// The digest prefixes of pinned blocks.
+    pub blocks: Vec<u64>,
+}
+
+impl BlockStore {
+    /// Protects trees for a long read. Call it right after reading their references.
+    pub fn guard(&self, roots: impl IntoIterator<Item = Cid>) -> ReadGuard {
+        let roots: Arc<[Cid]> = roots.into_iter().collect();
+        let mut readers = self.0.readers.0.lock();
+        readers.retain(|reader| reader.strong_count() > 0);
+        readers.push(Arc::downgrade(&roots));
+        ReadGuard { _roots: Some(roots) }
+    }
+
+    /// This node's guards and pins.
+    pub fn in_use(&self) -> InUse {
+        let guards: Vec<_> = self.0.readers.0.lock().iter().filter_map(Weak::upgrade).collect();
+        InUse {
+            trees: guards.concat(),
+            blocks: self.0.pins.prefixes(),
+        }
+    }
+
+    /// Like [`Self::collect_with`], but the grace period does not apply to the blocks of the `released` trees.
+    ///
+    /// `roots` also returns the data that is in use on all nodes, this one included.
+    pub fn reclaim<I>(
+        &self,
+        released: &[Cid],
+        roots: impl FnOnce() -> (I, InUse),
+        holds: super::Holds<'_>,
+        options: CollectOptions,
+    ) -> Result<CollectReport, BlockError>
+    where
+        I: IntoIterator<Item = Result<(Cid, Need), BlockError>>,
+    {
+        let _exclusive = self.0.collecting.lock();
+        let _writes = self.protect_writes();
+        let started = self.now_seconds();
+        let (roots, in_use) = roots();
+        let marked = self.mark_with(roots, &in_use, holds, &options)?;
+        let released = (!released.is_empty())
+            .then(|| self.mark_local(released))
+            .transpose()?;
+        self.sweep(marked, released, started, options)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::MemoryBackend;
+    use bytes::Bytes;
+    use stead_event::cids;
+    use stead_runtime::Clock;
+
+    fn tree(store: &BlockStore, leaves: &[&'static str]) -> Cid {
+        let mut blocks: Vec<_> = leaves
+            .iter()
+            .map(|leaf| (cids::raw(leaf.as_bytes()), Bytes::from(*leaf)))
+            .collect();
+        let node = serde_ipld_dagcbor::to_vec(&Vec::from_iter(blocks.iter().map(|(cid, _)| *cid))).unwrap();
+        let root = cids::dag_cbor(&node);
+        blocks.push((root, node.into()));
+        drop(store.append_unsynced(&blocks).unwrap());
+        root
+    }
+
+    #[test]
+    fn only_released_blocks_that_nobody_uses_lose_the_grace_period() {
+        let [store, peer] =
+            [(); 2].map(|()| BlockStore::new(Arc::new(MemoryBackend::new(1 << 20)), Clock::system()));
+        let (old, read) = (
+            tree(&store, &["shared", "old", "rewritten"]),
+            tree(&store, &["read"]),
+        );
+        let (current, missing) = (tree(&store, &["shared"]), cids::dag_cbor(b"missing"));
+        tree(&store, &["uncommitted"]);
+        let remaining = || {
+            let roots = || ([Ok((current, Need::Here))], peer.in_use());
+            store
+                .reclaim(
+                    &[missing, old, read],
+                    roots,
+                    &|_, _| Ok(false),
+                    CollectOptions::default(),
+                )
+                .unwrap();
+            let all = ["shared", "old", "rewritten", "read", "uncommitted"].into_iter();
+            Vec::from_iter(all.filter(|leaf| store.contains(&cids::raw(leaf.as_bytes()))))
+        };
+
+        let (guard, _pin) = (peer.guard([read, missing]), peer.pin(&[cids::raw(b"rewritten")]));
+        assert_eq!(remaining(), ["shared", "rewritten", "read", "uncommitted"]);
+        drop(guard);
+        assert_eq!(remaining(), ["shared", "rewritten", "uncommitted"]);
+    }
+}

@@ -1,0 +1,57 @@
+//! Asks the members which blocks their readers and writers need.
+
+use crate::state::NodeState;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use stead_block::InUse;
+use stead_event::Cid;
+use stead_module::Host;
+use stead_module::backup::BackupLease;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Serialize, Deserialize)]
+enum Request {
+    BlocksInUse,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Response {
+    trees: Vec<Cid>,
+    blocks: Vec<u64>,
+}
+
+pub(super) fn serve_peers(node: &NodeState) {
+    let (store, lease) = (node.read.store.clone(), Arc::new(BackupLease::default()));
+    node.registry.provide(crate::CORE, lease.clone());
+    node.registry.add_rpc(crate::CORE, move |Request::BlocksInUse| {
+        lease.expire();
+        let InUse { trees, blocks, .. } = store.in_use();
+        std::future::ready(Ok(Response { trees, blocks }))
+    });
+}
+
+/// Also returns the error of an online member that did not report.
+///
+/// An offline member must not fill the disks of the others. Its writers keep their own copy of each block, from which
+/// repair restores the replicas, and its readers fail with an error.
+pub(super) async fn gather(host: &Host) -> (InUse, Option<String>) {
+    let (mut all, mut unknown) = (InUse::default(), None);
+    for (node, response) in host.request_members(&Request::BlocksInUse, TIMEOUT).await {
+        match response {
+            Ok(Response { trees, blocks }) => {
+                all.trees.extend(trees);
+                all.blocks.extend(blocks);
+            }
+            Err(_) if host.is_offline(&node).await => {}
+            Err(error) => {
+                let name = host.cluster().display_name(&node);
+                unknown = Some(format!(
+                    "node {name} did not report the blocks that it uses: {error}"
+                ));
+            }
+        }
+    }
+    (all, unknown)
+}
