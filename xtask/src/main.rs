@@ -107,6 +107,8 @@ Benchmarks (complete runs update docs/benchmarks.md):
   bench database [--part sql|cluster|redis|series|failover|memory|log]...
                  [--rounds N] [--gib N] [--updates N] [--smoke]
       Databases against PostgreSQL and Valkey; failover, memory and log growth
+  bench overwrites [--minutes N] [--smoke]
+      Disk use of volumes, SQL and Redis under 20 minutes of overwrites
   bench console [--rounds N]
       First paint and transfer size of the overview page in Chromium
   bench mirror [--part NAME]...

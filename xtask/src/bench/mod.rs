@@ -16,6 +16,7 @@ mod load;
 mod mirror;
 mod nbd;
 mod notifications;
+mod overwrites;
 mod page;
 mod peers;
 mod release;
@@ -68,6 +69,7 @@ pub fn run(mut args: Args) -> Outcome {
         Some("mirror") => return mirror::run(args),
         Some("nbd") => return nbd::run(args),
         Some("notifications") => return notifications::run(args),
+        Some("overwrites") => return overwrites::run(args),
         Some("release") => return release::run(args),
         Some("streams") => return streams::run(args),
         Some("files") => return files::run(args),

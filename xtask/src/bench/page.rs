@@ -60,6 +60,11 @@ impl Section {
         let page = std::fs::read_to_string(&path)?;
         std::fs::write(&path, placed(&page, self.heading, &self.text))?;
         println!("written: {} ({})", path.display(), self.heading);
+        self.verdict()
+    }
+
+    /// Fails if a target was missed.
+    pub fn verdict(&self) -> Outcome {
         match self.missed {
             0 => Ok(()),
             missed => Err(format!("{missed} targets missed").into()),
