@@ -44,6 +44,7 @@ impl Guest {
         let own = Plan {
             power_cut: false,
             redis: false,
+            can_lose: false,
             ..*plan
         };
         Ok(Self {

@@ -5,11 +5,12 @@
 use super::faults::{Deed, Fault, Round, Target};
 use super::network::Network;
 use super::nodes::Nodes;
-use super::promise::Promise;
+use super::promise::{self, Promise, Violation};
+use super::workload::Field;
 use super::{boot_clock, rollback};
 use crate::Outcome;
 use crate::content::Random;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,7 @@ pub struct Hand<'a> {
     /// Whom it is among.
     pub nodes: &'a mut Nodes,
     network: &'a Network,
+    field: &'a Field,
     random: Random,
     began: Instant,
     /// How often each fault was begun.
@@ -35,24 +37,22 @@ pub struct Hand<'a> {
     pub recoveries: Vec<Duration>,
     /// After each kill that nodes had said they can bear: until the others read and wrote again.
     pub borne: Vec<Duration>,
-    /// What nodes had said wrongly.
-    pub broken: Vec<String>,
     /// Bytes that simulated disks forgot.
     pub dropped: u64,
 }
 
 impl<'a> Hand<'a> {
     /// Over these.
-    pub fn new(nodes: &'a mut Nodes, network: &'a Network, seed: u64) -> Self {
+    pub fn new(nodes: &'a mut Nodes, network: &'a Network, field: &'a Field) -> Self {
         Self {
             nodes,
             network,
-            random: Random::new(seed ^ 0x4A4D),
+            field,
+            random: Random::new(field.seed ^ 0x4A4D),
             began: Instant::now(),
             counts: BTreeMap::new(),
             recoveries: Vec::new(),
             borne: Vec::new(),
-            broken: Vec::new(),
             dropped: 0,
         }
     }
@@ -69,8 +69,20 @@ impl<'a> Hand<'a> {
             return Ok(());
         }
         let round = &Round { deeds, ..*round };
-        let is_loss = round.hold >= LOST && round.deeds.iter().all(|deed| deed.fault == Fault::Kill);
-        let promise = is_loss.then(|| Promise::ask(self.nodes, self.recoveries.len() as u64));
+        if round.hold >= LOST && round.deeds.iter().all(|deed| deed.fault == Fault::Kill) {
+            let victims = round
+                .deeds
+                .iter()
+                .map(|deed| self.target(deed.target).0)
+                .collect();
+            match self.promise(&victims, Duration::ZERO) {
+                Ok(promise) => {
+                    *self.counts.entry(Fault::Kill.name()).or_default() += victims.len() as u64;
+                    return self.checked_kill(promise, &victims, round.hold);
+                }
+                Err(error) => println!("{:>9}  no can-lose check for the next kill: {error}", ""),
+            }
+        }
         let begun_s = self.began.elapsed().as_secs_f64();
         let mut active = Vec::new();
         let mut words = Vec::new();
@@ -98,14 +110,14 @@ impl<'a> Hand<'a> {
         }
         let hold_s = round.hold.as_secs_f64();
         println!("{begun_s:>7.1} s  {} for {hold_s:.1} s", words.join(", "));
-        let begin = Instant::now();
-        if let Some(promise) = promise.flatten() {
-            self.bears(&promise, &active);
-        }
-        self.hold(&active, round.hold.saturating_sub(begin.elapsed()))?;
+        self.hold(&active, round.hold)?;
         for (deed, at) in active.iter().rev() {
             self.end(deed, *at)?;
         }
+        self.record_recovery()
+    }
+
+    fn record_recovery(&mut self) -> Outcome {
         let took = self.recovered()?;
         println!(
             "{:>9}  every node stores again after {:.1} s",
@@ -142,17 +154,70 @@ impl<'a> Hand<'a> {
         Ok(())
     }
 
-    /// Whether nodes were right about what may be lost: these were killed, and nothing else is wrong.
-    fn bears(&mut self, promise: &Promise, killed: &[(Deed, usize)]) {
-        let killed = killed.iter().map(|(_, at)| *at).collect();
-        match promise.is_kept(self.nodes, &killed, RECOVERY) {
-            None => {}
-            Some(Ok(took)) => self.borne.push(took),
-            Some(Err(why)) => {
-                println!("FOUND: {why}");
-                self.broken.push(why.to_string());
+    /// Kills as many storage nodes as the quorum tolerates, and fails if `can_lose` never allows that.
+    pub fn kill_minority(&mut self) -> Outcome {
+        let storage_nodes = self.nodes.with_data().count();
+        let first = match self.random.below(2) {
+            0 => self.target(Target::Leader).0,
+            _ => self.random.below(storage_nodes as u64) as usize,
+        };
+        let victims = (first..)
+            .take(self.nodes.all.len() / 2)
+            .map(|at| at % storage_nodes)
+            .collect();
+        let promise = self
+            .promise(&victims, RECOVERY)
+            .map_err(|error| format!("cannot start the can-lose check: {error}"))?;
+        self.checked_kill(promise, &victims, Duration::ZERO)
+    }
+
+    fn promise(&self, victims: &BTreeSet<usize>, timeout: Duration) -> Outcome<Promise<'a>> {
+        if promise::has_guest(self.nodes, victims) {
+            return Err("a guest is a member".into());
+        }
+        Promise::obtain(
+            self.field,
+            self.nodes,
+            victims,
+            self.recoveries.len() as u64,
+            timeout,
+        )
+    }
+
+    /// Keeps the victims offline until the promise is verified, and at least for `hold`.
+    fn checked_kill(&mut self, promise: Promise<'_>, victims: &BTreeSet<usize>, hold: Duration) -> Outcome {
+        // Pausing all victims first keeps one from replicating while another's disk is being cut.
+        victims.iter().for_each(|at| self.nodes.all[*at].pause(true));
+        victims.iter().try_for_each(|at| self.kill(*at))?;
+        let names = Vec::from_iter(
+            victims
+                .iter()
+                .map(|at| format!("node {}", self.nodes.all[*at].number)),
+        )
+        .join(" and ");
+        println!(
+            "{:>7.1} s  kill {names}, as can_lose allows",
+            self.began.elapsed().as_secs_f64()
+        );
+        let killed = Instant::now();
+        let violations = promise.verify(RECOVERY);
+        if violations.is_empty() {
+            self.borne.push(killed.elapsed());
+        }
+        for violation in violations {
+            match violation {
+                Violation::Unavailable(error) if promise::has_guest(self.nodes, victims) => {
+                    println!("{:>9}  inconclusive, because a guest has joined: {error}", "");
+                }
+                Violation::Lost(error) | Violation::Unavailable(error) => {
+                    self.field
+                        .finding(format!("can_lose allowed killing {names}, but {error}"));
+                }
             }
         }
+        std::thread::sleep(hold.saturating_sub(killed.elapsed()));
+        victims.iter().try_for_each(|at| self.nodes.all[*at].start(&[]))?;
+        self.record_recovery()
     }
 
     fn target(&self, target: Target) -> (usize, bool) {

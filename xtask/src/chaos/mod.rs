@@ -4,6 +4,7 @@
 //! read and write through every node (`workload`), and one more member comes and goes (`guest`). At the end all is healed,
 //! every node reads every key, and each key's history must be linearizable (`register`, `checker`), every list right, every
 //! chain whole, all heads equal. `databases` has the SQL and Redis workloads and their checks.
+//! `promise` checks that data survives the kills that `can_lose` allows.
 //! Promises: the seed gives the same faults in the same order (the machine's timing is its own); what a machine
 //! cannot do is left out and said. A finding is an error, with the history in a file.
 //! Never: leaves processes, mounts or networks behind, or looks into what nodes store.
@@ -193,6 +194,7 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
         power_cut: wanted.power_cut,
         guest: !wanted.no_guest,
         redis: !wanted.no_redis,
+        can_lose: possible.contains(&Fault::Kill),
     };
     let required: Vec<Fault> = wanted
         .only

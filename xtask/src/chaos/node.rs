@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 /// Small segments, so that rotation and sealing happen under the load too.
 const SETTINGS: &str = "[storage]\nsegment_mib = 1\n";
 const REDIS_PORT: u16 = 6379;
+const NBD_PORT: u16 = 10809;
 /// How long one question may take.
 const ANSWER: Duration = Duration::from_secs(4);
 /// How long a start, a joining or a stop may take.
@@ -37,6 +38,8 @@ pub struct Node {
     pub api: Option<SocketAddr>,
     /// Its Redis address, if it runs that module.
     pub redis: Option<SocketAddr>,
+    /// Its NBD address, if it runs that module.
+    pub nbd: Option<SocketAddr>,
     /// It votes and holds no data.
     pub witness: bool,
     /// Its key.
@@ -94,6 +97,7 @@ impl Node {
             address,
             api: None,
             redis: (plan.redis && !witness).then(|| SocketAddr::new(address.ip(), REDIS_PORT)),
+            nbd: (plan.can_lose && !witness).then(|| SocketAddr::new(address.ip(), NBD_PORT)),
             witness,
             id: String::new(),
             settings,
@@ -117,6 +121,7 @@ impl Node {
         command
             .args(more)
             .args(self.redis.map(|_| "--enable=redis"))
+            .args(self.nbd.map(|_| "--enable=nbd"))
             .stdin(Stdio::null())
             .stdout(File::create(&self.said)?)
             .stderr(log);

@@ -26,6 +26,8 @@ pub struct Plan<'a> {
     pub guest: bool,
     /// Whether the nodes that have data serve the Redis protocol.
     pub redis: bool,
+    /// Whether the run checks `can_lose`. The storage nodes then serve NBD.
+    pub can_lose: bool,
 }
 
 /// Where a node that says that it is ready answers the API.

@@ -1,122 +1,205 @@
-//! `can_lose` against what happens: nodes say how many of them may be lost, and right after that so many are killed.
+//! Checks that objects, volumes and databases survive a kill that `can_lose` allows.
 //!
-//! Owns: which kills count, and what has to go on behind them. Never: counts a kill beside which anything else was wrong:
-//! another fault, a member that was away, or a guest, who may be lost as well.
+//! Owns: which kills count, the writes before them, and the reads and writes on the survivors.
+//! Never: forces a recovery, or counts a kill that coincides with another fault, an offline member or a guest.
 
-use super::hand::PROBES;
-use super::node::Node;
+mod nbd;
+mod stores;
+
 use super::nodes::Nodes;
-use crate::{Failure, Outcome, content};
+use super::workload::Field;
+use crate::Outcome;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+use stores::{Objects, Store, Table, Volume};
 
-/// The object that has to be readable behind a kill.
-const KEY: &str = "before-a-kill";
-/// Too large for the log: its copies travel as blocks.
-const BYTES: usize = 200_000;
-/// How long one request may take.
-const ANSWER: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What one node said.
-struct Said {
-    /// Its place among the nodes of the run.
-    at: usize,
-    /// How many nodes may be lost.
-    can_lose: u64,
-    /// Members, guests among them.
-    members: usize,
-    /// Those of them that are there.
-    up: usize,
+fn members(status: &Value) -> &[Value] {
+    status["nodes"].as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-impl Said {
-    fn of(at: usize, status: &Value) -> Self {
-        let members = status["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
+/// Whether some survivor reports that the other nodes can be lost, and all see exactly the run's nodes online.
+fn is_promised(survivors: &[Value], nodes: usize) -> bool {
+    let is_complete = |all: &[Value]| all.len() == nodes && all.iter().all(|member| member["state"] == "up");
+    let allows = |status: &Value| status["can_lose"].as_u64() >= Some((nodes - survivors.len()) as u64);
+    survivors.iter().map(members).all(is_complete) && survivors.iter().any(allows)
+}
+
+fn in_parallel<I: Send, T: Send>(items: impl IntoIterator<Item = I>, work: impl Fn(I) -> T + Sync) -> Vec<T> {
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter(items.into_iter().map(|item| scope.spawn(|| work(item))));
+        let results = threads.into_iter().map(|thread| thread.join());
+        results
+            .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}
+
+fn statuses(nodes: &Nodes, victims: &BTreeSet<usize>) -> Vec<Value> {
+    let survivors = (0..nodes.all.len()).filter(|at| !victims.contains(at));
+    in_parallel(survivors, |at| nodes.all[at].status().unwrap_or_default())
+}
+
+fn require_promise(nodes: &Nodes, victims: &BTreeSet<usize>) -> Outcome {
+    let statuses = statuses(nodes, victims);
+    if is_promised(&statuses, nodes.all.len()) {
+        return Ok(());
+    }
+    let describe = |status: &Value| {
+        format!(
+            "{} of {} members ({})",
+            status["can_lose"],
+            members(status).len(),
+            status["because"]
+        )
+    };
+    let reports = Vec::from_iter(BTreeSet::from_iter(statuses.iter().map(describe)));
+    Err(format!("can_lose is {}", reports.join("; ")).into())
+}
+
+/// Whether a guest is a member. It may fail in addition to the victims.
+pub fn has_guest(nodes: &Nodes, victims: &BTreeSet<usize>) -> bool {
+    statuses(nodes, victims)
+        .iter()
+        .any(|status| members(status).len() > nodes.all.len())
+}
+
+/// Makes at least one attempt.
+fn retry<T>(deadline: Instant, mut attempt: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+    loop {
+        match attempt() {
+            Err(_) if Instant::now() < deadline => std::thread::sleep(RETRY_INTERVAL),
+            result => return result,
+        }
+    }
+}
+
+/// How a promise was broken.
+#[derive(Debug)]
+pub enum Violation {
+    /// A read succeeded without an acknowledged write. No additional failure excuses this.
+    Lost(String),
+    /// Requests failed until the timeout.
+    Unavailable(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kind {
+    Object,
+    Volume,
+    Database,
+}
+
+/// A store, and the number of its acknowledged records.
+struct Probe<'a> {
+    kind: Kind,
+    /// The index of the node that takes the writes before the kill.
+    writer: usize,
+    store: Box<dyn Store + 'a>,
+    records: usize,
+}
+
+impl<'a> Probe<'a> {
+    fn new(kind: Kind, writer: usize, store: Box<dyn Store + 'a>) -> Self {
         Self {
-            at,
-            can_lose: status["can_lose"].as_u64().unwrap_or_default(),
-            members: members.len(),
-            up: members.iter().filter(|one| one["state"] == "up").count(),
+            kind,
+            writer,
+            store,
+            records: 0,
         }
     }
-}
 
-/// Whether a node that stays said that so many may be lost, while all that stay saw every node of the run there, and nobody
-/// else.
-fn is_promised(said: &[Said], killed: &BTreeSet<usize>, nodes: usize) -> bool {
-    let stay: Vec<&Said> = said.iter().filter(|one| !killed.contains(&one.at)).collect();
-    let most = stay.iter().map(|one| one.can_lose).max().unwrap_or_default();
-    let are_alone = stay.iter().all(|one| (one.members, one.up) == (nodes, nodes));
-    are_alone && !killed.is_empty() && killed.len() as u64 <= most
-}
-
-/// What was said before a kill, and what was stored.
-pub struct Promise {
-    said: Vec<Said>,
-    body: Vec<u8>,
-}
-
-impl Promise {
-    /// Stores an object, another one for each number, and asks every node how many may be lost. To be called while all is
-    /// well; nothing where it is not.
-    pub fn ask(nodes: &Nodes, number: u64) -> Option<Self> {
-        let body = content::bytes(number, BYTES);
-        let first = nodes.with_data().next()?;
-        let mut client = nodes.client(first).patience(ANSWER);
-        client.put(PROBES, KEY, &body).ok()?;
-        let ask = |(at, node): (usize, &Node)| Some(Said::of(at, &node.status().ok()?));
-        let said = nodes.all.iter().enumerate().filter_map(ask).collect();
-        Some(Self { said, body })
-    }
-
-    /// These were killed: how long it took until every other node read and wrote again, or what did not go on. Nothing
-    /// where nobody had said that they may be lost.
-    pub fn is_kept(
-        &self,
-        nodes: &Nodes,
-        killed: &BTreeSet<usize>,
-        bound: Duration,
-    ) -> Option<Outcome<Duration>> {
-        if !is_promised(&self.said, killed, nodes.all.len()) {
-            return None;
-        }
-        let begin = Instant::now();
-        let stay = nodes
-            .all
-            .iter()
-            .enumerate()
-            .filter(|(at, _)| !killed.contains(at));
-        for (at, node) in stay.filter(|(_, node)| !node.witness) {
-            while let Err(why) = self.goes_on(nodes, node) {
-                if begin.elapsed() > bound {
-                    // Somebody who was let in meanwhile may have been lost, too.
-                    let now = Said::of(at, &node.status().unwrap_or_default());
-                    return (now.members <= nodes.all.len()).then(|| Err(self.broken(node, killed, &why)));
-                }
-                std::thread::sleep(Duration::from_millis(50));
-            }
-        }
-        Some(Ok(begin.elapsed()))
-    }
-
-    fn goes_on(&self, nodes: &Nodes, node: &Node) -> Outcome {
-        let mut client = nodes.client(node).patience(ANSWER);
-        let found = client.get(PROBES, KEY)?;
-        if found.is_none_or(|answer| answer.body != self.body) {
-            return Err("what was stored before is not there".into());
-        }
-        client.put(PROBES, &format!("after-a-kill-{}", node.number), b"it goes on")?;
+    fn append(&mut self, node: usize, deadline: Instant) -> Outcome {
+        retry(deadline, || self.store.write(node, self.records))?;
+        self.records += 1;
         Ok(())
     }
 
-    fn broken(&self, node: &Node, killed: &BTreeSet<usize>, why: &Failure) -> Failure {
-        let said: Vec<u64> = self.said.iter().map(|one| one.can_lose).collect();
-        let (number, lost) = (node.number, killed.len());
-        let text = format!(
-            "nodes said that {said:?} may be lost; behind {lost} node {number} does not go on: {why}"
+    /// Each survivor reads all records and adds one.
+    fn verify(&mut self, survivors: &[usize], deadline: Instant) -> Result<(), Violation> {
+        for &node in survivors {
+            let subject =
+                format!("the {:?} written through node {}", self.kind, self.writer + 1).to_lowercase();
+            let unavailable = |action, error| {
+                Violation::Unavailable(format!("node {} cannot {action} {subject}: {error}", node + 1))
+            };
+            if !retry(deadline, || self.store.contains(node, self.records))
+                .map_err(|error| unavailable("read", error))?
+            {
+                return Err(Violation::Lost(format!(
+                    "{subject} lacks an acknowledged write on node {}",
+                    node + 1
+                )));
+            }
+            self.append(node, deadline)
+                .map_err(|error| unavailable("write", error))?;
+        }
+        Ok(())
+    }
+}
+
+/// Acknowledged writes that must survive the loss of some nodes.
+pub struct Promise<'a> {
+    probes: Vec<Probe<'a>>,
+    /// The indexes of the storage nodes that are not killed.
+    survivors: Vec<usize>,
+}
+
+impl<'a> Promise<'a> {
+    /// Writes through each victim and one survivor. Fails unless `can_lose` allows the kill within `timeout`.
+    ///
+    /// `check` must be unique within the run.
+    pub fn obtain(
+        field: &'a Field,
+        nodes: &Nodes,
+        victims: &BTreeSet<usize>,
+        check: u64,
+        timeout: Duration,
+    ) -> Outcome<Self> {
+        let deadline = Instant::now() + timeout;
+        let (mut writers, survivors): (Vec<_>, Vec<_>) =
+            (0..nodes.with_data().count()).partition(|at| victims.contains(at));
+        writers.push(*survivors.first().ok_or("no storage node would survive")?);
+        let mut wanted = vec![(Kind::Object, writers[0])];
+        wanted.extend(
+            writers
+                .iter()
+                .flat_map(|&at| [(Kind::Volume, at), (Kind::Database, at)]),
         );
-        text.into()
+        let create = |(kind, writer)| {
+            let mut attempt = 0;
+            let store = retry(deadline, || -> Outcome<Box<dyn Store>> {
+                // A failed attempt may have used up its name.
+                attempt += 1;
+                let name = format!("can-lose-{check}-node-{}-{attempt}", writer + 1);
+                Ok(match kind {
+                    Kind::Object => Box::new(Objects::new(field, check)),
+                    Kind::Volume => Box::new(Volume::create(nodes, &name)?),
+                    Kind::Database => Box::new(Table::create(field, &name, writer)?),
+                })
+            })?;
+            let mut probe = Probe::new(kind, writer, store);
+            probe.append(writer, deadline).map(|()| probe)
+        };
+        let mut probes = in_parallel(wanted, create)
+            .into_iter()
+            .collect::<Outcome<Vec<_>>>()?;
+        retry(deadline, || require_promise(nodes, victims))?;
+        // `can_lose` covers later writes to the journals that are now open, but not the blocks of later objects.
+        let journaled = probes.iter_mut().filter(|probe| probe.kind != Kind::Object);
+        in_parallel(journaled, |probe| probe.append(probe.writer, deadline))
+            .into_iter()
+            .collect::<Outcome>()?;
+        Ok(Self { probes, survivors })
+    }
+
+    /// Call this while the victims are offline.
+    pub fn verify(self, timeout: Duration) -> Vec<Violation> {
+        let deadline = Instant::now() + timeout;
+        let results = in_parallel(self.probes, |mut probe| probe.verify(&self.survivors, deadline));
+        results.into_iter().filter_map(Result::err).collect()
     }
 }
 
@@ -125,30 +208,53 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn said(at: usize, can_lose: u64, states: &[&str]) -> Said {
+    fn status(can_lose: u64, states: &[&str]) -> Value {
         let nodes: Vec<Value> = states.iter().map(|state| json!({ "state": state })).collect();
-        Said::of(at, &json!({ "can_lose": can_lose, "nodes": nodes }))
-    }
-
-    fn counts(said: &[Said], killed: &[usize]) -> bool {
-        is_promised(said, &killed.iter().copied().collect(), 3)
+        json!({ "can_lose": can_lose, "nodes": nodes })
     }
 
     #[test]
-    fn only_what_a_node_that_stays_said_while_all_was_well_is_a_promise() {
-        let all = ["up"; 3];
-        let three = [said(0, 1, &all), said(1, 1, &all), said(2, 1, &all)];
-        assert!(counts(&three, &[1]));
-        assert!(!counts(&three, &[1, 2]), "more than was said");
-        assert!(!counts(&three, &[]));
-        assert!(!counts(&three, &[0, 1, 2]), "nobody stays");
-        let only_the_killed = [said(0, 0, &all), said(1, 1, &all)];
-        assert!(!counts(&only_the_killed, &[1]));
-        assert!(counts(&only_the_killed, &[0]));
-        let away = [said(0, 1, &all), said(1, 1, &["up", "up", "away"])];
-        assert!(!counts(&away, &[2]), "one was away already");
-        let guest = [said(0, 1, &["up"; 4]), said(1, 1, &all)];
-        assert!(!counts(&guest, &[2]), "a guest may be lost as well");
-        assert!(!counts(&[Said::of(0, &Value::Null)], &[1]));
+    fn a_promise_needs_one_survivor_to_allow_the_kill_and_a_complete_cluster() {
+        let healthy = |can_lose| status(can_lose, &["up"; 3]);
+        assert!(is_promised(&[healthy(0), healthy(1)], 3));
+        assert!(!is_promised(&[healthy(0), healthy(0)], 3));
+        assert!(!is_promised(&[healthy(1)], 3), "two victims");
+        assert!(!is_promised(&[], 3), "no survivor");
+        for other in [
+            status(1, &["up", "up", "away"]),
+            status(1, &["up"; 4]),
+            Value::Null,
+        ] {
+            assert!(!is_promised(&[healthy(1), other], 3));
+        }
+    }
+
+    /// Node 1 loses data, node 2 is read-only, and node 3 is offline.
+    struct Faulty;
+
+    impl Store for Faulty {
+        fn write(&mut self, node: usize, _: usize) -> Outcome {
+            if node < 2 { Ok(()) } else { Err("read-only".into()) }
+        }
+
+        fn contains(&mut self, node: usize, _: usize) -> Outcome<bool> {
+            if node < 3 {
+                Ok(node != 1)
+            } else {
+                Err("offline".into())
+            }
+        }
+    }
+
+    #[test]
+    fn a_failure_on_any_survivor_is_a_violation() {
+        let verify = |last| {
+            let (probes, survivors) = (vec![Probe::new(Kind::Volume, 4, Box::new(Faulty))], vec![0, last]);
+            Promise { probes, survivors }.verify(Duration::ZERO)
+        };
+        assert!(verify(0).is_empty());
+        assert!(matches!(verify(1)[..], [Violation::Lost(_)]));
+        assert!(matches!(verify(2)[..], [Violation::Unavailable(_)]));
+        assert!(matches!(verify(3)[..], [Violation::Unavailable(_)]));
     }
 }

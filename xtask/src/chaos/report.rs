@@ -130,7 +130,7 @@ impl Report {
         );
         if let Some(most) = self.borne.iter().max() {
             lines.push(format!(
-                "can lose        {} kills were borne as nodes had said, the others went on within {:.1} s",
+                "can lose        kills checked: {}; every survivor read and wrote objects, volumes and databases within {:.1} s",
                 self.borne.len(),
                 most.as_secs_f64()
             ));

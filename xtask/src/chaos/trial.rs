@@ -56,7 +56,13 @@ pub fn trial(
         true => Some(Guest::new(plan, &nodes, &mut network, seed)?),
         false => None,
     };
-    let mut hand = Hand::new(&mut nodes, &network, seed);
+    let mut hand = Hand::new(&mut nodes, &network, &field);
+    if plan.can_lose {
+        // The guest exempts most later kills from the check, and the load would slow this one down.
+        report
+            .wrong
+            .extend(hand.kill_minority().err().map(|error| error.to_string()));
+    }
     let seen = load(&field, &mut hand, guest.as_mut(), databases, report, meanwhile);
     drop(guest);
     judge(&field, &mut nodes, seen, plan, report)
@@ -120,7 +126,6 @@ fn load<'a>(
         .extend(guest.into_iter().flat_map(|guest| guest.went.clone()));
     report.recoveries.clone_from(&hand.recoveries);
     report.borne.clone_from(&hand.borne);
-    report.wrong.extend(hand.broken.iter().cloned());
     report.dropped = hand.dropped;
     let mut operations = Vec::new();
     for client in clients {
@@ -184,6 +189,11 @@ fn judge(field: &Field, nodes: &mut Nodes, seen: Seen<'_>, plan: &Plan<'_>, repo
         None => report
             .left_out
             .push("the database workloads: the first binary has no databases".to_owned()),
+    }
+    if !plan.can_lose {
+        report.left_out.push("the can-lose check".to_owned());
+    } else if report.borne.is_empty() {
+        report.wrong.push("no kill passed the can-lose check".to_owned());
     }
     report.wrong.extend(finish::examine(nodes));
     if let Ok(mut findings) = field.findings.lock() {

@@ -55,6 +55,7 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
         power_cut: false,
         guest: false,
         redis: false,
+        can_lose: false,
     };
     let stay = Duration::from_secs(seconds);
     trial(&plan, Network::new()?, seed, &mut report, |hand| {

@@ -18,7 +18,7 @@ use crate::content::Random;
 use bank::Bank;
 use redis::Registers;
 use serde_json::{Value, json};
-use sql::Sql;
+pub use sql::Sql;
 use std::path::Path;
 use std::thread::Scope;
 use std::time::{Duration, Instant};

@@ -64,12 +64,18 @@ impl<'a> Sql<'a> {
     }
 
     /// Runs a script as one transaction.
-    pub fn query(&mut self, database: &str, sql: &str) -> Result<Rows, Failure> {
+    pub(super) fn query(&mut self, database: &str, sql: &str) -> Result<Rows, Failure> {
         self.run(database, &json!({ "sql": sql }))
     }
 
+    /// Runs a script that returns only integers, for callers that treat all failures alike.
+    pub fn integers(&mut self, database: &str, sql: &str) -> Outcome<Vec<i64>> {
+        let describe = |Failure { code, message, .. }| format!("{code}: {message}");
+        self.query(database, sql).map_err(describe)?.integers()
+    }
+
     /// Continues an interactive transaction, or starts one if `transaction` is null.
-    pub fn step(&mut self, database: &str, transaction: &Value, sql: &str) -> Result<Rows, Failure> {
+    pub(super) fn step(&mut self, database: &str, transaction: &Value, sql: &str) -> Result<Rows, Failure> {
         self.run(
             database,
             &json!({"sql": sql, "interactive": true, "transaction": transaction}),
