@@ -1,0 +1,26 @@
+"""Every kind of data that a cluster stores, for test_matrix.py.
+
+To cover a new module, add a subclass of `Kind` that names it in `modules`, or add it to `NO_DATA`.
+"""
+
+from . import buckets, data_models, identity, services  # noqa: F401
+from .base import KINDS, Dataset
+
+__all__ = ["KINDS", "NO_DATA", "Dataset"]
+
+# Why these modules need no kind.
+NO_DATA = {
+    "api": "routes requests to other modules",
+    "bitswap": "transfers the blocks of ipfs-publish",
+    "floating-ip": "records only the address's current holder, which the nodes elect again",
+    "fuse": "is a client of the files module",
+    "ingress": "derives its routes from the workloads of the compute module",
+    "inventory": "reports members and machines to other programs",
+    "ldap": "serves the identity module's users read-only",
+    "planner": "computes forecasts from an inventory file and the membership",
+    "power": "reads devices that the settings name",
+    "process": "tests processes through the APIs of other modules",
+    "system-db": "presents the state of other modules as read-only tables",
+    "vms": "runs machines whose definitions belong to the compute module, and whose disks are volumes",
+    "web": "is a client of the API",
+}
