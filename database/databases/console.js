@@ -6,7 +6,7 @@
 /** @typedef {null | number | bigint | string} Cell */
 /** @typedef {{columns: string[], rows: Cell[][], changes: number}} Result */
 /** @typedef {(sql: string, parameters?: Cell[]) => Promise<Result[]>} Run */
-/** @typedef {{name: string, created: string, size_bytes: number, oldest: string}} Database */
+/** @typedef {{name: string, created: string, size_bytes: number, history_bytes: number, history_max_bytes: number, oldest: string}} Database */
 
 const PAGE_ROWS = 50;
 const PREVIEW_CHARACTERS = 80;
@@ -306,12 +306,14 @@ export default async function databases(context) {
   const url = (name) => `/databases?name=${encodeURIComponent(name)}`;
   /** @type {Database[]} */
   const all = await get(path('databases'), signal);
-  const rows = all.map(({ name, size_bytes: size, created }) => [h('a', { href: url(name) }, name), bytes(size), ago(created)]);
-  rows.push([[h('a', { href: url('system') }, 'system'), ' ', h('span', { class: 'badge' }, 'Cluster state, read-only')], '–', '–']);
+  const rows = all.map(({ name, size_bytes: size, history_bytes: used, history_max_bytes: budget, created }) => [
+    h('a', { href: url(name) }, name), bytes(size), `${bytes(used)} of ${bytes(budget)}`, ago(created),
+  ]);
+  rows.push([[h('a', { href: url('system') }, 'system'), ' ', h('span', { class: 'badge' }, 'Cluster state, read-only')], '–', '–', '–']);
   const onclick = () => form('New database', field('Name', 'name', { required: true }), 'Create', async (/** @type {{name: string}} */ { name }) => {
     await post(path('databases', name));
     go(url(name));
   });
   const create = !me.read_only && h('button', { type: 'button', class: 'primary end', onclick }, icon('plus'), 'New database');
-  put(root, h('div', { class: 'row' }, h('h1', {}, 'Databases'), create), card('All databases', null, table(['Database', 'Size', 'Created'], rows)));
+  put(root, h('div', { class: 'row' }, h('h1', {}, 'Databases'), create), card('All databases', null, table(['Database', 'Size', 'History', 'Created'], rows)));
 }

@@ -30,6 +30,28 @@ pub fn notify(state: &[NotifyState]) {
     }
 }
 
+/// Whether systemd is shutting the machine down, or is stopping this service without a restart.
+pub async fn is_final_stop() -> bool {
+    const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+    if !sd_notify::booted().unwrap_or(false) {
+        return false;
+    }
+    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let own = groups.split(['/', '\n']).rfind(|name| name.ends_with(".service"));
+    let mut list = stead_engine::programs::command("systemctl", ["list-jobs", "--no-legend", "--full"]);
+    match tokio::time::timeout(TIMEOUT, list.output()).await {
+        Ok(Ok(jobs)) if jobs.status.success() => String::from_utf8_lossy(&jobs.stdout).lines().any(|job| {
+            match job.split_whitespace().collect::<Vec<_>>()[..] {
+                [_, "shutdown.target", "start", ..] => true,
+                [_, unit, "stop", ..] => Some(unit) == own,
+                _ => false,
+            }
+        }),
+        // D-Bus may have stopped already. Stopping workloads without need loses no data.
+        _ => true,
+    }
+}
+
 /// Whether standard output goes to a log, which must not receive the root secret or a sign-in link.
 pub fn hides_secrets() -> bool {
     // Child processes inherit JOURNAL_STREAM, so it counts only if it identifies this process's output.

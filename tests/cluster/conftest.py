@@ -10,6 +10,8 @@ from nodes import Cluster
 
 # For `multipart`; behind this directory's own modules.
 sys.path.append(str(pathlib.Path(__file__).parent.parent / "s3"))
+# For `nut`.
+sys.path.append(str(pathlib.Path(__file__).parent.parent / "power"))
 
 # Before anything listens. Where it is impossible, tests that pull cables fail and say why.
 WHY_NO_LAB = network.leave()

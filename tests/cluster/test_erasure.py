@@ -194,3 +194,25 @@ def test_pieces_that_cannot_be_are_refused(cluster):
     assert both.returncode == 2
     with pytest.raises(KeyError):
         first.json("bucket", "list")["buckets"][0]["erasure"]
+
+
+@pytest.mark.parametrize("converted", [False, True])
+def test_an_object_that_leaves_an_erasure_coded_bucket_survives_a_node(three, converted):
+    node, objects = three.leader(), objects_of(2)
+    # The node that receives an upload keeps all of its blocks for a while.
+    receiver = next(other for other in three.nodes if other is not node)
+    striped(node, "2+1", "source")
+    s3 = node.s3()
+    s3.create_bucket(Bucket="box")
+    store(receiver, objects, "source")
+    node.wait_can_lose(1)
+    for key in objects:
+        s3.copy_object(Bucket="box", Key=key, CopySource=f"source/{key}")
+        s3.delete_object(Bucket="source", Key=key)
+    if converted:
+        # A change of any bucket starts the conversion.
+        node.run("bucket", "set", "source", "--copies", "3")
+        wait_for(lambda: node.run("log", "--json").stdout.count('"object.striped"') == len(objects))
+    node.run("gc", "--free-now")
+    receiver.kill()
+    check_all(node, objects)

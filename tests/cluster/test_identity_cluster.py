@@ -113,3 +113,10 @@ def test_a_witness_votes_without_any_key(cluster):
     verify(second, key, "acme")
     assert "no other member" in second.run("key", "rotate", check=False).stderr
     person(second, "ana")
+
+
+def test_the_list_of_failed_sign_ins_reports_a_missing_member(three):
+    leader = three.leader()
+    assert leader.json("audit", "--failed")["unavailable_nodes"] == 0
+    next(node for node in three.nodes if node is not leader).kill()
+    assert "1 node did not respond" in leader.run("audit", "--failed").stderr

@@ -101,6 +101,7 @@ def test_damage_is_reported_and_only_force_discards_writes(cluster, create):
     node.kill()
     node.run("scrub")
     flip_bits(node)
+    assert refused(node, "doctor").count("the journal of ") == len(resources)
     stopped = refused(node, "scrub")
     node.start(*NBD)
     wait_check(node, "volumes", "7 of 10 writes")

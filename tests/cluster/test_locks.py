@@ -127,3 +127,22 @@ def test_a_write_of_a_former_holder_is_refused_at_every_node(three):
 def test_a_lock_without_a_name_is_none(cluster):
     refused = cluster.found().run("lock", "acquire", "", check=False)
     assert refused.returncode == 2 and "NAME" in refused.stderr, refused.stderr
+
+
+def test_tokens_increase_across_repeated_restores_of_one_backup(cluster, tmp_path):
+    def acquire(node):
+        return int(node.run("lock", "run", "job", "--", "printenv", "STEAD_LOCK_TOKEN").stdout)
+
+    node = cluster.found()
+    node.run("backup", "create", tmp_path)
+    tokens = [acquire(node) for _ in range(3)]
+    for _ in range(2):
+        node.kill()
+        node = cluster.new()
+        node.run("backup", "restore", tmp_path)
+        cluster.nodes.insert(0, node.start())
+        tokens += [acquire(cluster.add()), acquire(node)]
+        node.run("view", "rebuild")
+        tokens.append(acquire(node))
+        node.run("lock", "ls")
+    assert tokens == sorted(set(tokens)) and tokens[-1] < 2**53

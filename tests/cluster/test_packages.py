@@ -117,6 +117,25 @@ def test_tarball_service_with_its_own_directories(machine):
     assert_no_secrets(machine.journal(), json.loads((machine.root / "srv/own/root.json").read_text()))
 
 
+def test_the_service_gets_only_the_privileges_that_its_modules_need(machine):
+    def install(options):
+        return json.loads(machine.shell(f"stead service install --json {options}"))["user"]
+
+    machine.shell("dpkg -i stead_*.deb")
+    assert install("--data /srv/stead --enable functions") == "stead"
+    assert machine.shell("systemctl show -P MemoryDenyWriteExecute stead").strip() == "no"
+    machine.shell("stead bucket create kept")
+    assert "--no-start" in machine.error("stead service install --enable ingress --no-start")
+
+    # The host does not have this address.
+    assert "undone" in machine.error("stead service install --enable ingress --listen 10.77.0.99:7300")
+    machine.wait_active("stead")
+    assert machine.shell("find /srv/stead ! -user stead; systemctl show -P User stead").strip() == "stead"
+
+    assert [install("--enable ingress"), install("--enable ingress"), install("")] == ["root"] * 3
+    machine.shell("stead ls kept")
+
+
 def test_image_serves_s3_without_root(lab, built):
     (archive,) = built.glob("*.oci.tar")
     with Container(lab) as container:

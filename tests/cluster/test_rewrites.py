@@ -1,9 +1,11 @@
 """Rewriting volumes and databases neither fills the disk nor costs data that is still wanted."""
 
 import os
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from botocore.exceptions import ClientError, ConnectionClosedError
 from databases import Transaction, now, request, sql
 from nbd import connect, content
 from nodes import wait_for
@@ -114,3 +116,34 @@ def test_the_commands_that_free_space_work_on_a_full_disk(small):
     small.run("db", "set", "db", "--history", "0s")
     small.run("volume", "snapshot", "delete", "disk@first")
     small.run("gc", "--free-now")
+
+
+def test_history_yields_to_an_upload_only_if_that_makes_it_fit(small, tmp_path):
+    def upload(excess):
+        disk = os.statvfs(small.data)
+        (tmp_path / "file").write_bytes(os.urandom(disk.f_bavail * disk.f_frsize + excess))
+        with open(tmp_path / "file", "rb") as body:
+            small.s3().put_object(Bucket="box", Key="file", Body=body)
+
+    create_table(small, 16)
+    small.run("bucket", "create", "box")
+    for _ in range(4):
+        request(small, "db", REWRITE)
+    history = small.json("db", "show", "db")["history_bytes"]
+    with pytest.raises((ClientError, ConnectionClosedError)):
+        upload(100 * MIB)
+    assert small.json("db", "show", "db")["history_bytes"] >= history > 30 * MIB
+    upload(-20 * MIB)
+    assert small.json("db", "show", "db")["history_bytes"] < history
+
+
+def test_backups_of_a_volume_that_is_being_rewritten_are_complete(cluster, tmp_path):
+    node = cluster.found(*NBD)
+    node.run("volume", "create", "disk", "--size", "32M")
+    rewrite(node, 1)
+    with ThreadPoolExecutor() as pool:
+        backups = pool.submit(lambda: [node.run("backup", "create", tmp_path) for _ in range(3)])
+        while not backups.done():
+            rewrite(node, 1)
+        backups.result()
+    node.run("backup", "verify", tmp_path)

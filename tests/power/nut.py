@@ -32,11 +32,12 @@ def wait(until, what, seconds=20):
 class Nut:
     """`upsd`, and a driver for each UPS that a test names."""
 
-    def __init__(self, users=None):
+    def __init__(self, users=None, host="127.0.0.1"):
+        self.host = host
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="stead-nut-"))
         os.chmod(self.dir, 0o700)
         self.port = free_port()
-        self.address = f"127.0.0.1:{self.port}"
+        self.address = f"{host}:{self.port}"
         self.drivers = {}
         self.written = 0
         self.server = None
@@ -45,7 +46,7 @@ class Nut:
             "NUT_STATEPATH": str(self.dir),
             "NUT_ALTPIDPATH": str(self.dir),
         }
-        (self.dir / "upsd.conf").write_text(f"LISTEN 127.0.0.1 {self.port}\nMAXAGE {MAX_AGE}\n")
+        (self.dir / "upsd.conf").write_text(f"LISTEN {host} {self.port}\nMAXAGE {MAX_AGE}\n")
         (self.dir / "upsd.users").write_text(users or "")
 
     def start(self, **upses):
@@ -70,7 +71,7 @@ class Nut:
     def listens(self):
         assert self.server.poll() is None, self.log()
         with socket.socket() as trying:
-            return trying.connect_ex(("127.0.0.1", self.port)) == 0
+            return trying.connect_ex((self.host, self.port)) == 0
 
     def drive(self, name):
         log = open(self.dir / f"{name}.log", "ab")

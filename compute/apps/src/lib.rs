@@ -7,7 +7,7 @@ pub use app::deploy;
 
 use clap::Subcommand;
 use stead_cli::{Commands, Global};
-use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, async_trait};
+use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, Requirement, async_trait};
 use stead_scheduler::{CONSOLE_SCRIPT, Driver, Scheduler, api};
 use stead_workload::Kind;
 
@@ -40,7 +40,9 @@ impl Driver for Containers {
 
     fn programs(&self) -> Vec<(&'static str, &'static str)> {
         vec![
+            // Debian 12 has it in the first package, and Debian 13 in the second.
             ("qemu-storage-daemon", "qemu-system-common"),
+            ("qemu-storage-daemon", "qemu-utils"),
             ("mkfs.ext4", "e2fsprogs"),
         ]
     }
@@ -54,6 +56,8 @@ impl Module for AppsModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("apps", "Runs the containers of apps and jobs")
             .needs_keys()
+            .declare(Requirement::Root)
+            .declare(stead_scheduler::required_programs(Some(Containers.programs())))
             .routes([Kind::App, Kind::Job].into_iter().flat_map(api::routes))
             .declare(Commands::new(run))
             .declare(ConsolePage {

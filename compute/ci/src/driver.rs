@@ -34,6 +34,8 @@ pub struct Assignment {
 
 pub struct Runs(pub Host);
 
+pub const GIT: (&str, &str) = ("git", "git");
+
 #[async_trait]
 impl Driver for Runs {
     fn module(&self) -> &'static str {
@@ -41,7 +43,7 @@ impl Driver for Runs {
     }
 
     fn programs(&self) -> Vec<(&'static str, &'static str)> {
-        vec![("git", "git")]
+        vec![GIT]
     }
 
     async fn command(

@@ -12,7 +12,7 @@ mod runner;
 mod state;
 
 use std::sync::Arc;
-use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, async_trait};
+use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, Requirement, async_trait};
 use stead_scheduler::{CONSOLE_SCRIPT, Scheduler};
 use stead_workload::Kind;
 
@@ -24,6 +24,8 @@ impl Module for CiModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("ci", "Runs pipelines, and accepts their webhooks")
             .needs_keys()
+            .declare(Requirement::Root)
+            .declare(stead_scheduler::required_programs(Some(vec![driver::GIT])))
             .state(state::schema())
             .routes(
                 stead_scheduler::api::routes(Kind::Run)

@@ -194,6 +194,11 @@ impl Container {
         self.number("exit")
     }
 
+    /// Makes its current run end without an exit code, as in a reboot.
+    pub fn discard_exit_code(&self) -> io::Result<()> {
+        ignore_missing(fs::remove_file(self.directory.join("exit")))
+    }
+
     /// Returns when its shim has ended.
     pub async fn wait(&self) {
         let mut pause = Duration::from_millis(5);

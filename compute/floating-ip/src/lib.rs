@@ -14,7 +14,7 @@ use stead_event::NodeId;
 use stead_module::auth::{Caller, Identity};
 use stead_module::codes::{Code, Page};
 use stead_module::state::{EventKind, Schema, StateError, Table};
-use stead_module::{Failure, Host, Manifest, Module, async_trait, health};
+use stead_module::{Failure, Host, Manifest, Module, Requirement, async_trait, health};
 use tokio::time::{Instant, sleep, timeout};
 
 const NAME: &str = "floating-ip";
@@ -26,6 +26,7 @@ const LIFETIME_SECS: u64 = 6;
 const TAKEOVER: Duration = Duration::from_secs(LIFETIME_SECS + 2);
 /// Announcements are repeated, because switches and clients can miss one.
 const ANNOUNCEMENTS: u32 = 5;
+const PROGRAMS: [(&str, &str); 2] = [("ip", "iproute2"), ("arping", "iputils-arping")];
 const HOLDER: Table<String> = Table::new("holder");
 
 stead_module::settings! {
@@ -67,6 +68,8 @@ impl Module for FloatingIpModule {
             Schema::new(1).on::<Claimed>(|tables, event| tables.put(&HOLDER, NAME, &event.data.node));
         Manifest::new(NAME, "Keeps one LAN address on a working node")
             .needs_keys()
+            .declare(Requirement::Root)
+            .declare(Requirement::Programs(PROGRAMS.into()))
             .settings::<Settings>()
             .state(schema)
             .error_page(page)
@@ -113,7 +116,7 @@ fn problem(message: impl ToString) -> Failure {
 
 /// The interface whose network has the address.
 fn interface(address: Ipv4Addr) -> Result<String, Failure> {
-    if let Some(lack) = programs::missing(&[("ip", "iproute2"), ("arping", "iputils-arping")]) {
+    if let Some(lack) = programs::missing(&PROGRAMS) {
         return Err(problem(format!("this node {lack}")));
     }
     let interfaces = if_addrs::get_if_addrs().map_err(problem)?;

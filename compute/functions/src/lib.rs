@@ -14,7 +14,9 @@ mod triggers;
 use std::sync::Arc;
 use stead_module::accounts::PolicyActions;
 use stead_module::codes::{Code, Page};
-use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, async_trait, net};
+use stead_module::{
+    ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, Requirement, async_trait, net,
+};
 
 const NAME: &str = "functions";
 const NOT_FOUND: Code = Code(840);
@@ -43,6 +45,7 @@ impl Module for FunctionsModule {
     fn manifest(&self) -> Manifest {
         let manifest = Manifest::new(NAME, "Runs WebAssembly functions")
             .listen("http", 7390)
+            .declare(Requirement::ExecutableMemory)
             .state(state::schema())
             .routes(api::routes())
             .declare(PolicyActions(&[server::INVOKE]))

@@ -6,7 +6,7 @@ mod sign_in;
 
 use std::sync::Arc;
 use stead_module::net::tls::ServerTls;
-use stead_module::{Failure, Host, Manifest, Module, async_trait, health, net};
+use stead_module::{Failure, Host, Manifest, Module, Requirement, async_trait, health, net};
 use stead_scheduler::{NO_NODE, Scheduler};
 
 const NAME: &str = "ingress";
@@ -17,7 +17,10 @@ pub struct IngressModule;
 #[async_trait]
 impl Module for IngressModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new(NAME, "Routes HTTP and HTTPS requests to apps").listen("http", 7380)
+        Manifest::new(NAME, "Routes HTTP and HTTPS requests to apps")
+            .listen("http", 7380)
+            .declare(Requirement::Root)
+            .declare(stead_scheduler::required_programs(None))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

@@ -47,9 +47,19 @@ pub trait Driver: Send + Sync {
     }
 }
 
+const NETWORK: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
+const WIREGUARD: (&str, &str) = ("wg", "wireguard-tools");
+
+/// The programs of the overlay network, and those of a module's [driver](Driver::programs) if it has one.
+pub fn required_programs(driver: Option<Vec<(&'static str, &'static str)>>) -> stead_module::Requirement {
+    let runtime = driver.is_some().then_some(("runc", "runc"));
+    let own = driver.into_iter().flatten().chain(runtime);
+    stead_module::Requirement::Programs(own.chain(NETWORK).chain([WIREGUARD]).collect())
+}
+
 /// Lists missing programs and prerequisites of the overlay network. Only a cluster needs WireGuard.
 pub fn missing_programs(mut needed: Vec<(&'static str, &'static str)>, is_cluster: bool) -> Option<String> {
-    needed.extend([("ip", "iproute2"), ("nft", "nftables")]);
-    needed.extend(is_cluster.then_some(("wg", "wireguard-tools")));
+    needed.extend(NETWORK);
+    needed.extend(is_cluster.then_some(WIREGUARD));
     programs::missing(&needed)
 }

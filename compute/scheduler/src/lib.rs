@@ -17,7 +17,7 @@ mod submit;
 mod terminal;
 
 pub use agent::addresses::Addresses;
-pub use driver::{Driver, Launch, missing_programs};
+pub use driver::{Driver, Launch, missing_programs, required_programs};
 pub use service::{Scheduler, Snapshot};
 pub use submit::Submission;
 

@@ -22,6 +22,11 @@ pub enum Request {
     /// Asks for a [`Report`] that says which of these paths exist.
     ComputeReport(BTreeSet<String>),
     ComputeWake,
+    /// Stops the instances of these nodes. Every member responds whether it is still stopping any.
+    ComputeSuspend {
+        nodes: BTreeSet<String>,
+        grace: Duration,
+    },
     /// Asks for the lines after the given offsets. Without any, it asks for the last ones.
     ComputeLogs {
         workload: u64,
@@ -66,6 +71,14 @@ pub async fn handle(scheduler: Arc<Scheduler>, request: Request) -> Result<Value
         Request::ComputeWake => {
             scheduler.wake.notify_one();
             Ok(Value::Null)
+        }
+        Request::ComputeSuspend { nodes, grace } => {
+            if let Ok(agent) = agent()
+                && nodes.contains(scheduler.node())
+            {
+                agent.suspension.request(grace);
+            }
+            Ok(json!(agent().is_ok_and(|agent| agent.is_suspending())))
         }
         Request::ComputeLogs {
             workload,

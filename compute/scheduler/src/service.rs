@@ -166,6 +166,7 @@ impl Scheduler {
         if !Agent::engine(host).containers().is_empty() {
             scheduler.join_overlay()?;
         }
+        host.provide::<Arc<dyn stead_module::StopWorkloads>>(Arc::new(scheduler.clone()));
         host.provide(scheduler);
         Ok(())
     }

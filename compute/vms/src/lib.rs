@@ -4,7 +4,7 @@ mod api;
 mod cli;
 mod qemu;
 
-use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, async_trait};
+use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, Requirement, async_trait};
 use stead_scheduler::{CONSOLE_SCRIPT, Scheduler};
 use stead_workload::Kind;
 
@@ -27,6 +27,10 @@ impl Module for VmsModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("vms", "Runs virtual machines")
             .needs_keys()
+            .declare(Requirement::Root)
+            .declare(stead_scheduler::required_programs(
+                Some(qemu::required_programs()),
+            ))
             .settings::<Settings>()
             .routes(
                 stead_scheduler::api::routes(Kind::Vm)

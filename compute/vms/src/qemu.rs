@@ -74,6 +74,13 @@ async fn connect(container: &Container, name: &str) -> io::Result<UnixStream> {
     UnixStream::connect(archive::proc_path(&socket)).await
 }
 
+pub fn required_programs() -> Vec<(&'static str, &'static str)> {
+    match IS_ARM {
+        true => vec![(PROGRAM, "qemu-system-arm"), (ARM_FIRMWARE, "qemu-efi-aarch64")],
+        false => vec![(PROGRAM, "qemu-system-x86")],
+    }
+}
+
 #[async_trait]
 impl Driver for Qemu {
     fn module(&self) -> &'static str {
@@ -81,10 +88,7 @@ impl Driver for Qemu {
     }
 
     fn programs(&self) -> Vec<(&'static str, &'static str)> {
-        match IS_ARM {
-            true => vec![(PROGRAM, "qemu-system-arm"), (ARM_FIRMWARE, "qemu-efi-aarch64")],
-            false => vec![(PROGRAM, "qemu-system-x86")],
-        }
+        required_programs()
     }
 
     async fn command(

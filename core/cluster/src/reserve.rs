@@ -14,8 +14,12 @@ const ACCOUNT_BYTES: u64 = 14 << 20;
 const ACCOUNT_OWNER: &str = "identity";
 /// Owner of the extension event that prunes history.
 const PRUNE_OWNER: &str = "names";
-/// Owners and kinds of module events that release data without deleting their subject.
-const RELEASING: [(&str, &str); 2] = [("databases", "configured"), ("volumes", "snapshot-deleted")];
+/// Owners and kinds of module events that help to recover from a full disk, without deleting their subject.
+const RECOVERY: [(&str, &str); 3] = [
+    ("backups", "kit-printed"),
+    ("databases", "configured"),
+    ("volumes", "snapshot-deleted"),
+];
 /// Prefix of the bucket documents that are snapshots.
 const SNAPSHOT_DOCUMENT: &str = "stead-snapshot/";
 
@@ -39,7 +43,7 @@ pub(crate) fn admits(append: &Append, space: &Space) -> bool {
             Body::Ext(ext) if ext.owner == PRUNE_OWNER => Some(bytes.max(PRUNE_BYTES)),
             Body::Ext(ext)
                 if ext.envelope().is_some_and(|envelope| {
-                    envelope.deletes || RELEASING.contains(&(&ext.owner, &envelope.kind))
+                    envelope.deletes || RECOVERY.contains(&(&ext.owner, &envelope.kind))
                 }) =>
             {
                 Some(DELETE_BYTES)

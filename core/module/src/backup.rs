@@ -1,6 +1,6 @@
 //! Lets modules prepare for a backup.
 
-use crate::Registry;
+use crate::{Failure, Registry};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -12,9 +12,19 @@ use tokio::time::Instant;
 /// It returns the names of what it could not move, and does not prevent the backup of everything else.
 pub struct BeforeBackup(pub Box<dyn Fn() -> BoxFuture<'static, Vec<String>> + Send + Sync>);
 
+/// The core's service that applies all committed events, and starts the modules of every tenant.
+#[doc(hidden)]
+pub struct CatchUp(pub Box<dyn Fn() -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>);
+
 /// Runs every [`BeforeBackup`] service. Each failure becomes a named root that no block has, so the snapshot is
 /// recorded and reported as incomplete.
 pub async fn prepare(registry: &Registry) -> Vec<(String, Cid)> {
+    let catch_up = async || match registry.service::<CatchUp>() {
+        Some(service) => service.0().await,
+        None => Ok(()),
+    };
+    // Another member may have written to a tenant or a database that this one does not know yet.
+    let mut current = catch_up().await;
     let mut missing = Vec::new();
     let own = registry
         .services::<BeforeBackup>()
@@ -25,13 +35,22 @@ pub async fn prepare(registry: &Registry) -> Vec<(String, Cid)> {
         .into_iter()
         .map(|(tenant, hook)| (format!(" of tenant {tenant}"), hook));
     for (suffix, hook) in Vec::from_iter(own.chain(tenants)) {
-        missing.extend(hook.0().await.into_iter().map(|name| {
-            let name = name + &suffix;
-            let absent = cids::raw(&cids::raw(name.as_bytes()).to_bytes());
-            (name, absent)
-        }));
+        missing.extend(hook.0().await.into_iter().map(|name| name + &suffix));
     }
-    missing
+    // The checkpoints were committed by the members that serve the data.
+    if current.is_ok() {
+        current = catch_up().await;
+    }
+    missing.extend(
+        current
+            .err()
+            .map(|failure| format!("recent writes ({})", failure.message)),
+    );
+    let absent = |name: String| {
+        let cid = cids::raw(&cids::raw(name.as_bytes()).to_bytes());
+        (name, cid)
+    };
+    missing.into_iter().map(absent).collect()
 }
 
 /// A service that protects the volumes and databases which another process is backing up.

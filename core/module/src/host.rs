@@ -11,7 +11,7 @@ use std::any::Any;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_cluster::{NodeStatus, RaftLog};
+use stead_cluster::RaftLog;
 use stead_event::NodeId;
 use stead_net::Listener;
 use stead_net::listen::{ListenOptions, Runtime};
@@ -255,49 +255,6 @@ impl Host {
             .into_iter()
             .map(|(node, response)| (node, response.and_then(decode)))
             .collect()
-    }
-
-    /// Like [`Self::broadcast`], but with a result for every member that stores data and is awake. One that is offline or
-    /// does not respond has an error. Use this where a missing response must not pass for an empty one.
-    pub async fn request_members<R: DeserializeOwned>(
-        &self,
-        request: &(impl Serialize + Sync),
-        timeout: Duration,
-    ) -> Vec<(NodeId, Result<R, String>)> {
-        let send = async |member: &NodeStatus| {
-            let request = serde_json::to_vec(request).map_err(|error| error.to_string())?;
-            let response = if member.node == self.context().node {
-                self.registry().dispatch(&request).await?
-            } else if member.up == Some(false) {
-                return Err("the node is offline".to_owned());
-            } else {
-                let response =
-                    self.cluster()
-                        .request_peer(&member.node, self.address_request(request), timeout);
-                response.await.map_err(|error| error.to_string())?
-            };
-            serde_json::from_slice(&response).map_err(|error| error.to_string())
-        };
-        let mut members = self.cluster().nodes().await;
-        members.retain(|member| !member.witness && (!member.asleep || member.up == Some(true)));
-        let mut requests = Vec::new();
-        for member in &members {
-            requests.push(send(member));
-        }
-        let responses = futures::future::join_all(requests).await;
-        members
-            .into_iter()
-            .map(|member| member.node)
-            .zip(responses)
-            .collect()
-    }
-
-    /// Whether the cluster considers a member offline, as opposed to slow.
-    pub async fn is_offline(&self, node: &NodeId) -> bool {
-        let members = self.cluster().nodes().await;
-        members
-            .iter()
-            .any(|member| member.node == *node && member.up == Some(false))
     }
 
     /// Asks the program that owns the node to stop it.

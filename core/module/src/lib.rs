@@ -16,7 +16,9 @@ mod host;
 mod http_auth;
 pub mod machine;
 mod manifest;
+mod members;
 mod registry;
+mod requirements;
 pub mod s3;
 pub mod selector;
 pub mod settings;
@@ -25,16 +27,20 @@ pub mod state;
 pub mod stores;
 pub mod tenants;
 pub mod text;
+mod workloads;
 
 pub use async_trait::async_trait;
 pub use console::{ConsoleNeeds, ConsolePage, ConsolePublic, ConsoleSettings};
 pub use failure::Failure;
 pub use host::{Core, Host, Witness};
 pub use manifest::{Manifest, Port};
+pub use members::MemberError;
 pub use registry::Registry;
+pub use requirements::Requirement;
 pub use stead_auth as auth;
 pub use stead_codes as codes;
 pub use stead_net as net;
+pub use workloads::StopWorkloads;
 
 /// A capability that a node can run.
 #[async_trait]

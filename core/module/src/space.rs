@@ -1,8 +1,4 @@
-//! Frees disk space before a write fails.
-
-use crate::Host;
-use futures::future::BoxFuture;
-use std::sync::Arc;
+//! Data that yields its disk space before a write fails.
 
 /// Why data is discarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,26 +14,9 @@ pub enum Discard {
 /// Snapshots, versions and bucket history never qualify.
 #[crate::async_trait]
 pub trait Discardable: Send + Sync {
+    /// An estimate of the space that discarding everything would free.
+    fn discardable_bytes(&self) -> Result<u64, crate::Failure>;
+
     /// Returns whether anything was dropped.
     async fn discard(&self, reason: Discard) -> Result<bool, crate::Failure>;
-}
-
-/// The node's implementation of [`Host::make_space`].
-#[doc(hidden)]
-pub trait Reclaim: Send + Sync {
-    fn reclaim(self: Arc<Self>, bytes: u64) -> BoxFuture<'static, ()>;
-}
-
-impl Host {
-    /// Whether `bytes` fit above the disk's reserve. If they do not, the node first frees what it can.
-    pub async fn make_space(&self, bytes: u64) -> bool {
-        let store = &self.context().store;
-        if store.has_space_for(bytes) {
-            return true;
-        }
-        if let Some(node) = self.registry().service::<Arc<dyn Reclaim>>() {
-            Arc::clone(&*node).reclaim(bytes).await;
-        }
-        store.has_space_for(bytes)
-    }
 }

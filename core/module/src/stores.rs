@@ -9,6 +9,10 @@ use stead_objects::stores::Stores;
 /// In a restored data directory: the log position of the backup.
 pub const RESTORED_FILE: &str = "restored";
 
+/// In a data directory whose log may have lost its last events, until the fencing tokens have been raised.
+#[doc(hidden)]
+pub const REWOUND_FILE: &str = ".rewound";
+
 /// Creates the stores of a data directory, also when it is opened offline. Pass it to
 /// [`Manifest::declare`](crate::Manifest::declare). The result must not keep the context.
 pub struct AttachStores(pub fn(&ReadContext, &Path) -> Arc<dyn Stores>);

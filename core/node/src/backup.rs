@@ -70,11 +70,14 @@ impl Backups {
             runtime: Handle::current(),
             guard: ReadGuard::default(),
             roots: Box::new(std::iter::empty()),
-            missing: Handle::current().block_on(stead_module::backup::prepare(&node.registry)),
+            missing: Vec::new(),
         };
         // A lagging node would otherwise appear older than the previous snapshot.
         source.catch_up()?;
         key_files::check_shared(node)?;
+        source.missing = source
+            .runtime
+            .block_on(stead_module::backup::prepare(&node.registry));
         let files = restore::node_files(&node.data, &node.registry)?;
         Ok(repository.create(&mut source, files, node.read.now(), progress)?)
     }

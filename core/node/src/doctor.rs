@@ -29,7 +29,14 @@ pub(super) async fn examine(node: &NodeState) -> Doctor {
     if let Ok(references) = health::check_references(node).await {
         checks.push(sealed(node, &references));
     }
-    let report = health::evaluate_within(node, QUORUM_TIMEOUT).await;
+    let mut report = health::evaluate_within(node, QUORUM_TIMEOUT).await;
+    // On a running node, the modules check their own journals.
+    if node.running.is_none() {
+        report.add(
+            stead_module::codes::BLOCK_DAMAGED,
+            crate::scrub::journals::check(node).await,
+        );
+    }
     let health = Some(Health::of(&report.warnings()));
     checks.extend(report.into_checks());
     Doctor { health, checks }
@@ -110,7 +117,7 @@ pub(super) fn settings(node: &NodeState) -> Check {
 pub(super) fn space(node: &NodeState) -> Check {
     const BLOCK_BYTES: u64 = 1 << 20;
     let reserve = super::opening::reserve(&node.data, node.live.begun());
-    let next = "free space on the disk; `stead gc --free-now` permanently drops deleted and overwritten data";
+    let next = "free space on the disk; `stead gc --free-now` permanently drops deleted and overwritten data, and database history";
     match free_bytes(&node.data) {
         Ok(free) => {
             let [shown, limit] = [free, reserve].map(stead_module::text::size);

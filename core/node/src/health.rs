@@ -49,6 +49,10 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) struct Report(Vec<(Code, Check)>);
 
 impl Report {
+    pub fn add(&mut self, code: Code, checks: Vec<Check>) {
+        self.0.extend(checks.into_iter().map(|check| (code, check)));
+    }
+
     /// The checks that did not pass, critical ones first.
     pub fn warnings(&self) -> Vec<Warning> {
         let failed = self.0.iter().filter(|(_, check)| check.verdict != Verdict::Ok);

@@ -1,7 +1,7 @@
 //! This node among others: what it remembers of being a member, joining, and what the API says of the cluster.
 
 use super::join_target::{JoinTarget, all_like};
-use crate::config::Live;
+use crate::config::{Live, Revision};
 use crate::directory::{self, Directory, RootCredential, write_private};
 use crate::journals::{self, InUse};
 use crate::state::NodeState;
@@ -77,6 +77,9 @@ struct Shared {
     /// Whether the admitting node uses TLS. The new node must know before it has the log.
     #[serde(default)]
     tls: bool,
+    /// The shared settings, some of which a node reads only at startup.
+    #[serde(default)]
+    settings: Revision,
 }
 
 /// A request to join a cluster.
@@ -150,6 +153,7 @@ pub(super) fn shared(storage_key: Option<&[u8; 32]>, data: &Path, rng: &Rng) -> 
         storage_key: hex::encode(storage_key.copied().unwrap_or_else(|| rng.bytes())),
         root,
         tls: data.join(TLS_CACHE).exists(),
+        settings: Revision::load(data),
     };
     serde_json::to_vec(&shared)
         .map(Into::into)
@@ -259,6 +263,13 @@ pub(super) async fn join(
     if given.tls && !witness {
         let path = directory.path().join(TLS_CACHE);
         write_private(&path, b"").map_err(|error| Failure::io(path.display(), &error))?;
+    }
+    if given.settings.revision > 0 {
+        let data = directory.path();
+        given
+            .settings
+            .save(data)
+            .map_err(|error| Failure::io(data.display(), &error))?;
     }
     let membership = Membership {
         number,

@@ -47,6 +47,12 @@ pub(super) async fn discard(node: &NodeState, reason: Discard) -> Result<bool, A
     Ok(dropped)
 }
 
+/// The most that [`discard`] can free.
+pub(super) fn discardable_bytes(node: &NodeState) -> Result<u64, stead_module::Failure> {
+    let modules = node.registry.all_services::<Arc<dyn Discardable>>();
+    modules.iter().map(|module| module.discardable_bytes()).sum()
+}
+
 /// Handles collection requests from peers.
 pub(super) fn serve_peers(node: &Arc<NodeState>) {
     let shared = node.clone();

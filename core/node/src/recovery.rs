@@ -46,6 +46,8 @@ pub fn hold(data: &Path) -> Result<Directory, Failure> {
 
 /// Decides that the node goes on alone when it is started.
 pub fn decide(held: &Directory) -> Result<(), Failure> {
+    let marker = held.path().join(stead_module::stores::REWOUND_FILE);
+    crate::directory::write_private(&marker, b"").map_err(|error| Failure::io(marker.display(), &error))?;
     stead_cluster::decide_to_recover(&held.path().join("raft")).map_err(members::failure)
 }
 

@@ -125,6 +125,7 @@ pub async fn run(
         write(name, text)?;
     }
 
+    write(stead_module::stores::REWOUND_FILE, "")?;
     write(
         stead_module::stores::RESTORED_FILE,
         &snapshot.position().to_string(),

@@ -3,7 +3,7 @@
 //! Promises: a run by itself goes on behind a stop where it was, and the machine does not fall asleep under a run, nor
 //! over one that is due. Never: stops the node; what fails is logged and tried again.
 
-mod journals;
+pub(crate) mod journals;
 mod kept;
 
 use super::state::NodeState;

@@ -13,6 +13,9 @@ use stead_runtime::{TaskKind, blocking};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
+/// The upper limit on a workload's grace period when its node stops.
+pub(crate) const WORKLOAD_GRACE: Duration = Duration::from_secs(300);
+
 /// The components that need an orderly stop.
 pub(crate) struct Resources {
     pub ambient: Ambient,

@@ -28,7 +28,7 @@ use stead_module::{Core, Failure, Registry, Witness, codes};
 use stead_net::Listener;
 use stead_objects::WriteContext;
 use stead_objects::transfer::Budget;
-use stead_runtime::Adjustable;
+use stead_runtime::{Adjustable, blocking};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
@@ -59,25 +59,39 @@ struct Mesh {
 pub(crate) fn start(builder: Builder) -> BoxFuture<'static, Result<Node, Failure>> {
     Box::pin(async move {
         require_multi_thread()?;
-        let (startup, binding) = Startup::open(builder).await?;
-        let socket = startup.bind_socket().await?;
-        let mut mesh = startup.join().await?;
-        let (guard, raft, context) = startup.start_log(binding, &mut mesh).await?;
-        match startup.start_services(raft, context, &mesh, socket).await {
-            Ok((core, state, root)) => Ok(Node {
-                core,
-                state,
-                root,
-                guard,
-            }),
-            Err(failure) => {
-                if let Err(error) = guard.stop().await {
-                    tracing::warn!(%error, "cleanup after the failed start also failed");
-                }
-                Err(failure)
+        loop {
+            if let Some(node) = attempt(builder.clone()).await? {
+                return Ok(node);
             }
+            tracing::info!("starting again with the cluster's shared settings");
         }
     })
+}
+
+/// Returns `None`, before serving any client, if the start used outdated shared settings.
+async fn attempt(builder: Builder) -> Result<Option<Node>, Failure> {
+    let (startup, binding) = Startup::open(builder).await?;
+    let socket = startup.bind_socket().await?;
+    let mut mesh = startup.join().await?;
+    let (guard, raft, context) = startup.start_log(binding, &mut mesh).await?;
+    let (live, views) = (startup.live.clone(), context.views.clone());
+    if blocking(move || live.needs_restart(&views)).await {
+        return guard.stop().await.map(|()| None);
+    }
+    match startup.start_services(raft, context, &mesh, socket).await {
+        Ok((core, state, root)) => Ok(Some(Node {
+            core,
+            state,
+            root,
+            guard,
+        })),
+        Err(failure) => {
+            if let Err(error) = guard.stop().await {
+                tracing::warn!(%error, "cleanup after the failed start also failed");
+            }
+            Err(failure)
+        }
+    }
 }
 
 pub(crate) fn require_multi_thread() -> Result<(), Failure> {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use stead_auth::directory::{Directory, TenantRow};
 use stead_event::Tenant;
 use stead_module::api::ApiContext;
+use stead_module::backup::CatchUp;
 use stead_module::tenants::{TenantCores, directory};
 use stead_module::{Core, Failure, Host, Module, async_trait, codes, health};
 use stead_objects::{ObjectError, WriteContext};
@@ -56,6 +57,10 @@ impl Tenants {
         let (host, checked) = (Host::new(CORE, main.clone(), None), this.clone());
         host.provide(Arc::new(this.clone()));
         host.provide::<Box<dyn TenantCores>>(Arc::new(Box::new(this.clone())));
+        let tenants = this.clone();
+        host.provide(Arc::new(CatchUp(Box::new(move || {
+            Box::pin(tenants.clone().catch_up())
+        }))));
         host.health_check(move || {
             let warn = |problem: &String| {
                 health::warn(
@@ -73,6 +78,34 @@ impl Tenants {
                 .collect()
         });
         host.spawn("tenants", this.follow_log());
+    }
+
+    /// Waits until the modules of every committed tenant run.
+    async fn catch_up(self) -> Result<(), Failure> {
+        self.wait_until_ready().await?;
+        let context = &self.0.main.context;
+        context.caught_up().await?;
+        let rows = Directory::open(&context.views)
+            .and_then(|rows| rows.list::<TenantRow>(""))
+            .map_err(|error| {
+                Failure::new(codes::MODULE_STATE, format!("cannot list the tenants: {error}"))
+            })?;
+        let mut result = Ok(());
+        for row in rows.into_iter().filter(|row| row.number > 0 && !row.deleted) {
+            result = result.and(self.core(&row.name).await.map(drop));
+        }
+        result
+    }
+
+    /// Waits for the main tenant's modules, parts of which the other tenants share.
+    async fn wait_until_ready(&self) -> Result<(), Failure> {
+        let main = &self.0.main;
+        let (mut shutdown, mut ready) = (main.context.tasks.shutdown_signal(), main.ready.subscribe());
+        tokio::select! {
+            biased;
+            () = shutdown.wait() => Err(stopping()),
+            _ = ready.wait_for(|ready| *ready) => Ok(()),
+        }
     }
 
     /// Needs no timer while there are no tenants.
@@ -225,6 +258,10 @@ impl Tenants {
     }
 }
 
+fn stopping() -> Failure {
+    Failure::new(codes::NOT_RUNNING, "the node is stopping")
+}
+
 async fn stop_modules((core, hosts): Running) {
     core.context.tasks.shutdown();
     for (module, host) in hosts.iter().rev() {
@@ -243,17 +280,9 @@ impl TenantCores for Tenants {
             return Ok(core);
         }
         let (this, tenant, tasks) = (self.clone(), tenant.clone(), &self.0.main.context.tasks);
-        let mut shutdown = tasks.shutdown_signal();
-        let stopping = || Failure::new(codes::NOT_RUNNING, "the node is stopping");
         // A separate task, so that a cancelled request cannot leave a tenant half started.
         let start = tasks.spawn(TaskKind::Connection, "tenant-start", async move {
-            // A tenant's modules share parts of the main ones.
-            let mut ready = this.0.main.ready.subscribe();
-            tokio::select! {
-                biased;
-                () = shutdown.wait() => return Err(stopping()),
-                _ = ready.wait_for(|ready| *ready) => {}
-            }
+            this.wait_until_ready().await?;
             let _changing = this.0.changing.lock().await;
             match this.find(&tenant) {
                 Some(core) => Ok(core),

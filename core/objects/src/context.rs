@@ -116,8 +116,15 @@ struct Inner {
     peers: RwLock<Option<Arc<dyn Peers>>>,
 }
 
+/// The node's implementation of [`ReadContext::make_space`].
+#[doc(hidden)]
+pub trait Reclaim: Send + Sync {
+    fn reclaim(self: Arc<Self>, bytes: u64) -> futures::future::BoxFuture<'static, ()>;
+}
+
 /// The state that the contexts of all tenants share.
 struct Shared {
+    reclaim: OnceLock<Weak<dyn Reclaim>>,
     transfers: OnceLock<Budget>,
     keyring: Keyring,
     throttle: Throttle,
@@ -134,6 +141,7 @@ impl ReadContext {
             .with_accounts(keyring.clone(), parts.clock.clone())
             .for_tenant(parts.tenant.clone());
         let shared = Shared {
+            reclaim: OnceLock::new(),
             transfers: OnceLock::new(),
             keyring,
             throttle: Throttle::new(parts.clock.clone()),
@@ -245,6 +253,22 @@ impl ReadContext {
     pub fn set_stores(&self, stores: Arc<dyn Stores>) {
         let external: Arc<dyn stead_block::External> = self.0.stores.get_or_init(|| stores).clone();
         self.store.set_external(Arc::downgrade(&external));
+    }
+
+    #[doc(hidden)]
+    pub fn set_reclaim(&self, reclaim: Weak<dyn Reclaim>) {
+        let _ = self.0.shared.reclaim.set(reclaim);
+    }
+
+    /// Whether `bytes` fit above the disk's reserve. If they do not, the node first frees what it can.
+    pub async fn make_space(&self, bytes: u64) -> bool {
+        if self.store.has_space_for(bytes) {
+            return true;
+        }
+        if let Some(node) = self.0.shared.reclaim.get().and_then(Weak::upgrade) {
+            node.reclaim(bytes).await;
+        }
+        self.store.has_space_for(bytes)
     }
 
     /// Installs the validator of typed buckets. Without one, they refuse writes.

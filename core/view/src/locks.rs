@@ -15,7 +15,7 @@ use stead_event::{Body, Event, Position, Principal, Tenant, Timestamp};
 pub struct LockRecord {
     /// The lock's name.
     pub name: String,
-    /// The fencing token: the position of the event that it was acquired by.
+    /// The fencing token: the position of the acquisition, plus an offset after a restore.
     pub token: Position,
     /// The holder in words for people.
     pub owner: String,
@@ -52,9 +52,9 @@ struct StoredLock {
 first_version!(StoredLock, "lock");
 
 impl StoredLock {
-    fn new(event: &Event, acquired: &LockAcquired) -> Self {
+    fn new(event: &Event, acquired: &LockAcquired, offset: u64) -> Self {
         Self {
-            token: event.seq,
+            token: event.seq + offset,
             owner: acquired.owner.clone(),
             actor: event.actor.clone(),
             user: acquired.user.clone(),
@@ -78,6 +78,34 @@ impl StoredLock {
     }
 }
 
+/// The row of the [`TokenOffset`]. It sorts after every lock name, because those are UTF-8.
+const OFFSET_KEY: &[u8] = &[0xff];
+
+/// Added to the position of an acquisition to form its fencing token.
+#[derive(Serialize, Deserialize)]
+struct TokenOffset(u64);
+
+first_version!(TokenOffset, "token offset");
+
+fn token_offset(read: &impl Read) -> Result<u64, ViewError> {
+    Ok(read
+        .value(TableId::Locks, OFFSET_KEY)?
+        .map_or(0, |TokenOffset(offset)| offset))
+}
+
+/// The log grows by less than one event per microsecond, so the time exceeds every token that lost events had.
+/// It also fits in a JavaScript number. If the clock is behind, a large step takes its place.
+fn raise_tokens(tables: &mut Tables<'_>, event: &Event) -> Result<(), ViewError> {
+    const STEP: u64 = 1 << 40;
+    let (offset, now) = (token_offset(tables)?, event.at.as_micros().max(0) as u64);
+    let raised = if now > offset.max(STEP) {
+        now
+    } else {
+        offset + STEP
+    };
+    tables.set(TableId::Locks, OFFSET_KEY, &TokenOffset(raised))
+}
+
 /// Folds who holds which lock.
 #[derive(Default)]
 pub(crate) struct LocksFold;
@@ -86,7 +114,10 @@ impl LocksFold {
     fn acquired(tables: &mut Tables<'_>, event: &Event, acquired: &LockAcquired) -> Result<(), ViewError> {
         let key = acquired.name.as_bytes();
         match tables.get(TableId::Locks, key, |_| Ok(()))? {
-            None => tables.set(TableId::Locks, key, &StoredLock::new(event, acquired)),
+            None => {
+                let lock = StoredLock::new(event, acquired, token_offset(tables)?);
+                tables.set(TableId::Locks, key, &lock)
+            }
             Some(()) => Ok(()),
         }
     }
@@ -107,6 +138,10 @@ impl Projection for LocksFold {
         match &event.body {
             Body::LockAcquired(body) if *tenant == *DATA_TENANT => Self::acquired(tables, event, body),
             Body::LockReleased(body) if *tenant == *DATA_TENANT => Self::released(tables, body),
+            Body::Ext(ext) if ext.owner == "locks" && *tenant == *DATA_TENANT => match ext.envelope() {
+                Some(envelope) if envelope.kind == Locks::TOKENS_RAISED => raise_tokens(tables, event),
+                _ => Ok(()),
+            },
             _ => Ok(()),
         }
     }
@@ -129,6 +164,10 @@ pub struct Locks {
 }
 
 impl Locks {
+    /// The event of the `locks` module that raises all later fencing tokens.
+    #[doc(hidden)]
+    pub const TOKENS_RAISED: &str = "raised";
+
     /// Whoever holds a lock.
     pub fn lock(&self, name: &str) -> Result<Option<LockRecord>, ViewError> {
         find(&self.snapshot, name)
@@ -137,7 +176,7 @@ impl Locks {
     /// Every lock that is held, by name.
     pub fn held(&self) -> Result<Vec<LockRecord>, ViewError> {
         let mut held = Vec::new();
-        for row in self.snapshot.rows(TableId::Locks, &[], None)? {
+        for row in self.snapshot.rows(TableId::Locks, &[], Some(OFFSET_KEY))? {
             let row = row?;
             let name = std::str::from_utf8(row.key())
                 .map_err(|_| ViewError::Damaged("a lock name is not UTF-8".into()))?;
@@ -148,6 +187,10 @@ impl Locks {
 
     /// How many locks are held, counted up to `most`.
     pub fn count(&self, most: usize) -> Result<usize, ViewError> {
-        Ok(self.snapshot.rows(TableId::Locks, &[], None)?.take(most).count())
+        Ok(self
+            .snapshot
+            .rows(TableId::Locks, &[], Some(OFFSET_KEY))?
+            .take(most)
+            .count())
     }
 }

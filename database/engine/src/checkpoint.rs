@@ -53,7 +53,7 @@ impl Databases {
         let (mut to, mut pins) = (None, None);
         if let Some(last) = records.last() {
             let bytes = snapshot.changed_pages() * PAGE_BYTES + records.iter().map(Bytes::len).sum::<usize>();
-            self.host.make_space(bytes as u64).await;
+            self.host.context().make_space(bytes as u64).await;
             let (root, written) = self
                 .storage
                 .tree
@@ -91,6 +91,7 @@ impl Databases {
         let (base, journal, start) = change.from;
         let sequence = start + change.records.len() as u64;
         let earliest = history::times(change.records)?.into_iter().min();
+        let superseded = tokio::sync::OnceCell::new();
         loop {
             let current = match self.current(name).await {
                 Err(error) if error.is("3D000") => return Ok(false),
@@ -115,8 +116,9 @@ impl Databases {
             change.pins.iter().for_each(|pins| transaction.keep_pinned(pins));
             if let Some((image, time)) = change.to {
                 let tree = self.storage.tree.clone();
-                let superseded =
-                    stead_runtime::blocking(move || tree.superseded_bytes(base.root, image.root)).await?;
+                let measure =
+                    || stead_runtime::blocking(move || tree.superseded_bytes(base.root, image.root));
+                let superseded = *superseded.get_or_try_init(measure).await?;
                 let history_bytes = superseded + change.records.iter().map(Bytes::len).sum::<usize>() as u64;
                 let (keep_from, records) = (
                     self.keep_from(&current, history_bytes)?,

@@ -44,7 +44,8 @@ impl Storage {
     /// Like [`Self::require_space`], but lets the node free space first. Blocking.
     pub fn make_space(&self, bytes: usize) -> Result<(), Error> {
         self.require_space(bytes).or_else(|error| {
-            let freed = tokio::runtime::Handle::current().block_on(self.host.make_space(bytes as u64));
+            let freed =
+                tokio::runtime::Handle::current().block_on(self.host.context().make_space(bytes as u64));
             freed.then_some(()).ok_or(error)
         })
     }

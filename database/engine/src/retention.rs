@@ -12,6 +12,8 @@ use stead_module::{Failure, codes};
 const MAX_CHECKPOINTS: usize = 500;
 /// The default budget for each day, in addition to the database's size.
 const DAILY_BYTES: u64 = 64 << 20;
+/// A smaller history is not worth discarding for space.
+const MIN_BYTES: u64 = 1 << 20;
 const DAY_SECS: u64 = 86_400;
 
 /// The default allows undoing a statement that rewrote or removed everything.
@@ -92,9 +94,7 @@ impl Databases {
         }
     }
 
-    /// A disk that is low on space shortens only the largest history at a time, and none that would free next to nothing.
-    async fn discard_history(&self, reason: Discard) -> Result<bool, Error> {
-        const MIN_BYTES: u64 = 1 << 20;
+    fn history_sizes(&self) -> Result<Vec<(u64, String)>, Error> {
         let mut sizes = Vec::new();
         for (name, _) in self.all()? {
             let all = checkpoints(&self.host.state().read_local(&self.system)?, &name, usize::MAX)?;
@@ -105,6 +105,12 @@ impl Databases {
             };
             sizes.push((all.iter().skip(1).map(size).sum::<u64>(), name));
         }
+        Ok(sizes)
+    }
+
+    /// A disk that is low on space shortens only the largest history at a time.
+    async fn discard_history(&self, reason: Discard) -> Result<bool, Error> {
+        let mut sizes = self.history_sizes()?;
         if reason == Discard::LowSpace {
             sizes = Vec::from_iter(sizes.into_iter().max().filter(|(bytes, _)| *bytes >= MIN_BYTES));
         }
@@ -128,6 +134,13 @@ impl Databases {
 
 #[stead_module::async_trait]
 impl Discardable for Databases {
+    fn discardable_bytes(&self) -> Result<u64, Failure> {
+        let sizes = self
+            .history_sizes()
+            .map_err(|error| Failure::new(codes::UNAVAILABLE, error.message))?;
+        Ok(sizes.iter().map(|(bytes, _)| bytes).sum())
+    }
+
     async fn discard(&self, reason: Discard) -> Result<bool, Failure> {
         self.discard_history(reason)
             .await

@@ -45,6 +45,7 @@ pub(super) fn spawn(
         saved_at: begun,
         verdict: None,
         due: None,
+        stopping: Default::default(),
         begun,
         outage: Outage::read(host.data(), host.context().clock.now_micros()),
         host: host.clone(),
@@ -81,6 +82,8 @@ struct Watcher {
     verdict: Option<Verdict>,
     /// When this node is to stop.
     due: Option<Instant>,
+    /// The nodes that stop in the same outage.
+    stopping: std::collections::BTreeSet<String>,
     begun: Instant,
     outage: Outage,
     host: Host,
@@ -129,6 +132,9 @@ impl Watcher {
         match self.due {
             Some(due) if due <= now => {
                 tracing::error!("UPS is critical: stopping this node");
+                // The last nodes to stop have no quorum, so their volumes must be written back now too.
+                let grace = Duration::from_secs(self.settings.stop_seconds);
+                self.host.stop_workloads(self.stopping.clone(), grace).await;
                 self.host.request_stop();
                 every
             }
@@ -173,6 +179,7 @@ impl Watcher {
                 let (begins, stopping) = stop_order::plan(&self.host, &self.settings, runtime).await;
                 let at = self.host.context().clock.now_micros();
                 self.outage.begins(stopping.clone(), at);
+                self.stopping = stopping.clone();
                 let notice = OutageNotice {
                     ups: fed_by.name.clone(),
                     nodes: stopping,

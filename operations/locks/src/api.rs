@@ -116,6 +116,9 @@ async fn acquire(
         ttl_s: wanted.ttl_s.unwrap_or(TTL_S),
         wait: may.limit_wait(Duration::from_secs(wanted.wait_s)),
     };
+    if let Ok(tokens) = api.service::<crate::tokens::Tokens>() {
+        tokens.ready().await?;
+    }
     let held = service(&api)?.acquire(request, &caller).await;
     if held.is_err() {
         may.check_credentials()?;

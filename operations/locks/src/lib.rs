@@ -2,7 +2,7 @@
 //!
 //! Owns: who may lock what, waiting for a lock, and ([`LeaseKeeper`]) ending leases that have run out.
 //! Promises: of two that ask for a lock, one has it, by the log. A holder that is not heard of for as long as its lease
-//! lasts loses it, and not before. The token grows with every acquisition (it is the position in the log), so that
+//! lasts loses it, and not before. The token grows with every acquisition, also across a restore, so that
 //! whoever keeps the highest that it has seen can refuse what comes late from a former holder; a write through Stead that
 //! names lock and token ([`Fence`]) is refused in the very append when the lock is not held with it any more.
 //! Never: knows whether a holder has stopped. Between its last sign of life and the end of its lease it must, by itself.
@@ -15,6 +15,7 @@ mod cli;
 mod deadlines;
 mod keeper;
 mod module;
+mod tokens;
 
 pub use api::routes;
 pub use keeper::LeaseKeeper;
@@ -194,10 +195,10 @@ impl LockService {
         };
         let require = vec![Precondition::LockFree(request.name.clone())];
         match self.objects.append_one(&caller.identity, require, acquired).await {
-            Ok(appended) => {
+            Ok(_) => {
                 // A process that was stopped just here may find its lease over, and the lock another's.
                 let lock = self.context().views.locks()?.lock(&request.name)?;
-                let own = lock.filter(|lock| lock.token == appended.first);
+                let own = lock.filter(|lock| lock.request == request.request && lock.user == *user);
                 Ok(own.ok_or_else(|| request.owner.clone()))
             }
             Err(ObjectError::LockTaken { owner, .. }) => Ok(Err(owner)),

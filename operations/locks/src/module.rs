@@ -12,6 +12,7 @@ impl Module for LocksModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("locks", "Named locks with leases and fencing tokens")
             .always_on()
+            .state(crate::tokens::schema())
             .routes(crate::routes())
             .declare(stead_module::accounts::PolicyActions(&[
                 "locks:Read",
@@ -29,6 +30,7 @@ impl Module for LocksModule {
         let leases = LeaseKeeper::new(host.context().clone());
         host.cluster().set_leases(Arc::downgrade(&leases) as _);
         host.spawn("leases", leases.run());
+        crate::tokens::Tokens::start(host).await;
         Ok(())
     }
 }

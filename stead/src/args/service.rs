@@ -13,12 +13,16 @@ Examples:
   sudo stead service install
   sudo stead service install --listen 10.0.0.2:7300 --join 10.0.0.1
   sudo stead service install --data /srv/stead --writable /mnt/disk2/stead
+  sudo stead service install --enable apps,ingress
   stead service install --dry-run
 
 Creates the user `stead` and /etc/systemd/system/stead.service, and passes the
 options of `stead up` to the node. Repeating the command replaces all options
 except --data, and restarts the node. A binary in a home or temporary directory
-is copied to /usr/local/bin.")]
+is copied to /usr/local/bin.
+
+With apps, vms, ci, ingress or floating-ip, it also installs missing packages
+with apt, and runs the node as root without a sandbox from then on.")]
     Install(Box<ServiceInstall>),
     /// Stop and remove the service, keeping its data and user
     #[command(after_help = "Example:\n  sudo stead service uninstall")]

@@ -30,6 +30,11 @@ pub(super) async fn free_now(global: &Global, dry_run: bool) -> Result<u8, Failu
         let text = summary(node).unwrap_or_else(|why| format!("failed: {why}"));
         output::line(format_args!("{}: {text}", label(&node.name, &node.id)));
     }
+    if dry_run {
+        output::aside(
+            "This excludes database history, which would be discarded too; `stead db list` shows its size.",
+        );
+    }
     if failed == 0 {
         return Ok(failure::OK);
     }

@@ -46,9 +46,15 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     if !global.json && output::is_terminal() {
         output::line("\nStopping after active requests finish. Press Ctrl-C again to stop immediately.");
     }
+    let stop = async {
+        if service::is_final_stop().await {
+            node.stop_workloads().await;
+        }
+        node.stop().await
+    };
     let limit = Duration::from_secs(3600 + 60);
     tokio::select! {
-        stopped = tokio::time::timeout(limit, node.stop()) => {
+        stopped = tokio::time::timeout(limit, stop) => {
             stopped.unwrap_or(Ok(()))?;
             tracing::info!("stopped");
             Ok(failure::OK)

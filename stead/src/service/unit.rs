@@ -7,6 +7,10 @@ use std::path::{Component, Path, PathBuf};
 pub const PATH: &str = "/etc/systemd/system/stead.service";
 /// The default data directory.
 pub const STATE_DIRECTORY: &str = "/var/lib/stead";
+/// The drop-in that runs the service as root, without its sandbox.
+pub const ROOT_DROP_IN: &str = include_str!("../../../packaging/compute.conf");
+/// Where `stead service install` writes it.
+pub const ROOT_DROP_IN_PATH: &str = "/etc/systemd/system/stead.service.d/compute.conf";
 const PACKAGED_PATH: &str = "/lib/systemd/system/stead.service";
 const TEMPLATE: &str = include_str!("../../../packaging/stead.service");
 /// Directories that the unit's sandbox hides.
@@ -19,6 +23,22 @@ pub fn data_directory() -> Option<PathBuf> {
     unit.lines()
         .find_map(|line| line.strip_prefix("WorkingDirectory="))
         .map(PathBuf::from)
+}
+
+/// Whether a drop-in, which the operator may have written, runs the service as root.
+pub fn runs_as_root() -> bool {
+    let files = std::fs::read_dir(format!("{PATH}.d"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    files
+        .filter(|file| {
+            file.path()
+                .extension()
+                .is_some_and(|extension| extension == "conf")
+        })
+        .filter_map(|file| std::fs::read_to_string(file.path()).ok())
+        .any(|text| text.lines().any(|line| line.trim() == "User=root"))
 }
 
 /// Whether Stead wrote this unit.

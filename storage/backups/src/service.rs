@@ -263,7 +263,7 @@ impl Backups {
         Ok(transaction.commit().await.map(drop)?)
     }
 
-    /// The targets with a running job, once for each reachable member that has one.
+    /// The targets with a running job, once for each reachable member that has one. A new job fences any that this misses.
     pub async fn running_jobs(&self) -> Vec<String> {
         let responses = self
             .host

@@ -42,7 +42,7 @@ impl Files {
         for (node, response) in self.host.request_members::<()>(&request, TIMEOUT).await {
             if let Err(error) = response {
                 let node = self.host.cluster().display_name(&node);
-                tracing::warn!(node, error, "cannot flush the node's open files");
+                tracing::warn!(node, %error, "cannot flush the node's open files");
             }
         }
     }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use stead_auth::Caller;
 use stead_event::body::Scope;
 use stead_module::Host;
+use stead_module::MemberError;
 use stead_module::api::{
     ApiContext, ApiError, Endpoint, JsonBody, Response, Service, StatusCode, post, steps,
 };
@@ -81,11 +82,17 @@ impl Importer {
         let guard = tokio::time::timeout(LOCK_TIMEOUT, self.running.clone().lock_owned())
             .await
             .ok()?;
-        let responses = self.host.broadcast(&Request::IsImportRunning, LOCK_TIMEOUT).await;
+        let responses = self
+            .host
+            .request_members(&Request::IsImportRunning, LOCK_TIMEOUT)
+            .await;
         let mut others = responses
             .iter()
             .filter(|(node, _)| *node != self.host.context().node);
-        others.all(|(_, running)| *running != Ok(true)).then_some(guard)
+        // An offline member cannot commit, but one that is only slow can.
+        others
+            .all(|(_, running)| !matches!(running, Ok(true) | Err(MemberError::Failed(_))))
+            .then_some(guard)
     }
 }
 
@@ -126,7 +133,7 @@ async fn buckets(
         ApiError::new(
             StatusCode::CONFLICT,
             ALREADY_RUNNING.code,
-            "another import is running",
+            "another import is running, or a member did not respond",
         )
         .next(ALREADY_RUNNING.next)
     })?;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use stead_auth::Caller;
 use stead_location::Location;
 use stead_module::Failure;
+use stead_module::MemberError;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::state::{EventKind, Transaction};
 use stead_module::text::{count, size};
@@ -79,7 +80,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Checks that every reachable member sees the same storage, and returns its sealed settings.
+    /// Checks that every online member sees the same storage, and returns its sealed settings.
     async fn verify(&self, access: &Access, create: bool) -> Result<(String, Arc<dyn Storage>), ApiError> {
         let (context, failed) = (self.host.context(), |error| {
             unusable(format!("cannot use {}: {error}", access.location))
@@ -102,7 +103,7 @@ impl Worker {
         let sealed = access.seal(&context.secrets, &context.rng);
         let responses = self
             .host
-            .broadcast(
+            .request_members(
                 &Request::StoreVerify(sealed.clone(), witness.clone()),
                 VERIFY_TIMEOUT,
             )
@@ -111,7 +112,12 @@ impl Worker {
             storage.delete(name).await.map_err(failed)?;
         }
         for (node, response) in responses {
-            if let Ok(Some(error)) | Err(error) = response {
+            let problem = match response {
+                // It probes the store when it returns, and its health check reports the result.
+                Err(MemberError::Offline) => None,
+                response => response.unwrap_or_else(|error| Some(error.to_string())),
+            };
+            if let Some(error) = problem {
                 let node = self.host.cluster().display_name(&node);
                 return Err(unusable(format!(
                     "node {node} cannot use {}: {error}",

@@ -244,7 +244,9 @@ impl Volumes {
 
     /// Prepares for a backup, and names the writes that it will lack.
     pub(crate) async fn sync_all(self: Arc<Self>) -> Vec<String> {
-        let (volumes, this) = (self.list().unwrap_or_default(), &self);
+        let (Ok(volumes), this) = (self.list(), &self) else {
+            return vec!["recent writes of volumes".to_owned()];
+        };
         let attached = volumes
             .into_iter()
             .filter(|(_, volume)| volume.attachment.is_some());

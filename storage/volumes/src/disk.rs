@@ -221,7 +221,7 @@ impl Disk {
         if self.state.lock().failure.is_none() {
             self.sync().await?;
         }
-        match self.host.make_space(needed()).await {
+        match self.host.context().make_space(needed()).await {
             true => Ok(()),
             false => Err(Failure::new(codes::DISK_FULL, "the node's disk is full")),
         }

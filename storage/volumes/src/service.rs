@@ -144,7 +144,9 @@ impl Volumes {
         overlay: Overlay,
     ) -> Result<(Option<Link>, Arc<stead_block::Written>), Failure> {
         let mut result = tree.clone().store(root, overlay.clone()).await;
-        if matches!(result, Err(BlockError::Full)) && self.host.make_space(CHECKPOINT_BYTES as u64).await {
+        if matches!(result, Err(BlockError::Full))
+            && self.host.context().make_space(CHECKPOINT_BYTES as u64).await
+        {
             result = tree.store(root, overlay).await;
         }
         result

@@ -215,6 +215,12 @@ pub fn guides(session: &Session) -> Outcome {
     standalone(session, "guides")
 }
 
+/// The package in emulated Debian machines.
+pub fn debian(session: &Session) -> Outcome {
+    steps::need(&["mke2fs", "mmdebstrap", "qemu-system-x86_64", "ssh"])?;
+    standalone(session, "debian")
+}
+
 /// Object CIDs, compared with another implementation's.
 pub fn cids(session: &Session) -> Outcome {
     let python = python()?;

@@ -12,6 +12,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
     ("compatibility", &["nbdinfo", "oathtool"]),
     ("apps_console", &["chromium"]),
+    ("apps_shutdown", &["/lib/nut/upsd", "/lib/nut/dummy-ups"]),
     ("compose", &["docker-compose"]),
     ("registry", &["docker-registry", "podman", "skopeo"]),
     ("database_docs", &["curl", "psql", "valkey-server"]),
@@ -28,6 +29,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("import", &["minio"]),
     ("ipfs_dht", &["ipfs"]),
     ("journals", &["nbdinfo"]),
+    ("matrix", &["nbdinfo", "oathtool"]),
     ("rewrites", &["nbdinfo"]),
     ("types", &["chromium"]),
     ("mirror_edge", &["curl", "pebble"]),
@@ -40,7 +42,10 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("postgres", &["/usr/lib/postgresql/15/bin/pgbench"]),
     ("tls", &["curl", "pebble"]),
     ("webdav", &["curl", "litmus"]),
-    ("packages", &["runc", "skopeo", "systemd-analyze", "umoci"]),
+    (
+        "packages",
+        &["nft", "runc", "skopeo", "systemd-analyze", "umoci", "wg"],
+    ),
 ];
 
 /// Returns a step named `SUITE-SUBJECT` for each file `tests/SUITE/test_SUBJECT.py`.
@@ -93,7 +98,7 @@ fn run(session: &Session) -> Outcome {
         need(&["curl", "psql", "valkey-server"])?;
         super::tools::database_clients()?;
     }
-    if ["ansible", "apps", "ci", "netbox", "registry", "vms"]
+    if ["ansible", "apps", "ci", "matrix", "netbox", "registry", "vms"]
         .iter()
         .any(|name| subject.starts_with(name))
     {
@@ -120,7 +125,7 @@ fn run(session: &Session) -> Outcome {
         need(&super::tools::GUEST.map(|(program, _)| program))?;
         need(&["mformat", "syslinux"])?;
     }
-    if subject == "functions" || subject == "apps_console" {
+    if ["apps_console", "functions", "matrix"].contains(&subject) {
         super::tools::wasm_tools()?;
     }
     if ["process", "solid", "streams", "types"].contains(&subject) {

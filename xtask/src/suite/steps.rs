@@ -235,6 +235,11 @@ const FIXED: &[Definition] = &[
         "helia fetches by the trustless gateway and Bitswap, and refuses changed blocks",
         helia::helia,
     ),
+    client(
+        "debian",
+        "the package on Debian 12 and 13: an app through an upgrade, a reboot and a power cut",
+        clients::debian,
+    ),
     client("cids", "object CIDs against ipfs-unixfs-importer", clients::cids),
     client(
         "guides",

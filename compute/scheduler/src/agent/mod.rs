@@ -9,6 +9,7 @@ pub mod logs;
 mod overlay;
 pub mod sessions;
 mod supervisor;
+mod suspend;
 mod volumes;
 
 use crate::rpc::{Report, Request};
@@ -43,6 +44,7 @@ pub struct Agent {
     overlay: overlay::Overlay,
     volumes: volumes::Locks,
     sessions: sessions::Sessions,
+    pub suspension: suspend::Suspension,
 }
 
 impl Agent {
@@ -67,6 +69,7 @@ impl Agent {
             overlay: overlay::Overlay::new(host),
             volumes: Default::default(),
             sessions: Default::default(),
+            suspension: Default::default(),
         });
         let this = agent.clone();
         // Waits until all drivers have started.

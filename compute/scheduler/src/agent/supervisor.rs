@@ -13,7 +13,7 @@ use stead_module::Failure;
 use stead_module::state::Blob;
 use stead_workload::{Image, Instance, MountKind, Restart, State, Task, Workload};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const RETRY: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
@@ -112,7 +112,7 @@ impl Supervisor {
         if exit.is_none() {
             let run = async {
                 let loaded = assignment.insert(self.load(workload, instance).await);
-                self.run(loaded).await
+                self.run_unless_suspended(loaded).await
             };
             let is_stopped = *wanted.borrow() != Wanted::Running;
             // An instance that was already stopping when the node started still gets its grace period.
@@ -186,6 +186,24 @@ impl Supervisor {
                     .observe(&self.id, |observed| observed.message = failure.message),
             }
             sleep(RETRY).await;
+        }
+    }
+
+    async fn run_unless_suspended(&self, assignment: &Assignment) -> i32 {
+        loop {
+            let deadlines = tokio::select! {
+                biased;
+                deadlines = self.agent.turn_to_suspend(assignment) => deadlines,
+                code = self.run(assignment) => return code,
+            };
+            // A job that exits with 0 on SIGTERM has not finished.
+            if let Err(error) = self.container.discard_exit_code() {
+                tracing::warn!(%error, "cannot discard an exit code");
+            }
+            let _ = timeout_at(deadlines.kill, self.stop(assignment)).await;
+            self.clean_up().await;
+            self.report(State::Preparing, "its node is shutting down");
+            self.agent.suspension.ended().await;
         }
     }
 

@@ -381,6 +381,21 @@ impl Agent {
         }
     }
 
+    pub(super) fn has_volumes(&self) -> bool {
+        list(&self.root.join("volumes"))
+            .iter()
+            .any(|lease| daemon(&self.directory(lease)).is_some())
+    }
+
+    /// Detaches every volume without writing it back.
+    pub(super) async fn disconnect_volumes(&self) {
+        for lease in list(&self.root.join("volumes")) {
+            if let Err(error) = disconnect(&self.directory(&lease)).await {
+                tracing::warn!(%error, lease, "cannot detach a volume");
+            }
+        }
+    }
+
     /// Fails all I/O of the instance's volumes whose leases have ended.
     pub(super) async fn abandon_volumes(&self, user: &str) -> io::Result<()> {
         let snapshot = self.scheduler.snapshot().map_err(io::Error::other)?;

@@ -11,10 +11,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use stead_runtime::free_bytes;
 
-/// Retired packs are removed once they add up to this size.
-const RETIRED_BYTES: u64 = 4 << 30;
+/// Copies need space until their packs are removed, so a pass works in batches of this fraction of the store.
+const BATCHES: u64 = 16;
+const MIN_BATCH_BYTES: u64 = 16 << 20;
+const MAX_BATCH_BYTES: u64 = 4 << 30;
 /// A disk is low on space below this multiple of the reserve.
 const LOW_SPACE_RESERVES: u64 = 8;
 /// Garbage threshold for packs on a disk that is low on space.
@@ -66,6 +69,10 @@ impl<'a> Compaction<'a> {
         for candidate in &candidates {
             self.inner.close_pack(candidate.pack.number());
         }
+        self.inner
+            .has_compacted
+            .fetch_or(!candidates.is_empty(), Ordering::Relaxed);
+        let batch_bytes = (ends.values().sum::<u64>() / BATCHES).clamp(MIN_BATCH_BYTES, MAX_BATCH_BYTES);
         let mut out_of_space = false;
         for candidate in candidates {
             match self.compact(&candidate) {
@@ -74,6 +81,9 @@ impl<'a> Compaction<'a> {
                     out_of_space = true;
                 }
                 done => done?,
+            }
+            if self.retired_bytes >= batch_bytes || self.inner.flush_due() {
+                self.remove_retired()?;
             }
         }
         self.remove_retired()?;
@@ -116,9 +126,6 @@ impl<'a> Compaction<'a> {
         self.retired_bytes += moved.size;
         self.report.packs_removed += 1;
         self.report.freed_bytes += moved.size.saturating_sub(moved.copied);
-        if self.retired_bytes >= RETIRED_BYTES || inner.flush_due() {
-            self.remove_retired()?;
-        }
         Ok(())
     }
 

@@ -30,7 +30,18 @@ impl Inner {
     /// Whether the pack may grow to `end`. An append to a truncated file would leave a hole that hides the loss.
     pub(super) fn can_append(&self, pack: &Pack, end: u64) -> bool {
         self.inspect(pack, true);
-        !pack.had_fault() && end <= self.options.pack_bytes
+        !pack.had_fault() && end <= self.pack_limit()
+    }
+
+    /// Compaction copies whole packs, so a store that needs it keeps each pack a small part of its size.
+    fn pack_limit(&self) -> u64 {
+        const FIRST_BYTES: u64 = 16 << 20;
+        const PACKS_PER_DOUBLING: usize = 24;
+        if !self.has_compacted.load(std::sync::atomic::Ordering::Relaxed) {
+            return self.options.pack_bytes;
+        }
+        let doublings = (self.packs.read().len() / PACKS_PER_DOUBLING).min(16);
+        self.options.pack_bytes.min(FIRST_BYTES << doublings)
     }
 
     /// A pack of a directory to append to, and where it ends. The caller holds the lane.

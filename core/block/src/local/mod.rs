@@ -99,6 +99,8 @@ pub(crate) struct Inner {
     syncer: Syncer,
     /// Counts directories that failed: what was written before may be lost with one.
     losses: AtomicU64,
+    /// Whether a pack was compacted since the store was opened.
+    has_compacted: std::sync::atomic::AtomicBool,
     /// Counts external changes to open packs.
     pack_faults: AtomicU64,
     /// What the index covers of packs that are away.

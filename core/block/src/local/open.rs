@@ -76,6 +76,7 @@ pub(super) fn open(
         index,
         syncer: Default::default(),
         losses: Default::default(),
+        has_compacted: Default::default(),
         pack_faults: Default::default(),
         away_covered: Mutex::new(away_covered),
         flushing: Mutex::new(()),

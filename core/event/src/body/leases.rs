@@ -5,8 +5,8 @@ use super::Via;
 use crate::Position;
 use serde::{Deserialize, Serialize};
 
-/// `lock.acquired`: somebody holds a lock. The event's position is the lock's fencing token: it grows with every
-/// acquisition of any lock.
+/// `lock.acquired`: a client holds a lock. The fencing token is the event's position plus an offset that a restore
+/// raises, so it grows with every acquisition of any lock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockAcquired {
     pub name: String,

@@ -14,8 +14,9 @@ use stead_event::cids;
 const BLOCK_PAGES: usize = 64;
 /// A region with more blocks is compacted.
 const MAX_BLOCKS: usize = 64;
-/// A region is also compacted if its blocks hold more than this many times its live pages.
-const MAX_SPACE_AMPLIFICATION: usize = 2;
+/// A region is also compacted if its blocks hold more than this percentage of its live pages. Regions use the limits in
+/// turn, so that evenly spread writes do not compact all of them in one checkpoint.
+const MAX_SPACE_PERCENT: [usize; 7] = [200, 190, 180, 170, 160, 150, 140];
 
 type Sink<'a> = dyn FnMut(Block) -> Result<(), BlockError> + 'a;
 
@@ -86,7 +87,7 @@ impl Tree {
         let (old, mut node, mut bytes) = (self.node(link)?, Node::default(), 0);
         if level == 0 {
             let mut pages = self.apply(&old, base, overlay)?;
-            self.compact(&mut pages)?;
+            self.compact((base / span(0)) as usize, &mut pages)?;
             bytes = (pages.iter().filter(|page| !matches!(page, Content::Zero)).count() * PAGE_BYTES) as u64;
             node = leaf(pages, sink)?;
         } else {
@@ -142,8 +143,8 @@ impl Tree {
         Ok(pages)
     }
 
-    /// Loads all pages for rewriting if the region is fragmented or its blocks are mostly garbage.
-    fn compact(&self, pages: &mut [Content]) -> Result<(), BlockError> {
+    /// Loads all pages for rewriting if the region is fragmented or its blocks hold too much garbage.
+    fn compact(&self, region: usize, pages: &mut [Content]) -> Result<(), BlockError> {
         let (mut blocks, mut live) = (Vec::new(), 0);
         for content in pages.iter() {
             if let Content::Stored(page) = content {
@@ -154,7 +155,9 @@ impl Tree {
             }
         }
         let stored: usize = blocks.iter().map(|(_, pages)| usize::from(*pages)).sum();
-        if blocks.len() >= MAX_BLOCKS || stored > MAX_SPACE_AMPLIFICATION * live {
+        if blocks.len() >= MAX_BLOCKS
+            || stored * 100 > MAX_SPACE_PERCENT[region % MAX_SPACE_PERCENT.len()] * live
+        {
             for content in pages {
                 if let Content::Stored(page) = content {
                     *content = Content::New(self.page(*page)?);

@@ -22,7 +22,7 @@ const MAX_DEPTH: usize = 16;
 /// Members report their features a few seconds after they start.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const REPORT_POLL: Duration = Duration::from_millis(100);
-/// An append with an unknown outcome may still commit, so its blocks stay pinned this long.
+/// An append with an unknown outcome may still commit, so its blocks stay pinned at least this long.
 const UNKNOWN_OUTCOME_GRACE: Duration = Duration::from_secs(120);
 
 /// Events, blocks and preconditions that commit together or not at all.
@@ -138,6 +138,10 @@ impl Transaction {
                 if matches!(result, Err(LogError::Unavailable(_))) && !pins.is_empty() {
                     host.spawn("module-pins", async move {
                         tokio::time::sleep(UNKNOWN_OUTCOME_GRACE).await;
+                        // Without a quorum, the outcome stays open.
+                        while log.caught_up().await.is_err() {
+                            tokio::time::sleep(UNKNOWN_OUTCOME_GRACE).await;
+                        }
                         drop(pins);
                     });
                 }

@@ -146,6 +146,11 @@ async fn stop(node: NodeRef) -> Result<Json<wire::Stopped>, ApiError> {
     let raft = &node.running()?.raft;
     // Read the member states first, while there is still a leader.
     let nodes = raft.nodes().await;
+    let ids = nodes.iter().map(|member| member.node.to_string()).collect();
+    node.running()?
+        .host
+        .stop_workloads(ids, crate::shutdown::WORKLOAD_GRACE)
+        .await;
     let sleeps = |id: &NodeId| nodes.iter().any(|node| node.asleep && node.node == *id);
     let (asleep, unreachable): (Vec<_>, Vec<_>) = raft.stop_all().await.into_iter().partition(sleeps);
     let names = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();

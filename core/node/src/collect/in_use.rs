@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_block::InUse;
 use stead_event::Cid;
-use stead_module::Host;
 use stead_module::backup::BackupLease;
+use stead_module::{Host, MemberError};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -44,7 +44,7 @@ pub(super) async fn gather(host: &Host) -> (InUse, Option<String>) {
                 all.trees.extend(trees);
                 all.blocks.extend(blocks);
             }
-            Err(_) if host.is_offline(&node).await => {}
+            Err(MemberError::Offline) => {}
             Err(error) => {
                 let name = host.cluster().display_name(&node);
                 unknown = Some(format!(

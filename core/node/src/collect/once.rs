@@ -81,11 +81,12 @@ async fn on_disks(
     let pruned = !options.dry_run && prune(node, &running.write, before).await?;
     let (read, absent) = (node.read.clone(), absent(node).await?);
     // The grace period covers the writers of all members, so only readers matter here. They yield if there is none.
+    // A reader on a member that does not report may fail with an error, but no data is lost.
     let mut in_use = InUse::default();
     if !grace.is_zero() {
         in_use.trees = super::in_use::gather(&running.host).await.0.trees;
     }
-    let (grace, verify_clock) = block_grace(node, grace.max(uploading));
+    let (grace, verify_clock) = block_grace(node, Some(grace.max(uploading)));
     let how = CollectOptions {
         grace,
         absent,
@@ -150,14 +151,17 @@ pub(super) fn all_roots<'a>(
 }
 
 /// Converts a grace period in retention time to cluster time, which block timestamps use. The returned check
-/// fails if cluster time has since jumped forward, which would shorten the grace period.
+/// fails if cluster time has since jumped forward, which would shorten the grace period. `None` never ends.
 pub(super) fn block_grace(
     node: &NodeState,
-    grace: Duration,
+    grace: Option<Duration>,
 ) -> (Duration, impl Fn() -> Result<(), BlockError> + use<>) {
     let read = node.read.clone();
     let started = read.clock.instant();
-    let cutoff = (!grace.is_zero() && grace < Duration::MAX).then(|| node.clock.cutoff(grace));
+    let cutoff = grace
+        .filter(|grace| !grace.is_zero())
+        .map(|grace| node.clock.cutoff(grace));
+    let grace = grace.unwrap_or(Duration::MAX);
     let now = read.now();
     let verify = move || {
         if until(read.now(), now) <= started.elapsed() + Duration::from_secs(5) {

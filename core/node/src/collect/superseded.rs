@@ -14,9 +14,10 @@ use stead_block::{CollectOptions, Need};
 use stead_event::{Cid, Timestamp};
 use stead_metrics::prometheus_client::metrics::counter::Counter;
 use stead_module::api::ApiError;
-use stead_module::space::{Discard, Reclaim};
+use stead_module::space::Discard;
 use stead_module::{Failure, codes, health};
 use stead_objects::ObjectError;
+use stead_objects::context::Reclaim;
 use stead_runtime::{TaskKind, blocking, scaled};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -35,7 +36,7 @@ const LATE_REPLICA_TIMEOUT: Duration = Duration::from_secs(600);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Health warns once runs have failed for this long.
 const WARNING_DELAY: Duration = Duration::from_secs(300);
-const COMPACT_PERCENT: u8 = 33;
+const COMPACT_PERCENT: u8 = 25;
 
 pub(crate) struct Reclaimer {
     node: Arc<NodeState>,
@@ -49,6 +50,8 @@ pub(crate) struct Reclaimer {
 struct State {
     /// With the time of release.
     released: HashMap<Cid, Instant>,
+    /// The roots that the last discard of history released.
+    discarded: Vec<Cid>,
     /// Whether roots were released since the last successful run.
     fresh: bool,
     finished: Instant,
@@ -71,6 +74,7 @@ impl Reclaimer {
     pub fn start(node: &Arc<NodeState>) -> Arc<Self> {
         let state = State {
             released: HashMap::new(),
+            discarded: Vec::new(),
             fresh: false,
             finished: Instant::now(),
             duration: Duration::ZERO,
@@ -93,8 +97,7 @@ impl Reclaimer {
             );
         });
         in_use::serve_peers(node);
-        node.registry
-            .provide(crate::CORE, Arc::new(this.clone() as Arc<dyn Reclaim>));
+        node.read.set_reclaim(Arc::downgrade(&this) as _);
         let checked = this.clone();
         node.registry.add_check(crate::CORE, move || {
             let failure = checked
@@ -171,10 +174,26 @@ impl Reclaimer {
                 self.collect(state, Some(grace)).await?;
                 state.orphans_collected = Some(Instant::now());
             }
-            if !is_low() || !reclaim::discard(&self.node, Discard::LowSpace).await? {
+            if !is_low()
+                || !self.should_discard(state, bytes, urgent)?
+                || !reclaim::discard(&self.node, Discard::LowSpace).await?
+            {
                 return Ok(());
             }
+            state.discarded = Vec::from_iter(read.views.released_roots().peek());
         }
+    }
+
+    /// History is kept if giving it up would not help.
+    fn should_discard(&self, state: &State, bytes: u64, urgent: bool) -> Result<bool, ApiError> {
+        let store = &self.node.read.store;
+        if urgent {
+            let rest = bytes.saturating_sub(reclaim::discardable_bytes(&self.node)?);
+            return Ok(rest == 0 || store.has_space_for(rest));
+        }
+        // A backup or a reader may still hold the history that was last discarded.
+        let is_held = |root| state.released.contains_key(root) && store.contains(root);
+        Ok(state.discarded.is_empty() || !state.discarded.iter().all(is_held))
     }
 
     /// Without a `grace` period, blocks outside the released trees are kept.
@@ -186,8 +205,8 @@ impl Reclaimer {
             return Err(Failure::new(codes::UNAVAILABLE, error).into());
         }
         let grace = match grace {
-            Some(grace) => grace.max(running.raft.uploading().await.map_err(ObjectError::from)?),
-            None => Duration::MAX,
+            Some(grace) => Some(grace.max(running.raft.uploading().await.map_err(ObjectError::from)?)),
+            None => None,
         };
         running.write.log().caught_up().await.map_err(ObjectError::from)?;
         let (grace, verify_clock) = once::block_grace(&node, grace);

@@ -8,13 +8,14 @@ use serde_json::Value;
 use std::io;
 use std::path::Path;
 use stead_module::settings::{Scope, Values};
+use stead_view::{ViewError, Views};
 
 /// The file with the last shared document that the node saw. The node needs it before the log is open.
 pub(crate) const COPY: &str = "shared-settings.json";
 
 /// One revision of the shared document.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Revision {
+pub(crate) struct Revision {
     pub revision: u64,
     pub document: String,
 }
@@ -62,6 +63,14 @@ pub(super) fn overlay(mut base: Values, top: &Values) -> Values {
 }
 
 impl Revision {
+    /// The document in the log, as far as this node has applied it.
+    pub fn read(views: &Views) -> Result<Option<Self>, ViewError> {
+        Ok(views.config()?.now()?.map(|record| Self {
+            revision: record.revision,
+            document: record.document,
+        }))
+    }
+
     /// The cached document, or an empty one if it is missing or unreadable.
     pub fn load(data: &Path) -> Self {
         let path = data.join(COPY);

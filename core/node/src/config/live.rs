@@ -152,6 +152,23 @@ impl Live {
         self.now.changes()
     }
 
+    /// Whether the log or a join has provided a newer document that changes a setting which is read only at startup.
+    /// If so, that document is cached for the next start. Blocking.
+    pub(crate) fn needs_restart(&self, views: &Views) -> bool {
+        let logged = Revision::read(views).ok().flatten().unwrap_or_default();
+        let newest = std::cmp::max_by_key(Revision::load(&self.data), logged, |known| known.revision);
+        let differs = |layers: Layers| {
+            let mut fixed = self
+                .schema
+                .settings()
+                .filter(|setting| setting.scope != Scope::Live);
+            fixed.any(|setting| layers.values.of(setting) != self.initial.values.of(setting))
+        };
+        newest != self.document
+            && Layers::merge(&self.schema, &newest.document, &self.own).is_ok_and(differs)
+            && newest.save(&self.data).is_ok()
+    }
+
     /// Applies a shared document, or changes nothing.
     pub(super) fn apply(&self, document: &str) -> Result<(), String> {
         let layers = Layers::merge(&self.schema, document, &self.own)?;
@@ -276,11 +293,8 @@ pub async fn follow(live: Weak<Live>, views: Views, mut stop: stead_runtime::Shu
 /// Applies the current document if it differs from `kept`. Returns false if that must be retried.
 async fn catch_up(live: Arc<Live>, views: &Views, kept: &mut Revision) -> bool {
     let views = views.clone();
-    let now = match blocking(move || views.config().and_then(|config| config.now())).await {
-        Ok(Some(record)) => Revision {
-            revision: record.revision,
-            document: record.document,
-        },
+    let now = match blocking(move || Revision::read(&views)).await {
+        Ok(Some(now)) => now,
         Ok(None) => return true,
         Err(error) => {
             tracing::debug!(%error, "the shared settings cannot be read now");

@@ -13,7 +13,7 @@ mod schema;
 mod tests;
 
 pub use document::DOCUMENT_BYTES;
-pub(crate) use layers::COPY;
+pub(crate) use layers::{COPY, Revision};
 pub use live::{Listening, Live, follow};
 pub use reference::text;
 pub use schema::Schema;

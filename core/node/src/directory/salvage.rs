@@ -16,6 +16,7 @@ pub(super) fn applies(data: &Path) -> bool {
             "journal",
             "tenants",
             SECRET_KEY,
+            crate::config::COPY,
             stead_auth::keyring::FILE,
         ]
         .contains(&name)
@@ -35,6 +36,7 @@ pub(super) fn prepare(data: &Path) -> io::Result<()> {
     if !data.join(SECRET_KEY).exists() {
         tracing::warn!("secret.key is missing: existing access keys and encrypted objects are unusable");
     }
+    write_private(&data.join(stead_module::stores::REWOUND_FILE), b"")?;
     stead_journal::adopt_replicas(data)?;
     for tenant in fs::read_dir(data.join("log"))? {
         let tenant = tenant?;

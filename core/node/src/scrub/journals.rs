@@ -5,6 +5,7 @@ use std::time::Duration;
 use stead_client::wire;
 use stead_journal::inventory;
 use stead_module::api::ApiError;
+use stead_module::health::fail;
 use stead_runtime::blocking;
 use tokio::time::{Instant, sleep};
 
@@ -41,4 +42,19 @@ pub(super) async fn verify(node: &NodeState, found: &mut wire::Scrubbed) -> Resu
         }
     }
     Ok(())
+}
+
+/// Returns a failed check for each damaged replica of a stopped node.
+pub(crate) async fn check(node: &NodeState) -> Vec<wire::Check> {
+    let mut found = wire::Scrubbed::default();
+    if let Err(error) = verify(node, &mut found).await {
+        return vec![fail("journals", error.body.detail, error.body.next)];
+    }
+    let next = "start the node; it repairs the journal if another member has a replica";
+    Vec::from_iter(
+        found
+            .lost
+            .into_iter()
+            .map(|lost| fail("journals", lost.why, next)),
+    )
 }

@@ -5,10 +5,9 @@ use super::cipher::Cipher;
 use super::ingest::Keeping;
 use super::{ObjectError, Objects};
 use stead_auth::Caller;
-use stead_block::{Durability, Keep, Quorum, stripe};
-use stead_event::Cid;
+use stead_block::{Durability, Keep, Quorum};
 use stead_log::command::INLINE_MAX;
-use stead_view::{Names, ObjectRecord, ViewError};
+use stead_view::{Names, ViewError};
 
 /// The documents' names.
 pub(super) const DOCUMENT: &str = "copies";
@@ -83,21 +82,5 @@ impl Objects {
             keep: keep_wanted(&names, bucket)?,
             quorum: quorum_wanted(&names, bucket)?,
         })
-    }
-
-    /// The stripes of a copy: its source's, where they have the same bytes under them and the bucket wants such.
-    pub(super) fn stripes_of_copy(
-        &self,
-        bucket: &str,
-        source: &ObjectRecord,
-        cid: Cid,
-    ) -> Result<Option<Cid>, ObjectError> {
-        let Some(list) = source.stripes.filter(|_| source.cid == Some(cid)) else {
-            return Ok(None);
-        };
-        let wanted = keep_wanted(&self.context().views.names()?, bucket)?;
-        let listed = stripe::read_list(&list, &self.context().store.read(&list)?);
-        let same = listed.is_some_and(|(scheme, _)| wanted == Some(Keep::Stripes(scheme)));
-        Ok(same.then_some(list))
     }
 }

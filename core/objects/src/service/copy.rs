@@ -113,7 +113,8 @@ impl Objects {
         let stored = self
             .stored_as(&record, secret, source_customer_key.as_ref(), algorithm, as_one)
             .await?;
-        let stripes = self.stripes_of_copy(&bucket, &record, stored.cid)?;
+        // Each leaf has one replica, so the copy needs the parity until it is converted to its bucket's redundancy.
+        let stripes = record.stripes.filter(|_| record.cid == Some(stored.cid));
         let source = source_name(&source_bucket, &source_key, record.version.as_deref());
         let put = ObjectPut {
             encryption: stored.encryption,

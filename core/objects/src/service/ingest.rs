@@ -99,7 +99,7 @@ pub(super) async fn ingest(
     match start {
         Start::Whole(bytes) => small(bytes, claims, keeping.cipher).await,
         Start::Large(head) => {
-            if keeping.external.is_none() && !context.store.has_space_for(claims.length.unwrap_or(0)) {
+            if keeping.external.is_none() && !context.make_space(claims.length.unwrap_or(0)).await {
                 return Err(ObjectError::Full);
             }
             large(context, intake, (head, body), claims, limit, keeping).await

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stead_block::stripe::{self, Scheme};
 use stead_block::unixfs::{LEAF_BYTES, Leaves};
-use stead_block::{Block, Keep};
+use stead_block::{Block, Durability, Keep};
 use stead_event::body::ObjectStriped;
 use stead_event::{Cid, Via, cids};
 use stead_log::Precondition;
@@ -25,6 +25,8 @@ const TICK: Duration = Duration::from_secs(5);
 const AGAIN: Duration = Duration::from_secs(3600);
 /// Versions that are looked at in one go.
 const PAGE: usize = 1000;
+/// Leaves that are read in one batch.
+const READ_LEAVES: usize = 4;
 
 /// Bytes a second at most, as that is now.
 type Rate = Arc<dyn Fn() -> u64 + Send + Sync>;
@@ -149,9 +151,12 @@ impl Restriping {
             return Ok(false);
         }
         let (stripes, pin) = match wanted {
-            None => (None, None),
-            Some(scheme) => {
-                let (stripes, pin) = self.stripe(cid, record.size, scheme).await?;
+            None if is_external() => (None, None),
+            // GC may delete the old parity as soon as the event commits, so the new replicas or parity come first.
+            _ => {
+                let durability =
+                    wanted.map_or_else(Durability::default, |scheme| Keep::Stripes(scheme).into());
+                let (stripes, pin) = self.rewrite(cid, record.size, durability).await?;
                 (stripes, Some(pin))
             }
         };
@@ -214,11 +219,11 @@ impl Restriping {
         Ok(stripe::read_list(&list, &bytes).map(|(scheme, _)| scheme))
     }
 
-    async fn stripe(
+    async fn rewrite(
         &self,
         root: Cid,
         size: u64,
-        scheme: Scheme,
+        durability: Durability,
     ) -> Result<(Option<Cid>, stead_block::Pin), ObjectError> {
         let store = self.objects.context().store.clone();
         let (began, mut bytes) = (Instant::now(), 0);
@@ -227,8 +232,8 @@ impl Restriping {
             Leaves::new(|cid: &Cid| reading.read(cid), root, size, None).collect::<Result<Vec<_>, _>>()
         };
         let leaves = blocking(leaves).await?;
-        let mut writer = store.writer_of(Keep::Stripes(scheme).into());
-        for some in leaves.chunks(scheme.k.into()) {
+        let mut writer = store.writer_of(durability);
+        for some in leaves.chunks(READ_LEAVES) {
             let (names, reading) = (
                 some.iter().map(|leaf| leaf.cid).collect::<Vec<_>>(),
                 store.clone(),

@@ -59,6 +59,9 @@ pub struct AuditPage {
     pub entries: Vec<AuditEntry>,
     /// Present if older entries may match.
     pub next: Option<Position>,
+    /// The number of members that did not report their failed sign-ins.
+    #[serde(default)]
+    pub unavailable_nodes: usize,
 }
 
 pub fn routes() -> [Endpoint; 1] {
@@ -131,7 +134,7 @@ async fn search(
 async fn failures(accounts: &Accounts, query: &AuditQuery) -> AuditPage {
     let responses = accounts
         .host()
-        .broadcast::<Vec<Failed>>(&Request::FailedSignIns, Duration::from_secs(3))
+        .request_members::<Vec<Failed>>(&Request::FailedSignIns, Duration::from_secs(3))
         .await;
     let describe = |Failed {
                         at,
@@ -152,13 +155,18 @@ async fn failures(accounts: &Accounts, query: &AuditQuery) -> AuditPage {
             address,
         }
     };
+    let unavailable_nodes = responses.iter().filter(|(_, failures)| failures.is_err()).count();
     let all = responses
         .into_iter()
         .flat_map(|(_, failures)| failures.unwrap_or_default());
     let mut entries = Vec::from_iter(all.map(describe).filter(|entry| query.matches(entry)));
     entries.sort_by_key(|entry| std::cmp::Reverse(entry.at));
     entries.truncate(query.limit());
-    AuditPage { entries, next: None }
+    AuditPage {
+        entries,
+        next: None,
+        unavailable_nodes,
+    }
 }
 
 fn scan(context: &ReadContext, query: &AuditQuery) -> Result<AuditPage> {
@@ -189,13 +197,17 @@ fn scan(context: &ReadContext, query: &AuditQuery) -> Result<AuditPage> {
         for line in lines.iter().rev() {
             let event = line.event().map_err(ApiError::log_damaged)?;
             if query.since.is_some_and(|since| event.at < since) {
-                return Ok(AuditPage { entries, next: None });
+                return Ok(AuditPage {
+                    entries,
+                    ..AuditPage::default()
+                });
             }
             if let Some(entry) = entry(event).filter(|entry| query.matches(entry)) {
                 if entries.len() == query.limit() {
                     return Ok(AuditPage {
                         entries,
                         next: Some(line.seq),
+                        ..AuditPage::default()
                     });
                 }
                 entries.push(entry);
@@ -206,6 +218,7 @@ fn scan(context: &ReadContext, query: &AuditQuery) -> Result<AuditPage> {
     Ok(AuditPage {
         entries,
         next: (end > 0).then_some(end),
+        ..AuditPage::default()
     })
 }
 

@@ -64,7 +64,7 @@ pub async fn run(
             )
             .await?;
         all.entries.extend(page.entries);
-        all.next = page.next;
+        (all.next, all.unavailable_nodes) = (page.next, page.unavailable_nodes);
         if page.next.is_none() {
             break;
         }
@@ -86,5 +86,9 @@ pub async fn run(
             ]);
         }
         table.print();
+        if all.unavailable_nodes > 0 {
+            let nodes = stead_module::text::count(all.unavailable_nodes as u64, "node");
+            output::aside(format!("The list may be incomplete: {nodes} did not respond."));
+        }
     })
 }

@@ -1,22 +1,25 @@
 //! `service install` and `service uninstall`.
 
+mod directories;
+mod requirements;
+
 use super::{progress, up};
 use crate::args::{Global, ServiceCommand, ServiceInstall, Up};
 use crate::client::given_directory;
 use crate::failure::{self, Failure};
+use crate::output;
 use crate::service::{self, unit};
-use crate::{directory, output};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
+use requirements::Requirements;
 use serde_json::json;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::Path;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-const USER: &str = "stead";
 const UNIT: &str = "stead.service";
 const SYSTEM_BINARY: &str = "/usr/local/bin/stead";
 
@@ -88,11 +91,30 @@ async fn install(
     } else {
         &binary
     };
-    let text = unit::render(program, options, data, &args.writable)?;
+    let required = Requirements::of(&args.up.how.enable)?;
+    let mut text = unit::render(program, options, data, &args.writable)?;
+    if required.executable_memory {
+        text = text.replace("\nMemoryDenyWriteExecute=yes", "\nMemoryDenyWriteExecute=no");
+    }
+    let was_root = unit::runs_as_root();
+    let (is_root, drop_in) = (
+        was_root || required.root,
+        (required.root && !was_root).then_some(unit::ROOT_DROP_IN_PATH),
+    );
     if args.dry_run {
         match global.json {
-            true => output::json(&json!({ "unit": unit::PATH, "text": text })),
-            false => output::print(&text),
+            true => output::json(
+                &json!({ "unit": unit::PATH, "text": text, "drop_in": drop_in, "missing_packages": required.missing_packages() }),
+            ),
+            false => {
+                output::print(&text);
+                if let Some(path) = drop_in {
+                    output::aside(format!("Would also write {path}, which runs the node as root."));
+                }
+                if let missing @ [_, ..] = &required.missing_packages()[..] {
+                    output::aside(format!("Would install: {}", missing.join(" ")));
+                }
+            }
         }
         return Ok(());
     }
@@ -103,21 +125,64 @@ async fn install(
         );
     }
     let directories: Vec<&Path> = args.writable.iter().map(AsRef::as_ref).chain([data]).collect();
-    prepare_directories(&directories)?;
+    let previous = Previous::read();
+    let for_root = directories::prepare(&directories, is_root)?;
+    if args.no_start && previous.active && !for_root.is_empty() {
+        return Err(error("the running node would lose access to its directories")
+            .next("stop the service, or omit --no-start"));
+    }
+    required.install_packages();
     if program != binary {
         File::open(&binary)
             .and_then(|source| replace_file(program, source, 0o755))
             .map_err(|error| Failure::io(format_args!("cannot write {SYSTEM_BINARY}"), &error))?;
     }
-    let previous = Previous::read();
-    set_unit(Some(&text), true)?;
-    let code = match args.no_start {
-        true => None,
-        false => start(global).await.map_err(|failure| previous.restore(failure))?,
+    let apply = async {
+        // A restart keeps workloads running, and a stop ends them.
+        let can_restart = previous.ready && for_root.is_empty() && previous.data.as_deref() == Some(data);
+        if !args.no_start && !can_restart && previous.data.is_some() {
+            execute("systemctl", &["stop", UNIT])?;
+        }
+        if let Some(path) = drop_in {
+            replace_file(path.as_ref(), unit::ROOT_DROP_IN.as_bytes(), 0o644)
+                .map_err(|error| Failure::io(format_args!("cannot write {path}"), &error))?;
+        }
+        directories::give_to_root(&for_root)?;
+        set_unit(Some(&text), true)?;
+        match args.no_start {
+            true => Ok(None),
+            false => start(global).await,
+        }
+    };
+    let drop_privileges = || match drop_in.filter(|path| Path::new(path).exists()) {
+        Some(path) => {
+            directories::return_to_user(&for_root)?;
+            fs::remove_file(path).map_err(|error| Failure::io(format_args!("cannot remove {path}"), &error))
+        }
+        None => Ok(()),
+    };
+    let code = apply
+        .await
+        .map_err(|failure| previous.restore(failure, drop_privileges))?;
+    report(global, args, data, code, &required);
+    Ok(())
+}
+
+fn report(
+    global: &Global,
+    args: &ServiceInstall,
+    data: &Path,
+    code: Option<String>,
+    required: &Requirements,
+) {
+    let user = if unit::runs_as_root() {
+        "root"
+    } else {
+        directories::USER
     };
     if !global.json {
         output::line(format!(
-            "Installed {}. The data directory is {}.",
+            "Installed {}. The node runs as {user}, and its data directory is {}.",
             unit::PATH,
             data.display()
         ));
@@ -137,10 +202,11 @@ async fn install(
         ),
     };
     match global.json {
-        true => output::json(&json!({ "unit": unit::PATH, "data": data, "state": state, "code": code })),
+        true => output::json(
+            &json!({ "unit": unit::PATH, "data": data, "state": state, "code": code, "user": user, "missing_packages": required.missing_packages() }),
+        ),
         false => output::line(next),
     }
-    Ok(())
 }
 
 fn uninstall(global: &Global, data: &Path) -> Result<(), Failure> {
@@ -169,6 +235,8 @@ struct Previous {
     unit: Option<String>,
     enabled: bool,
     active: bool,
+    ready: bool,
+    data: Option<PathBuf>,
 }
 
 impl Previous {
@@ -176,14 +244,19 @@ impl Previous {
         Self {
             unit: fs::read_to_string(unit::PATH).ok(),
             enabled: execute("systemctl", &["is-enabled", UNIT]).is_ok(),
+            ready: execute("systemctl", &["is-active", UNIT]).is_ok(),
+            data: unit::data_directory(),
             active: execute("systemctl", &["show", "--value", "--property=MainPID", UNIT])
                 .is_ok_and(|pid| pid.trim().parse().is_ok_and(|pid: u32| pid != 0)),
         }
     }
 
-    fn restore(self, failure: Failure) -> Failure {
+    fn restore(&self, failure: Failure, while_stopped: impl FnOnce() -> Result<(), Failure>) -> Failure {
         let restore = || {
-            execute("systemctl", &["stop", UNIT])?;
+            if is_booted() {
+                execute("systemctl", &["stop", UNIT])?;
+            }
+            while_stopped()?;
             set_unit(self.unit.as_deref(), self.enabled)?;
             if self.active {
                 execute("systemctl", &["start", "--no-block", UNIT])?;
@@ -237,68 +310,11 @@ fn is_booted() -> bool {
     sd_notify::booted().unwrap_or(false)
 }
 
-/// Creates the user and its directories. Never changes the owner of existing data.
-fn prepare_directories(directories: &[&Path]) -> Result<(), Failure> {
-    let uid: Option<u32> = execute("id", &["-u", USER])
-        .ok()
-        .and_then(|uid| uid.trim().parse().ok());
-    let mut new = Vec::new();
-    for path in directories {
-        if path.metadata().is_ok_and(|metadata| Some(metadata.uid()) == uid) {
-            continue;
-        }
-        let mut entries = fs::read_dir(path).into_iter().flatten().flatten();
-        if path.is_file() || entries.any(|entry| entry.file_name() != "lost+found") {
-            let mut next = "choose a new or empty directory".to_owned();
-            if directory::is_stead(path)?
-                || path.join("stead.toml").exists()
-                || path.join("stead-blocks.json").exists()
-            {
-                let create = if uid.is_none() {
-                    "useradd --system --user-group stead; "
-                } else {
-                    ""
-                };
-                next = format!(
-                    "stop any node that uses it, then run: {create}chown -R stead: '{}'",
-                    path.display()
-                );
-            }
-            return Err(error(format!(
-                "{} is not empty and belongs to another user",
-                path.display()
-            ))
-            .next(next));
-        }
-        new.push(path.to_string_lossy());
-    }
-    if uid.is_none() {
-        let home = unit::STATE_DIRECTORY;
-        execute(
-            "useradd",
-            &[
-                "--system",
-                "--user-group",
-                "--home-dir",
-                home,
-                "--shell",
-                "/usr/sbin/nologin",
-                USER,
-            ],
-        )?;
-    }
-    for path in new {
-        execute("install", &["-d", "-m", "0700", "-o", USER, "-g", USER, &path])?;
-    }
-    Ok(())
-}
-
 /// Restarts the service, and waits until it is ready or has an approval code.
 async fn start(global: &Global) -> Result<Option<String>, Failure> {
     let spinner = progress::spinner("starting", global.json);
-    execute("systemctl", &["stop", UNIT])?;
     let previous = execute("systemctl", &["show", "--value", "--property=ExecMainPID", UNIT])?;
-    execute("systemctl", &["start", "--no-block", UNIT])?;
+    execute("systemctl", &["restart", "--no-block", UNIT])?;
     let outcome = loop {
         tokio::time::sleep(Duration::from_millis(250)).await;
         let properties = execute("systemctl", &["show", UNIT])?;
@@ -312,11 +328,11 @@ async fn start(global: &Global) -> Result<Option<String>, Failure> {
             get("SubState="),
             get("StatusText=").strip_prefix(service::WAITING),
         ) {
+            // The old process is still stopping, or the job is queued behind the network.
+            _ if !get("Job=").is_empty() && get("ExecMainPID=") == previous.trim() => {}
             ("running", _) => break Ok(None),
             ("start", Some(code)) => break Ok(Some(code.to_owned())),
             ("start", None) => {}
-            // The start job is still queued, for example behind the network.
-            _ if !get("Job=").is_empty() && get("ExecMainPID=") == previous.trim() => {}
             _ => {
                 let log =
                     execute("journalctl", &["--unit", UNIT, "--lines=8", "--output=cat"]).unwrap_or_default();

@@ -1,0 +1,117 @@
+//! The service's user, and the owners of its directories.
+//!
+//! The files under `compute/` belong to the users of containers, so their owners must never change.
+
+use super::{error, execute};
+use crate::directory;
+use crate::failure::Failure;
+use crate::service::unit;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+pub(super) const USER: &str = "stead";
+
+/// Creates the user and any new directories. Returns those that a service which runs as root must take over.
+pub(super) fn prepare<'a>(directories: &[&'a Path], as_root: bool) -> Result<Vec<&'a Path>, Failure> {
+    let uid: Option<u32> = execute("id", &["-u", USER])
+        .ok()
+        .and_then(|uid| uid.trim().parse().ok());
+    let owner = |path: &Path| {
+        path.metadata()
+            .ok()
+            .filter(fs::Metadata::is_dir)
+            .map(|metadata| metadata.uid())
+    };
+    let mut new = Vec::new();
+    for path in directories {
+        if owner(path).is_some_and(|owner| Some(owner) == uid || (as_root && owner == 0)) {
+            continue;
+        }
+        let mut entries = fs::read_dir(path).into_iter().flatten().flatten();
+        if path.is_file() || entries.any(|entry| entry.file_name() != "lost+found") {
+            let message = format!("{} is not empty and belongs to another user", path.display());
+            return Err(error(message).next(advice(path, as_root, uid.is_some())?));
+        }
+        new.push(path.to_string_lossy());
+    }
+    if uid.is_none() {
+        let home = format!("--home-dir={}", unit::STATE_DIRECTORY);
+        execute(
+            "useradd",
+            &[
+                "--system",
+                "--user-group",
+                &home,
+                "--shell=/usr/sbin/nologin",
+                USER,
+            ],
+        )?;
+    }
+    for path in new {
+        execute("install", &["-d", "-m", "0700", "-o", USER, "-g", USER, &path])?;
+    }
+    Ok(Vec::from_iter(
+        directories
+            .iter()
+            .copied()
+            .filter(|path| as_root && owner(path) != Some(0)),
+    ))
+}
+
+fn advice(path: &Path, as_root: bool, has_user: bool) -> Result<String, Failure> {
+    let has = |name| path.join(name).exists();
+    if !(directory::is_stead(path)? || has("stead.toml") || has("stead-blocks.json")) {
+        return Ok("choose a new or empty directory".into());
+    }
+    let command = match (as_root, has_user) {
+        (true, _) => "chown root:",
+        _ if has("compute") => {
+            return Ok(
+                "it has the files of containers, so add `--enable apps` to run the node as root".into(),
+            );
+        }
+        (false, true) => "chown -R stead:",
+        (false, false) => "useradd --system --user-group stead; chown -R stead:",
+    };
+    Ok(format!(
+        "stop any node that uses it, then run: {command} '{}'",
+        path.display()
+    ))
+}
+
+/// Root can use the files inside as they are. systemd also leaves them alone if the directory has the right owner.
+pub(super) fn give_to_root(directories: &[&Path]) -> Result<(), Failure> {
+    directories.iter().try_for_each(|path| {
+        std::os::unix::fs::chown(path, Some(0), Some(0)).map_err(|error| {
+            Failure::io(
+                format_args!("cannot change the owner of {}", path.display()),
+                &error,
+            )
+        })
+    })
+}
+
+/// Undoes [`give_to_root`], also for the files that root has created since.
+pub(super) fn return_to_user(directories: &[&Path]) -> Result<(), Failure> {
+    let owner = format!("{USER}:");
+    for path in directories {
+        let (top, compute) = (path.to_string_lossy(), path.join("compute"));
+        let below = [
+            "-H",
+            &top,
+            "-mindepth",
+            "1",
+            "-path",
+            &compute.to_string_lossy(),
+            "-prune",
+            "-o",
+        ];
+        // A hard link could name a file of root's outside the directory.
+        let of_root = ["-user", "root", "(", "-type", "d", "-o", "-links", "1", ")"];
+        let chown = ["-exec", "chown", "--no-dereference", &owner, "{}", "+"];
+        execute("find", &[&below[..], &of_root, &chown].concat())?;
+        execute("chown", &[&owner, &top])?;
+    }
+    Ok(())
+}
