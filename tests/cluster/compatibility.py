@@ -77,6 +77,16 @@ def interface(node):
         yield from fields(f"json {name.rstrip('0123456789')}", schema)
 
 
+def interface_with_modules(node):
+    """Restarts the node with every module enabled. Run it as root in a separate network namespace."""
+    modules = [module["name"] for module in node.json("module", "list")["items"]]
+    yield from (f"module {name}" for name in modules)
+    assert node.stop() == 0
+    node.start("--enable", ",".join(modules))
+    yield from (f"endpoint {name}" for name in node.ready["endpoints"])
+    yield from interface(node)
+
+
 def populate(node):
     s3 = node.s3()
     s3.create_bucket(Bucket="plain")
@@ -217,7 +227,7 @@ def populate_bindings(node):
 
 def record(name, node):
     if name.startswith("interface"):
-        (FIXTURES / f"{name}.txt").write_text("\n".join(sorted(set(interface(node)))) + "\n")
+        (FIXTURES / f"{name}.txt").write_text("\n".join(sorted(set(interface_with_modules(node)))) + "\n")
         return
     directory = node.data
     if name.startswith("files"):

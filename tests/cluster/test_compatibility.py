@@ -19,12 +19,23 @@ from compatibility import (
     complete,
     fetch,
     interface,
+    interface_with_modules,
 )
+from compute import compute_cluster
 from databases import sql
+from kinds import pinned
+from kinds.buckets import Objects, OpenUploads
+from kinds.services import FencingTokens
 from nbd import content
 from nodes import wait_for
 from shares import Nfs, mounted
 from test_backup import empty_node, restored
+from test_matrix import SEPARATE_KINDS, SEPARATE_OPTIONS, TIMEOUT, start
+
+
+@pytest.fixture
+def workload_cluster():
+    yield from compute_cluster([])
 
 
 def unpack(name, directory):
@@ -65,6 +76,32 @@ def check_sample_data(node):
 def test_the_released_interface_only_grows(cluster):
     released = (FIXTURES / "interface-3c48d1b.txt").read_text().splitlines()
     assert sorted(set(released) - set(interface(cluster.found()))) == []
+
+
+def test_the_released_interface_of_optional_modules_only_grows(workload_cluster):
+    released = (FIXTURES / "interface-5e0e1292.txt").read_text().splitlines()
+    assert sorted(set(released) - set(interface_with_modules(workload_cluster.found()))) == []
+
+
+@pytest.mark.parametrize("views", ["kept", "deleted"])
+def test_a_crashed_cluster_with_every_kind_of_data_opens_whole(workload_cluster, tmp_path, views):
+    unpack("cluster-5e0e1292", workload_cluster.directory)
+    if views == "deleted":
+        for state in workload_cluster.directory.glob("*/state"):
+            shutil.rmtree(state)
+    with pinned.opened(workload_cluster, tmp_path) as data:
+        writer, other, _ = workload_cluster.nodes
+        data.verify(writer, "the upgrade")
+        data.write(writer, "the upgrade", only=[*pinned.JOURNALED, Objects, OpenUploads, FencingTokens])
+        for node in workload_cluster.nodes:
+            node.run("gc", "--free-now", limit=TIMEOUT)
+            node.run("scrub", limit=TIMEOUT)
+            node.run("log", "verify")
+        assert writer.json("view", "rebuild")["different"] == []
+        data.verify(writer, "GC")
+        assert other.stop() == 0
+        start(other, options=SEPARATE_OPTIONS)
+        data.verify(other, "the upgrade", only=SEPARATE_KINDS)
 
 
 @pytest.mark.parametrize("views", ["kept", "deleted"])

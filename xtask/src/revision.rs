@@ -5,8 +5,11 @@ use crate::{Outcome, paths, process};
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The last released commit.
+/// The first released commit, which benchmarks compare with.
 pub const RELEASE: &str = "3c48d1b";
+
+/// The latest released commit, whose Rust API is pinned.
+pub const LATEST_RELEASE: &str = "5e0e1292";
 
 /// Returns the binary of `revision`, building it if necessary.
 pub fn binary(revision: &str, build: Build) -> Outcome<PathBuf> {

@@ -14,6 +14,8 @@ from test_streams import webhook
 KINDS = []
 # Above the 64 KiB up to which objects are replicated through the log.
 BLOB_BYTES = 70_000
+# If set, the content of a blob repeats after this many bytes.
+BLOB_PERIOD = None
 
 
 def equal(actual, expected):
@@ -38,6 +40,8 @@ class Kind:
     # Whether it is written only once, before the other kinds, and verified after them. One node then runs with TLS,
     # which most test clients lack, and with workloads, which only one node in a network namespace can run.
     separate = False
+    # The attributes that a compatibility fixture stores. Their values must be Python literals.
+    saved = ("receipts", "tenant_key")
 
     def __init_subclass__(cls):
         if "modules" in vars(cls):
@@ -93,7 +97,8 @@ class Listed(Kind):
 
 def blob(tag, size=BLOB_BYTES):
     """Content that is unique to a tag, so that deduplication cannot hide a lost block."""
-    return random.Random(tag).randbytes(size)
+    period = BLOB_PERIOD or size
+    return (random.Random(tag).randbytes(period) * (size // period + 1))[:size]
 
 
 class Dataset(contextlib.ExitStack):

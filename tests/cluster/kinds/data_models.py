@@ -22,8 +22,11 @@ class Volumes(Kind):
 
     modules = ("volumes", "nbd")
 
+    def __init__(self, dataset):
+        super().__init__(dataset)
+        self.process, self.connection = None, dataset.enter_context(contextlib.ExitStack())
+
     def create(self, node):
-        self.process, self.connection = None, self.dataset.enter_context(contextlib.ExitStack())
         node.run("volume", "create", self.name, "--size", "1M")
 
     def attach(self, node):

@@ -138,6 +138,7 @@ class FencingTokens(Kind):
     """Each token must exceed all earlier ones, including those that a restored backup does not contain."""
 
     modules, highest = ("locks",), 0
+    saved = (*Kind.saved, "highest")
 
     def write(self, node, tag):
         token = self.api(node, "POST", f"locks/{self.name}", {})["token"]

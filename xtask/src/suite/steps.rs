@@ -1,7 +1,7 @@
 //! The commands of the steps. `steps.txt` gives each its area and tier.
 
 use super::{Session, clients, cluster, console, helia, licences, scripts, tools};
-use crate::revision::RELEASE;
+use crate::revision::{LATEST_RELEASE, RELEASE};
 use crate::server::{self, Build};
 use crate::{Outcome, paths, process};
 use std::path::Path;
@@ -110,6 +110,13 @@ const FIXED: &[Definition] = &[
     }),
     // Clippy holds Cargo's build lock, so it follows the other steps that need the lock.
     source("lints", "clippy, warnings are errors", lints).after(&["build", "tests", "doc-tests"]),
+    source(
+        "rust-api",
+        "the public Rust API against the latest release",
+        rust_api,
+    )
+    .after(&["build", "tests", "doc-tests", "lints"])
+    .needs_tools(),
     client("s3", "the S3 behaviour suite (boto3, raw sockets)", clients::s3),
     client(
         "api",
@@ -181,9 +188,16 @@ const FIXED: &[Definition] = &[
     }),
     step(
         "upgrade",
-        "a rolling upgrade from the last release, under load",
+        "a rolling upgrade from the first release, under load",
         |session| tried(session, &["upgrade", "--from", RELEASE]),
     ),
+    // Both upgrades use the same build and scratch directories.
+    step(
+        "upgrade-latest",
+        "a rolling upgrade from the latest release, under load",
+        |session| tried(session, &["upgrade", "--from", LATEST_RELEASE]),
+    )
+    .after(&["build", "upgrade"]),
     step(
         "cargo-install",
         "cargo install --locked --git, then S3 outside the checkout",
@@ -315,6 +329,14 @@ fn lints(session: &Session) -> Outcome {
     let arguments = "clippy --quiet --workspace --lib --bins --tests --examples \
                      --features stead-fuzz/driver --locked --keep-going -- -D warnings";
     logged(session, process::cargo().args(arguments.split(' ')))
+}
+
+/// Tests the API checker, and then runs it on the workspace.
+fn rust_api(session: &Session) -> Outcome {
+    let python = clients::python()?;
+    let run = |arguments: &[&str]| logged(session, Command::new(&python).arg("-B").args(arguments));
+    run(&["-m", "pytest", "-q", "-p", "no:cacheprovider", "tests/compat/api"])?;
+    run(&["tests/compat/api/rust_api.py", "check", LATEST_RELEASE])
 }
 
 /// Programs that a step needs, installed or named.

@@ -1,0 +1,86 @@
+"""Records a crashed cluster with every kind of data, and opens such a record. See tests/compat/README.md."""
+
+import ast
+import contextlib
+import pprint
+import shutil
+import sys
+import tarfile
+import time
+from datetime import timedelta
+from pathlib import Path
+from unittest.mock import patch
+
+import botocore.auth
+from compatibility import FIXTURES
+from compute import build_probe, compute_cluster
+from conftest import WHY_NO_LAB, made
+from nodes import Node
+from test_matrix import TIMEOUT, kill, populate, start
+from test_wrong_clocks import set_offset
+
+from . import Dataset, base
+from .buckets import ExternalStore
+from .data_models import Redis, Sql, TenantSql, Volumes
+
+NODES = 3
+JOURNALED = [Volumes, Sql, TenantSql, Redis]
+# Repetitive content keeps the archive small. Existing archives depend on this value.
+compressible_blobs = patch.object(base, "BLOB_PERIOD", 1021)
+
+
+def record(name, cluster, peer):
+    scratch = Path(peer.data).parent
+    with compressible_blobs, Dataset(scratch, peer, Path(build_probe(scratch)).read_bytes()) as data:
+        nodes = populate(cluster, data, NODES)
+        nodes[0].run("store", "wait", limit=TIMEOUT)
+        nodes[0].wait_can_lose(1)
+        # Drops the local copies of blocks that are in the external store.
+        for node in nodes:
+            node.run("gc", "--free-now", limit=TIMEOUT)
+        data.verify(nodes[0], "GC")
+        data.write(nodes[0], "GC", only=JOURNALED)
+        kill(*nodes)
+    kinds = {kind.name: {field: getattr(kind, field) for field in kind.saved} for kind in data.kinds.values()}
+    manifest = {"time": int(time.time()), "generation": data.generation, "kinds": kinds}
+    (cluster.directory / "manifest.txt").write_text(pprint.pformat(manifest))
+    shutil.copytree(data.kinds[ExternalStore].directory, cluster.directory / "store")
+
+    def without_caches(entry):
+        parts = Path(entry.name).parts
+        is_cache = parts[1:] in [("compute",), ("functions",)] or entry.name.endswith("/ballast")
+        return None if is_cache or (len(parts) == 1 and entry.name.endswith(".log")) else entry
+
+    with tarfile.open(FIXTURES / f"{name}.tar.xz", "w:xz", preset=9) as archive:
+        archive.add(cluster.directory, ".", filter=without_caches)
+
+
+@contextlib.contextmanager
+def opened(cluster, scratch):
+    """Starts the nodes of an archive that was unpacked into the cluster's directory, and yields its dataset.
+
+    Locks, keys and objects in the archive expire, so the nodes and the request signer run at the time of the recording.
+    """
+    manifest = ast.literal_eval((cluster.directory / "manifest.txt").read_text())
+    offset, now = manifest["time"] + 60 - int(time.time()), botocore.auth.get_current_datetime
+    signing_time = patch.object(botocore.auth, "get_current_datetime", lambda: now() + timedelta(seconds=offset))
+    for number in range(1, NODES + 1):
+        cluster.nodes.append(node := Node(cluster.directory / str(number), number))
+        set_offset(node, offset)
+    with compressible_blobs, signing_time, Dataset(scratch, peer=None, component=None) as data:
+        data.generation, kinds = manifest["generation"], {kind.name: kind for kind in data.kinds.values()}
+        for name, fields in manifest["kinds"].items():
+            vars(kinds[name]).update(fields)
+        start(*cluster.nodes)
+        cluster.nodes[0].run("store", "set", "nas", "dir", "--path", cluster.directory / "store")
+        yield data
+
+
+if __name__ == "__main__":
+    assert WHY_NO_LAB is None, WHY_NO_LAB
+    for peers in made():
+        with contextlib.contextmanager(compute_cluster)([], settings='[tls]\nmode = "off"\n') as recorded:
+            try:
+                record(sys.argv[1], recorded, peers.found())
+            finally:
+                peers.end()
