@@ -98,9 +98,18 @@ fn run(session: &Session) -> Outcome {
         need(&["curl", "psql", "valkey-server"])?;
         super::tools::database_clients()?;
     }
-    if ["ansible", "apps", "ci", "matrix", "netbox", "registry", "vms"]
-        .iter()
-        .any(|name| subject.starts_with(name))
+    if [
+        "ansible",
+        "apps",
+        "ci",
+        "compatibility",
+        "matrix",
+        "netbox",
+        "registry",
+        "vms",
+    ]
+    .iter()
+    .any(|name| subject.starts_with(name))
     {
         need(&[
             "arping",
