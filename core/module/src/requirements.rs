@@ -1,4 +1,4 @@
-//! What a module needs from the operating system.
+//! The privileges and system packages that a module requires.
 
 /// Pass it to [`Manifest::declare`](crate::Manifest::declare), and `stead service install` provides it.
 #[derive(Clone, Debug, PartialEq, Eq)]
