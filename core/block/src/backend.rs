@@ -109,6 +109,9 @@ pub trait Upload: Send + Sync {
 
     /// Syncs the backend. Fails if any block of this upload may have been lost.
     fn commit(&mut self) -> Result<(), BlockError>;
+
+    /// Lets the following blocks use the space that the backend keeps from client writes, if it has any.
+    fn use_reserve(&mut self) {}
 }
 
 /// The capabilities of a backend.

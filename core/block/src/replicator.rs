@@ -46,4 +46,9 @@ pub trait Replicator: Send + Sync + 'static {
 
     /// Starts replicating blocks that are readable from `store` but may not be durable yet.
     fn replicate(&self, store: &BlockStore, batch: Batch) -> Replication;
+
+    /// Like [`Self::replicate`], but uses the peers' disk reserves if there is no quorum without them.
+    fn replicate_with_reserve(&self, store: &BlockStore, batch: Batch) -> Replication {
+        self.replicate(store, batch)
+    }
 }

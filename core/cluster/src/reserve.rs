@@ -1,4 +1,4 @@
-//! Appends that may use the disk reserve: those that free a full disk, key revocations and changes to accounts.
+//! Appends that may use the disk reserve: those that free a full disk, keep its data readable, or change access.
 
 use stead_event::Body;
 use stead_log::Append;
@@ -20,10 +20,13 @@ const RECOVERY: [(&str, &str); 3] = [
     ("databases", "configured"),
     ("volumes", "snapshot-deleted"),
 ];
+/// Modules with journals, and the events without which their data can be neither read nor backed up.
+const JOURNAL_OWNERS: [&str; 2] = ["databases", "volumes"];
+const JOURNAL_KINDS: [&str; 3] = ["attached", "checkpointed", "detached"];
 /// Prefix of the bucket documents that are snapshots.
 const SNAPSHOT_DOCUMENT: &str = "stead-snapshot/";
 
-/// Whether the append only releases data or changes access, and enough of the reserve is left to apply it.
+/// Whether the append may use the reserve, and enough of it is left to apply it.
 pub(crate) fn admits(append: &Append, space: &Space) -> bool {
     let required = append
         .events
@@ -43,7 +46,9 @@ pub(crate) fn admits(append: &Append, space: &Space) -> bool {
             Body::Ext(ext) if ext.owner == PRUNE_OWNER => Some(bytes.max(PRUNE_BYTES)),
             Body::Ext(ext)
                 if ext.envelope().is_some_and(|envelope| {
-                    envelope.deletes || RECOVERY.contains(&(&ext.owner, &envelope.kind))
+                    envelope.deletes
+                        || RECOVERY.contains(&(&ext.owner, &envelope.kind))
+                        || JOURNAL_OWNERS.contains(&&*ext.owner) && JOURNAL_KINDS.contains(&&*envelope.kind)
                 }) =>
             {
                 Some(DELETE_BYTES)

@@ -121,8 +121,9 @@ pages! {
         "Check the webhook's URL in stead.toml and the service behind it.";
     DISK_FULL = 50: "The disk is full",
         "The write would use the node's reserved disk space. Nothing was stored. Reads still work.",
-        "Delete objects, then run `stead gc --free-now`, which permanently discards deleted and overwritten objects. \
-         If that fails too, free 16 MiB on the data directory's disk first. Writes resume automatically.";
+        "Delete objects, tables, volumes or snapshots. Then run `stead gc --free-now`, which permanently discards \
+         deleted and overwritten data. If that fails too, free 16 MiB on the data directory's disk first. \
+         Writes resume automatically.";
     BUSY = 51: "Too many pending writes",
         "The write queue is full. Nothing was stored.",
         "Retry later with fewer concurrent requests.";

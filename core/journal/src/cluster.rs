@@ -118,8 +118,14 @@ impl Journals {
             candidates.online.retain(|node| Some(node) != unreachable);
         }
         let count = candidates.topology.choose(&mut candidates.online);
-        self.create_on(&candidates.online, candidates.required, count)
-            .await
+        let (nodes, required) = (&candidates.online, candidates.required);
+        match self.create_on(nodes, required, count).await {
+            Err(JournalError::Full) => self
+                .create_with(Operation::CreateInReserve, nodes, required, count)
+                .await
+                .or(Err(JournalError::Full)),
+            result => result,
+        }
     }
 
     /// Creates a journal to [switch](Writer::switch) to, if a replica has failed or left, or if other members would

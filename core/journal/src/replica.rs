@@ -5,14 +5,16 @@
 //! records. It refuses appends, which makes a running writer move to a new journal.
 
 use crate::segments::{Segments, WATERMARK_FILE, encode_watermark};
+use crate::writer::MIN_RECORD_COST;
 use crate::{JournalError, frame};
 use bytes::Bytes;
+use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use stead_runtime::Space;
+use stead_runtime::{Space, SpaceHold};
 
 const SEGMENT_BYTES: u64 = 8 << 20;
 /// Small appends extend the file by this many zeros, so that most syncs write no file system metadata.
@@ -29,6 +31,8 @@ pub(crate) struct Replica {
     /// The sequence number after the last synced record.
     pub end: u64,
     sealed: bool,
+    /// The space for storing the records before each sequence number as blocks.
+    holds: VecDeque<(u64, SpaceHold)>,
     /// The writer's last request, or the time of loading.
     pub renewed: Instant,
 }
@@ -52,7 +56,7 @@ impl Replica {
     }
 
     /// Opens an existing replica, and drops a torn tail.
-    pub fn load(dir: PathBuf, now: Instant) -> io::Result<Self> {
+    pub fn load(dir: PathBuf, space: &Space, now: Instant) -> io::Result<Self> {
         let segments = Segments::list(&dir)?;
         let (extent, mut tail) = (segments.tail()?, None);
         if extent.damaged {
@@ -72,7 +76,13 @@ impl Replica {
             });
         }
         sync_directory(&dir)?;
+        let files = segments
+            .starts
+            .iter()
+            .filter_map(|first| fs::metadata(segments.path(*first)).ok());
+        let hold = space.hold(files.map(|file| file.len()).sum());
         Ok(Self {
+            holds: [(extent.end, hold)].into(),
             sealed: dir.join(SEALED_FILE).try_exists()?,
             segments,
             watermark: None,
@@ -142,6 +152,7 @@ impl Replica {
             return Err(JournalError::unavailable("the journal replica is damaged"));
         }
         (self.renewed, self.checkpoint) = (now, checkpoint.max(self.checkpoint));
+        while self.holds.pop_front_if(|(end, _)| *end <= checkpoint).is_some() {}
         if checkpoint > self.end
             || (checkpoint == self.end && self.tail.as_ref().is_some_and(|tail| tail.used > 0))
         {
@@ -172,6 +183,8 @@ impl Replica {
             }
             self.write(&frames[known.iter().sum()..])?;
             self.end += new.len() as u64;
+            let cost: usize = new.iter().map(|size| MIN_RECORD_COST.max(*size)).sum();
+            self.holds.push_back((self.end, space.hold(cost as u64)));
             self.write_watermark()?;
         }
         Ok(self.end)

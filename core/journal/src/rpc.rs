@@ -23,6 +23,8 @@ pub(crate) static THREADS: Threads = Threads::new(16);
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Operation {
     Create,
+    /// Creates a replica even on a full disk. It grants leases, which reads need, but takes no records until there is space.
+    CreateInReserve,
     Append {
         first: u64,
         frames: Bytes,
@@ -91,13 +93,13 @@ impl Journals {
         join_all(nodes.iter().map(|node| self.request(node, id, operation.clone()))).await
     }
 
-    /// Only `Create` makes a replica. A fenced writer therefore cannot revive one that was removed.
+    /// Only `Create` and `CreateInReserve` make a replica. A fenced writer therefore cannot revive one that was removed.
     fn handle(&self, id: &str, operation: Operation) -> Outcome {
         if hex::decode_to_slice(id, &mut [0; ID_BYTES]).is_err() {
             return Err(JournalError::unavailable("invalid journal id"));
         }
-        if let Operation::Create = operation {
-            if !self.space.admits(0) {
+        if let Operation::Create | Operation::CreateInReserve = operation {
+            if matches!(operation, Operation::Create) && !self.space.admits(0) {
                 return Err(JournalError::Full);
             }
             Replica::create(&self.dir.join(id))?;
@@ -106,7 +108,7 @@ impl Journals {
         let (mut replica, mut response) = (replica.lock(), Response::default());
         let now = self.now();
         match operation {
-            Operation::Create => {}
+            Operation::Create | Operation::CreateInReserve => {}
             Operation::Append {
                 first,
                 frames,
@@ -128,7 +130,11 @@ impl Journals {
         if let Some(replica) = loaded.get(id) {
             return Ok(replica.clone());
         }
-        let replica = Arc::new(Mutex::new(Replica::load(self.dir.join(id), self.now())?));
+        let replica = Arc::new(Mutex::new(Replica::load(
+            self.dir.join(id),
+            &self.space,
+            self.now(),
+        )?));
         loaded.insert(id.to_owned(), replica.clone());
         Ok(replica)
     }
@@ -142,6 +148,17 @@ impl Journals {
     /// Creates an empty journal on up to `wanted` of the candidates, in order of preference.
     pub(crate) async fn create_on(
         self: &Arc<Self>,
+        candidates: &[NodeId],
+        required: usize,
+        wanted: usize,
+    ) -> Result<Descriptor, JournalError> {
+        self.create_with(Operation::Create, candidates, required, wanted)
+            .await
+    }
+
+    pub(crate) async fn create_with(
+        self: &Arc<Self>,
+        operation: Operation,
         mut candidates: &[NodeId],
         required: usize,
         wanted: usize,
@@ -156,7 +173,7 @@ impl Journals {
             let (nodes, rest) = candidates.split_at(candidates.len().min(wanted - journal.replicas.len()));
             for (node, outcome) in nodes
                 .iter()
-                .zip(self.request_each(nodes, &journal.id, Operation::Create).await)
+                .zip(self.request_each(nodes, &journal.id, operation.clone()).await)
             {
                 match outcome {
                     Ok(_) => journal.replicas.push(node.clone()),

@@ -22,7 +22,7 @@ const RETRY: Duration = Duration::from_millis(250);
 
 const BATCH_BYTES: usize = 2 << 20;
 /// The least that a record adds to the backlog. This also bounds the number of records.
-const MIN_RECORD_COST: usize = 4096;
+pub(crate) const MIN_RECORD_COST: usize = 4096;
 
 /// The writing end of a journal. Dropping it stops replication and lets the lease expire.
 pub struct Writer {

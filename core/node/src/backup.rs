@@ -88,8 +88,8 @@ pub fn require_complete(created: &Created) -> Result<(), Failure> {
     let Some(first) = created.missing.names.first() else {
         return Ok(());
     };
-    let objects = count(created.missing.names.len() as u64, "object");
-    let message = format!("the snapshot is incomplete: the cluster could not read {objects}");
+    let items = count(created.missing.names.len() as u64, "item");
+    let message = format!("the snapshot is incomplete: the cluster could not supply {items}");
     let message = with_names(
         message,
         [format!("{first:?}")],

@@ -20,6 +20,6 @@ pub use buffers::{Buffer, Buffers, keep_large_buffers};
 pub use clock::{Clock, ManualTime, TimeSource};
 pub use opaque::Opaque;
 pub use rng::Rng;
-pub use space::{Space, free_bytes, total_bytes};
+pub use space::{Space, SpaceHold, free_bytes, total_bytes};
 pub use tasks::{Shutdown, TaskInfo, TaskKind, Tasks, Threads, blocking, blocking_behind};
 pub use timers::scaled;

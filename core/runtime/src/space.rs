@@ -3,6 +3,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The part of the reserve that even checkpoints leave free, for sign-ins, deletes and GC.
+const FLOOR_BYTES: u64 = 14 << 20;
 
 /// Bytes that an unprivileged process can still write in the file system that holds `path`.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {
@@ -19,33 +23,67 @@ pub fn total_bytes(path: &Path) -> io::Result<u64> {
 /// The free space of a data directory, with a reserve that client writes may not touch: what is written
 /// for them already (log, views, consensus) must still find room.
 #[derive(Clone, Debug)]
-pub struct Space(Arc<(PathBuf, u64)>);
+pub struct Space(Arc<Disk>);
+
+#[derive(Debug)]
+struct Disk {
+    path: PathBuf,
+    reserve: u64,
+    /// The sum of all [`SpaceHold`]s.
+    held: AtomicU64,
+}
+
+/// Keeps space from client writes until it is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct SpaceHold(Space, u64);
+
+impl Drop for SpaceHold {
+    fn drop(&mut self) {
+        self.0.0.held.fetch_sub(self.1, Ordering::Relaxed);
+    }
+}
 
 impl Space {
     /// Watches the file system of `path`, keeping `reserve` bytes.
     pub fn new(path: &Path, reserve: u64) -> Self {
-        Self(Arc::new((path.to_owned(), reserve)))
+        Self(Arc::new(Disk {
+            path: path.to_owned(),
+            reserve,
+            held: AtomicU64::new(0),
+        }))
     }
 
-    /// Whether a client's `bytes` still fit above the reserve. Where the question itself fails the answer
-    /// is yes: the write will meet the error and name it.
+    /// Whether a client's `bytes` fit above the reserve and all holds. True if the free space is unknown: the write will
+    /// then report the error.
     pub fn admits(&self, bytes: u64) -> bool {
-        let (path, reserve) = &*self.0;
-        free_bytes(path).map_or(true, |free| free >= reserve.saturating_add(bytes))
+        let held = self.0.held.load(Ordering::Relaxed);
+        self.has(self.reserve().saturating_add(held).saturating_add(bytes))
+    }
+
+    /// Whether `bytes` of a checkpoint fit. It stores acknowledged writes, so it may use holds and most of the reserve.
+    pub fn admits_checkpoint(&self, bytes: u64) -> bool {
+        self.has(self.reserve().min(FLOOR_BYTES).saturating_add(bytes))
+    }
+
+    /// Sets space aside for a later checkpoint.
+    pub fn hold(&self, bytes: u64) -> SpaceHold {
+        self.0.held.fetch_add(bytes, Ordering::Relaxed);
+        SpaceHold(self.clone(), bytes)
     }
 
     /// Bytes that client writes may not use.
     pub fn reserve(&self) -> u64 {
-        self.0.1
+        self.0.reserve
     }
 
     /// Bytes that are free, the reserve included; `None` where the question fails.
     pub fn free(&self) -> Option<u64> {
-        free_bytes(&self.0.0).ok()
+        free_bytes(&self.0.path).ok()
     }
 
     /// Whether `bytes` of our own (not a client's) still fit, ignoring the reserve.
     pub fn has(&self, bytes: u64) -> bool {
-        free_bytes(&self.0.0).map_or(true, |free| free >= bytes)
+        free_bytes(&self.0.path).map_or(true, |free| free >= bytes)
     }
 }

@@ -53,12 +53,14 @@ impl Databases {
         let (mut to, mut pins) = (None, None);
         if let Some(last) = records.last() {
             let bytes = snapshot.changed_pages() * PAGE_BYTES + records.iter().map(Bytes::len).sum::<usize>();
-            self.host.context().make_space(bytes as u64).await;
+            if !self.host.context().space.admits_checkpoint(bytes as u64) {
+                self.host.context().make_space(bytes as u64).await;
+            }
             let (root, written) = self
                 .storage
                 .tree
                 .clone()
-                .store(snapshot.base.root, snapshot.overlay())
+                .checkpoint(snapshot.base.root, snapshot.overlay())
                 .await?;
             (to, pins) = (
                 Some((
@@ -185,6 +187,7 @@ impl Primary {
             .snapshot
             .rebase(&self.databases.storage.tree, image, snapshot.end);
         state.records.drain(..records.len());
+        self.hold_space(&mut state);
         self.journal.truncate(snapshot.end);
         self.databases.monitor.checkpoints.inc();
         Ok(())
@@ -241,7 +244,8 @@ impl Primary {
         }
         // Idle sessions may keep this primary in memory.
         self.journal.close();
-        self.state.lock().head.snapshot.guard = Default::default();
+        let mut state = self.state.lock();
+        (state.head.snapshot.guard, state.hold) = Default::default();
     }
 
     /// Expires sessions. Returns when the database is idle, or no longer attached to this node.
@@ -249,6 +253,11 @@ impl Primary {
         let (host, mut used) = (&self.databases.host, (0, tokio::time::Instant::now()));
         loop {
             tokio::time::sleep(TICK).await;
+            // A checkpoint returns the space of the journal.
+            let backlog = self.journal.backlog();
+            if backlog > 0 && self.databases.storage.require_space(backlog).is_err() {
+                self.wake.notify_one();
+            }
             let is_ours = self
                 .databases
                 .is_writer(&self.name, self.id, &host.context().node);

@@ -20,7 +20,7 @@ pub fn times(records: &[Bytes]) -> Result<Vec<Timestamp>, Error> {
 
 /// Stores records as one blob, each after its length as 32 little-endian bits.
 pub async fn store(transaction: &mut Transaction, records: &[Bytes]) -> Result<Option<Blob>, Error> {
-    transaction.keep_blocks_off_witnesses();
+    transaction.use_reserve();
     let mut content = Vec::new();
     for record in records {
         content.put_u32_le(record.len() as u32);

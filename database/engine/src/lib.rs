@@ -10,6 +10,7 @@ mod checkpoint;
 mod engine;
 mod error;
 mod files;
+mod freelist;
 mod history;
 mod monitor;
 mod pragmas;

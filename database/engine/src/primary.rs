@@ -14,14 +14,18 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::Timestamp;
+use stead_image::tree::PAGE_BYTES;
 use stead_journal::{Descriptor, JournalError, Writer};
 use stead_module::state::Position;
+use stead_runtime::SpaceHold;
 use tokio::sync::{Notify, OwnedMutexGuard, watch};
 use tokio_util::sync::CancellationToken;
 
 /// A checkpoint starts at either size, and writers wait for it at twice as much.
 const CHECKPOINT_BYTES: usize = 32 << 20;
 const CHECKPOINT_PAGES: usize = 4096;
+/// A record that the journal refuses ends the primary, so admission allows for padding and concurrent writes.
+const MARGIN_BYTES: usize = 1 << 20;
 /// A primary that cannot reach its journal's quorum for this long gives the database up.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -37,6 +41,8 @@ pub struct State {
     pub head: Head,
     /// The records since the last checkpoint.
     pub records: Vec<Bytes>,
+    /// The space for storing the changed pages. The journal holds that for the records.
+    pub hold: Option<SpaceHold>,
 }
 
 /// A thread that runs several transactions lends it to each in turn.
@@ -82,6 +88,7 @@ impl Primary {
             state: Mutex::new(State {
                 head: Head { snapshot, version },
                 records: Vec::new(),
+                hold: None,
             }),
             write_lock: Arc::default(),
             waiters: Arc::default(),
@@ -137,19 +144,34 @@ impl Primary {
         Ok(Arc::new(lock))
     }
 
-    /// Commits a transaction as a record. The caller holds the write lock.
+    /// A changed page is stored in the journal, the history and the image. Part of the backlog may not be written yet.
+    pub fn space_for(&self, pages: usize) -> usize {
+        3 * pages * PAGE_BYTES + self.journal.backlog() + MARGIN_BYTES
+    }
+
+    /// Fails unless the disk has space for a transaction that changes `pages`. Blocking.
+    pub fn make_space(&self, pages: usize) -> Result<(), Error> {
+        let storage = &self.databases.storage;
+        storage.require_space(self.space_for(pages)).or_else(|_| {
+            tokio::runtime::Handle::current().block_on(self.checkpoint())?;
+            storage.make_space(self.space_for(pages))
+        })
+    }
+
+    pub fn hold_space(&self, state: &mut State) {
+        let bytes = state.head.snapshot.changed_pages() * PAGE_BYTES;
+        state.hold = Some(self.databases.host.context().space.hold(bytes as u64));
+    }
+
+    /// Commits a transaction as a record. The caller holds the write lock, and has [made space](Self::make_space).
     pub fn append(&self, record: &[u8], size: u64, pages: Pages) -> Result<(), Error> {
-        let changed = self.state.lock().head.snapshot.changed_pages() + pages.len();
-        // The changes need space in the journal, and again as blocks.
-        self.databases
-            .storage
-            .make_space(2 * changed * stead_image::tree::PAGE_BYTES)?;
         let mut state = self.state.lock();
         if self.stopped.is_cancelled() {
             return Err(self.moved());
         }
         state.records.push(self.journal.append(&[record]).1);
         state.head.snapshot.advance(size, pages);
+        self.hold_space(&mut state);
         self.publish(&mut state);
         drop(state);
         if self.is_behind(1) {

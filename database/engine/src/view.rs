@@ -5,17 +5,22 @@
 
 use crate::Error;
 use crate::files::Storage;
+use crate::freelist;
 use crate::primary::{Head, Primary};
+use crate::routing::HEADROOM_BYTES;
 use crate::snapshot::{PAGE, Pages, Snapshot};
 use crate::state::Image;
 use crate::vfs::File;
 use std::ops::Range;
 use std::sync::Arc;
 use stead_block::Written;
+use stead_image::overlay::Extent;
 use stead_journal::MAX_RECORD_BYTES;
 use tokio::runtime::Handle;
 
 const SPILL_PAGES: usize = 2048;
+/// On a nearly full disk, a transaction that frees this many pages returns their space.
+const TRIM_PAGES: u64 = 256;
 /// SQLite increments this field of the file header in each commit, and restores it in a rollback.
 const CHANGE_COUNTER: u64 = 24;
 
@@ -133,6 +138,46 @@ impl View {
         Ok(image)
     }
 
+    /// Whether the transaction frees pages whose space the disk needs.
+    fn should_trim(&mut self) -> Result<bool, Error> {
+        if self.spilled.is_some() || self.size == 0 || self.size > self.head.snapshot.size {
+            return Ok(false);
+        }
+        let mut before = [0; 4];
+        self.head
+            .snapshot
+            .read(&self.storage.tree, freelist::FREE_PAGES, &mut before)?;
+        let free =
+            freelist::number(self, freelist::FREE_PAGES)? + (self.head.snapshot.size - self.size) / PAGE;
+        let wanted = match free.saturating_sub(u32::from_be_bytes(before).into()) {
+            0 => return Ok(false),
+            TRIM_PAGES.. => HEADROOM_BYTES,
+            _ => self.writer()?.space_for(self.dirty.len()),
+        };
+        Ok(self.storage.require_space(wanted).is_err())
+    }
+
+    /// Commits as a checkpoint without the unused pages. Unlike a journal record, that works on a full disk.
+    fn commit_trimmed(&mut self, primary: &Primary) -> Result<(), Error> {
+        let (unused, runtime) = (freelist::leaves(self)?, Handle::current());
+        runtime.block_on(primary.checkpoint())?;
+        let mut snapshot = primary.head().snapshot;
+        snapshot.advance(self.size, std::mem::take(&mut self.dirty));
+        let mut overlay = snapshot.overlay();
+        for range in unused {
+            overlay.insert(Extent::new(range, None));
+        }
+        let (root, pins) =
+            runtime.block_on(self.storage.tree.clone().checkpoint(snapshot.base.root, overlay))?;
+        runtime.block_on(primary.commit_image(
+            Image {
+                size: self.size,
+                root,
+            },
+            &[Arc::new(pins)],
+        ))
+    }
+
     /// Publishes the transaction that SQLite has just ended, unless it was rolled back. Returns whether it did.
     pub fn commit(&mut self) -> Result<bool, Error> {
         if !self.is_dirty() {
@@ -153,6 +198,11 @@ impl View {
                 .databases
                 .check_quota(self.size - self.head.snapshot.size)?;
         }
+        if self.should_trim()? {
+            self.commit_trimmed(&primary)?;
+            self.refresh();
+            return Ok(true);
+        }
         let record = match self.spilled {
             None => Some(
                 self.head
@@ -162,7 +212,10 @@ impl View {
             Some(_) => None,
         };
         match record.filter(|record| record.len() <= MAX_RECORD_BYTES) {
-            Some(record) => primary.append(&record, self.size, std::mem::take(&mut self.dirty))?,
+            Some(record) => {
+                primary.make_space(self.dirty.len())?;
+                primary.append(&record, self.size, std::mem::take(&mut self.dirty))?;
+            }
             None => {
                 let image = self.spill()?;
                 let pins = self.spilled.as_ref().map_or(&[][..], |spilled| &spilled.pins);

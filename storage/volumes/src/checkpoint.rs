@@ -85,6 +85,7 @@ async fn maintain(volumes: &Volumes, disk: &Disk) {
         if pending.is_empty() {
             clean_at = now;
         } else if wanted
+            || disk.is_full()
             || disk.journal.backlog() >= CHECKPOINT_BYTES
             || now >= clean_at + CHECKPOINT_INTERVAL
         {

@@ -254,12 +254,22 @@ impl Disk {
     /// Waits until the records before `end` are durable.
     pub async fn flush(&self, end: u64) -> Result<(), Failure> {
         self.bounded(async {
-            self.journal
-                .flush(end)
-                .await
-                .map_err(|error| self.journal_failure(error))
+            match self.journal.flush(end).await {
+                // This node accepts only discards now, so the checkpoints cannot exhaust the reserve.
+                Err(JournalError::Full) if self.is_full() => self.sync().await,
+                result => result.map_err(|error| self.journal_failure(error)),
+            }
         })
         .await
+    }
+
+    /// Whether the node's disk lacks the space for the backlog.
+    pub fn is_full(&self) -> bool {
+        !self
+            .host
+            .context()
+            .store
+            .has_space_for(self.journal.backlog() as u64)
     }
 
     /// Waits for a checkpoint of all writes so far.

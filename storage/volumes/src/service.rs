@@ -136,18 +136,18 @@ impl Volumes {
         }
     }
 
-    /// Stores `overlay` on top of `root`. Hold the result until the commit, because it pins the new blocks.
+    /// Stores journal records on top of `root`. Hold the result until the commit, because it pins the new blocks.
     pub(crate) async fn store(
         &self,
         tree: Arc<Tree>,
         root: Option<Link>,
         overlay: Overlay,
     ) -> Result<(Option<Link>, Arc<stead_block::Written>), Failure> {
-        let mut result = tree.clone().store(root, overlay.clone()).await;
+        let mut result = tree.clone().checkpoint(root, overlay.clone()).await;
         if matches!(result, Err(BlockError::Full))
             && self.host.context().make_space(CHECKPOINT_BYTES as u64).await
         {
-            result = tree.store(root, overlay).await;
+            result = tree.checkpoint(root, overlay).await;
         }
         result
             .map(|(root, pins)| (root, Arc::new(pins)))

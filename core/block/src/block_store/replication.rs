@@ -15,6 +15,7 @@ pub(super) struct Pipeline {
     batch: Batch,
     batch_bytes: u64,
     in_flight: VecDeque<Replication>,
+    pub uses_reserve: bool,
 }
 
 impl Pipeline {
@@ -28,6 +29,7 @@ impl Pipeline {
             },
             batch_bytes: 0,
             in_flight: VecDeque::new(),
+            uses_reserve: false,
         }
     }
 
@@ -61,7 +63,10 @@ impl Pipeline {
         };
         let batch = std::mem::replace(&mut self.batch, next);
         if !batch.is_empty() {
-            self.in_flight.push_back(self.replicator.replicate(store, batch));
+            self.in_flight.push_back(match self.uses_reserve {
+                true => self.replicator.replicate_with_reserve(store, batch),
+                false => self.replicator.replicate(store, batch),
+            });
         }
     }
 

@@ -80,6 +80,14 @@ impl BlockWriter {
         }
     }
 
+    /// Lets the following blocks use disk reserves. Only for writes that are already acknowledged, or that free space.
+    pub fn use_reserve(&mut self) {
+        self.upload.use_reserve();
+        if let Some(replication) = &mut self.replication {
+            replication.uses_reserve = true;
+        }
+    }
+
     /// Backdates the following blocks, so that a replica has the age of its source.
     pub fn set_age(&mut self, age: Duration) {
         self.age = age;

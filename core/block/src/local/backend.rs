@@ -89,6 +89,7 @@ impl Backend for PackStore {
             inner: self.0.clone(),
             keys: Vec::new(),
             dirty_bytes: 0,
+            uses_reserve: false,
         })
     }
 
@@ -109,7 +110,7 @@ impl Backend for PackStore {
     }
 }
 
-/// Spreads blocks over all disks, and never uses their reserved space.
+/// Spreads blocks over all disks.
 struct PackUpload {
     inner: Arc<Inner>,
     /// The number of failed directories when the upload started.
@@ -117,12 +118,15 @@ struct PackUpload {
     keys: Vec<Key>,
     /// Bytes written since writeback was last started.
     dirty_bytes: usize,
+    uses_reserve: bool,
 }
 
 impl Upload for PackUpload {
     fn put(&mut self, key: Key, bytes: &Bytes, stored_at: u64) -> Result<(), BlockError> {
-        let inner = &self.inner;
-        if !inner.dirs.admits(bytes.len() as u64, &inner.space) {
+        let (inner, size) = (&self.inner, bytes.len() as u64);
+        let fits =
+            inner.dirs.admits(size, &inner.space) || self.uses_reserve && inner.space.admits_checkpoint(size);
+        if !fits {
             return Err(BlockError::Full);
         }
         self.keys.push(key);
@@ -133,6 +137,10 @@ impl Upload for PackUpload {
             inner.begin_writeback();
         }
         Ok(())
+    }
+
+    fn use_reserve(&mut self) {
+        self.uses_reserve = true;
     }
 
     fn commit(&mut self) -> Result<(), BlockError> {

@@ -60,7 +60,7 @@ impl PackStore {
             .iter()
             .map(|path| free_bytes(path).unwrap_or(0).saturating_sub(space.reserve()));
         // The data directory's disk must still take the event.
-        space.admits(bytes) || space.admits(0) && free.sum::<u64>() >= bytes
+        space.admits(bytes) || space.admits(0) && disks.len() > 1 && free.sum::<u64>() >= bytes
     }
 
     /// Free and total bytes of the file systems that packs are in, each counted once.

@@ -187,6 +187,8 @@ pub(crate) enum Request {
     ListIn(Vec<u16>, Option<Cid>, WireId),
     Get(Vec<Cid>),
     Put(#[serde(with = "whole::blocks")] Vec<(Cid, Bytes)>),
+    /// Like `Put`, but may use the receiver's disk reserve.
+    PutInReserve(#[serde(with = "whole::blocks")] Vec<(Cid, Bytes)>),
     /// Confirms which blocks the receiver owns and stores.
     Promise(Vec<Cid>),
     /// Gets the time since each block was last stored or used.

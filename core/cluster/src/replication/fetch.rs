@@ -238,7 +238,7 @@ impl Fetching<'_> {
     /// Stores the valid blocks and returns their count.
     async fn keep(&self, blocks: Vec<(Cid, Bytes)>) -> io::Result<u64> {
         let (store, ages, came) = (self.store.clone(), self.ages.clone(), blocks.len());
-        let wrong = blocking(move || store_verified(&store, blocks, &ages)).await;
+        let wrong = blocking(move || store_verified(store.local_writer(), blocks, &ages)).await;
         let wrong = wrong.map_err(io::Error::other)?;
         for cid in &wrong {
             // Another peer may have a valid replica.

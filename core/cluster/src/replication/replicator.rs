@@ -35,6 +35,29 @@ impl MeshReplicator {
         Self { replication, runtime }
     }
 
+    fn start(&self, store: &BlockStore, batch: Batch, use_reserve: bool) -> Copying {
+        let (answer, copying) = oneshot::channel();
+        let Some(replication) = self
+            .replication
+            .upgrade()
+            .filter(|replication| !replication.consensus.alone())
+        else {
+            let _ = answer.send(Ok(()));
+            return copying;
+        };
+        let store = store.clone();
+        let _within = self.runtime.enter(); // the caller may be a thread of its own
+        let tasks = replication.consensus.tasks.clone();
+        tasks.spawn(TaskKind::Core, "copies-out", async move {
+            let mut result = write::replicate(Request::Put, &replication, &store, &batch).await;
+            if result.is_err() && use_reserve {
+                result = write::replicate(Request::PutInReserve, &replication, &store, &batch).await;
+            }
+            let _ = answer.send(result);
+        });
+        copying
+    }
+
     /// Sends hedged requests to the owners, then to the other peers. The first valid reply wins.
     async fn fetch_one(replication: &Replication, cid: Cid) -> Option<Fetched> {
         let epoch = replication.epoch();
@@ -163,21 +186,10 @@ impl Replicator for MeshReplicator {
     }
 
     fn replicate(&self, store: &BlockStore, batch: Batch) -> Copying {
-        let (answer, copying) = oneshot::channel();
-        let Some(replication) = self
-            .replication
-            .upgrade()
-            .filter(|replication| !replication.consensus.alone())
-        else {
-            let _ = answer.send(Ok(()));
-            return copying;
-        };
-        let store = store.clone();
-        let _within = self.runtime.enter(); // the caller may be a thread of its own
-        let tasks = replication.consensus.tasks.clone();
-        tasks.spawn(TaskKind::Core, "copies-out", async move {
-            let _ = answer.send(write::replicate(&replication, &store, &batch).await);
-        });
-        copying
+        self.start(store, batch, false)
+    }
+
+    fn replicate_with_reserve(&self, store: &BlockStore, batch: Batch) -> Copying {
+        self.start(store, batch, true)
     }
 }

@@ -310,7 +310,7 @@ pub(super) async fn rebuild(
                     continue;
                 };
                 let keeping = store.clone();
-                let kept = blocking(move || keep(&keeping, vec![(piece, restored)])).await;
+                let kept = blocking(move || keep(keeping.local_writer(), vec![(piece, restored)])).await;
                 kept.map_err(io::Error::other)?;
                 made += 1;
                 // The source shards count towards the rate limit.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
-use stead_block::{Block, BlockError, BlockStore};
+use stead_block::{Block, BlockError, BlockStore, BlockWriter};
 use stead_event::{Cid, NodeId, cids};
 use stead_runtime::{Threads, blocking};
 
@@ -33,6 +33,19 @@ pub(crate) async fn send(
     node: &NodeId,
     names: &[Cid],
 ) -> io::Result<usize> {
+    send_as(Request::Put, replication, store, node, names).await
+}
+
+/// [`Request::Put`] or [`Request::PutInReserve`].
+pub(super) type Put = fn(Vec<(Cid, Bytes)>) -> Request;
+
+pub(super) async fn send_as(
+    put: Put,
+    replication: &Replication,
+    store: &BlockStore,
+    node: &NodeId,
+    names: &[Cid],
+) -> io::Result<usize> {
     let mesh = replication.consensus.mesh().map_err(io::Error::other)?;
     let (mut rest, mut sent) = (names.to_vec(), 0);
     while !rest.is_empty() {
@@ -40,7 +53,7 @@ pub(crate) async fn send(
         let (blocks, left) = blocking(move || read_some(&store, batch)).await;
         rest = left;
         sent += blocks.len();
-        match mesh.request(node, &Request::Put(blocks), REQUEST_TIMEOUT).await {
+        match mesh.request(node, &put(blocks), REQUEST_TIMEOUT).await {
             Ok(Reply::Done) => {}
             Ok(other) => return Err(other.unexpected()),
             Err(error) => return Err(io::Error::other(error)),
@@ -67,8 +80,8 @@ pub(crate) fn read_some(store: &BlockStore, mut names: Vec<Cid>) -> (Vec<(Cid, B
 }
 
 /// Like [`store_verified`], but a hash mismatch is an error.
-pub(crate) fn keep(store: &BlockStore, blocks: Vec<(Cid, Bytes)>) -> Result<(), BlockError> {
-    match store_verified(store, blocks, &BTreeMap::new())?.first() {
+pub(crate) fn keep(writer: BlockWriter, blocks: Vec<(Cid, Bytes)>) -> Result<(), BlockError> {
+    match store_verified(writer, blocks, &BTreeMap::new())?.first() {
         Some(wrong) => Err(BlockError::Mismatch(*wrong)),
         None => Ok(()),
     }
@@ -77,11 +90,10 @@ pub(crate) fn keep(store: &BlockStore, blocks: Vec<(Cid, Bytes)>) -> Result<(), 
 /// Durably stores the blocks that match their CIDs, and returns the other CIDs. A block without an entry in `ages`
 /// counts as new even if it existed, because an event is about to reference it.
 pub(crate) fn store_verified(
-    store: &BlockStore,
+    mut writer: BlockWriter,
     blocks: Vec<(Cid, Bytes)>,
     ages: &BTreeMap<Cid, Duration>,
 ) -> Result<Vec<Cid>, BlockError> {
-    let mut writer = store.local_writer();
     let mut wrong = Vec::new();
     for (cid, bytes) in blocks {
         if !cids::verify(&cid, &bytes) {
@@ -116,11 +128,11 @@ mod tests {
             ]
         };
         assert_eq!(
-            store_verified(&store, sent(), &BTreeMap::new()).expect("is stored"),
+            store_verified(store.local_writer(), sent(), &BTreeMap::new()).expect("is stored"),
             [wrong]
         );
         let here = [first, wrong, last].map(|cid| store.contains(&cid));
         assert_eq!(here, [true, false, true]);
-        assert!(matches!(keep(&store, sent()), Err(BlockError::Mismatch(cid)) if cid == wrong));
+        assert!(matches!(keep(store.local_writer(), sent()), Err(BlockError::Mismatch(cid)) if cid == wrong));
     }
 }

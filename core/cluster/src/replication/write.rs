@@ -4,6 +4,7 @@
 //! ([`super::handoff`]). If one of two owners is offline, a third node stores a temporary replica. Each peer's queue
 //! is bounded; overflow also becomes hints. A write waits for a peer that is known to be offline only if it needs that peer.
 
+use super::transfer::{Put, send_as};
 use super::{Replication, others, send, stripes};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -191,6 +192,7 @@ impl<'a> Waiting<'a> {
 
 /// Sends blocks to their owners and waits for the quorum.
 pub(super) async fn replicate(
+    put: Put,
     replication: &Arc<Replication>,
     store: &BlockStore,
     batch: &Batch,
@@ -204,7 +206,7 @@ pub(super) async fn replicate(
     let (answer, mut answers) = mpsc::channel(batches.len().max(1));
     let mut pending: BTreeSet<NodeId> = batches.keys().cloned().collect();
     for (node, names) in batches {
-        begin(replication, store, node, names, answer.clone());
+        begin(put, replication, store, node, names, answer.clone());
     }
     drop(answer);
     let mut away = BTreeSet::new();
@@ -234,6 +236,7 @@ pub(super) async fn replicate(
 
 /// Starts a transfer in a task. A failure becomes a hint.
 fn begin(
+    put: Put,
     replication: &Arc<Replication>,
     store: &BlockStore,
     node: NodeId,
@@ -252,7 +255,7 @@ fn begin(
         .tasks
         .spawn(TaskKind::Core, "copies-to", async move {
             let going = queue.going.acquire_owned().await;
-            let sent = send(&shared, &store, &node, &names).await;
+            let sent = send_as(put, &shared, &store, &node, &names).await;
             drop(going);
             let sent = match sent {
                 Ok(0) => Some(names),

@@ -190,7 +190,16 @@ impl RpcHandler {
             }
             Request::Put(blocks) => {
                 RPC_THREADS
-                    .run(move || crate::replication::keep(&store, blocks))
+                    .run(move || crate::replication::keep(store.local_writer(), blocks))
+                    .await
+                    .map_err(io::Error::other)?;
+                Reply::Done
+            }
+            Request::PutInReserve(blocks) => {
+                let mut writer = store.local_writer();
+                writer.use_reserve();
+                RPC_THREADS
+                    .run(move || crate::replication::keep(writer, blocks))
                     .await
                     .map_err(io::Error::other)?;
                 Reply::Done
@@ -382,6 +391,7 @@ impl Service for RpcHandler {
             | Request::Digests(..)
             | Request::Get(_)
             | Request::Put(_)
+            | Request::PutInReserve(_)
             | Request::Has(_)
             | Request::Promise(_)
             | Request::Ages(_)) => self.blocks(&membership, &from, request).await,

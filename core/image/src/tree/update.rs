@@ -42,6 +42,18 @@ impl Tree {
         Ok((root, writer.finish().await?))
     }
 
+    /// Like [`Self::store`], but [may use disk reserves](BlockWriter::use_reserve).
+    pub async fn checkpoint(
+        self: Arc<Self>,
+        root: Option<Link>,
+        overlay: Overlay,
+    ) -> Result<(Option<Link>, Written), BlockError> {
+        let mut writer = self.store.writer();
+        writer.use_reserve();
+        let (root, writer) = self.merge(root, overlay, writer).await?;
+        Ok((root, writer.finish().await?))
+    }
+
     /// Like [`Self::store`], but the new blocks are durable only once the writer finishes.
     pub async fn merge(
         self: Arc<Self>,
@@ -155,9 +167,9 @@ impl Tree {
             }
         }
         let stored: usize = blocks.iter().map(|(_, pages)| usize::from(*pages)).sum();
-        if blocks.len() >= MAX_BLOCKS
-            || stored * 100 > MAX_SPACE_PERCENT[region % MAX_SPACE_PERCENT.len()] * live
-        {
+        let is_wasteful = stored * 100 > MAX_SPACE_PERCENT[region % MAX_SPACE_PERCENT.len()] * live;
+        // On a full disk, the copies would take the space that the changes need.
+        if blocks.len() >= MAX_BLOCKS || is_wasteful && self.store.has_space_for((live * PAGE_BYTES) as u64) {
             for content in pages {
                 if let Content::Stored(page) = content {
                     *content = Content::New(self.page(*page)?);

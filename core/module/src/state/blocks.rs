@@ -58,6 +58,12 @@ impl Transaction {
         self.blocks.writer.get_or_insert_with(|| store.writer());
     }
 
+    /// Lets the following blocks [use disk reserves](BlockWriter::use_reserve), and keeps them off witnesses.
+    pub fn use_reserve(&mut self) {
+        self.keep_blocks_off_witnesses();
+        self.blocks.writer.iter_mut().for_each(BlockWriter::use_reserve);
+    }
+
     /// Stores content of any size, reading 1 MiB at a time.
     pub async fn put_blob(&mut self, mut content: impl AsyncRead + Unpin) -> Result<Blob, StateError> {
         let (mut tree, buffers) = (DagBuilder::new(), Buffers::new(IDLE_BUFFERS));

@@ -33,8 +33,6 @@ const LOW_SPACE_RESERVES: u64 = 4;
 const ORPHAN_GRACE: Duration = Duration::from_secs(600);
 /// A replica can arrive after its root was released.
 const LATE_REPLICA_TIMEOUT: Duration = Duration::from_secs(600);
-/// A fold releases a root before its transaction commits, so a run may still see the old row.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Health warns once runs have failed for this long.
 const WARNING_DELAY: Duration = Duration::from_secs(300);
@@ -69,18 +67,6 @@ fn interval(kept: u64, stored: u64, duration: Duration) -> Duration {
         growth if growth >= GROWTH_BYTES.max(kept / 8) => Duration::ZERO,
         growth if growth >= GROWTH_BYTES => scaled(INTERVAL).max(duration * 20),
         _ => scaled(INTERVAL.max(duration * 200)),
-    }
-}
-
-/// Forgets the roots that other rows referenced when a run `started`. Those rows will release them again.
-fn forget_referenced(released: &mut HashMap<Cid, Instant>, referenced: &[Cid], started: Instant) {
-    for root in referenced {
-        if released
-            .get(root)
-            .is_some_and(|at| *at + COMMIT_TIMEOUT < started)
-        {
-            released.remove(root);
-        }
     }
 }
 
@@ -277,7 +263,10 @@ impl Reclaimer {
         if report.unreadable > 0 {
             return Err(Failure::new(codes::BLOCK_DAMAGED, "some referenced blocks are unreadable").into());
         }
-        forget_referenced(&mut state.released, &referenced, started);
+        // The rows that still reference these roots will release them again.
+        for root in &referenced {
+            state.released.remove(root);
+        }
         (state.fresh, state.finished) = (false, Instant::now());
         state.kept = stored.saturating_sub(report.deleted_bytes);
         self.runs.inc();
@@ -295,20 +284,5 @@ impl Reclaim for Reclaimer {
             self.free(bytes, true).await
         });
         tokio::time::timeout(WRITE_TIMEOUT, task).map(drop).boxed()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_run_that_races_with_a_release_does_not_forget_the_root() {
-        let (root, now) = (stead_event::cids::raw(b"root"), Instant::now());
-        let mut released = HashMap::from([(root, now)]);
-        forget_referenced(&mut released, &[root], now + TICK);
-        assert!(released.contains_key(&root));
-        forget_referenced(&mut released, &[root], now + INTERVAL);
-        assert!(released.is_empty());
     }
 }

@@ -22,6 +22,8 @@ use stead_log::{
 /// Nothing is applied with less room than this on the disk, so that a full one is met before a batch and
 /// not within (8 MiB).
 const ROOM: u64 = 8 << 20;
+/// A checkpoint needs this much free space. One that runs out of it closes the views, which stops reads.
+const CHECKPOINT_ROOM: u64 = 2 << 20;
 
 /// What the engine owns.
 pub(crate) struct Core {
@@ -138,6 +140,7 @@ impl Core {
                 if let Some(last) = entries.last() {
                     self.marker = last.marker.clone();
                 }
+                self.shared.modules.released.commit();
                 // Before anybody is answered, and when it can be read: whoever sees the count sees the change.
                 if written.configured {
                     self.shared.count_configured();
@@ -289,6 +292,12 @@ impl Core {
         let progress = self.progress();
         if progress == self.durable {
             return Ok(self.marker.clone());
+        }
+        if !self.options.space.has(CHECKPOINT_ROOM) {
+            return Err(ViewError::Io {
+                what: "checkpoint".into(),
+                source: ErrorKind::StorageFull.into(),
+            });
         }
         self.sync_log_and_blocks()?;
         let database = self.shared.database()?;

@@ -1,0 +1,112 @@
+"""Volumes and databases on full disks can still be read, copied and shrunk."""
+
+import itertools
+import os
+import sqlite3
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from botocore.exceptions import ClientError, ConnectionClosedError
+from databases import sql
+from nbd import connect, content, run, uri
+from nodes import wait_for
+from storage import refused
+from test_full import fill, on_disks
+
+NBD = ("--enable", "nbd")
+MIB = 1 << 20
+RESERVE = 30 * MIB
+
+
+def free(node):
+    disk = os.statvfs(node.data)
+    return disk.f_bavail * disk.f_frsize
+
+
+def leave(node, size):
+    with open(Path(node.data, f"filler-{size}"), "wb") as filler:
+        os.posix_fallocate(filler.fileno(), 0, max(free(node) - size, 1))
+
+
+@pytest.fixture(params=[pytest.param(1, marks=pytest.mark.essential), 3])
+def nodes(cluster, request):
+    add = cluster.add
+    cluster.add = lambda: add(*NBD)
+    for disks in on_disks(cluster, request.param):
+        for node in disks.nodes:
+            leave(node, RESERVE + 70 * MIB)
+        yield disks.nodes
+
+
+def fill_with_objects(nodes):
+    s3, keys = nodes[0].s3(), itertools.count()
+    for size in (8 * MIB, MIB):
+        with suppress(ClientError, ConnectionClosedError):
+            while True:
+                s3.put_object(Bucket="box", Key=str(next(keys)), Body=os.urandom(size))
+
+
+def crash(cluster):
+    for node in cluster.nodes:
+        node.kill()
+        leave(node, RESERVE - MIB)
+    for node in cluster.nodes:
+        node.start(*NBD, wait=False)
+    for node in cluster.nodes:
+        node.wait_ready()
+
+
+def test_a_database_that_filled_the_disk_is_exported_backed_up_and_emptied(cluster, nodes, tmp_path):
+    node, rows = nodes[0], 0
+    node.run("db", "create", "db")
+    sql(node, "db", "create table t (v); create table kept as select randomblob(50000) v")
+    kept = sql(node, "db", "select hex(v) from kept")
+    for size in (4_000_000, 500_000):
+        insert = ("db", "sql", "db", f"insert into t values (randomblob({size}))")
+        while (result := node.run(*insert, check=False)).returncode == 0:
+            rows += 1
+        assert "is full" in result.stderr
+    crash(cluster)
+    [[stored]] = sql(node, "db", "select count(*) from t")
+    assert stored >= rows > 5
+    node.run("db", "export", "db", tmp_path / "db.sqlite")
+    assert sqlite3.connect(tmp_path / "db.sqlite").execute("select count(*) from t").fetchall() == [(stored,)]
+    node.run("backup", "create", tmp_path / "backup")
+
+    sql(node, "db", "delete from t where rowid = 1")
+    sql(node, "db", "drop table t")
+    node.run("gc", "--free-now")
+    wait_for(lambda: all(free(member) > RESERVE + 20 * MIB for member in nodes))
+    sql(node, "db", "create table again as select randomblob(3000000)")
+    assert sql(node, "db", "pragma integrity_check") == [["ok"]]
+    assert sql(node, "db", "select hex(v) from kept") == kept
+
+
+def test_uploads_leave_the_space_that_a_volume_s_journal_needs(cluster, nodes, tmp_path):
+    node, data = nodes[0], os.urandom(20 * MIB)
+    node.run("bucket", "create", "box")
+    node.run("volume", "create", "disk", "--size", "20M")
+    with connect(node, "disk") as client:
+        client.write(0, data)
+        client.call("flush", 0)
+        fill_with_objects(nodes)
+        node.run("backup", "create", tmp_path / "backup")
+    crash(cluster)
+    assert "is full" in refused(node, "db", "create", "db")
+    run("qemu-io", "-f", "raw", "-d", "unmap", "-c", "discard 4k 16M", "-c", "flush", uri(node, "disk"))
+    data = data[:4096] + bytes(16 * MIB) + data[4096 + 16 * MIB :]
+    node.run("volume", "export", "disk", tmp_path / "disk.raw")
+    assert [(tmp_path / "disk.raw").read_bytes() == data, content(node, "disk") == data] == [True, True]
+    wait_for(lambda: free(node) > RESERVE + 8 * MIB)
+
+
+def test_reads_outlast_a_checkpoint_on_a_disk_without_a_free_byte(cluster):
+    for disks in on_disks(cluster, 1):
+        [node] = disks.nodes
+        s3 = node.s3()
+        for number in range(200):
+            s3.create_bucket(Bucket=f"box-{number}")
+        fill(node)
+        wait_for(lambda node=node: "checkpoint failed" in node.log(), 60)
+        assert len(s3.list_buckets()["Buckets"]) == 200
