@@ -46,10 +46,8 @@ impl EventKind for Claimed {
     const KIND: &'static str = "claimed";
 }
 
-/// Asks whether a node has the address.
-#[derive(Serialize, Deserialize)]
-enum Request {
-    HoldsFloatingAddress,
+stead_module::requests! {
+    HoldsFloatingAddress -> bool;
 }
 
 /// The `floating-ip` module.
@@ -81,8 +79,9 @@ impl Module for FloatingIpModule {
             held: Mutex::default(),
             outcome: Mutex::default(),
         });
-        let this = keeper.clone();
-        host.on_rpc(move |Request::HoldsFloatingAddress| std::future::ready(Ok(this.holds())));
+        host.handle(&keeper, |keeper, HoldsFloatingAddress| async move {
+            Ok(keeper.holds())
+        });
         let this = keeper.clone();
         host.health_check(move || {
             let check = |outcome: Result<String, String>| {
@@ -215,14 +214,7 @@ impl Keeper {
         }
         self.release().await;
         if let Some(holder) = &holder {
-            let response = timeout(
-                INTERVAL,
-                self.host
-                    .cluster()
-                    .request_peer(holder, r#""HoldsFloatingAddress""#.into(), INTERVAL),
-            )
-            .await;
-            let is_held = matches!(response, Ok(Ok(answer)) if answer == "true");
+            let is_held = self.host.request(holder, &HoldsFloatingAddress, INTERVAL).await == Ok(true);
             if is_held || seen.0 != revision {
                 *seen = (revision, Instant::now());
             }

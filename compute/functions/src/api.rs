@@ -22,10 +22,9 @@ pub const MAX_CODE_BYTES: usize = 64 << 20;
 const MAX_FUNCTIONS: usize = 500;
 const MAX_RESULT_BYTES: usize = 1 << 20;
 
-/// Asks a node for one function's activity with its lines, or for that of all without them.
-#[derive(Serialize, Deserialize)]
-pub enum Request {
-    FunctionActivity(Option<String>),
+stead_module::requests! {
+    /// Asks for one function's activity with its lines, or for that of all without them.
+    pub GetActivity(Option<String>) as "FunctionActivity" -> HashMap<String, FunctionActivity>;
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -92,8 +91,7 @@ pub fn routes() -> Vec<Endpoint> {
 }
 
 pub fn serve_peers(functions: &Arc<Functions>) {
-    let this = functions.clone();
-    functions.host.on_rpc(move |Request::FunctionActivity(wanted)| {
+    functions.host.handle(functions, |this, GetActivity(wanted)| {
         let all = this.activity.lock();
         let selected = all
             .iter()
@@ -117,10 +115,7 @@ pub fn serve_peers(functions: &Arc<Functions>) {
 async fn describe(functions: &Functions, wanted: Option<String>) -> Result<Vec<FunctionInfo>, Failure> {
     let reports = functions
         .host
-        .broadcast::<HashMap<String, FunctionActivity>>(
-            &Request::FunctionActivity(wanted.clone()),
-            Duration::from_secs(2),
-        )
+        .request_all(&GetActivity(wanted.clone()), Duration::from_secs(2))
         .await;
     let mut found = Vec::new();
     for (name, function) in functions

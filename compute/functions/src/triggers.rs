@@ -1,6 +1,6 @@
 //! Calls functions on schedules and for log events. Of the reachable nodes that run functions, the lowest id does this.
 
-use crate::api::Request as PeerRequest;
+use crate::api::GetActivity;
 use crate::outgoing::boxed;
 use crate::runtime::Functions;
 use crate::server::TRIGGER;
@@ -51,10 +51,7 @@ impl Functions {
     async fn is_elected(&self) -> bool {
         let responses = self
             .host
-            .broadcast::<serde_json::Value>(
-                &PeerRequest::FunctionActivity(Some(String::new())),
-                ELECTION_INTERVAL / 2,
-            )
+            .request_all(&GetActivity(Some(String::new())), ELECTION_INTERVAL / 2)
             .await;
         responses
             .iter()

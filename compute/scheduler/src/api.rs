@@ -2,9 +2,8 @@
 
 pub use crate::agent::sessions::{SessionInput, SessionOutput, SessionRequest};
 
-use crate::agent::logs::Excerpt;
 use crate::agent::sessions::POLL_TIMEOUT;
-use crate::rpc::Request;
+use crate::rpc::{ComputeExchange, ComputeLogs, ComputeOpen};
 use crate::service::{check_access, no_such_service};
 use crate::{NO_NODE, NOT_FOUND, Scheduler, Submission, invalid};
 use futures::future::join_all;
@@ -420,7 +419,7 @@ async fn logs(
         .map(|cursor| cursor.split('.').filter_map(parse).collect());
     let (members, mut requests) = (scheduler.host.cluster().nodes().await, Vec::new());
     for member in members.iter().filter(|member| member.up != Some(false)) {
-        let request = Request::ComputeLogs {
+        let request = ComputeLogs {
             workload: workload.id,
             service: query.service.clone(),
             offsets: offsets.clone(),
@@ -428,9 +427,7 @@ async fn logs(
         requests.push(async {
             (
                 &member.node.0,
-                scheduler
-                    .request::<Vec<Excerpt>>(&member.node.0, request, TIMEOUT)
-                    .await,
+                scheduler.request(&member.node.0, request, TIMEOUT).await,
             )
         });
     }
@@ -502,7 +499,7 @@ async fn open(
         instance = instance.label(),
         "opened a session"
     );
-    let request = Request::ComputeOpen {
+    let request = ComputeOpen {
         owner: owner(&caller, &workload)?,
         kind: scope.1,
         instance: workload.instance_id(instance),
@@ -513,7 +510,7 @@ async fn open(
         instance.node,
         scope
             .scheduler()?
-            .request::<String>(&instance.node, request, TIMEOUT)
+            .request(&instance.node, request, TIMEOUT)
             .await?
     )))
 }
@@ -530,7 +527,7 @@ async fn exchange(
             .split_once('.')
             .ok_or_else(|| invalid("invalid session"))?,
     );
-    let request = Request::ComputeExchange {
+    let request = ComputeExchange {
         owner,
         session: session.to_owned(),
         input,

@@ -1,49 +1,30 @@
 //! Requests between nodes: reports, logs and sessions.
 
 use crate::Scheduler;
-use crate::agent::sessions::{SessionInput, SessionRequest};
+use crate::agent::logs::Excerpt;
+use crate::agent::sessions::{SessionInput, SessionOutput, SessionRequest};
 use crate::state::Peer;
 use futures::future::join_all;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
-use stead_module::{Failure, codes};
+use stead_module::{Failure, Rpc, codes};
 use stead_workload::{Capacity, Kind, Node, Observed};
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-#[derive(Serialize, Deserialize)]
-#[allow(clippy::enum_variant_names)] // Variant names must be unique among modules.
-pub enum Request {
-    /// Asks for a [`Report`] that says which of these paths exist.
-    ComputeReport(BTreeSet<String>),
-    ComputeWake,
+stead_module::requests! {
+    /// Asks for a report that says which of these paths exist.
+    ComputeReport(BTreeSet<String>) -> Report;
+    pub ComputeWake -> ();
     /// Stops the instances of these nodes. Every member responds whether it is still stopping any.
-    ComputeSuspend {
-        nodes: BTreeSet<String>,
-        grace: Duration,
-    },
+    pub ComputeSuspend { nodes: BTreeSet<String>, grace: Duration } -> bool;
     /// Asks for the lines after the given offsets. Without any, it asks for the last ones.
-    ComputeLogs {
-        workload: u64,
-        service: Option<String>,
-        offsets: Option<BTreeMap<u32, u64>>,
-    },
-    ComputeOpen {
-        owner: String,
-        kind: Kind,
-        instance: String,
-        request: SessionRequest,
-    },
-    ComputeExchange {
-        owner: String,
-        session: String,
-        input: SessionInput,
-    },
+    pub ComputeLogs { workload: u64, service: Option<String>, offsets: Option<BTreeMap<u32, u64>> } -> Vec<Excerpt>;
+    pub ComputeOpen { owner: String, kind: Kind, instance: String, request: SessionRequest } -> String;
+    pub ComputeExchange { owner: String, session: String, input: SessionInput } -> SessionOutput;
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -62,78 +43,59 @@ pub struct Survey {
     pub slow: Vec<String>,
 }
 
-pub async fn handle(scheduler: Arc<Scheduler>, request: Request) -> Result<Value, String> {
-    let agent = || scheduler.agent.get().ok_or("this node runs no workloads");
-    let result = match request {
-        Request::ComputeReport(paths) => Ok(json!(
-            agent().map(|agent| agent.report(paths)).unwrap_or_default()
-        )),
-        Request::ComputeWake => {
-            scheduler.wake.notify_one();
-            Ok(Value::Null)
+pub fn serve_peers(scheduler: &Arc<Scheduler>) {
+    const NO_AGENT: &str = "this node runs no workloads";
+    let host = &scheduler.host;
+    host.handle(scheduler, |this, ComputeReport(paths)| async move {
+        Ok(this
+            .agent
+            .get()
+            .map(|agent| agent.report(paths))
+            .unwrap_or_default())
+    });
+    host.handle(scheduler, |this, ComputeWake| async move {
+        this.wake.notify_one();
+        Ok(())
+    });
+    host.handle(scheduler, |this, ComputeSuspend { nodes, grace }| async move {
+        let Some(agent) = this.agent.get() else {
+            return Ok(false);
+        };
+        if nodes.contains(this.node()) {
+            agent.suspension.request(grace);
         }
-        Request::ComputeSuspend { nodes, grace } => {
-            if let Ok(agent) = agent()
-                && nodes.contains(scheduler.node())
-            {
-                agent.suspension.request(grace);
-            }
-            Ok(json!(agent().is_ok_and(|agent| agent.is_suspending())))
-        }
-        Request::ComputeLogs {
-            workload,
-            service,
-            offsets,
-        } => agent()?
-            .read_logs(workload, service, offsets)
-            .await
-            .map(|logs| json!(logs)),
-        Request::ComputeOpen {
-            owner,
-            kind,
-            instance,
-            request,
-        } => agent()?
-            .open_session(owner, kind, &instance, request)
-            .await
-            .map(|id| json!(id)),
-        Request::ComputeExchange {
-            owner,
-            session,
-            input,
-        } => agent()?
-            .exchange(&owner, &session, input)
-            .await
-            .map(|output| json!(output)),
-    };
-    result.map_err(|error| error.to_string())
+        Ok(agent.is_suspending())
+    });
+    host.handle(scheduler, |this, logs: ComputeLogs| async move {
+        let agent = this.agent.get().ok_or(NO_AGENT)?;
+        let excerpts = agent.read_logs(logs.workload, logs.service, logs.offsets);
+        excerpts.await.map_err(|error| error.to_string())
+    });
+    host.handle(scheduler, |this, open: ComputeOpen| async move {
+        let agent = this.agent.get().ok_or(NO_AGENT)?;
+        let session = agent.open_session(open.owner, open.kind, &open.instance, open.request);
+        session.await.map_err(|error| error.to_string())
+    });
+    host.handle(scheduler, |this, request: ComputeExchange| async move {
+        let agent = this.agent.get().ok_or(NO_AGENT)?;
+        let output = agent.exchange(&request.owner, &request.session, request.input);
+        output.await.map_err(|error| error.to_string())
+    });
 }
 
 impl Scheduler {
-    pub(crate) async fn request<T: DeserializeOwned>(
-        self: &Arc<Self>,
+    pub(crate) async fn request<Q: Rpc>(
+        &self,
         node: &str,
-        request: Request,
-        limit: Duration,
-    ) -> Result<T, Failure> {
-        let exchange = async {
-            if node == self.node() {
-                return serde_json::from_value(handle(self.clone(), request).await?)
-                    .map_err(|error| error.to_string());
-            }
-            let response = self
-                .host
-                .cluster()
-                .request_peer(&NodeId(node.to_owned()), json!(request).to_string().into(), limit)
-                .await;
-            serde_json::from_slice(&response.map_err(|error| error.to_string())?)
-                .map_err(|error| error.to_string())
-        };
-        let result = tokio::time::timeout(limit, exchange)
-            .await
-            .unwrap_or_else(|_| Err("the node did not respond".into()));
-        result.map_err(|message| {
-            Failure::new(codes::UNAVAILABLE, message).next("run `stead status`, and try again")
+        request: Q,
+        timeout: Duration,
+    ) -> Result<Q::Response, Failure> {
+        let response = self
+            .host
+            .request(&NodeId(node.to_owned()), &request, timeout)
+            .await;
+        response.map_err(|error| {
+            Failure::new(codes::UNAVAILABLE, error.to_string()).next("run `stead status`, and try again")
         })
     }
 
@@ -148,12 +110,12 @@ impl Scheduler {
             .filter(|member| !member.witness)
             .collect();
         let ask = |node: String, is_down: bool| {
-            let request = Request::ComputeReport(paths.clone());
+            let request = ComputeReport(paths.clone());
             async move {
                 if is_down {
                     None
                 } else {
-                    self.request::<Report>(&node, request, REPORT_TIMEOUT).await.ok()
+                    self.request(&node, request, REPORT_TIMEOUT).await.ok()
                 }
             }
         };

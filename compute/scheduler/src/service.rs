@@ -153,8 +153,7 @@ impl Scheduler {
             cached: Mutex::default(),
             addresses: Addresses(host.settings::<Settings>()?.network),
         });
-        let this = scheduler.clone();
-        host.on_rpc(move |request| rpc::handle(this.clone(), request));
+        rpc::serve_peers(&scheduler);
         let this = scheduler.clone();
         host.spawn_on_leader("coordinator", move || coordinator::run(this.clone()));
         let this = scheduler.clone();

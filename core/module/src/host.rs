@@ -2,8 +2,7 @@
 
 use crate::codes::{self, Code};
 use crate::health::Check;
-use crate::registry::NO_HANDLER;
-use crate::{Failure, Registry};
+use crate::{Failure, MemberError, Registry};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -218,6 +217,7 @@ impl Host {
     }
 
     /// Handles [broadcasts](Self::broadcast). `Q` must be an enum whose variant names no other module uses.
+    /// Prefer [`Self::handle`].
     pub fn on_rpc<Q, R, F>(&self, handler: impl Fn(Q) -> F + Send + Sync + 'static)
     where
         Q: DeserializeOwned,
@@ -228,7 +228,7 @@ impl Host {
     }
 
     /// Sends a request to all members, including this one. Members that do not respond in time are omitted, as are
-    /// witnesses that do not run the module.
+    /// witnesses that do not run the module. Prefer [`Self::request_all`].
     pub async fn broadcast<R: DeserializeOwned>(
         &self,
         request: &(impl Serialize + Sync),
@@ -238,22 +238,16 @@ impl Host {
             Ok(request) => request,
             Err(error) => return vec![(self.context().node.clone(), Err(error.to_string()))],
         };
-        let decode = |bytes: bytes::Bytes| serde_json::from_slice(&bytes).map_err(|error| error.to_string());
-        let mut responses = self
-            .cluster()
-            .broadcast(self.address_request(request), timeout)
-            .await;
-        let is_unhandled =
-            |response: &Result<_, String>| response.as_ref().is_err_and(|error| error.contains(NO_HANDLER));
-        if responses.iter().any(|(_, response)| is_unhandled(response)) {
-            let nodes = self.cluster().nodes().await;
-            responses.retain(|(id, response)| {
-                !is_unhandled(response) || !nodes.iter().any(|node| node.witness && node.node == *id)
-            });
-        }
-        responses
+        self.send_to_all(request, timeout)
+            .await
             .into_iter()
-            .map(|(node, response)| (node, response.and_then(decode)))
+            .filter(|(_, response)| !response.as_ref().is_err_and(MemberError::is_absent))
+            .map(|(node, response)| {
+                (
+                    node,
+                    crate::rpc::decode(response).map_err(|error| error.to_string()),
+                )
+            })
             .collect()
     }
 

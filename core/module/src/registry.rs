@@ -17,7 +17,7 @@ use stead_event::Tenant;
 pub(crate) const NO_HANDLER: &str = "no running module handles this request";
 
 type Entries = Arc<RwLock<Vec<Entry>>>;
-type Response = BoxFuture<'static, Result<Bytes, String>>;
+pub(crate) type Response = BoxFuture<'static, Result<Bytes, String>>;
 /// Returns `None` for a request of another type.
 type HandlerFn = dyn Fn(&[u8]) -> Option<Response> + Send + Sync;
 type CheckFn = dyn Fn() -> Vec<(Code, Check)> + Send + Sync;
@@ -235,7 +235,7 @@ impl Registry {
         self.provide(owner, Arc::new(RpcHandler(Box::new(handler))));
     }
 
-    /// Passes a member's request to the handler that can decode it.
+    /// Passes a member's request to its handler.
     pub fn dispatch(&self, request: &[u8]) -> Response {
         if let Some((tenant, request)) = crate::tenants::addressee(request) {
             let (this, request) = (self.clone(), request.to_vec());
@@ -246,6 +246,9 @@ impl Registry {
                     .map_err(|failure| failure.message)?;
                 core.registry.dispatch(&request).await
             });
+        }
+        if let Some(response) = self.dispatch_by_name(request) {
+            return response;
         }
         let handlers = self.services::<RpcHandler>();
         let response = handlers.iter().find_map(|handler| handler.0(request));

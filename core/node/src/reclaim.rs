@@ -2,7 +2,6 @@
 
 use super::state::NodeState;
 use super::{ballast, collect};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +17,9 @@ const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Garbage threshold for packs when the operator asks for all space back.
 const THOROUGH_PERCENT: u8 = 1;
 
-/// Peer request, as JSON. Older releases reject it as an unknown variant.
-#[derive(Serialize, Deserialize)]
-enum Request {
-    Collect(wire::Collect),
+stead_module::requests! {
+    /// Older releases reject it.
+    Collect(wire::Collect) -> Result<wire::Collected, String>;
 }
 
 /// Makes working space for a collection, and protects uploads that start from now on.
@@ -55,14 +53,10 @@ pub(super) fn discardable_bytes(node: &NodeState) -> Result<u64, stead_module::F
 
 /// Handles collection requests from peers.
 pub(super) fn serve_peers(node: &Arc<NodeState>) {
-    let shared = node.clone();
     node.registry
-        .add_rpc(crate::CORE, move |Request::Collect(options)| {
-            let node = shared.clone();
-            async move {
-                let outcome = collect::run_as_member(&node, options).await;
-                Ok(outcome.map_err(|error| format!("{error}. Next step: {}", error.body.next)))
-            }
+        .handle(crate::CORE, node, |node, Collect(options)| async move {
+            let outcome = collect::run_as_member(&node, options).await;
+            Ok(outcome.map_err(|error| format!("{error}. Next step: {}", error.body.next)))
         });
 }
 
@@ -78,20 +72,14 @@ pub(super) async fn on_all_nodes(
         // The collection runs regardless, and may free the space that a second attempt needs.
         discard_error = discard(node, Discard::Requested).await.err();
     }
-    let request = serde_json::to_vec(&Request::Collect(options))
-        .map_err(|error| ApiError::internal(error.to_string()))?;
-    let mut replies: BTreeMap<_, _> = raft
-        .broadcast(request.into(), TIMEOUT)
-        .await
-        .into_iter()
-        .collect();
+    let mut replies = BTreeMap::from_iter(node.running()?.host.request_all(&Collect(options), TIMEOUT).await);
     let report = |member: NodeStatus| {
         let outcome: Result<wire::Collected, String> = match replies.remove(&member.node) {
-            Some(Ok(reply)) => serde_json::from_slice(&reply).unwrap_or_else(|error| Err(error.to_string())),
-            Some(Err(why)) => Err(format!(
+            Some(Ok(reply)) => reply,
+            Some(Err(why)) if !why.is_absent() => Err(format!(
                 "request rejected ({why}). If the node runs an older release, run `stead gc --retention 0s --grace 0s` there"
             )),
-            None => Err("the node is offline".to_owned()),
+            _ => Err("the node is offline".to_owned()),
         };
         wire::NodeCollected {
             id: member.node.to_string(),

@@ -366,7 +366,7 @@ impl Startup {
         clock::serve_peers(&state);
         machine::serve_peers(&registry);
         raft.on_peer_request(Box::new(move |request| registry.dispatch(&request)));
-        clock::start(ambient, &raft, &context).await;
+        clock::start(ambient, stead_module::Host::new(CORE, core.clone(), None)).await;
         probe::set_probe(&context, &raft);
 
         let (scrubs, read) = (state.scrubs.clone(), state.read.clone());

@@ -5,7 +5,6 @@
 
 use crate::{Accounts, Result};
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,20 +21,33 @@ const RETRY: Duration = Duration::from_secs(2);
 /// The interval at which a lost or damaged keyring file is rewritten from memory.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(30);
 
-#[derive(Serialize, Deserialize)]
-enum Request {
+stead_module::requests! {
     /// Keys, as in the file.
-    KeyringStore(String),
+    KeyringStore(String) -> ();
     /// Asks for keys by id. They are sent separately, so that the mesh authenticates their receiver.
-    KeyringSend(NodeId, Vec<String>),
+    KeyringSend(NodeId, Vec<String>) -> ();
 }
 
 pub fn start(accounts: &Arc<Accounts>) {
-    let this = accounts.clone();
-    accounts.host.on_rpc(move |request| {
-        let this = this.clone();
-        async move { this.handle(request).await.map_err(|error| error.body.detail) }
-    });
+    accounts
+        .host
+        .handle(accounts, |this, KeyringStore(text)| async move {
+            this.update_keyring(&Vec::from_iter(Keyring::parse(&text)), &[])
+                .map_err(|error| error.body.detail)
+        });
+    accounts
+        .host
+        .handle(accounts, |this, KeyringSend(to, ids)| async move {
+            let keys: Vec<_> = ids
+                .iter()
+                .filter_map(|id| this.context().keyring().key(id))
+                .collect();
+            let nodes = this.host.cluster().nodes().await;
+            if !keys.is_empty() && nodes.iter().any(|node| node.node == to && !node.witness) {
+                this.send_keys(&to, &keys).await;
+            }
+            Ok(())
+        });
     let this = accounts.clone();
     accounts.host.spawn("keyring", async move {
         let (context, system) = (this.context(), Tenant::system());
@@ -88,29 +100,10 @@ impl Accounts {
     }
 
     async fn send_keys(&self, node: &NodeId, keys: &[[u8; 32]]) -> bool {
-        let request = json!(Request::KeyringStore(text_of(keys))).to_string();
-        let sent = self
-            .host
-            .cluster()
-            .request_peer(node, request.into(), RPC_TIMEOUT);
-        matches!(tokio::time::timeout(RPC_TIMEOUT, sent).await, Ok(Ok(_)))
-    }
-
-    async fn handle(&self, request: Request) -> Result<()> {
-        match request {
-            Request::KeyringStore(text) => self.update_keyring(&Vec::from_iter(Keyring::parse(&text)), &[]),
-            Request::KeyringSend(to, ids) => {
-                let keys: Vec<_> = ids
-                    .iter()
-                    .filter_map(|id| self.context().keyring().key(id))
-                    .collect();
-                let nodes = self.host.cluster().nodes().await;
-                if !keys.is_empty() && nodes.iter().any(|node| node.node == to && !node.witness) {
-                    self.send_keys(&to, &keys).await;
-                }
-                Ok(())
-            }
-        }
+        self.host
+            .request(node, &KeyringStore(text_of(keys)), RPC_TIMEOUT)
+            .await
+            .is_ok()
     }
 
     /// Writes the file if it differs, and only then changes the keys in memory.
@@ -142,8 +135,8 @@ impl Accounts {
         let (missing, destroyed) = self.rows()?.compare_keys(self.context().keyring())?;
         self.update_keyring(&[], &destroyed)?;
         if !missing.is_empty() {
-            let request = Request::KeyringSend(self.context().node.clone(), missing.clone());
-            self.host.broadcast::<()>(&request, RPC_TIMEOUT * 2).await;
+            let request = KeyringSend(self.context().node.clone(), missing.clone());
+            self.host.request_all(&request, RPC_TIMEOUT * 2).await;
         }
         self.update_root_file()?;
         Ok(missing.is_empty())

@@ -28,7 +28,7 @@ pub use credentials::{Issued, NewCredential};
 pub use device::{DeviceCode, DeviceRequest};
 pub use explain::Decision;
 pub use external::{PasswordProvider, Person};
-pub use monitor::Request;
+pub use monitor::{FailedSignIns, Request, UnblockSignIns};
 pub use profile::Profile;
 pub use secrets::Secret;
 pub use stead_module::auth::directory::*;

@@ -26,7 +26,14 @@ stead_module::settings! {
     }
 }
 
-/// A request to all members. Each responds with its recent failed sign-ins.
+stead_module::requests! {
+    /// Asks for a member's recent failed sign-ins.
+    pub FailedSignIns -> Vec<Failed>;
+    /// Also lifts its blocks.
+    pub UnblockSignIns -> Vec<Failed>;
+}
+
+/// The same requests for `Host::broadcast`.
 #[derive(Serialize, Deserialize)]
 pub enum Request {
     /// Changes nothing.
@@ -50,12 +57,12 @@ pub fn start(accounts: &Arc<Accounts>) -> Result<(), Failure> {
             settings.changed().await;
         }
     });
-    let context = accounts.context().clone();
-    host.on_rpc(move |request| {
-        if matches!(request, Request::UnblockSignIns) {
-            context.throttle().reset();
-        }
-        std::future::ready(Ok::<Vec<Failed>, _>(context.throttle().recent()))
+    host.handle(accounts.context(), |context, FailedSignIns| async move {
+        Ok(context.throttle().recent())
+    });
+    host.handle(accounts.context(), |context, UnblockSignIns| async move {
+        context.throttle().reset();
+        Ok(context.throttle().recent())
     });
     let (context, failures, blocks) = (
         accounts.context().clone(),

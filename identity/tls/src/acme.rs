@@ -17,9 +17,8 @@ use stead_net::tls::Certificate;
 use stead_runtime::scaled;
 use tokio::sync::Mutex;
 
-#[derive(Serialize, Deserialize)]
-enum Request {
-    TlsOrderStatus,
+stead_module::requests! {
+    TlsOrderStatus -> OrderStatus;
 }
 
 #[derive(Serialize, Deserialize)]
@@ -49,8 +48,7 @@ impl Renewer {
             manager,
             backoff: Mutex::default(),
         });
-        let this = renewer.clone();
-        host.on_rpc(move |Request::TlsOrderStatus| {
+        host.handle(&renewer, |this, TlsOrderStatus| {
             std::future::ready(Ok(OrderStatus {
                 can_order: this
                     .manager
@@ -119,11 +117,7 @@ impl Renewer {
     }
 
     async fn peers(&self) -> Vec<(stead_event::NodeId, OrderStatus)> {
-        let responses = self
-            .manager
-            .host
-            .broadcast(&Request::TlsOrderStatus, RPC_TIMEOUT)
-            .await;
+        let responses = self.manager.host.request_all(&TlsOrderStatus, RPC_TIMEOUT).await;
         responses
             .into_iter()
             .filter_map(|(node, status)| Some((node, status.ok()?)))

@@ -4,13 +4,13 @@ use crate::settings::AcmeSettings;
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use http_body_util::Full;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_acme::{Challenge, ChallengeKind, Solver};
 use stead_module::Host;
+use stead_module::MemberError;
 use stead_net::listen::{self, Body, ListenOptions, Listener, Peer, Runtime, Service};
 use stead_runtime::{TaskKind, Tasks};
 use tokio::sync::Mutex;
@@ -19,10 +19,9 @@ pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Closes the port if the ordering node fails before it cleans up.
 const LISTENER_LIFETIME: Duration = Duration::from_secs(600);
 
-#[derive(Serialize, Deserialize)]
-enum Request {
+stead_module::requests! {
     /// Replaces the responses, by path. An empty map closes the port.
-    TlsChallenges(BTreeMap<String, String>),
+    TlsChallenges(BTreeMap<String, String>) -> ();
 }
 
 /// Publishes challenges on all online nodes.
@@ -38,9 +37,13 @@ impl Solver for AllNodes {
         let responses = challenges
             .iter()
             .map(|challenge| (challenge.location.clone(), challenge.value.clone()));
-        let request = Request::TlsChallenges(responses.collect());
+        let request = TlsChallenges(responses.collect());
         let mut outcome = Err("no node responded".to_owned());
-        for (node, result) in self.0.broadcast::<()>(&request, RPC_TIMEOUT).await {
+        for (node, result) in self.0.request_all(&request, RPC_TIMEOUT).await {
+            if result.as_ref().is_err_and(MemberError::is_absent) {
+                continue;
+            }
+            let result = result.map_err(|error| error.to_string());
             if let Err(error) = &result {
                 tracing::warn!(node = %node.short(), error, "a node cannot serve ACME challenges");
             }
@@ -51,26 +54,23 @@ impl Solver for AllNodes {
 
     async fn cleanup(&self, _: &[Challenge]) {
         self.0
-            .broadcast::<()>(&Request::TlsChallenges(BTreeMap::new()), RPC_TIMEOUT)
+            .request_all(&TlsChallenges(BTreeMap::new()), RPC_TIMEOUT)
             .await;
     }
 }
 
 pub(crate) fn serve_peers(host: &Host) {
-    let (node, server) = (host.clone(), Arc::new(Mutex::new(None::<Tasks>)));
-    host.on_rpc(move |Request::TlsChallenges(responses)| {
-        let (host, server) = (node.clone(), server.clone());
-        async move {
-            let mut server = server.lock().await;
-            if let Some(previous) = server.take() {
-                previous.shutdown();
-                previous.drain(TaskKind::Listener, RPC_TIMEOUT).await;
-            }
-            if !responses.is_empty() {
-                *server = Some(listen(&host, Responses(Arc::new(responses))).await?);
-            }
-            Ok(())
+    let state = (host.clone(), Arc::new(Mutex::new(None::<Tasks>)));
+    host.handle(&state, |(host, server), TlsChallenges(responses)| async move {
+        let mut server = server.lock().await;
+        if let Some(previous) = server.take() {
+            previous.shutdown();
+            previous.drain(TaskKind::Listener, RPC_TIMEOUT).await;
         }
+        if !responses.is_empty() {
+            *server = Some(listen(&host, Responses(Arc::new(responses))).await?);
+        }
+        Ok(())
     });
 }
 

@@ -16,14 +16,12 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// Outage notices kept between two polls. The nodes on one UPS all send the same.
 const MAX_NOTICES: usize = 64;
 
-#[derive(Serialize, Deserialize)]
-enum Request {
-    /// Send Wake-on-LAN packets for these MAC addresses.
-    Wake(Vec<String>),
-    /// Return the latest [`Usage`], if any.
-    Power,
+stead_module::requests! {
+    /// Sends Wake-on-LAN packets for these MAC addresses, and returns their destinations.
+    Wake(Vec<String>) -> Vec<String>;
+    GetUsage as "Power" -> Option<Usage>;
     /// The sender is about to stop.
-    Outage(OutageNotice),
+    Outage(OutageNotice) -> bool;
 }
 
 /// The nodes that stop because a UPS is critical.
@@ -47,19 +45,17 @@ pub(crate) fn serve(
     readings: PowerReadings,
 ) -> mpsc::Receiver<OutageNotice> {
     let (host, (notices, received)) = (&waker.host, mpsc::channel(MAX_NOTICES));
-    host.on_rpc(move |request: Request| {
-        let (wake_to, readings, notices) = (wake_to.clone(), readings.clone(), notices.clone());
-        async move {
-            let response = match request {
-                Request::Wake(cards) => serde_json::to_value(send(&cards, &wake_to).await?),
-                Request::Power => serde_json::to_value(readings.get().map(|power| Usage {
-                    watts: power.watts,
-                    month_watt_hours: power.month_watt_hours,
-                })),
-                Request::Outage(notice) => serde_json::to_value(notices.try_send(notice).is_ok()),
-            };
-            response.map_err(|error| error.to_string())
-        }
+    host.handle(&wake_to, |wake_to, Wake(cards)| async move {
+        send(&cards, &wake_to).await
+    });
+    host.handle(&readings, |readings, GetUsage| async move {
+        Ok(readings.get().map(|power| Usage {
+            watts: power.watts,
+            month_watt_hours: power.month_watt_hours,
+        }))
+    });
+    host.handle(&notices, |notices, Outage(notice)| async move {
+        Ok(notices.try_send(notice).is_ok())
     });
     // The host owns the cluster, so a strong reference would be a cycle.
     let waker = Arc::downgrade(waker);
@@ -78,7 +74,7 @@ pub(crate) fn serve(
 
 /// Tells the reachable members about an outage, which may end before their next poll of the UPS.
 pub(crate) async fn announce_outage(host: &Host, notice: OutageNotice) {
-    host.broadcast::<bool>(&Request::Outage(notice), TIMEOUT).await;
+    host.request_all(&Outage(notice), TIMEOUT).await;
 }
 
 async fn send(cards: &[String], wake_to: &[SocketAddr]) -> Result<Vec<String>, String> {
@@ -90,7 +86,7 @@ async fn send(cards: &[String], wake_to: &[SocketAddr]) -> Result<Vec<String>, S
 /// Asks all online members to send Wake-on-LAN packets. Fails if none did.
 pub(crate) async fn wake_from_all(host: &Host, cards: &[String]) -> Result<Vec<WakeCaller>, String> {
     let (mut senders, mut errors) = (Vec::new(), Vec::new());
-    for (node, response) in host.broadcast(&Request::Wake(cards.to_vec()), TIMEOUT).await {
+    for (node, response) in host.request_all(&Wake(cards.to_vec()), TIMEOUT).await {
         match response {
             Ok(to) => senders.push(WakeCaller { node: node.0, to }),
             Err(why) => errors.push(format!("{}: {why}", node.short())),
@@ -104,7 +100,7 @@ pub(crate) async fn wake_from_all(host: &Host, cards: &[String]) -> Result<Vec<W
 
 /// The measurements of the online members that have a meter.
 pub(crate) async fn usage(host: &Host) -> BTreeMap<NodeId, Usage> {
-    let responses = host.broadcast::<Option<Usage>>(&Request::Power, TIMEOUT).await;
+    let responses = host.request_all(&GetUsage, TIMEOUT).await;
     responses
         .into_iter()
         .filter_map(|(node, response)| Some((node, response.ok()??)))

@@ -3,7 +3,6 @@
 use crate::service::Mirror;
 use crate::wire::{FleetTraffic, NodeTraffic, Origin};
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,56 +10,38 @@ use stead_mirror_fleet::Report;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-#[derive(Serialize, Deserialize)]
-enum Request {
+stead_module::requests! {
     /// A node's summarized report, and the id of the member that received it.
-    #[serde(rename = "mirror_report")]
-    Report(String, Box<Report>, stead_event::NodeId),
+    ShareReport(String, Box<Report>, stead_event::NodeId) as "mirror_report" -> ();
     /// Returns a node's traffic rows and their age.
-    #[serde(rename = "mirror_traffic")]
-    Traffic(String),
+    GetTraffic(String) as "mirror_traffic" -> AgedTraffic;
     /// Returns the URL that the member offers to edges.
-    #[serde(rename = "mirror_url")]
-    Url(()),
+    GetUrl as "mirror_url" -> Option<String>;
 }
 
 type AgedTraffic = Option<(Duration, NodeTraffic)>;
 
-#[derive(Serialize)]
-#[serde(untagged)]
-enum Response {
-    Recorded,
-    Traffic(AgedTraffic),
-    Url(Option<String>),
-}
-
 pub fn register(mirror: &Arc<Mirror>) {
-    let service = mirror.clone();
-    mirror
-        .host
-        .on_rpc(move |request| std::future::ready(Ok(service.respond(request))));
+    let host = &mirror.host;
+    host.handle(mirror, |this, ShareReport(node, report, member)| async move {
+        if member != this.host.context().node {
+            this.record_summary(&node, *report);
+        }
+        Ok(())
+    });
+    host.handle(mirror, |this, GetTraffic(node)| async move {
+        Ok(this.own_traffic(&node))
+    });
+    host.handle(mirror, |this, GetUrl| async move { Ok(this.own_url()) });
 }
 
 impl Mirror {
-    fn respond(&self, request: Request) -> Response {
-        match request {
-            Request::Report(node, report, member) => {
-                if member != self.host.context().node {
-                    self.record_summary(&node, *report);
-                }
-                Response::Recorded
-            }
-            Request::Traffic(node) => Response::Traffic(self.own_traffic(&node)),
-            Request::Url(()) => Response::Url(self.own_url()),
-        }
-    }
-
     /// Sends a report to the other members. The edge's next report corrects a lost or reordered one.
     pub fn share(&self, node: &str, report: Report) {
         let host = self.host.clone();
-        let request = Request::Report(node.into(), Box::new(report), host.context().node.clone());
+        let request = ShareReport(node.into(), Box::new(report), host.context().node.clone());
         self.host.spawn("mirror-report", async move {
-            host.broadcast::<()>(&request, TIMEOUT).await;
+            host.request_all(&request, TIMEOUT).await;
         });
     }
 
@@ -73,14 +54,12 @@ impl Mirror {
 
     /// Collects the members' URLs. An offline member keeps its last one.
     pub async fn discover_members(&self) {
-        let responses = self
-            .host
-            .broadcast::<Option<String>>(&Request::Url(()), TIMEOUT)
-            .await;
+        let responses = self.host.request_all(&GetUrl, TIMEOUT).await;
         let mut urls = self.member_urls.lock();
         for (member, response) in responses {
             match response {
                 Ok(Some(url)) => urls.insert(member, url),
+                Err(error) if error.is_absent() => continue,
                 _ => urls.remove(&member),
             };
         }
@@ -98,10 +77,7 @@ impl Mirror {
             if snapshot.is_local() {
                 return Some((node.clone(), self.own_traffic(node)?.1));
             }
-            let responses = self
-                .host
-                .broadcast::<AgedTraffic>(&Request::Traffic(node.clone()), TIMEOUT)
-                .await;
+            let responses = self.host.request_all(&GetTraffic(node.clone()), TIMEOUT).await;
             let reports = responses.into_iter().filter_map(|(_, traffic)| traffic.ok()?);
             Some((node.clone(), reports.min_by_key(|(age, _)| *age)?.1))
         });

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use stead_event::{NodeId, Position};
 use stead_metrics::prometheus_client::metrics::counter::Counter;
+use stead_module::MemberError;
 use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check, LatestChecks};
 use stead_module::{Host, files};
@@ -30,10 +31,9 @@ pub(crate) struct State {
     pub ledger: Ledger,
 }
 
-#[derive(Serialize, Deserialize)]
-enum Request {
-    AlertsSync { from: NodeId, ledger: Ledger },
-    AlertsReload,
+stead_module::requests! {
+    AlertsSync { from: NodeId, ledger: Ledger } -> Report;
+    AlertsReload -> Report;
 }
 
 #[derive(Serialize, Deserialize)]
@@ -84,8 +84,9 @@ impl Alerts {
                 alerts.failed.clone(),
             );
         });
-        let (handler, checked) = (alerts.clone(), alerts.clone());
-        host.on_rpc(move |request| handler.clone().handle(request));
+        let checked = alerts.clone();
+        host.handle(&alerts, Self::handle_sync);
+        host.handle(&alerts, Self::handle_reload);
         host.health_check(move || checked.checks());
         host.provide(alerts.clone());
         alerts
@@ -111,19 +112,20 @@ impl Alerts {
 
     /// Makes all reachable members save the current receivers.
     pub async fn reload_all(&self) {
-        self.host
-            .broadcast::<Report>(&Request::AlertsReload, RPC_TIMEOUT)
-            .await;
+        self.host.request_all(&AlertsReload, RPC_TIMEOUT).await;
     }
 
     /// Exchanges ledgers with all members. A member that is reachable but cannot report maps to `None`.
     pub async fn sync(&self) -> BTreeMap<NodeId, Option<Report>> {
-        let request = Request::AlertsSync {
+        let request = AlertsSync {
             from: self.host.context().node.clone(),
             ledger: self.state.lock().ledger.clone(),
         };
         let mut reports = BTreeMap::new();
-        for (node, mut report) in self.host.broadcast::<Report>(&request, RPC_TIMEOUT).await {
+        for (node, mut report) in self.host.request_all(&request, RPC_TIMEOUT).await {
+            if report.as_ref().is_err_and(MemberError::is_absent) {
+                continue;
+            }
             if let Ok(report) = &mut report {
                 self.state.lock().ledger.merge(std::mem::take(&mut report.ledger));
             }
@@ -132,21 +134,27 @@ impl Alerts {
         reports
     }
 
-    async fn handle(self: Arc<Self>, request: Request) -> Result<Report, String> {
+    async fn handle_sync(self: Arc<Self>, request: AlertsSync) -> Result<Report, String> {
         let context = self.host.context();
-        match request {
-            Request::AlertsSync { from, ledger } => {
-                if from < context.node {
-                    *self.outranked.lock() = Some(context.clock.instant());
-                }
-                self.state.lock().ledger.merge(ledger);
-            }
-            Request::AlertsReload => {
-                context.caught_up().await.map_err(|error| error.to_string())?;
-                self.state.lock().position = 0;
-                self.load_receivers();
-            }
+        if request.from < context.node {
+            *self.outranked.lock() = Some(context.clock.instant());
         }
+        self.state.lock().ledger.merge(request.ledger);
+        self.save_and_report().await
+    }
+
+    async fn handle_reload(self: Arc<Self>, _: AlertsReload) -> Result<Report, String> {
+        self.host
+            .context()
+            .caught_up()
+            .await
+            .map_err(|error| error.to_string())?;
+        self.state.lock().position = 0;
+        self.load_receivers();
+        self.save_and_report().await
+    }
+
+    async fn save_and_report(self: Arc<Self>) -> Result<Report, String> {
         self.save().await;
         let (checks, complete) = self.latest_checks();
         let state = self.state.lock();

@@ -10,10 +10,8 @@ use stead_module::api::{Access, Endpoint, Json, Service, get, wire};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Peer request. Its JSON form must stay compatible between releases.
-#[derive(Serialize, Deserialize)]
-enum Request {
-    NodeUsage,
+stead_module::requests! {
+    GetUsage as "NodeUsage" -> NodeUsage;
 }
 
 /// A node's version and disk usage.
@@ -34,8 +32,7 @@ pub(crate) fn route() -> Endpoint {
 }
 
 pub(crate) fn start(host: &Host) {
-    let store = host.context().store.clone();
-    host.on_rpc(move |Request::NodeUsage| {
+    host.handle(&host.context().store, |store, GetUsage| {
         let (free, total) = store.room();
         let used = store.stat().disk_bytes;
         std::future::ready(Ok(NodeUsage {
@@ -47,7 +44,7 @@ pub(crate) fn start(host: &Host) {
 }
 
 async fn collect(Service(peers): Service<Peers>) -> Json<BTreeMap<String, NodeUsage>> {
-    let responses = peers.0.broadcast(&Request::NodeUsage, TIMEOUT).await.into_iter();
+    let responses = peers.0.request_all(&GetUsage, TIMEOUT).await.into_iter();
     let usage = responses.filter_map(|(node, usage)| Some((node.to_string(), usage.ok()?)));
     Json(usage.collect())
 }

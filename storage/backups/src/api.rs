@@ -4,7 +4,7 @@ use crate::bucket::{BucketRestored, Restore};
 use crate::friend::{Invite, Offer};
 use crate::kit::{Destination, Kit};
 use crate::repository::Purpose;
-use crate::service::{Backups, PEER_TIMEOUT, Request, invalid};
+use crate::service::{Backups, FriendUsage, PEER_TIMEOUT, invalid};
 use crate::state::{Job, JobState, KitPrinted, Outcome, Schedule, subject};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -262,9 +262,7 @@ async fn targets(Service(backups): Service<Backups>) -> Result<Json<Vec<BackupTa
 async fn friends(Service(backups): Service<Backups>) -> Result<Json<Vec<Friend>>, ApiError> {
     let (host, mut friends) = (&backups.host, Vec::new());
     for (name, grant) in backups.grants().map_err(error)? {
-        let usage = host
-            .broadcast::<Option<u64>>(&Request::FriendUsage(name.clone()), PEER_TIMEOUT)
-            .await;
+        let usage = host.request_all(&FriendUsage(name.clone()), PEER_TIMEOUT).await;
         let state = grant.expires.map_or("active", |expires| {
             if host.context().now() < expires {
                 "invited"

@@ -5,7 +5,6 @@ use crate::kit::{Destination, Kit};
 use crate::repository::Purpose;
 use crate::state::{GRANTS, Grant, Removed, Schedule, TARGETS, Target, TargetSet, subject};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,14 +26,13 @@ pub struct Backups {
     pub restored_at: Position,
 }
 
-#[derive(Serialize, Deserialize)]
-pub enum Request {
+stead_module::requests! {
     /// Returns the targets with a job on the receiver.
-    BackupsRunning,
+    BackupsRunning -> BTreeSet<String>;
     /// Returns the bytes that a friend uses, from the member that stores them.
-    FriendUsage(String),
+    pub FriendUsage(String) -> Option<u64>;
     /// Deletes the directory of a friend that was removed.
-    FriendPurge(String),
+    pub FriendPurge(String) -> ();
 }
 
 pub fn invalid(message: impl Into<String>, next: &str) -> Failure {
@@ -67,19 +65,18 @@ impl Backups {
         // Left by a test or bucket restore that was interrupted.
         let _ = std::fs::remove_dir_all(host.data().join(crate::bucket::SCRATCH));
         host.provide(backups.clone());
-        let handler = backups.clone();
-        host.on_rpc(move |request| handler.clone().handle(request));
+        host.handle(&backups, |this, BackupsRunning| async move {
+            Ok(this.running.lock().clone())
+        });
+        host.handle(&backups, |this, FriendUsage(name)| async move {
+            Ok(this.friend_usage(&name).await)
+        });
+        host.handle(&backups, |this, FriendPurge(directory)| async move {
+            this.hosting.purge(directory).await
+        });
         host.spawn("friends", backups.clone().host_friends());
         crate::schedule::start(&backups);
         Ok(())
-    }
-
-    async fn handle(self: Arc<Self>, request: Request) -> Result<serde_json::Value, String> {
-        Ok(match request {
-            Request::BackupsRunning => serde_json::json!(*self.running.lock()),
-            Request::FriendUsage(name) => serde_json::json!(self.friend_usage(&name).await),
-            Request::FriendPurge(directory) => serde_json::json!(self.hosting.purge(directory).await?),
-        })
     }
 
     /// This node's view, which may lag.
@@ -265,10 +262,7 @@ impl Backups {
 
     /// The targets with a running job, once for each reachable member that has one. A new job fences any that this misses.
     pub async fn running_jobs(&self) -> Vec<String> {
-        let responses = self
-            .host
-            .broadcast::<Vec<String>>(&Request::BackupsRunning, PEER_TIMEOUT)
-            .await;
+        let responses = self.host.request_all(&BackupsRunning, PEER_TIMEOUT).await;
         responses
             .into_iter()
             .flat_map(|(_, names)| names.unwrap_or_default())

@@ -2,7 +2,6 @@
 
 use crate::Files;
 use futures::FutureExt;
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::backup::BeforeBackup;
@@ -10,14 +9,12 @@ use stead_runtime::TaskKind;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-#[derive(Serialize, Deserialize)]
-enum Request {
-    FlushFiles(Option<String>),
+stead_module::requests! {
+    FlushFiles(Option<String>) -> ();
 }
 
 pub fn start(files: &Arc<Files>) {
-    let this = files.clone();
-    files.host.on_rpc(move |Request::FlushFiles(bucket)| {
+    files.host.handle(files, |this, FlushFiles(bucket)| {
         // A cancelled commit would discard the writes, so it gets its own task.
         let writes = this.writes.clone();
         let flush = async move { writes.flush(bucket.as_deref()).await };
@@ -38,8 +35,8 @@ impl Files {
     /// Commits the writes to the open files of one bucket, or of all. No client has been promised that they are durable,
     /// so a member that does not respond only causes a warning.
     pub async fn flush(&self, bucket: Option<&str>) {
-        let request = Request::FlushFiles(bucket.map(str::to_owned));
-        for (node, response) in self.host.request_members::<()>(&request, TIMEOUT).await {
+        let request = FlushFiles(bucket.map(str::to_owned));
+        for (node, response) in self.host.request_members(&request, TIMEOUT).await {
             if let Err(error) = response {
                 let node = self.host.cluster().display_name(&node);
                 tracing::warn!(node, %error, "cannot flush the node's open files");

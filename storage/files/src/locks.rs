@@ -46,14 +46,9 @@ pub struct LockRequest {
     pub holds: bool,
 }
 
-#[derive(Serialize, Deserialize)]
-enum Rpc {
-    FileLock {
-        bucket: u64,
-        inode: u64,
-        user: String,
-        request: LockRequest,
-    },
+stead_module::requests! {
+    /// The response is `None` unless the receiver is the leader.
+    FileLock { bucket: u64, inode: u64, user: String, request: LockRequest } -> Option<Result<Option<LockRange>>>;
 }
 
 type Holders = HashMap<(String, u64), (Instant, Vec<LockRange>)>;
@@ -66,10 +61,9 @@ pub struct Table {
 }
 
 pub fn start(files: &Arc<Files>) {
-    let (for_rpc, for_election) = (files.clone(), files.clone());
-    files.host.on_rpc(move |rpc: Rpc| {
-        let files = for_rpc.clone();
-        async move { Ok(files.decide(&rpc).await) }
+    let for_election = files.clone();
+    files.host.handle(files, |files, rpc: FileLock| async move {
+        Ok(files.decide(&rpc).await)
     });
     files.host.spawn_on_leader("file-locks", move || {
         let files = for_election.clone();
@@ -96,7 +90,7 @@ impl Share {
                 false => tree.authorize_read(&entry)?,
             }
         }
-        let rpc = Rpc::FileLock {
+        let rpc = FileLock {
             bucket: tree.bucket.id,
             inode: node.inode,
             user: self.caller.identity.canonical_id.clone(),
@@ -111,19 +105,9 @@ impl Share {
 }
 
 impl Files {
-    async fn ask_leader(&self, rpc: &Rpc) -> Option<Result<Option<LockRange>>> {
-        let (cluster, request) = (self.host.cluster(), serde_json::to_vec(rpc).ok()?);
-        serde_json::from_slice(
-            &cluster
-                .request_peer(
-                    &cluster.leader_name()?,
-                    self.host.address_request(request),
-                    RPC_TIMEOUT,
-                )
-                .await
-                .ok()?,
-        )
-        .ok()?
+    async fn ask_leader(&self, rpc: &FileLock) -> Option<Result<Option<LockRange>>> {
+        let leader = self.host.cluster().leader_name()?;
+        self.host.request(&leader, rpc, RPC_TIMEOUT).await.ok()?
     }
 
     /// Returns when and where the current term began, if a quorum confirms that this node is the leader.
@@ -149,12 +133,12 @@ impl Files {
     /// Handles a request, if this node is the leader.
     async fn decide(
         &self,
-        Rpc::FileLock {
+        FileLock {
             bucket,
             inode,
             user,
             request,
-        }: &Rpc,
+        }: &FileLock,
     ) -> Option<Result<Option<LockRange>>> {
         let (elected, position) = self.confirm_term().await?;
         let now = self.host.context().clock.instant();

@@ -58,9 +58,8 @@ pub(crate) struct ImportKeyRequest {
     pub buckets: Vec<String>,
 }
 
-#[derive(Serialize, Deserialize)]
-enum Request {
-    IsImportRunning,
+stead_module::requests! {
+    IsImportRunning -> bool;
 }
 
 pub(crate) struct Importer {
@@ -75,23 +74,27 @@ impl Importer {
             host: host.clone(),
             running: running.clone(),
         }));
-        host.on_rpc(move |Request::IsImportRunning| std::future::ready(Ok(running.try_lock().is_err())));
+        host.handle(&running, |running, IsImportRunning| {
+            std::future::ready(Ok(running.try_lock().is_err()))
+        });
     }
 
     async fn lock(&self) -> Option<OwnedMutexGuard<()>> {
         let guard = tokio::time::timeout(LOCK_TIMEOUT, self.running.clone().lock_owned())
             .await
             .ok()?;
-        let responses = self
-            .host
-            .request_members(&Request::IsImportRunning, LOCK_TIMEOUT)
-            .await;
+        let responses = self.host.request_members(&IsImportRunning, LOCK_TIMEOUT).await;
         let mut others = responses
             .iter()
             .filter(|(node, _)| *node != self.host.context().node);
         // An offline member cannot commit, but one that is only slow can.
         others
-            .all(|(_, running)| !matches!(running, Ok(true) | Err(MemberError::Failed(_))))
+            .all(|(_, running)| {
+                !matches!(
+                    running,
+                    Ok(true) | Err(MemberError::Failed(_) | MemberError::Unreachable)
+                )
+            })
             .then_some(guard)
     }
 }

@@ -3,7 +3,7 @@
 use crate::placement::{MAX_STORES, Placement};
 use crate::state::*;
 use crate::store::{Access, Store};
-use crate::worker::{Request, Worker};
+use crate::worker::{StoreVerify, Worker};
 use crate::{NO_SUCH_STORE, STORE_FAILED, STORE_IN_USE};
 use std::sync::Arc;
 use std::time::Duration;
@@ -103,10 +103,7 @@ impl Worker {
         let sealed = access.seal(&context.secrets, &context.rng);
         let responses = self
             .host
-            .request_members(
-                &Request::StoreVerify(sealed.clone(), witness.clone()),
-                VERIFY_TIMEOUT,
-            )
+            .request_members(&StoreVerify(sealed.clone(), witness.clone()), VERIFY_TIMEOUT)
             .await;
         if let Some(name) = &witness {
             storage.delete(name).await.map_err(failed)?;

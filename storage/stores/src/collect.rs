@@ -10,13 +10,14 @@ use crate::state::{
 use crate::store::Store;
 use crate::transfer::Transfer;
 use crate::upload::{epoch_of, time_of};
-use crate::worker::{Request, Worker};
+use crate::worker::{StoreCollect, StorePins, Worker};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_block::backend::Key;
 use stead_block::{Block, CollectOptions, CollectReport, Marks, Need};
 use stead_event::{Cid, cids};
+use stead_module::MemberError;
 use stead_module::state::StateError;
 use stead_objects::ObjectError;
 use stead_objects::stores::{DataPlacement, StoreCollection};
@@ -38,13 +39,11 @@ pub struct Collected {
 
 impl Worker {
     pub async fn request_collection(&self, options: StoreCollection) -> Result<CollectReport, ObjectError> {
-        let responses = self
-            .host
-            .broadcast::<Option<Collected>>(&Request::StoreCollect(options), TIMEOUT)
-            .await;
+        let responses = self.host.request_all(&StoreCollect(options), TIMEOUT).await;
         let response = responses
             .into_iter()
-            .filter_map(|(_, response)| response.transpose())
+            .filter(|(_, response)| !response.as_ref().is_err_and(MemberError::is_absent))
+            .filter_map(|(_, response)| response.map_err(|error| error.to_string()).transpose())
             .min_by_key(Result::is_err);
         let failed = |why| {
             ObjectError::Behind(format!(
@@ -185,11 +184,7 @@ impl Worker {
     /// The roots that a snapshot at `position` may miss: a copy pins its source, and then appears in the log.
     async fn roots_in_use(&self, mut position: u64) -> Result<Vec<Cid>, StateError> {
         let mut roots = Vec::new();
-        for (node, pins) in self
-            .host
-            .request_members::<Vec<String>>(&Request::StorePins, PINS_TIMEOUT)
-            .await
-        {
+        for (node, pins) in self.host.request_members(&StorePins, PINS_TIMEOUT).await {
             let pins = pins.map_err(|error| {
                 let node = self.host.cluster().display_name(&node);
                 StateError::Unavailable(format!(

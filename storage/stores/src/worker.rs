@@ -37,19 +37,17 @@ pub struct MoverStatus {
     pub error: Option<String>,
 }
 
-#[derive(Serialize, Deserialize)]
-#[expect(clippy::enum_variant_names, reason = "RPC names are unique across modules")]
-pub enum Request {
-    /// Reloads the stores and returns a [`Report`]. The flag also wakes the mover.
-    StoreReport(bool),
+stead_module::requests! {
+    /// Reloads the stores. The flag also wakes the mover.
+    StoreReport(bool) -> Report;
     /// Returns the CIDs that running requests have pinned.
-    StorePins,
-    /// Opens a sealed [`Access`], and reads an object that the sender has just written.
-    StoreVerify(String, Option<String>),
-    /// Returns [`Collected`] on the leader.
-    StoreCollect(StoreCollection),
+    pub StorePins -> Vec<String>;
+    /// Opens a sealed [`Access`], reads an object that the sender has just written, and returns the error.
+    pub StoreVerify(String, Option<String>) -> Option<String>;
+    /// Only the leader collects.
+    pub StoreCollect(StoreCollection) -> Option<Collected>;
     /// Probes all stores now. The flag first forgets reads with wrong bytes.
-    StoreProbe(bool),
+    StoreProbe(bool) -> ();
 }
 
 /// One member's view of the stores.
@@ -89,8 +87,13 @@ impl Worker {
         }))));
         *worker.catalog.worker.write() = Arc::downgrade(&worker);
         host.provide(worker.clone());
-        let handler = worker.clone();
-        host.on_rpc(move |request| handler.clone().handle(request));
+        host.handle(&worker, Self::handle_report);
+        host.handle(&worker, Self::handle_verify);
+        host.handle(&worker, Self::handle_collect);
+        host.handle(&worker, Self::handle_probe);
+        host.handle(&host.context().store, |store, StorePins| async move {
+            Ok(store.pinned().iter().map(ToString::to_string).collect())
+        });
         if !host.is_witness() {
             crate::monitor::start(&worker);
         }
@@ -98,67 +101,74 @@ impl Worker {
         Ok(())
     }
 
-    async fn handle(self: Arc<Self>, request: Request) -> Result<serde_json::Value, String> {
+    async fn handle_report(self: Arc<Self>, StoreReport(wake): StoreReport) -> Result<Report, String> {
         let context = self.host.context();
-        let response = match request {
-            Request::StoreReport(wake) => {
-                // Without a quorum, the local view is the best there is.
-                let _ = tokio::time::timeout(PEER_TIMEOUT / 2, context.caught_up()).await;
-                let placement = self.catalog.refresh().map_err(|error| error.to_string())?;
-                if wake {
-                    self.wake_mover.notify_one();
-                }
-                let problem = |store| Some(crate::monitor::problem(store, &placement.tables)?.message);
-                serde_json::to_value(Report {
-                    problems: placement
-                        .stores
-                        .iter()
-                        .filter_map(|(id, store)| Some((*id, problem(store)?)))
-                        .collect(),
-                    oldest_epoch: self.catalog.oldest_epoch(),
-                    mover: context.leads().then(|| self.mover.lock().clone()),
-                })
-            }
-            Request::StorePins => serde_json::to_value(Vec::from_iter(
-                context.store.pinned().iter().map(ToString::to_string),
-            )),
-            Request::StoreVerify(..) if self.host.is_witness() => Ok(serde_json::Value::Null),
-            Request::StoreVerify(sealed, witness) => {
-                let open = async {
-                    let storage = Access::unseal(&sealed, &context.secrets)?
-                        .open(&context.tenant, false, &context.tasks)
-                        .await?;
-                    let Some(name) = witness else { return Ok(()) };
-                    let separate = |_| {
-                        StorageError::failed(
-                            "its directory is a separate copy; all nodes must mount the same one",
-                        )
-                    };
-                    storage.get(&name, None).await.map(drop).map_err(separate)
-                };
-                serde_json::to_value(open.await.map_err(|error| error.to_string()).err())
-            }
-            Request::StoreCollect(options) if context.leads() => {
-                serde_json::to_value(self.collect(options).await.map_err(|error| error.to_string())?)
-            }
-            Request::StoreCollect(_) => serde_json::to_value(None::<Collected>),
-            Request::StoreProbe(forget) => {
-                let stores = self.catalog.stores();
-                stores
-                    .iter()
-                    .for_each(|store| store.condition.lock().wrong_bytes &= !forget);
-                futures::future::join_all(stores.iter().map(|store| self.probe(store))).await;
-                Ok(serde_json::Value::Null)
-            }
+        // Without a quorum, the local view is the best there is.
+        let _ = tokio::time::timeout(PEER_TIMEOUT / 2, context.caught_up()).await;
+        let placement = self.catalog.refresh().map_err(|error| error.to_string())?;
+        if wake {
+            self.wake_mover.notify_one();
+        }
+        let problem = |store| Some(crate::monitor::problem(store, &placement.tables)?.message);
+        Ok(Report {
+            problems: placement
+                .stores
+                .iter()
+                .filter_map(|(id, store)| Some((*id, problem(store)?)))
+                .collect(),
+            oldest_epoch: self.catalog.oldest_epoch(),
+            mover: context.leads().then(|| self.mover.lock().clone()),
+        })
+    }
+
+    async fn handle_verify(
+        self: Arc<Self>,
+        StoreVerify(sealed, witness): StoreVerify,
+    ) -> Result<Option<String>, String> {
+        if self.host.is_witness() {
+            return Ok(None);
+        }
+        let context = self.host.context();
+        let open = async {
+            let storage = Access::unseal(&sealed, &context.secrets)?
+                .open(&context.tenant, false, &context.tasks)
+                .await?;
+            let Some(name) = witness else { return Ok(()) };
+            let separate = |_| {
+                StorageError::failed("its directory is a separate copy; all nodes must mount the same one")
+            };
+            storage.get(&name, None).await.map(drop).map_err(separate)
         };
-        response.map_err(|error| error.to_string())
+        Ok(open.await.map_err(|error| error.to_string()).err())
+    }
+
+    async fn handle_collect(
+        self: Arc<Self>,
+        StoreCollect(options): StoreCollect,
+    ) -> Result<Option<Collected>, String> {
+        if !self.host.context().leads() {
+            return Ok(None);
+        }
+        self.collect(options)
+            .await
+            .map(Some)
+            .map_err(|error| error.to_string())
+    }
+
+    async fn handle_probe(self: Arc<Self>, StoreProbe(forget): StoreProbe) -> Result<(), String> {
+        let stores = self.catalog.stores();
+        stores
+            .iter()
+            .for_each(|store| store.condition.lock().wrong_bytes &= !forget);
+        futures::future::join_all(stores.iter().map(|store| self.probe(store))).await;
+        Ok(())
     }
 
     /// Makes every reachable member reload the stores, and returns their reports.
     pub async fn reports(&self, wake_mover: bool) -> Vec<(NodeId, Report)> {
         let responses = self
             .host
-            .broadcast(&Request::StoreReport(wake_mover), PEER_TIMEOUT)
+            .request_all(&StoreReport(wake_mover), PEER_TIMEOUT)
             .await;
         responses
             .into_iter()
@@ -169,7 +179,7 @@ impl Worker {
     /// Updates the condition of the stores on every reachable member.
     pub async fn probe_everywhere(&self, forget_wrong_bytes: bool) {
         self.host
-            .broadcast::<()>(&Request::StoreProbe(forget_wrong_bytes), PEER_TIMEOUT)
+            .request_all(&StoreProbe(forget_wrong_bytes), PEER_TIMEOUT)
             .await;
     }
 

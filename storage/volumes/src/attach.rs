@@ -14,6 +14,7 @@ use stead_event::NodeId;
 use stead_journal::{Attachment, Writer};
 use stead_module::auth::Caller;
 use stead_module::{Failure, codes};
+use stead_module::{MemberError, Rpc};
 use stead_runtime::TaskKind;
 
 const POLL: Duration = Duration::from_millis(50);
@@ -63,13 +64,11 @@ impl Claims {
     }
 }
 
-/// A request to the node that a volume is attached to. The response is its [`Status`] afterwards.
-#[derive(Serialize, Deserialize)]
-#[allow(clippy::enum_variant_names)] // Variant names must be unique among modules.
-pub enum Request {
-    VolumeStatus(String),
-    VolumeSync(String),
-    VolumeDisconnect(String),
+stead_module::requests! {
+    pub VolumeStatus(String) -> Status;
+    /// Writes a checkpoint, and returns the status afterwards.
+    VolumeSync(String) -> Status;
+    VolumeDisconnect(String) -> Status;
 }
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -84,48 +83,57 @@ pub fn in_use(name: &str) -> Failure {
     Failure::new(IN_USE, format!("volume {name} is attached to another client"))
 }
 
+fn unavailable(error: MemberError) -> Failure {
+    Failure::new(codes::UNAVAILABLE, error.to_string())
+}
+
 impl Volumes {
-    pub(crate) async fn handle(self: Arc<Self>, request: Request) -> Result<Status, Failure> {
-        let (Request::VolumeStatus(name) | Request::VolumeSync(name) | Request::VolumeDisconnect(name)) =
-            &request;
-        match (&request, self.claims.disk(name)) {
-            (Request::VolumeSync(_), Some(disk)) => match self.sync_frozen(&disk).await {
-                Err(failure) if !failure.is(DETACHED) => return Err(failure),
-                _ => {}
-            },
-            (Request::VolumeSync(_), None) if self.claims.status(name) != Status::Idle => {
-                return Ok(Status::Busy);
+    pub(crate) fn serve_peers(self: &Arc<Self>) {
+        self.host.handle(self, |this, VolumeStatus(name)| async move {
+            Ok(this.claims.status(&name))
+        });
+        self.host.handle(self, |this, VolumeSync(name)| async move {
+            this.sync_locally(&name).await.map_err(|failure| failure.message)
+        });
+        self.host.handle(self, |this, VolumeDisconnect(name)| async move {
+            if let Some(disk) = this.claims.disk(&name) {
+                disk.stop("requested by an administrator");
             }
-            (Request::VolumeDisconnect(_), Some(disk)) => drop(disk.stop("requested by an administrator")),
-            _ => {}
+            Ok(this.claims.status(&name))
+        });
+    }
+
+    async fn sync_locally(self: &Arc<Self>, name: &str) -> Result<Status, Failure> {
+        match self.claims.disk(name) {
+            Some(disk) => match self.sync_frozen(&disk).await {
+                Err(failure) if !failure.is(DETACHED) => Err(failure),
+                _ => Ok(self.claims.status(name)),
+            },
+            None if self.claims.status(name) == Status::Idle => Ok(Status::Idle),
+            None => Ok(Status::Busy),
         }
-        Ok(self.claims.status(name))
+    }
+
+    /// A local failure keeps its code.
+    async fn sync_on(self: &Arc<Self>, node: &NodeId, name: &str) -> Result<Status, Failure> {
+        if *node == self.host.context().node {
+            return self.sync_locally(name).await;
+        }
+        self.host
+            .request(node, &VolumeSync(name.to_owned()), TRANSITION_TIMEOUT)
+            .await
+            .map_err(unavailable)
     }
 
     pub(crate) async fn request(
-        self: &Arc<Self>,
+        &self,
         node: &NodeId,
-        request: Request,
+        request: impl Rpc<Response = Status>,
     ) -> Result<Status, Failure> {
-        if *node == self.host.context().node {
-            return self.clone().handle(request).await;
-        }
-        let failed = |error: &dyn std::fmt::Display| Failure::new(codes::UNAVAILABLE, error.to_string());
-        let timeout = if matches!(request, Request::VolumeSync(_)) {
-            TRANSITION_TIMEOUT
-        } else {
-            STATUS_TIMEOUT
-        };
-        let request = serde_json::to_vec(&request).map_err(|error| failed(&error))?;
-        let response = tokio::time::timeout(
-            timeout,
-            self.host.cluster().request_peer(node, request.into(), timeout),
-        )
-        .await;
-        let response = response
-            .map_err(|error| failed(&error))?
-            .map_err(|error| failed(&error))?;
-        serde_json::from_slice(&response).map_err(|error| failed(&error))
+        self.host
+            .request(node, &request, STATUS_TIMEOUT)
+            .await
+            .map_err(unavailable)
     }
 
     /// Sleeps briefly, or fails if a volume has had `status` for too long.
@@ -192,10 +200,7 @@ impl Volumes {
         if let Some(attachment) = attachment {
             // An unreachable node is fenced below.
             let _ = self
-                .request(
-                    &attachment.journal.writer,
-                    Request::VolumeDisconnect(name.to_owned()),
-                )
+                .request(&attachment.journal.writer, VolumeDisconnect(name.to_owned()))
                 .await;
         }
         self.recover(&self.claim(name).await?, force).await
@@ -210,14 +215,11 @@ impl Volumes {
                 return Ok(());
             };
             let reachable = self
-                .request(&journal.writer, Request::VolumeStatus(name.to_owned()))
+                .request(&journal.writer, VolumeStatus(name.to_owned()))
                 .await
                 .is_ok();
             let status = match reachable {
-                true => {
-                    self.request(&journal.writer, Request::VolumeSync(name.to_owned()))
-                        .await?
-                }
+                true => self.sync_on(&journal.writer, name).await?,
                 false => Status::Idle,
             };
             // Only the node that is still the writer can vouch for the image.

@@ -1,6 +1,6 @@
 //! The volume service: shared state, reads of the tables, and conditional changes.
 
-use crate::attach::{Claims, Request};
+use crate::attach::Claims;
 use crate::disk::CHECKPOINT_BYTES;
 use crate::monitor::Monitor;
 use crate::overlay::Overlay;
@@ -68,12 +68,7 @@ impl Volumes {
             monitor: Monitor::new(host),
             system: Caller::new(Identity::local(host.name()), Default::default()),
         });
-        let this = volumes.clone();
-        host.on_rpc(move |request: Request| {
-            this.clone()
-                .handle(request)
-                .map(|result| result.map_err(|error| error.message))
-        });
+        volumes.serve_peers();
         let this = volumes.clone();
         host.health_check(move || this.checks());
         let this = volumes.clone();

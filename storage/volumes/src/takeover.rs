@@ -1,6 +1,6 @@
 //! The volume's part in [`Journals::take_over`](stead_journal::Journals::take_over).
 
-use crate::attach::{Claim, Request, Status, in_use};
+use crate::attach::{Claim, Status, VolumeStatus, in_use};
 use crate::overlay::{Extent, Overlay};
 use crate::service::Volumes;
 use crate::state::{Checkpointed, Detached};
@@ -104,7 +104,7 @@ impl Resource for Recovery<'_> {
     async fn probe(&mut self, writer: &NodeId) -> WriterStatus {
         match self
             .volumes
-            .request(writer, Request::VolumeStatus(self.name.to_owned()))
+            .request(writer, VolumeStatus(self.name.to_owned()))
             .await
         {
             Ok(Status::Attached) => WriterStatus::Active,

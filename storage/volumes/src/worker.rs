@@ -3,7 +3,7 @@
 //! With nothing to do, the worker waits for the next event instead of a timer.
 
 use crate::IN_USE;
-use crate::attach::{Request, Status};
+use crate::attach::{Status, VolumeStatus};
 use crate::service::Volumes;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub async fn run(volumes: Arc<Volumes>) {
             if let Some(journal) = volume.attachment.as_ref().map(|attachment| &attachment.journal) {
                 // Each node recovers its own attachments, and the leader those of nodes that are offline or unable to.
                 let mut responsible = journal.writer == context.node;
-                let status = Request::VolumeStatus(name.clone());
+                let status = VolumeStatus(name.clone());
                 if !responsible
                     && context.leads()
                     && matches!(

@@ -12,7 +12,7 @@ mod supervisor;
 mod suspend;
 mod volumes;
 
-use crate::rpc::{Report, Request};
+use crate::rpc::{ComputeWake, Report};
 use crate::{Driver, Scheduler, Settings, Snapshot, missing_programs};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -176,7 +176,7 @@ impl Agent {
     fn wake_coordinator(&self) {
         let host = self.host().clone();
         self.host().spawn("wake", async move {
-            drop(host.broadcast::<()>(&Request::ComputeWake, RETRY).await)
+            drop(host.request_all(&ComputeWake, RETRY).await)
         });
     }
 

@@ -3,7 +3,7 @@
 use super::Agent;
 use super::supervisor::Assignment;
 use crate::Scheduler;
-use crate::rpc::Request;
+use crate::rpc::ComputeSuspend;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use stead_module::{MemberError, StopWorkloads};
@@ -127,13 +127,15 @@ impl Scheduler {
     }
 
     /// Repeats the request until no member is still stopping instances.
-    async fn suspend_members(&self, request: &Request) {
+    async fn suspend_members(&self, request: &ComputeSuspend) {
         loop {
-            let responses = self.host.request_members::<bool>(request, RPC_TIMEOUT).await;
-            if !responses
-                .iter()
-                .any(|(_, busy)| matches!(busy, Ok(true) | Err(MemberError::Failed(_))))
-            {
+            let responses = self.host.request_members(request, RPC_TIMEOUT).await;
+            if !responses.iter().any(|(_, busy)| {
+                matches!(
+                    busy,
+                    Ok(true) | Err(MemberError::Failed(_) | MemberError::Unreachable)
+                )
+            }) {
                 return;
             }
             sleep(POLL).await;
@@ -152,7 +154,7 @@ impl StopWorkloads for Scheduler {
         if let Some(agent) = agent.filter(|_| nodes.contains(self.node())) {
             agent.suspension.request(grace);
         }
-        let request = Request::ComputeSuspend { nodes, grace };
+        let request = ComputeSuspend { nodes, grace };
         tokio::select! {
             _ = timeout(grace + FLUSH_TIMEOUT, self.suspend_members(&request)) => {}
             () = self.quorum_lost() => tracing::warn!("there is no quorum to write volumes back"),

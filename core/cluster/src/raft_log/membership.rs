@@ -66,6 +66,16 @@ impl RaftLog {
         self.membership.broadcast(payload, limit).await
     }
 
+    /// The other members, and whether each is a witness. Performs no I/O.
+    pub fn peer_ids(&self) -> Vec<(NodeId, bool)> {
+        let members = self
+            .consensus
+            .members()
+            .into_iter()
+            .map(|(_, member)| (NodeId(member.name), member.witness));
+        members.filter(|(node, _)| *node != self.consensus.node).collect()
+    }
+
     /// The reachable members, including this node. Needs no leader.
     pub async fn online_members(&self) -> BTreeSet<NodeId> {
         self.membership.online_members().await

@@ -5,15 +5,12 @@ use super::{ClusterClock, micros};
 use crate::Ambient;
 use crate::state::NodeState;
 use http::StatusCode;
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_client::wire::{self, ClockSource};
-use stead_cluster::RaftLog;
 use stead_event::{NodeId, Timestamp};
 use stead_module::api::ApiError;
-use stead_module::codes;
-use stead_objects::WriteContext;
+use stead_module::{Host, Rpc, codes};
 
 /// Interval between checks for a jump of the system clock.
 const TICK: Duration = Duration::from_secs(1);
@@ -25,30 +22,26 @@ const STARTUP_POLLS: u32 = 3;
 /// Interval between saves. Steps are saved immediately.
 pub(super) const SAVE_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Both requests return a [`Sample`]. Earlier releases reject them and count as offline.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Request {
-    ReadClock,
-    ConfirmClock(i64),
+stead_module::requests! {
+    /// Earlier releases reject both requests, and count as offline.
+    ReadClock as "read_clock" -> Sample;
+    ConfirmClock(i64) as "confirm_clock" -> Sample;
 }
 
 /// Handles clock requests from members.
-pub(crate) fn serve_peers(node: &crate::state::NodeState) {
-    let clock = node.clock.clone();
-    node.registry.add_rpc(crate::CORE, move |request: Request| {
-        let clock = clock.clone();
-        async move {
-            if let Request::ConfirmClock(time) = request {
-                if !is_valid_time(time) {
-                    return Err("time out of range".to_owned());
-                }
-                clock.update(|inner, system| inner.state.confirm(time, system));
-                tracing::info!(time = %Timestamp::from_micros(time), "the operator confirmed the time");
-                clock.save().await;
-            }
-            Ok(clock.sample())
+pub(crate) fn serve_peers(node: &NodeState) {
+    let (registry, clock) = (&node.registry, &node.clock);
+    registry.handle(crate::CORE, clock, |clock, ReadClock| async move {
+        Ok(clock.sample())
+    });
+    registry.handle(crate::CORE, clock, |clock, ConfirmClock(time)| async move {
+        if !is_valid_time(time) {
+            return Err("time out of range".to_owned());
         }
+        clock.update(|inner, system| inner.state.confirm(time, system));
+        tracing::info!(time = %Timestamp::from_micros(time), "the operator confirmed the time");
+        clock.save().await;
+        Ok(clock.sample())
     });
 }
 
@@ -62,22 +55,20 @@ struct Poll {
 
 struct Poller {
     clock: Arc<ClusterClock>,
-    raft: Arc<RaftLog>,
-    write: WriteContext,
+    host: Host,
 }
 
 impl Poller {
     fn empty_poll(&self) -> Poll {
         Poll {
-            members: self.raft.traffic().len() + 1,
+            members: self.host.cluster().traffic().len() + 1,
             ..Poll::default()
         }
     }
 
-    async fn broadcast(&self, request: &Request) -> Poll {
-        let request = serde_json::to_vec(request).unwrap_or_default();
+    async fn broadcast(&self, request: &impl Rpc<Response = Sample>) -> Poll {
         let started = self.clock.system.shared_instant();
-        let responses = self.raft.broadcast(request.into(), POLL_TIMEOUT).await;
+        let responses = self.host.request_all(request, POLL_TIMEOUT).await;
         let mut poll = self.empty_poll();
         poll.members = poll.members.max(responses.len());
         // The samples are stale if the process was paused.
@@ -85,10 +76,7 @@ impl Poller {
             return poll;
         }
         for (node, response) in responses {
-            let sample = response
-                .ok()
-                .and_then(|bytes| serde_json::from_slice(&bytes).ok());
-            if let Some(sample) = sample.filter(|_| node != self.write.node) {
+            if let Some(sample) = response.ok().filter(|_| node != self.host.context().node) {
                 poll.nodes.push(node);
                 poll.samples.push(sample);
             }
@@ -126,7 +114,7 @@ impl Poller {
             return poll;
         }
         for _ in 0..STARTUP_POLLS {
-            poll = self.broadcast(&Request::ReadClock).await;
+            poll = self.broadcast(&ReadClock).await;
             if poll.members == 1 || !poll.samples.is_empty() {
                 break;
             }
@@ -145,14 +133,14 @@ impl Poller {
         let mut interval = TICK;
         loop {
             let (offset, polled) = (self.offset(), self.clock.system.instant());
-            let synced = tokio::time::timeout(POLL_INTERVAL, self.clock.sync_log(&self.write)).await;
+            let synced = tokio::time::timeout(POLL_INTERVAL, self.clock.sync_log(self.host.context())).await;
             if let Ok(Err(error)) = synced {
                 tracing::debug!(%error, "cannot log a clock correction; will retry");
             }
             while polled.elapsed() < interval && (self.offset() - offset).abs() < SECOND {
                 tokio::time::sleep(TICK).await;
             }
-            let changed = self.apply(self.broadcast(&Request::ReadClock).await);
+            let changed = self.apply(self.broadcast(&ReadClock).await);
             interval = if changed {
                 TICK
             } else {
@@ -168,11 +156,10 @@ impl Poller {
 }
 
 /// Evaluates the system clock before the node serves requests, then keeps polling in the background.
-pub(crate) async fn start(ambient: &Ambient, raft: &Arc<RaftLog>, write: &WriteContext) {
+pub(crate) async fn start(ambient: &Ambient, host: Host) {
     let poller = Poller {
         clock: ambient.cluster_clock.clone(),
-        raft: raft.clone(),
-        write: write.clone(),
+        host,
     };
     poller.apply(poller.startup_poll().await);
     poller.clock.save().await;
@@ -184,10 +171,9 @@ pub(crate) async fn confirm(node: &NodeState, expected: Timestamp) -> Result<wir
     let running = node.running()?;
     let poller = Poller {
         clock: node.clock.clone(),
-        raft: running.raft.clone(),
-        write: running.write.clone(),
+        host: running.host.clone(),
     };
-    let poll = poller.broadcast(&Request::ReadClock).await;
+    let poll = poller.broadcast(&ReadClock).await;
     let system = node.clock.system.now_micros();
     let quorum = quorum_time(system, &poll.samples, poll.members);
     let reason = if !is_valid_time(system) {
@@ -197,7 +183,7 @@ pub(crate) async fn confirm(node: &NodeState, expected: Timestamp) -> Result<wir
     } else if let Some(time) = quorum.filter(|&time| !agree(time, system)) {
         format!("a quorum of members reports {}", Timestamp::from_micros(time))
     } else {
-        poller.apply(poller.broadcast(&Request::ConfirmClock(system)).await);
+        poller.apply(poller.broadcast(&ConfirmClock(system)).await);
         return Ok(super::status(node));
     };
     let message = format!(

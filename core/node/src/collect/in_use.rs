@@ -11,9 +11,8 @@ use stead_module::{Host, MemberError};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-#[derive(Serialize, Deserialize)]
-enum Request {
-    BlocksInUse,
+stead_module::requests! {
+    BlocksInUse -> Response;
 }
 
 #[derive(Serialize, Deserialize)]
@@ -25,11 +24,12 @@ struct Response {
 pub(super) fn serve_peers(node: &NodeState) {
     let (store, lease) = (node.read.store.clone(), Arc::new(BackupLease::default()));
     node.registry.provide(crate::CORE, lease.clone());
-    node.registry.add_rpc(crate::CORE, move |Request::BlocksInUse| {
-        lease.expire();
-        let InUse { trees, blocks, .. } = store.in_use();
-        std::future::ready(Ok(Response { trees, blocks }))
-    });
+    node.registry
+        .handle(crate::CORE, &lease, move |lease, BlocksInUse| {
+            lease.expire();
+            let InUse { trees, blocks, .. } = store.in_use();
+            std::future::ready(Ok(Response { trees, blocks }))
+        });
 }
 
 /// Also returns the error of an online member that did not report.
@@ -38,7 +38,7 @@ pub(super) fn serve_peers(node: &NodeState) {
 /// repair restores the replicas, and its readers fail with an error.
 pub(super) async fn gather(host: &Host) -> (InUse, Option<String>) {
     let (mut all, mut unknown) = (InUse::default(), None);
-    for (node, response) in host.request_members(&Request::BlocksInUse, TIMEOUT).await {
+    for (node, response) in host.request_members(&BlocksInUse, TIMEOUT).await {
         match response {
             Ok(Response { trees, blocks }) => {
                 all.trees.extend(trees);

@@ -4,29 +4,27 @@ use super::storage::{BLOCKS, REDUNDANCY};
 use crate::doctor::{fail, ok, warn};
 use crate::members;
 use crate::state::NodeState;
-use bytes::Bytes;
+use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_client::wire::{Check, Verdict};
 use stead_cluster::{NodeStatus, RaftLog};
 use stead_event::NodeId;
+use stead_module::Host;
 use stead_module::codes::{self, Code};
 
-/// The peer request for failed checks. Older releases reject it.
-const HEALTH_REQUEST: &[u8] = br#""Health""#;
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for getting the member list from the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The decoded form of [`HEALTH_REQUEST`].
-#[derive(serde::Deserialize)]
-enum Request {
-    Health,
+stead_module::requests! {
+    /// Asks for the failed checks. Older releases reject it.
+    Health -> Vec<Check>;
 }
 
 /// Reports this node's failed checks to its peers.
 pub(crate) fn serve_peers(node: &Arc<NodeState>) {
-    let (registry, node) = (&node.registry, node.clone());
-    registry.add_rpc(crate::CORE, move |Request::Health| {
+    node.registry.handle(crate::CORE, node, |node, Health| {
         // Every node runs the cluster-wide reference check itself, so only a loss is worth forwarding.
         let is_forwarded = |check: &Check| match check.verdict {
             Verdict::Ok => false,
@@ -44,8 +42,8 @@ pub(super) async fn checks(node: &NodeState) -> Vec<(Code, Check)> {
         let message = format!("the state of the other nodes is unknown: {reason}");
         vec![(codes::NODE_OFFLINE, warn("nodes", message, next))]
     };
-    let raft = match &node.running {
-        Some(running) if running.raft.block_placement().is_some() => &running.raft,
+    let (raft, host) = match &node.running {
+        Some(running) if running.raft.block_placement().is_some() => (&running.raft, &running.host),
         None if !matches!(members::read(&node.data), Ok(None)) => {
             return unknown(
                 "this member is stopped",
@@ -65,7 +63,7 @@ pub(super) async fn checks(node: &NodeState) -> Vec<(Code, Check)> {
     let peers: Vec<_> = peers.map(|member| member.node.clone()).collect();
     let (sync, reported) = tokio::join!(
         replication(raft, &members, &online, &peers),
-        peer_problems(raft, &online, &peers)
+        peer_problems(host, &online, &peers)
     );
     let mut checks = vec![
         (codes::NODE_OFFLINE, reachability(node, &members)),
@@ -128,12 +126,13 @@ async fn replication(
 }
 
 /// A peer's problem degrades this node's health. Lost data is critical on every node.
-async fn peer_problems(raft: &RaftLog, online: &[&NodeStatus], peers: &[NodeId]) -> Vec<Check> {
+async fn peer_problems(host: &Host, online: &[&NodeStatus], peers: &[NodeId]) -> Vec<Check> {
     let mut problems = Vec::new();
-    for (peer, reply) in raft.query_peers(peers, Bytes::from_static(HEALTH_REQUEST)).await {
-        let member = online.iter().copied().find(|member| member.node == peer);
+    let requests = Vec::from_iter(peers.iter().map(|peer| host.request(peer, &Health, PEER_TIMEOUT)));
+    for (peer, reply) in peers.iter().zip(join_all(requests).await) {
+        let member = online.iter().copied().find(|member| member.node == *peer);
         let name = names(member.as_slice());
-        for check in serde_json::from_slice::<Vec<Check>>(&reply).unwrap_or_default() {
+        for check in reply.unwrap_or_default() {
             let verdict = if check.name == BLOCKS { fail } else { warn };
             let message = format!("node {name}, {}: {}", check.name, check.message);
             problems.push(verdict("peers", message, format!("on {name}: {}", check.next)));

@@ -1,6 +1,5 @@
 //! Exchanges hardware descriptions between members.
 
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -11,21 +10,20 @@ use stead_runtime::blocking;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-#[derive(Serialize, Deserialize)]
-enum Request {
-    Machine,
+stead_module::requests! {
+    Machine -> wire::Machine;
 }
 
 /// Handles members' requests for this machine's description.
 pub(crate) fn serve_peers(registry: &Registry) {
-    registry.add_rpc(crate::CORE, |Request::Machine| async {
+    registry.handle(crate::CORE, &(), |(), Machine| async {
         Ok(blocking(|| super::read(Path::new("/"))).await)
     });
 }
 
 /// All members, with the hardware of those that are online.
 pub(crate) async fn members(host: &Host) -> Vec<wire::NodeMachine> {
-    let (nodes, responses) = tokio::join!(host.cluster().nodes(), host.broadcast(&Request::Machine, TIMEOUT));
+    let (nodes, responses) = tokio::join!(host.cluster().nodes(), host.request_all(&Machine, TIMEOUT));
     let mut machines = BTreeMap::from_iter(responses);
     let describe = |node: NodeStatus| {
         let domains = node.facts.domains;

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use stead_accounts::store::Audit;
-use stead_accounts::{Accounts, Request, Result};
+use stead_accounts::{Accounts, FailedSignIns, Result};
 use stead_event::body::Body;
 use stead_event::{Event, Position, Tenant, Timestamp, Via};
 use stead_module::api::{Access, ApiError, Endpoint, Json, Query, Service, get};
@@ -134,7 +134,7 @@ async fn search(
 async fn failures(accounts: &Accounts, query: &AuditQuery) -> AuditPage {
     let responses = accounts
         .host()
-        .request_members::<Vec<Failed>>(&Request::FailedSignIns, Duration::from_secs(3))
+        .request_members(&FailedSignIns, Duration::from_secs(3))
         .await;
     let describe = |Failed {
                         at,

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use stead_accounts::{Decision, Group, Request, Result, Role};
+use stead_accounts::{Decision, Group, Result, Role, UnblockSignIns};
 use stead_event::Tenant;
 use stead_module::api::queries::TenantQuery;
 use stead_module::api::{Endpoint, Json, JsonBody, Path, Query, Service, StatusCode, delete, get, post, put};
@@ -243,7 +243,7 @@ async fn check(
 async fn unblock(Service(accounts): Directory) -> Json<Unblocked> {
     let responses = accounts
         .host()
-        .broadcast::<serde_json::Value>(&Request::UnblockSignIns, Duration::from_secs(3))
+        .request_all(&UnblockSignIns, Duration::from_secs(3))
         .await;
     Json(Unblocked {
         nodes: responses.iter().filter(|(_, response)| response.is_ok()).count(),

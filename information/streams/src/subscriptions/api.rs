@@ -2,7 +2,7 @@
 
 use super::feed::Feed;
 use super::webhook::{SECRET_PREFIX, parse};
-use super::{MAX_SUBSCRIPTIONS, Request, subject};
+use super::{MAX_SUBSCRIPTIONS, WebhookErrors, subject};
 use crate::api::Reply;
 use crate::append::check_label;
 use crate::model::StreamEvent;
@@ -236,7 +236,7 @@ async fn describe(
 async fn list(Service(streams): Service<Streams>, caller: Caller) -> Reply<Vec<SubscriptionInfo>> {
     let reports = streams
         .host
-        .broadcast::<BTreeMap<String, String>>(&Request::WebhookErrors, Duration::from_secs(1))
+        .request_all(&WebhookErrors, Duration::from_secs(1))
         .await;
     let mut errors = BTreeMap::from_iter(
         reports

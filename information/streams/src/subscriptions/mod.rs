@@ -8,7 +8,6 @@ pub use api::routes;
 
 use crate::state::{Acknowledged, SUBSCRIPTIONS, Subscription};
 use crate::{DELIVERY, Streams};
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use stead_event::Position;
 use stead_module::api::ApiError;
@@ -17,10 +16,9 @@ use stead_module::health;
 
 const MAX_SUBSCRIPTIONS: usize = 200;
 
-/// Asks a member for the errors of the webhooks that it is retrying.
-#[derive(Serialize, Deserialize)]
-enum Request {
-    WebhookErrors,
+stead_module::requests! {
+    /// Asks a member for the errors of the webhooks that it is retrying.
+    WebhookErrors -> std::collections::BTreeMap<String, String>;
 }
 
 fn subject(name: &str) -> String {
@@ -32,10 +30,9 @@ pub fn start(streams: &Arc<Streams>) {
     streams
         .host
         .spawn_on_leader("webhooks", move || webhook::supervise(this.clone()));
-    let this = streams.clone();
-    streams
-        .host
-        .on_rpc(move |Request::WebhookErrors| std::future::ready(Ok(this.errors.lock().clone())));
+    streams.host.handle(streams, |this, WebhookErrors| async move {
+        Ok(this.errors.lock().clone())
+    });
     let this = streams.clone();
     streams.host.health_check(move || {
         let (all, errors) = (this.subscriptions().unwrap_or_default(), this.errors.lock());

@@ -285,19 +285,13 @@ impl Backups {
         }
         self.append(caller, &subject("friend", name), None, &Removed {})
             .await?;
-        let responses = self
-            .host
-            .broadcast::<()>(
-                &service::Request::FriendPurge(grant.directory.clone()),
+        self.host
+            .request(
+                &grant.node,
+                &service::FriendPurge(grant.directory.clone()),
                 PURGE_TIMEOUT,
             )
-            .await;
-        let response = responses
-            .into_iter()
-            .find(|(node, _)| *node == grant.node)
-            .map(|(_, response)| response);
-        response
-            .unwrap_or_else(|| Err("the node that stores them is offline or gone".into()))
+            .await
             .map_err(|why| {
                 let next = format!(
                     "delete {} in that node's friends directory by hand",
