@@ -7,6 +7,7 @@
 //! Never: knows what the tasks do.
 
 mod adjustable;
+mod backoff;
 mod buffers;
 mod clock;
 mod opaque;
@@ -16,6 +17,7 @@ mod tasks;
 mod timers;
 
 pub use adjustable::{Adjustable, Changes};
+pub use backoff::Backoff;
 pub use buffers::{Buffer, Buffers, keep_large_buffers};
 pub use clock::{Clock, ManualTime, TimeSource};
 pub use opaque::Opaque;

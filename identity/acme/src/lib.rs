@@ -13,6 +13,7 @@ use instant_acme::{
 use std::path::PathBuf;
 use std::time::Duration;
 use stead_net::client::TcpEndpoint;
+use stead_runtime::Backoff;
 use stead_runtime::Tasks;
 use transport::Transport;
 
@@ -124,8 +125,11 @@ impl Directory {
 }
 
 /// The delay after consecutive failed orders: 1, 4, 16 and 64 minutes, then about 4 hours.
+pub const RETRY: Backoff = Backoff::new(Duration::from_mins(1), Duration::from_mins(256)).factor(4);
+
+/// [`RETRY`] without jitter.
 pub fn retry_delay(failures: u32) -> Duration {
-    Duration::from_secs(60) * 4u32.pow(failures.clamp(1, 5) - 1)
+    RETRY.limit(failures)
 }
 
 fn challenge_type(kind: ChallengeKind) -> ChallengeType {

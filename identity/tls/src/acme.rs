@@ -10,7 +10,7 @@ use crate::store::{ACCOUNT, ACME};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Instant;
-use stead_acme::{AcmeError, Directory, DnsHook, Issued, retry_delay};
+use stead_acme::{AcmeError, Directory, DnsHook, Issued};
 use stead_module::Failure;
 use stead_module::settings::Watch;
 use stead_net::tls::Certificate;
@@ -167,7 +167,8 @@ impl Renewer {
         let failures = backoff.as_ref().map_or(0, |backoff| backoff.failures) + 1;
         *backoff = result.is_err().then(|| Backoff {
             failures,
-            retry_at: self.manager.host.context().clock.instant() + scaled(retry_delay(failures)),
+            retry_at: self.manager.host.context().clock.instant()
+                + scaled(stead_acme::RETRY.delay(failures, &self.manager.host.context().rng)),
             current: self.current(),
         });
         self.manager.problems.report(Step::Renew, result.clone());

@@ -8,7 +8,7 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_acme::{Directory, HttpTokens, retry_delay};
+use stead_acme::{Directory, HttpTokens};
 use stead_mirror_fleet::Acme;
 use stead_module::Failure;
 use stead_net::tls::{Certificate, CertificateError, ServerTls, read_pem};
@@ -114,7 +114,10 @@ impl Certificates {
             let result = self.renew(&site, &hostname, &acme, &mut state).await;
             failures = if result.is_ok() { 0 } else { failures + 1 };
             self.set_error(result.as_ref().err().map(ToString::to_string));
-            sleep(result.unwrap_or_else(|_| scaled(retry_delay(failures)))).await;
+            sleep(result.unwrap_or_else(|_| {
+                scaled(stead_acme::RETRY.delay(failures, &stead_runtime::Rng::system()))
+            }))
+            .await;
         }
     }
 

@@ -8,13 +8,14 @@ use http::request::{Builder, Request};
 use std::error::Error;
 use std::time::Duration;
 use stead_net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};
+use stead_runtime::Backoff;
 use stead_runtime::Rng;
 use tokio::time::{sleep, timeout};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = MAX_WAIT.saturating_add(Duration::from_secs(10));
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(10));
 const SEQUENCE_ATTEMPTS: usize = 3;
 
 /// A URL, and the CA to verify it with.
@@ -92,8 +93,7 @@ impl Client {
         self.connection = None;
         self.failures += 1;
         if self.failures.is_multiple_of(count) {
-            let backoff = Duration::from_millis(250 << round.min(8)).min(MAX_BACKOFF);
-            sleep(backoff * (50 + self.rng.below(51) as u32) / 100).await;
+            sleep(BACKOFF.delay(round as u32 + 1, &self.rng)).await;
         }
     }
 

@@ -7,9 +7,11 @@ use crate::supervisor::Shared;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::LazyLock;
 use std::time::Duration;
 use stead_mirror_fleet::{AssignedProject, Assignment, ProjectReport, SyncState};
 use stead_runtime::TaskKind;
+use stead_runtime::{Backoff, Rng};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -20,8 +22,9 @@ const GRACE_PERIOD: Duration = Duration::from_hours(6);
 const MAX_RETIRED_TREES: usize = 24;
 /// How long an unassigned project remains, unless its space is needed.
 const UNASSIGNED_RETENTION: Duration = Duration::from_hours(24);
-const FIRST_RETRY: Duration = Duration::from_secs(30);
-const MAX_RETRY: Duration = Duration::from_hours(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_hours(1));
+/// A deadline is computed repeatedly, so its jitter varies only between nodes.
+static JITTER_SEED: LazyLock<u64> = LazyLock::new(|| u64::from_le_bytes(Rng::system().bytes()));
 
 /// A project's report, with monotonic times.
 #[derive(Default)]
@@ -316,10 +319,7 @@ fn same_settings(a: &AssignedProject, b: &AssignedProject) -> bool {
 fn delay(interval: Duration, failures: u32) -> Duration {
     match failures {
         0 => interval,
-        _ => FIRST_RETRY
-            .saturating_mul(2u32.saturating_pow(failures - 1))
-            .min(MAX_RETRY)
-            .min(interval),
+        _ => BACKOFF.delay(failures, &Rng::seeded(*JITTER_SEED)).min(interval),
     }
 }
 
@@ -336,10 +336,13 @@ mod tests {
 
     #[test]
     fn retries_back_off_up_to_an_hour_or_the_interval() {
-        let delays = |interval| {
-            [0, 1, 2, 3, 1000].map(|failures| delay(Duration::from_secs(interval), failures).as_secs())
-        };
-        assert_eq!(delays(14_400), [14_400, 30, 60, 120, 3600]);
-        assert_eq!(delays(90), [90, 30, 60, 90, 90]);
+        for (interval, expected) in [
+            (14_400, [14_400..=14_400, 22..=30, 45..=60, 90..=120, 2700..=3600]),
+            (90, [90..=90, 22..=30, 45..=60, 90..=90, 90..=90]),
+        ] {
+            for (failures, range) in [0, 1, 2, 3, 1000].into_iter().zip(expected) {
+                assert!(range.contains(&delay(Duration::from_secs(interval), failures).as_secs()));
+            }
+        }
     }
 }

@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use stead_runtime::Backoff;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A member starts polling when no member with a lower id has polled it for this long.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(6);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::new(POLL_INTERVAL, Duration::from_secs(60));
 
 pub(crate) async fn run(alerts: Arc<Alerts>) {
     let context = alerts.host.context();
@@ -104,6 +105,7 @@ struct Sender {
 
 struct Retry {
     failed_at: Instant,
+    failures: u32,
     backoff: Duration,
     error: String,
 }
@@ -140,9 +142,11 @@ async fn notify(alerts: &Alerts, receiver: &Receiver, retry: Option<Retry>) -> O
     let message = Message::new(pending.0.values().map(|entry| entry.alert.clone()).collect());
     if let Err(error) = alerts.send(receiver, &message).await {
         tracing::warn!(receiver = receiver.name, error, "cannot deliver an alert");
+        let failures = retry.map_or(1, |retry| retry.failures + 1);
         return Some(Retry {
+            failures,
             failed_at: alerts.host.context().clock.instant(),
-            backoff: retry.map_or(POLL_INTERVAL, |retry| (retry.backoff * 2).min(MAX_BACKOFF)),
+            backoff: BACKOFF.delay(failures, &alerts.host.context().rng),
             error,
         });
     }

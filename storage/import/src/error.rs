@@ -5,8 +5,10 @@ use serde::Deserialize;
 use std::time::Duration;
 use stead_module::codes;
 use stead_objects::ObjectError;
+use stead_runtime::{Backoff, Rng};
 
-const RETRY_DELAYS_MS: [u64; 3] = [250, 1000, 4000];
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(330), Duration::from_secs(6)).factor(4);
+const RETRIES: u32 = 3;
 
 pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 
@@ -66,12 +68,12 @@ impl From<stead_view::ViewError> for Error {
 
 /// Repeats an idempotent step after transient errors.
 pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(step: impl Fn() -> F) -> Result<T> {
-    let mut delays = RETRY_DELAYS_MS.into_iter();
-    loop {
-        let delay = match (step().await, delays.next()) {
-            (Err(error), Some(delay)) if error.is_transient() => delay,
-            (result, _) => return result,
-        };
-        tokio::time::sleep(Duration::from_millis(delay)).await;
+    for failures in 1..=RETRIES {
+        match step().await {
+            Err(error) if error.is_transient() => {}
+            result => return result,
+        }
+        tokio::time::sleep(BACKOFF.delay(failures, &Rng::system())).await;
     }
+    step().await
 }

@@ -11,6 +11,7 @@ use stead_engine::{Container, Setup, logs};
 use stead_images::Images;
 use stead_module::Failure;
 use stead_module::state::Blob;
+use stead_runtime::Backoff;
 use stead_workload::{Image, Instance, MountKind, Restart, State, Task, Workload};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -209,7 +210,7 @@ impl Supervisor {
 
     /// Returns the final exit code.
     async fn run(&self, assignment: &Assignment) -> i32 {
-        let (task, mut restarts, mut backoff) = (&assignment.task, 0, RETRY / 2);
+        let (task, mut restarts, mut failures) = (&assignment.task, 0, 0);
         let mut is_started = self.container.is_running() || self.container.exit_code().is_some();
         loop {
             let began = Instant::now();
@@ -245,15 +246,15 @@ impl Supervisor {
                 },
             };
             restarts += 1;
-            backoff = if began.elapsed() > MAX_BACKOFF {
-                RETRY
+            failures = if began.elapsed() > MAX_BACKOFF {
+                1
             } else {
-                MAX_BACKOFF.min(backoff * 2)
+                failures + 1
             };
             self.agent.observe(&self.id, |observed| {
                 (observed.state, observed.restarts, observed.message) = (State::Restarting, restarts, problem)
             });
-            sleep(backoff).await;
+            sleep(Backoff::new(RETRY, MAX_BACKOFF).delay(failures, &self.agent.host().context().rng)).await;
         }
     }
 
