@@ -15,7 +15,7 @@ pub fn check_digest(digest: &str) -> Result<(), Failure> {
         .is_some_and(|hex| hex.len() == 64 && hex.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f')));
     is_valid.then_some(()).ok_or_else(|| {
         invalid(format!(
-            "invalid digest {digest:.80}: expected sha256: and 64 hexadecimal digits"
+            "{INVALID_DIGEST} {digest:.80}: expected sha256: and 64 hexadecimal digits"
         ))
     })
 }
@@ -31,7 +31,7 @@ pub fn check_repository(name: &str) -> Result<(), Failure> {
     let is_valid = name.len() <= 255 && name.split('/').all(is_segment);
     is_valid.then_some(()).ok_or_else(|| {
         invalid(format!(
-            "invalid repository name {name:.255}: use lowercase letters, digits and . _ - /"
+            "{INVALID_REPOSITORY} {name:.255}: use lowercase letters, digits and . _ - /"
         ))
     })
 }

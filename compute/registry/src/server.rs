@@ -28,13 +28,13 @@ impl From<Failure> for Refusal {
             failure.is(DIGEST_MISMATCH),
             failure.message.clone(),
         );
+        let malformed = stead_images::reference::oci_code(&failure);
         let status = Images::to_api(failure).status;
         let code = match status {
             _ if is_missing => "BLOB_UNKNOWN",
-            _ if is_damaged || message.starts_with("invalid digest") => "DIGEST_INVALID",
-            _ if message.starts_with("invalid repository") => "NAME_INVALID",
+            _ if is_damaged => "DIGEST_INVALID",
             StatusCode::FORBIDDEN => "DENIED",
-            StatusCode::BAD_REQUEST => "UNSUPPORTED",
+            StatusCode::BAD_REQUEST => malformed.unwrap_or("UNSUPPORTED"),
             _ => "UNAVAILABLE",
         };
         Self(status, code, message)

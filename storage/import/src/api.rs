@@ -152,7 +152,7 @@ async fn buckets(
 
 fn next_step(error: &Error) -> &'static str {
     match error {
-        Error::Status(_, detail) if detail.contains("RequestTimeTooSkewed") => {
+        Error::Status(_, detail) if detail.code == "RequestTimeTooSkewed" => {
             "synchronize the clocks of the node and the source"
         }
         _ => SOURCE_FAILED.next,

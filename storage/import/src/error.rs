@@ -12,11 +12,29 @@ const RETRIES: u32 = 3;
 
 pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 
+/// The body of an S3 error response.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Detail {
+    pub code: String,
+    message: Option<String>,
+}
+
+impl std::fmt::Display for Detail {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match (self.code.as_str(), &self.message) {
+            ("", None) => formatter.write_str("(no details)"),
+            (code, None) => write!(formatter, "({code:.100})"),
+            (code, Some(message)) => write!(formatter, "({code:.100}: {message:.500})"),
+        }
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// An S3 error response.
     #[error("{0} {1}")]
-    Status(StatusCode, String),
+    Status(StatusCode, Detail),
     #[error("{0}")]
     Network(String),
     /// The source stopped responding, which ends the import.
@@ -37,17 +55,7 @@ impl Error {
     }
 
     pub fn from_response(status: StatusCode, body: &[u8]) -> Self {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Document {
-            code: String,
-            message: Option<String>,
-        }
-        let detail = quick_xml::de::from_reader(body).map(|Document { code, message }| match message {
-            Some(message) => format!("({code:.100}: {message:.500})"),
-            None => format!("({code:.100})"),
-        });
-        Self::Status(status, detail.unwrap_or_else(|_| "(no details)".into()))
+        Self::Status(status, quick_xml::de::from_reader(body).unwrap_or_default())
     }
 
     pub fn is_transient(&self) -> bool {

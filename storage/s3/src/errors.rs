@@ -89,7 +89,7 @@ fn plain(error: ObjectError, text: String) -> S3Error {
         ),
         ObjectError::Policy(text) => said(C::MalformedPolicy, text),
         ObjectError::BucketNotEmpty(_) => s3(C::BucketNotEmpty),
-ObjectError::BucketState(why) if why.contains("has snapshots") => said(C::BucketNotEmpty, text),
+        _ if error.is_kept_by_snapshots() => said(C::BucketNotEmpty, text),
         ObjectError::BucketName { .. } => said(C::InvalidBucketName, text),
         ObjectError::KeyTooLong { .. } => s3(C::KeyTooLongError),
         ObjectError::KeyName { .. } => said(C::InvalidURI, text),

@@ -167,7 +167,20 @@ pub enum ObjectError {
     Internal(String),
 }
 
+/// Marks a case of `BucketState`. The enum is released and exhaustive, so it cannot gain a variant.
+const HAS_SNAPSHOTS: &str = "has snapshots; delete them first with `stead snapshot delete`";
+
 impl ObjectError {
+    /// The error for deleting a bucket that has snapshots.
+    pub fn kept_by_snapshots(bucket: &str) -> Self {
+        Self::BucketState(format!("bucket {bucket} {HAS_SNAPSHOTS}"))
+    }
+
+    /// Whether [`Self::kept_by_snapshots`] created it.
+    pub fn is_kept_by_snapshots(&self) -> bool {
+        matches!(self, Self::BucketState(message) if message.ends_with(HAS_SNAPSHOTS))
+    }
+
     /// Its stable code.
     pub fn code(&self) -> Code {
         match self {

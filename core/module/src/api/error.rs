@@ -172,7 +172,7 @@ impl From<ObjectError> for ApiError {
             E::Damaged(_) | E::State(_) | E::LogDamaged(_) | E::Diverged(_) | E::File(_) | E::Internal(_) => {
                 StatusCode::INTERNAL_SERVER_ERROR
             }
-            E::BucketState(why) if why.contains("has snapshots") => {
+            E::BucketState(why) if error.is_kept_by_snapshots() => {
                 return Self::new(StatusCode::CONFLICT, codes::BUCKET_NOT_EMPTY, why)
                     .next("list them with `stead snapshot list`");
             }

@@ -96,9 +96,7 @@ impl Objects {
         self.context
             .authorize_bucket(&identity, Action::DeleteBucket, bucket)?;
         if !self.context().views.names()?.snapshots(bucket)?.is_empty() {
-            return Err(ObjectError::BucketState(format!(
-                "bucket {bucket} has snapshots; delete them first with `stead snapshot delete`"
-            )));
+            return Err(ObjectError::kept_by_snapshots(bucket));
         }
         let bucket = bucket.to_owned();
         let require = vec![
