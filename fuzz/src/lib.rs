@@ -56,6 +56,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("schema", Text(stead_schema::fuzz)),
     ("solid_patch", Text(stead_gateway_solid::fuzz)),
     ("tls_certificate", Text(tls_certificate::run)),
+    ("units", Text(stead_units::fuzz)),
 ];
 
 impl Target {

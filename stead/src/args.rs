@@ -67,7 +67,7 @@ pub fn parser(modules: &Registry) -> clap::Command {
     let program = modules
         .declared::<Commands>()
         .fold(core, |program, (_, commands)| commands.add_to(program));
-    crate::help::grouped(program, modules)
+    crate::help::grouped(with_list_aliases(program), modules)
         .about(ABOUT)
         .long_about(None)
         .version(env!("CARGO_PKG_VERSION"))
@@ -75,6 +75,15 @@ pub fn parser(modules: &Registry) -> clap::Command {
         .max_term_width(110)
         .subcommand_required(true)
         .arg_required_else_help(true)
+}
+
+/// Makes `ls` work wherever `list` does.
+fn with_list_aliases(command: clap::Command) -> clap::Command {
+    let is_taken = command.find_subcommand("ls").is_some();
+    command.mut_subcommands(|child| match child.get_name() {
+        "list" if !is_taken => child.visible_alias("ls"),
+        _ => with_list_aliases(child),
+    })
 }
 
 /// What to do.

@@ -49,12 +49,11 @@ pub fn duration(text: &str) -> Result<Duration, Failure> {
     })
 }
 
-/// Accepts a number and one unit. humantime's other forms are refused: it reads `5M` as five months.
+/// A duration in whole seconds.
 fn span(text: &str) -> Option<Duration> {
-    text.strip_suffix(['s', 'm', 'h', 'd', 'w'])?
-        .parse::<u64>()
-        .ok()?;
-    humantime::parse_duration(text.trim_start_matches('+')).ok()
+    stead_units::parse_duration(text)
+        .ok()
+        .filter(|duration| duration.subsec_nanos() == 0)
 }
 
 #[cfg(test)]

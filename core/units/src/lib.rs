@@ -1,5 +1,9 @@
 //! Quantities that are written with a unit. Each serializes as text that parses to the same value.
 
+mod text;
+
+pub use text::{fuzz, parse_docker_size, parse_duration, parse_duration_with_months, parse_seconds};
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -24,7 +28,7 @@ const BYTES: &Units = &[
     ("B", 1),
 ];
 const BITS: &Units = &[("Gbit", 125_000_000), ("Mbit", 125_000), ("kbit", 125)];
-const SECONDS: &Units = &[("d", 86_400), ("h", 3600), ("m", 60), ("min", 60), ("s", 1)];
+const SECONDS: &Units = &[("d", 86_400), ("h", 3600), ("m", 60), ("s", 1)];
 
 /// The largest size. It keeps sums far from overflow.
 pub const MAX_BYTES: u64 = 1 << 52;
@@ -32,12 +36,17 @@ pub const MAX_BYTES: u64 = 1 << 52;
 const MAX_SECONDS: u64 = 3650 * 86_400;
 
 /// Units are case-sensitive, because `Gb` and `GB` differ.
-fn parse(text: &str, units: &Units, max: u64) -> Option<u64> {
-    let text = text.trim();
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
-    let (_, factor) = units.iter().find(|(name, _)| *name == unit.trim_start())?;
-    let value = (number.parse::<f64>().ok()? * *factor as f64).round() as u64;
-    (value <= max).then_some(value)
+fn factor(units: &Units, unit: &str) -> Option<u64> {
+    units
+        .iter()
+        .find(|(name, _)| *name == unit)
+        .map(|(_, factor)| *factor)
+}
+
+fn parse(text: &str, factor: fn(&str) -> Option<u64>) -> Option<u64> {
+    let (number, unit) = text::split(text)?;
+    let bytes = (number * factor(unit)? as f64).round() as u64;
+    (bytes <= MAX_BYTES).then_some(bytes)
 }
 
 /// The value in the largest unit that divides it.
@@ -48,7 +57,7 @@ fn exact(value: u64, units: &Units) -> Option<(u64, &'static str)> {
     Some((value / factor, name))
 }
 
-/// A number of bytes: `2 TB`, `1.5 GiB`.
+/// A number of bytes: `2 TB`, `1.5 GiB`, or `10G` for 10 GiB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, JsonSchema)]
 #[schemars(with = "String")]
 pub struct Size(pub u64);
@@ -70,9 +79,13 @@ impl FromStr for Size {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        parse(text, BYTES, MAX_BYTES).map(Self).ok_or_else(|| {
-            format!("invalid size {text:?}; expected a value such as \"2 TB\" or \"500 GiB\", up to 4 PiB")
-        })
+        parse(text, |unit| factor(BYTES, unit).or(text::binary_factor(unit)))
+            .map(Self)
+            .ok_or_else(|| {
+                format!(
+                    "invalid size {text:?}; expected a value such as \"2 TB\" or \"500 GiB\", up to 4 PiB"
+                )
+            })
     }
 }
 
@@ -102,7 +115,7 @@ impl FromStr for Rate {
                     "month" => 30 * 86_400,
                     _ => return None,
                 };
-                Some(parse(amount, BYTES, MAX_BYTES).or_else(|| parse(amount, BITS, MAX_BYTES))? / seconds)
+                Some(parse(amount, |unit| factor(BYTES, unit).or(factor(BITS, unit)))? / seconds)
             });
         rate.filter(|rate| *rate > 0).map(Self).ok_or_else(|| {
             format!("invalid rate {text:?}; expected a value such as \"1 Gbit/s\", \"25 MiB/s\" or \"50 TB/month\"")
@@ -134,8 +147,10 @@ impl FromStr for Period {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        parse(text, SECONDS, MAX_SECONDS)
-            .filter(|seconds| *seconds > 0)
+        parse_duration(text)
+            .ok()
+            .map(|duration| duration.as_secs_f64().round() as u64)
+            .filter(|seconds| (1..=MAX_SECONDS).contains(seconds))
             .map(Self)
             .ok_or_else(|| {
                 format!(

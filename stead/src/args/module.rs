@@ -9,7 +9,7 @@ pub enum ModuleCommand {
     /// Start an optional module on all nodes
     #[command(after_help = "Example:\n  stead module enable bitswap")]
     Enable {
-        /// The module's name
+        /// The module's name, or several with commas
         name: String,
     },
     /// Stop an optional module on all nodes; its data is kept
@@ -17,7 +17,7 @@ pub enum ModuleCommand {
         after_help = "Example:\n  stead module disable bitswap\n\nIt keeps running on nodes that enable it with --enable or in stead.toml."
     )]
     Disable {
-        /// The module's name
+        /// The module's name, or several with commas
         name: String,
     },
 }

@@ -48,7 +48,7 @@ async fn list(global: &Global) -> Result<u8, Failure> {
     Ok(failure::OK)
 }
 
-async fn set_enabled(global: &Global, name: &str, enable: bool) -> Result<u8, Failure> {
+async fn set_enabled(global: &Global, list: &str, enable: bool) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let modules: Page<ModuleStatus> = client.all(Url::new("/api/v1/modules")).await?;
     let (current, mut document) = config::editable(&client).await?;
@@ -56,26 +56,29 @@ async fn set_enabled(global: &Global, name: &str, enable: bool) -> Result<u8, Fa
         .get("modules")
         .and_then(|table| table.get("enable")?.as_array());
     let mut names: Array = listed.cloned().unwrap_or_default();
-    let is_listed = names.iter().any(|listed| listed.as_str() == Some(name));
-    let refuse = |why: &str, next: &str| Err(Failure::usage(format!("module {name:?} {why}")).next(next));
-    match modules.items.iter().find(|module| module.name == name) {
-        None if !is_listed => return refuse("is unknown", "`stead module list` shows the modules"),
-        Some(module) if !module.optional => {
-            return refuse("always runs", "`stead module list` shows the optional modules");
+    let wanted = || list.split(',').map(str::trim);
+    for name in wanted() {
+        let is_listed = names.iter().any(|listed| listed.as_str() == Some(name));
+        let refuse = |why: &str, next: &str| Err(Failure::usage(format!("module {name:?} {why}")).next(next));
+        match modules.items.iter().find(|module| module.name == name) {
+            None if !is_listed => return refuse("is unknown", "`stead module list` shows the modules"),
+            Some(module) if !module.optional => {
+                return refuse("always runs", "`stead module list` shows the optional modules");
+            }
+            Some(module) if module.running && !enable && !is_listed => {
+                return refuse(
+                    "is not in the shared modules.enable",
+                    "remove the flag or setting that enables it, then restart the node",
+                );
+            }
+            _ => {}
         }
-        Some(module) if module.running && !enable && !is_listed => {
-            return refuse(
-                "is not in the shared modules.enable",
-                "remove the flag or setting that enables it, then restart the node",
-            );
-        }
-        _ => {}
+        names.retain(|listed| listed.as_str() != Some(name));
+        names.extend(enable.then_some(name));
     }
-    names.retain(|listed| listed.as_str() != Some(name));
-    names.extend(enable.then_some(name));
     names.fmt();
     document.entry("modules").or_insert_with(toml_edit::table)["enable"] = toml_edit::value(names);
-    let message = format!("{} module {name}", if enable { "enable" } else { "disable" });
+    let message = format!("{} module {list}", if enable { "enable" } else { "disable" });
     let exit = config::change(
         global,
         &client,
@@ -83,7 +86,9 @@ async fn set_enabled(global: &Global, name: &str, enable: bool) -> Result<u8, Fa
     )
     .await?;
     if enable && exit == failure::OK {
-        wait_until_running(&client, name).await?;
+        for name in wanted() {
+            wait_until_running(&client, name).await?;
+        }
     }
     Ok(exit)
 }

@@ -10,7 +10,7 @@ pub fn nanos(time: Timestamp) -> i64 {
 }
 
 pub fn duration(text: &str) -> Result<i64, Error> {
-    let nanos = humantime::parse_duration(text)
+    let nanos = stead_units::parse_duration_with_months(text)
         .ok()
         .and_then(|duration| duration.as_nanos().try_into().ok());
     nanos.filter(|nanos| *nanos > 0).ok_or_else(|| {

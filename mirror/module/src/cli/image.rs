@@ -35,7 +35,7 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     upgrade_key: Option<PathBuf>,
     /// How long the token is valid, at most 365d [default: 30d]
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = stead_units::parse_duration_with_months)]
     expires: Option<Duration>,
     /// The stead executable to install [default: this one]
     #[arg(long, value_name = "FILE")]

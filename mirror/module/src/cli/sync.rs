@@ -36,7 +36,7 @@ pub struct Args {
     #[arg(long)]
     wait: bool,
     /// Stop waiting after this long, such as 30m; the sync continues
-    #[arg(long, requires = "wait", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, requires = "wait", value_name = "DURATION", value_parser = stead_units::parse_duration_with_months)]
     timeout: Option<Duration>,
     /// Compare the size and time of all files, even if the freshness file is unchanged
     #[arg(long)]

@@ -21,7 +21,7 @@ pub struct TokenArgs {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     node: String,
     /// How long the token is valid, at most 365d [default: 30d]
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = stead_units::parse_duration_with_months)]
     expires: Option<Duration>,
 }
 

@@ -58,10 +58,10 @@ struct Start {
     #[arg(long)]
     node: Vec<String>,
     /// How long each edge must stay healthy
-    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = stead_units::parse_duration_with_months)]
     soak: Duration,
     /// How long each edge may take to become healthy
-    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = stead_units::parse_duration_with_months)]
     health_timeout: Duration,
     /// Wait until the rollout ends; exit with 1 unless it completes
     #[arg(long)]

@@ -66,11 +66,11 @@ stopped. Writes with its token are rejected immediately.")]
 /// Options for acquiring a lock.
 #[derive(Clone, Debug, Args)]
 pub struct LockHow {
-    /// Lease duration in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    /// Lease duration, in seconds or with a unit
+    #[arg(long, value_name = "DURATION", default_value_t = 15, value_parser = lease_seconds)]
     pub ttl: u64,
     /// Maximum time to wait for the lock [default: no limit]
-    #[arg(long, value_name = "SECONDS", conflicts_with = "no_wait")]
+    #[arg(long, value_name = "DURATION", conflicts_with = "no_wait", value_parser = stead_units::parse_seconds)]
     pub wait: Option<u64>,
     /// Fail immediately if the lock is held
     #[arg(short, long)]
@@ -104,4 +104,11 @@ pub struct LockRun {
     /// The command and its arguments
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<String>,
+}
+
+fn lease_seconds(text: &str) -> Result<u64, String> {
+    match stead_units::parse_seconds(text)? {
+        seconds @ 1..=86_400 => Ok(seconds),
+        _ => Err("a lease lasts from 1s to 1d".into()),
+    }
 }

@@ -212,12 +212,13 @@ impl FromStr for SnapshotName {
 
 /// Single-letter units are binary, as in `qemu-img` and `lvcreate`.
 fn parse_size(text: &str) -> Result<u64, &'static str> {
-    let text = match text.chars().last() {
-        Some('k' | 'm' | 'g' | 't' | 'K' | 'M' | 'G' | 'T') => format!("{}iB", text.to_uppercase()),
-        Some('0'..='9') => format!("{text}B"),
-        _ => text.to_owned(),
+    let unit = if text.ends_with(|c: char| c.is_ascii_digit()) {
+        "B"
+    } else {
+        ""
     };
-    text.parse()
+    format!("{text}{unit}")
+        .parse()
         .map(|Size(bytes)| bytes)
         .map_err(|_| "expected a size such as 512M, 10G or 10GB")
 }
