@@ -5,6 +5,7 @@
 
 mod api;
 mod cli;
+mod events;
 mod outgoing;
 mod runtime;
 mod server;

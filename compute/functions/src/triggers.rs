@@ -4,7 +4,7 @@ use crate::api::GetActivity;
 use crate::outgoing::boxed;
 use crate::runtime::Functions;
 use crate::server::TRIGGER;
-use crate::state::{Delivered, Function, Scheduled};
+use crate::state::{Function, Scheduled};
 use crate::{FAILED, NAME};
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -14,16 +14,12 @@ use std::time::Duration;
 use stead_event::Position;
 use stead_module::state::EventKind;
 use stead_module::{Failure, codes, health};
-use stead_runtime::{TaskKind, blocking};
+use stead_runtime::TaskKind;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 const ELECTION_INTERVAL: Duration = Duration::from_secs(2);
 const TIDY_INTERVAL: Duration = Duration::from_secs(60);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
-const BATCH: usize = 256;
-/// A cursor that has passed this many events without a match is stored, which bounds the work after a restart.
-const MAX_UNSAVED: u64 = 100_000;
 
 pub fn matches(pattern: &str, text: &str) -> bool {
     pattern
@@ -119,24 +115,11 @@ impl Functions {
                 .await;
             }
         };
-        let events = async {
-            let (mut cursor, mut backoff) = (function.cursor, Duration::ZERO);
-            while !function.settings.events.is_empty() {
-                let result = self.deliver(&name, &function, &mut cursor).await;
-                self.note(&name, &result);
-                // Events are never skipped, so a failing one is repeated.
-                backoff = if result.is_ok() {
-                    Duration::ZERO
-                } else {
-                    (2 * backoff).clamp(Duration::from_secs(1), MAX_BACKOFF)
-                };
-                sleep(backoff.max(Duration::from_millis(20))).await;
-            }
-        };
+        let events = async { crate::events::deliver(&self, &name, &function).await };
         tokio::join!(schedule, events);
     }
 
-    fn note(&self, name: &str, result: &Result<(), Failure>) {
+    pub fn note(&self, name: &str, result: &Result<(), Failure>) {
         match result {
             Err(failure) if !failure.is(codes::PRECONDITION) => drop(
                 self.problems
@@ -147,7 +130,7 @@ impl Functions {
         }
     }
 
-    async fn append(
+    pub async fn append(
         &self,
         name: &str,
         revision: Option<Position>,
@@ -161,7 +144,7 @@ impl Functions {
         Ok(transaction.commit().await.map(drop)?)
     }
 
-    async fn trigger(
+    pub async fn trigger(
         self: &Arc<Self>,
         name: &str,
         function: Function,
@@ -211,41 +194,5 @@ impl Functions {
         }
         self.append(name, Some(revision), &Scheduled {}).await?;
         self.trigger(name, function, "schedule", "{}".into()).await
-    }
-
-    /// Delivers the next events in order, and then stores the cursor. After a failover, some may be delivered again.
-    async fn deliver(
-        self: &Arc<Self>,
-        name: &str,
-        function: &Function,
-        cursor: &mut Position,
-    ) -> Result<(), Failure> {
-        let (context, from, mut has_delivered) = (self.host.context().clone(), *cursor + 1, false);
-        context.tail.wait_past(&context.tenant, *cursor).await;
-        let lines = blocking(move || context.tail.read(&context.tenant, from, BATCH))
-            .await
-            .map_err(|error| Failure::new(codes::LOG_DAMAGED, error.to_string()))?;
-        for line in lines {
-            let event = line
-                .event()
-                .map_err(|error| Failure::new(codes::LOG_DAMAGED, error.to_string()))?;
-            let is_wanted = |pattern: &String| {
-                let (kind, stream) = pattern.split_once(':').unwrap_or((pattern, "*"));
-                matches(kind, event.body.kind()) && matches(stream, &event.stream)
-            };
-            // The cursor's own events would trigger it forever.
-            if event.stream != "ext/functions" && function.settings.events.iter().any(is_wanted) {
-                if self.find(name)?.deployed != function.deployed {
-                    return Err(Failure::new(codes::PRECONDITION, "the function was replaced"));
-                }
-                self.trigger(name, function.clone(), "event", line.bytes).await?;
-                has_delivered = true;
-            }
-            *cursor = line.seq;
-        }
-        match has_delivered || cursor.saturating_sub(self.find(name)?.cursor) >= MAX_UNSAVED {
-            true => self.append(name, None, &Delivered { cursor: *cursor }).await,
-            false => Ok(()),
-        }
     }
 }

@@ -8,6 +8,7 @@ pub mod accounts;
 pub mod api;
 pub mod backup;
 mod console;
+pub mod delivery;
 pub mod encoding;
 pub mod failure;
 pub mod files;

@@ -98,6 +98,9 @@ pub struct Webhook {
     pub sealed_url: String,
     pub sealed_secret: String,
     pub attempts: u32,
+    /// Set if the user chose the number of attempts, and it equals the default.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub explicit_attempts: bool,
     pub allow_private: bool,
     /// The access key whose rights it has. One that was created in a session or on the socket has none.
     pub access_key: Option<String>,

@@ -30,7 +30,7 @@ pub enum Action {
         /// Send each event to this URL, signed
         #[arg(long, value_name = "URL")]
         webhook: Option<String>,
-        /// Rejections by the webhook before an event becomes a dead letter [default: 5]
+        /// Rejections, including status 500, that make an event a dead letter [default: 5, and 500 counts after 3 days]
         #[arg(long, requires = "webhook")]
         attempts: Option<u32>,
     },

@@ -1,7 +1,7 @@
 //! API routes of subscriptions.
 
 use super::feed::Feed;
-use super::webhook::{SECRET_PREFIX, parse};
+use super::webhook::{DEFAULT_ATTEMPTS, SECRET_PREFIX, parse};
 use super::{MAX_SUBSCRIPTIONS, WebhookErrors, subject};
 use crate::api::Reply;
 use crate::append::check_label;
@@ -43,7 +43,7 @@ pub struct NewSubscription {
     #[serde(default)]
     pub from_now: bool,
     pub webhook: Option<String>,
-    /// Rejections before an event becomes a dead letter: 1 to 100; 5 by default.
+    /// Rejections before an event becomes a dead letter: 1 to 100; 5 by default. If it is set, status 500 counts at once.
     pub attempts: Option<u32>,
 }
 
@@ -165,10 +165,11 @@ impl Streams {
         caller: &Caller,
         name: &str,
         url: &str,
-        attempts: u32,
+        chosen: Option<u32>,
         old: Option<&Webhook>,
     ) -> Result<(Webhook, Option<String>), ApiError> {
         let (context, who) = (self.host.context(), &caller.identity);
+        let attempts = chosen.unwrap_or(DEFAULT_ATTEMPTS);
         if !(1..=100).contains(&attempts) {
             return Err(invalid("the number of attempts must be from 1 to 100"));
         }
@@ -187,6 +188,7 @@ impl Streams {
             sealed_url: seal(url),
             sealed_secret: old.map_or_else(|| seal(&secret), |old| old.sealed_secret.clone()),
             attempts,
+            explicit_attempts: chosen == Some(DEFAULT_ATTEMPTS),
             allow_private: context.authorize_cluster_administrator(who).is_ok(),
             access_key: (!who.is_local() && who.expires().is_none()).then(|| who.access_key.clone()),
             administrator: who.expires().map(|_| who.canonical_id.clone()),
@@ -322,7 +324,7 @@ async fn create(
     let old_webhook = old.as_ref().and_then(|old| old.webhook.as_ref());
     let webhook = new
         .webhook
-        .map(|url| streams.webhook(&caller, &name, &url, new.attempts.unwrap_or(5), old_webhook));
+        .map(|url| streams.webhook(&caller, &name, &url, new.attempts, old_webhook));
     let (webhook, secret) = webhook.transpose()?.unzip();
     let owner = old
         .as_ref()

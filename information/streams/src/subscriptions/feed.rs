@@ -39,18 +39,21 @@ impl Feed {
         }
     }
 
-    /// The next events, possibly none. `None` once the subscription has changed, or the node is stopping.
+    /// The stored subscription. `None` once it has changed, or the node is stopping.
+    pub fn stored(&self) -> Result<Option<Subscription>, ApiError> {
+        let is_stopping = self.streams.host.tasks().shutdown_signal().is_set();
+        let stored = self.streams.tables()?.get(&SUBSCRIPTIONS, &self.name)?;
+        Ok(stored.filter(|own| own.epoch == self.subscription.epoch && !is_stopping))
+    }
+
+    /// The next events, possibly none. `None` as in [`Self::stored`].
     pub async fn next(&mut self, caller: &Caller) -> Result<Option<Vec<StreamEvent>>, ApiError> {
         let (streams, definition, head) = (
             &self.streams,
             &self.subscription.definition,
             self.streams.log_head(),
         );
-        let stored = streams
-            .tables()?
-            .get(&SUBSCRIPTIONS, &self.name)?
-            .filter(|own| own.epoch == self.subscription.epoch);
-        let Some(stored) = stored.filter(|_| !streams.host.tasks().shutdown_signal().is_set()) else {
+        let Some(stored) = self.stored()? else {
             return Ok(None);
         };
         streams.authorize_source(caller, &definition.source)?;

@@ -12,17 +12,19 @@ use http::{Request, StatusCode, Uri};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_module::Failure;
 use stead_module::api::ApiError;
 use stead_module::auth::directory::{Account, Directory};
 use stead_module::auth::identity::Conditions;
 use stead_module::auth::{Caller, Identity};
+use stead_module::delivery::{self, Attempt, Consumer};
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};
 
 pub const SECRET_PREFIX: &str = "whsec_";
 const TIMEOUT: Duration = Duration::from_secs(30);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// A successful batch is recorded at least this often, which limits repeats after a failover.
-const CHECKPOINT: Duration = Duration::from_secs(1);
+pub const DEFAULT_ATTEMPTS: u32 = 5;
+/// Status 500 usually means an outage. By default, it counts as a rejection only after this long.
+const OUTAGE_LIMIT: Duration = Duration::from_hours(72);
 
 /// Runs one worker for each subscription that has a webhook.
 pub async fn supervise(streams: Arc<Streams>) {
@@ -63,16 +65,17 @@ impl Drop for Reported<'_> {
 
 /// Delivers until the subscription changes or the node has an error, and returns its name.
 async fn work(streams: Arc<Streams>, name: String) -> String {
-    if let Err(error) = deliver_all(&streams, &name).await {
-        let reported = Reported(&streams, &name);
-        reported.set(&error.body.detail);
+    let reported = Reported(&streams, &name);
+    if let Err(failure) = deliver_all(&streams, &name).await {
+        reported.set(&failure.message);
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
+    drop(reported);
     tokio::task::yield_now().await;
     name
 }
 
-async fn deliver_all(streams: &Arc<Streams>, name: &str) -> Result<(), ApiError> {
+async fn deliver_all(streams: &Arc<Streams>, name: &str) -> Result<(), Failure> {
     let context = streams.host.context();
     context.caught_up().await?;
     let Some(own) = streams.tables()?.get(&SUBSCRIPTIONS, name)? else {
@@ -81,35 +84,14 @@ async fn deliver_all(streams: &Arc<Streams>, name: &str) -> Result<(), ApiError>
     let Some(webhook) = own.definition.webhook.clone() else {
         return Ok(());
     };
-    let (start, epoch, mut feed) = (
-        own.position,
-        own.epoch,
-        Feed::new(streams.clone(), name.into(), own),
-    );
-    let mut target = Target::new(streams, name, epoch, webhook)?;
-    while let Some(events) = feed.next(&target.caller()?).await? {
-        let (mut recorded, last) = (context.clock.instant(), events.last().map(|event| event.position));
-        for event in events {
-            target.require_current()?;
-            let error = target.deliver(&event).await?;
-            // An acknowledgement covers all earlier events, except dead letters.
-            if error.is_some()
-                || event.position <= start
-                || Some(event.position) == last
-                || recorded.elapsed() > CHECKPOINT
-            {
-                target.record(event.position, error).await?;
-                recorded = context.clock.instant();
-            }
-        }
-    }
-    Ok(())
+    let feed = Feed::new(streams.clone(), name.into(), own);
+    delivery::run(&mut Target::new(streams, name, feed, webhook)?, &context.rng).await
 }
 
 struct Target<'a> {
     streams: &'a Streams,
     name: &'a str,
-    epoch: u64,
+    feed: Feed,
     webhook: Webhook,
     path: String,
     signer: Hmac<sha2::Sha256>,
@@ -133,7 +115,7 @@ pub fn parse(url: &str) -> Result<(TcpEndpoint, String), ApiError> {
 }
 
 impl<'a> Target<'a> {
-    fn new(streams: &'a Streams, name: &'a str, epoch: u64, webhook: Webhook) -> Result<Self, ApiError> {
+    fn new(streams: &'a Streams, name: &'a str, feed: Feed, webhook: Webhook) -> Result<Self, ApiError> {
         let unseal = |sealed| {
             streams
                 .host
@@ -151,7 +133,7 @@ impl<'a> Target<'a> {
         Ok(Self {
             streams,
             name,
-            epoch,
+            feed,
             webhook,
             path,
             signer,
@@ -190,73 +172,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Stores the subscription's position. It retries, so that a full disk does not repeat the deliveries.
-    async fn record(&self, position: u64, error: Option<String>) -> Result<(), ApiError> {
-        let (streams, reported) = (self.streams, Reported(self.streams, self.name));
-        while let Err(failure) = streams
-            .acknowledge(&streams.system, self.name, (self.epoch, position), error.clone())
-            .await
-        {
-            reported.set(&failure.body.detail);
-            self.pause(Duration::from_secs(2)).await?;
-        }
-        Ok(())
-    }
-
-    /// Sends an event until the subscriber accepts it, or has rejected it often enough to make it a dead letter.
-    async fn deliver(&mut self, event: &StreamEvent) -> Result<Option<String>, ApiError> {
-        let (reported, mut backoff, mut rejections) =
-            (Reported(self.streams, self.name), Duration::from_millis(250), 0);
-        loop {
-            let caller = self.caller()?;
-            self.streams.authorize_source(&caller, &event.stream)?;
-            // A policy may have denied the object while its event was waiting.
-            if event.version.is_none() && self.streams.event_at(&caller, event.position)?.is_none() {
-                return Ok(None);
-            }
-            let error = match self.send(&caller, event).await {
-                Ok(status) if status.is_success() => {
-                    self.streams.counters.delivered.inc();
-                    return Ok(None);
-                }
-                Ok(status) => {
-                    // Other statuses come from a subscriber that is down or misconfigured, whatever the event.
-                    rejections += u32::from(matches!(status.as_u16(), 400 | 409 | 413 | 415 | 422 | 500));
-                    format!("the webhook returned {status}")
-                }
-                Err(error) => error.replace("set allow_private =", "set streams.allow_private_webhooks ="),
-            };
-            self.streams.counters.failures.inc();
-            if rejections >= self.webhook.attempts {
-                return Ok(Some(error));
-            }
-            reported.set(&error);
-            self.pause(backoff).await?;
-            backoff = (2 * backoff).min(MAX_BACKOFF);
-        }
-    }
-
-    /// Waits, unless the subscription changes.
-    async fn pause(&self, time: Duration) -> Result<(), ApiError> {
-        for _ in 0..time.as_millis() / 250 {
-            tokio::time::sleep(Duration::from_millis(250)).await;
-            self.require_current()?;
-        }
-        Ok(())
-    }
-
-    fn require_current(&self) -> Result<(), ApiError> {
-        let current = self
-            .streams
-            .tables()?
-            .get(&SUBSCRIPTIONS, self.name)?
-            .filter(|own| own.epoch == self.epoch);
-        current
-            .map(drop)
-            .ok_or_else(|| invalid("it is restarting after a change"))
-    }
-
-    async fn send(&mut self, caller: &Caller, event: &StreamEvent) -> Result<StatusCode, String> {
+    async fn post(&mut self, caller: &Caller, event: &StreamEvent) -> Result<StatusCode, String> {
         let host = &self.streams.host;
         let allow_private = (self.webhook.allow_private
             && host
@@ -309,5 +225,71 @@ impl<'a> Target<'a> {
         tokio::time::timeout(TIMEOUT, exchange)
             .await
             .unwrap_or_else(|_| Err("the webhook did not respond within 30 s".into()))
+    }
+}
+
+impl Consumer for Target<'_> {
+    type Message = StreamEvent;
+
+    async fn next(&mut self) -> Result<Vec<StreamEvent>, Failure> {
+        Ok(self.feed.next(&self.caller()?).await?.unwrap_or_default())
+    }
+
+    async fn send(&mut self, event: &StreamEvent, failing: Duration) -> Result<Attempt, Failure> {
+        let caller = self.caller()?;
+        self.streams.authorize_source(&caller, &event.stream)?;
+        // A policy may have denied the object while its event was waiting.
+        if event.version.is_none() && self.streams.event_at(&caller, event.position)?.is_none() {
+            return Ok(Attempt::Delivered);
+        }
+        let attempt = match self.post(&caller, event).await {
+            Ok(status) if status.is_success() => {
+                self.streams.counters.delivered.inc();
+                return Ok(Attempt::Delivered);
+            }
+            Ok(status) => {
+                let error = format!("the webhook returned {status}");
+                let has_limit = self.webhook.explicit_attempts || self.webhook.attempts != DEFAULT_ATTEMPTS;
+                match status.as_u16() {
+                    400 | 409 | 413 | 415 | 422 => Attempt::Rejected(error),
+                    500 if has_limit || failing >= OUTAGE_LIMIT => Attempt::Rejected(error),
+                    // The subscriber is down or misconfigured, whatever the event.
+                    _ => Attempt::Failed(error),
+                }
+            }
+            Err(error) => {
+                Attempt::Failed(error.replace("set allow_private =", "set streams.allow_private_webhooks ="))
+            }
+        };
+        self.streams.counters.failures.inc();
+        Ok(attempt)
+    }
+
+    async fn save(&mut self, event: &StreamEvent, error: Option<&str>) -> Result<(), Failure> {
+        let (streams, position) = (self.streams, (self.feed.subscription.epoch, event.position));
+        streams
+            .acknowledge(&streams.system, self.name, position, error.map(str::to_owned))
+            .await?;
+        Ok(())
+    }
+
+    fn report(&self, error: Option<&str>) {
+        let mut errors = self.streams.errors.lock();
+        match error {
+            Some(error) => errors.insert(self.name.to_owned(), error.to_owned()),
+            None => errors.remove(self.name),
+        };
+    }
+
+    fn is_current(&self) -> bool {
+        matches!(self.feed.stored(), Ok(Some(_)))
+    }
+
+    fn max_rejections(&self) -> u32 {
+        self.webhook.attempts
+    }
+
+    fn is_dead_letter(&self, event: &StreamEvent) -> bool {
+        event.position <= self.feed.subscription.position
     }
 }

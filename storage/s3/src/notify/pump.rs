@@ -7,10 +7,12 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use stead_auth::{Caller, Identity};
 use stead_event::{Event, Position, Tenant, Via};
 use stead_metrics::Metrics;
+use stead_module::Failure;
+use stead_module::delivery::{self, Attempt, Consumer};
 use stead_objects::{ObjectError, Objects};
 use stead_runtime::blocking;
 use stead_view::BucketRecord;
@@ -25,9 +27,6 @@ const BATCH: usize = 100;
 const REMEMBER: Duration = Duration::from_secs(3);
 /// How often a node that does not lead looks whether it does now.
 const TURN: Duration = Duration::from_secs(1);
-/// The pause after the first failure; each is twice the one before.
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
 /// What is known of a bucket that has notifications.
 struct Bucket {
@@ -37,6 +36,9 @@ struct Bucket {
 
 /// A bucket whose webhook was told of everything up to a position.
 type Floors = HashMap<String, Position>;
+
+/// The bucket, position and records of each event in one request.
+type Message = Vec<(String, Position, Vec<Value>)>;
 
 /// One webhook's task.
 pub struct Pump {
@@ -51,7 +53,8 @@ pub struct Pump {
     floors: Floors,
     /// Buckets that were told of since the position was last written down.
     told: BTreeSet<String>,
-    remembered: Instant,
+    /// The last position that was read.
+    position: Position,
 }
 
 impl Pump {
@@ -68,7 +71,7 @@ impl Pump {
             webhooks,
             region,
             tenant: context.tenant.clone(),
-            remembered: context.clock.instant(),
+            position: 0,
             sender: Sender::new(url, webhook.ca, webhook.secret, webhook.allow_private, context),
             name: webhook.name,
             known: (u64::MAX, HashMap::new()),
@@ -95,43 +98,30 @@ impl Pump {
             while !self.objects.context().leads() {
                 tokio::time::sleep(TURN).await;
             }
-            self.tell().await;
+            if let Err(failure) = self.deliver().await {
+                tracing::warn!(
+                    webhook = self.name,
+                    error = failure.message,
+                    "cannot read notifications; retrying"
+                );
+                tokio::time::sleep(REMEMBER).await;
+            }
+            self.report(None);
+            self.remember().await;
         }
     }
 
-    /// Tells as long as this node leads.
-    async fn tell(&mut self) {
+    /// Delivers from the stored positions while this node is the leader.
+    async fn deliver(&mut self) -> Result<(), Failure> {
         self.floors.clear();
         self.known = (u64::MAX, HashMap::new());
-        let mut position = loop {
-            match self.begin() {
-                Ok(position) => break position,
-                Err(error) => self.trouble("cannot read the delivery position", &error).await,
-            }
-        };
-        while self.objects.context().leads() {
-            self.webhooks
-                .update(&self.name, |state| state.position = position);
-            self.metrics().webhook_at(&self.name, position);
-            match self.step(position).await {
-                Ok(Some(next)) => position = next,
-                Ok(None) => self.wait(position).await,
-                Err(error) => self.trouble("cannot read the log", &error).await,
-            }
-            let now = self.objects.context().clock.instant();
-            if now.duration_since(self.remembered) >= REMEMBER {
-                self.remember().await;
-            }
-        }
+        self.position = self.begin()?;
+        let rng = self.objects.context().rng.clone();
+        delivery::run(self, &rng).await
     }
 
     fn metrics(&self) -> &Metrics {
         &self.objects.context().metrics
-    }
-
-    async fn trouble(&self, what: &str, error: &ObjectError) {
-        tracing::warn!(webhook = self.name, %error, "notifications: {what}; retrying");
-        tokio::time::sleep(REMEMBER).await;
     }
 
     /// Waits for more, and meanwhile writes down how far it came.
@@ -183,35 +173,6 @@ impl Pump {
         Ok(found)
     }
 
-    /// Reads on, and posts. Answers the new position; nothing where there was nothing to read.
-    async fn step(&mut self, position: Position) -> Result<Option<Position>, ObjectError> {
-        let (tail, tenant) = (self.objects.context().tail.clone(), self.tenant.clone());
-        let lines = blocking(move || tail.read(&tenant, position + 1, LINES)).await;
-        let lines = lines.map_err(|error| ObjectError::Internal(error.to_string()))?;
-        let Some(last) = lines.last().map(|line| line.seq) else {
-            return Ok(None);
-        };
-        let mut batch = Vec::with_capacity(BATCH);
-        for line in &lines {
-            let Ok(event) = line.event() else {
-                continue; // of a kind that a newer release wrote
-            };
-            let Some(bucket) = record::about(&event) else {
-                continue;
-            };
-            let records = self.records(bucket, &event)?;
-            if records.is_empty() {
-                continue;
-            }
-            batch.push((bucket.to_owned(), event.seq, records));
-            if batch.len() >= BATCH {
-                self.deliver(std::mem::take(&mut batch)).await;
-            }
-        }
-        self.deliver(batch).await;
-        Ok(Some(last))
-    }
-
     fn records(&mut self, bucket: &str, event: &Event) -> Result<Vec<Value>, ObjectError> {
         let Some(known) = self.bucket(bucket)? else {
             return Ok(Vec::new());
@@ -228,41 +189,8 @@ impl Pump {
         Ok(records.collect())
     }
 
-    /// Posts, again and again until it is taken.
-    async fn deliver(&mut self, batch: Vec<(String, Position, Vec<Value>)>) {
-        if batch.is_empty() {
-            return;
-        }
-        let mut records = Vec::with_capacity(batch.len());
-        let mut told = Vec::with_capacity(batch.len());
-        for (bucket, seq, some) in batch {
-            records.extend(some);
-            told.push((bucket, seq));
-        }
-        let count = records.len() as u64;
-        let message = Bytes::from(json!({ "Records": records }).to_string());
-        let mut pause = FIRST_PAUSE;
-        while let Err(why) = self.sender.post(message.clone()).await {
-            self.webhooks.update(&self.name, |state| failed(state, &why));
-            self.metrics().webhook_retried(&self.name);
-            tracing::warn!(webhook = self.name, why, ?pause, "webhook delivery failed");
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
-        }
-        self.metrics().webhook_delivered(&self.name, count);
-        self.webhooks.update(&self.name, |state| {
-            state.failing = None;
-            state.delivered += count;
-        });
-        for (bucket, seq) in told {
-            self.floors.insert(bucket.clone(), seq);
-            self.told.insert(bucket);
-        }
-    }
-
     /// Writes down how far each bucket's events were told.
     async fn remember(&mut self) {
-        self.remembered = self.objects.context().clock.instant();
         let via = Via {
             protocol: NAME.into(),
             ..Via::default()
@@ -288,6 +216,80 @@ impl Pump {
                 }
             }
         }
+    }
+}
+
+impl Consumer for Pump {
+    type Message = Message;
+    const SAVE_DELAY: Duration = REMEMBER;
+
+    async fn next(&mut self) -> Result<Vec<Message>, Failure> {
+        let (tail, tenant, position) = (
+            self.objects.context().tail.clone(),
+            self.tenant.clone(),
+            self.position,
+        );
+        self.webhooks
+            .update(&self.name, |state| state.position = position);
+        self.metrics().webhook_at(&self.name, position);
+        self.wait(position).await;
+        let lines = blocking(move || tail.read(&tenant, position + 1, LINES)).await;
+        let mut messages: Vec<Message> = Vec::new();
+        for line in lines.map_err(|error| ObjectError::Internal(error.to_string()))? {
+            self.position = line.seq;
+            // A newer release may have written an unknown kind.
+            let Ok(event) = line.event() else { continue };
+            let Some(bucket) = record::about(&event) else {
+                continue;
+            };
+            let records = self.records(bucket, &event)?;
+            if records.is_empty() {
+                continue;
+            }
+            let entry = (bucket.to_owned(), event.seq, records);
+            match messages.last_mut() {
+                Some(message) if message.len() < BATCH => message.push(entry),
+                _ => messages.push(vec![entry]),
+            }
+        }
+        Ok(messages)
+    }
+
+    async fn send(&mut self, message: &Message, _: Duration) -> Result<Attempt, Failure> {
+        let records = Vec::from_iter(message.iter().flat_map(|(_, _, records)| records));
+        let (count, body) = (
+            records.len() as u64,
+            Bytes::from(json!({ "Records": records }).to_string()),
+        );
+        if let Err(why) = self.sender.post(body).await {
+            self.metrics().webhook_retried(&self.name);
+            tracing::warn!(webhook = self.name, why, "webhook delivery failed");
+            return Ok(Attempt::Failed(why));
+        }
+        self.metrics().webhook_delivered(&self.name, count);
+        self.webhooks.update(&self.name, |state| state.delivered += count);
+        for (bucket, position, _) in message {
+            self.floors.insert(bucket.clone(), *position);
+            self.told.insert(bucket.clone());
+        }
+        Ok(Attempt::Delivered)
+    }
+
+    /// A failure is only logged, so that deletes on a full disk are still reported.
+    async fn save(&mut self, _: &Message, _: Option<&str>) -> Result<(), Failure> {
+        self.remember().await;
+        Ok(())
+    }
+
+    fn report(&self, error: Option<&str>) {
+        self.webhooks.update(&self.name, |state| match error {
+            Some(why) => failed(state, why),
+            None => state.failing = None,
+        });
+    }
+
+    fn is_current(&self) -> bool {
+        self.objects.context().leads()
     }
 }
 

@@ -1,0 +1,111 @@
+//! Calls a function for the log events that match its trigger. A failed call is repeated, so no event is skipped.
+
+use crate::runtime::Functions;
+use crate::state::{Delivered, Function};
+use crate::triggers::matches;
+use bytes::Bytes;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_event::Position;
+use stead_module::delivery::{self, Attempt, Consumer};
+use stead_module::{Failure, codes};
+use stead_runtime::blocking;
+use tokio::time::sleep;
+
+const BATCH: usize = 256;
+/// Lets events accumulate between batches.
+const BATCH_DELAY: Duration = Duration::from_millis(20);
+const RESTART_DELAY: Duration = Duration::from_secs(2);
+/// A cursor that has passed this many events without a match is stored, which bounds the work after a restart.
+const MAX_UNSAVED: u64 = 100_000;
+
+struct Trigger<'a> {
+    functions: &'a Arc<Functions>,
+    name: &'a str,
+    function: Function,
+    cursor: Position,
+}
+
+/// Runs until it is cancelled.
+pub async fn deliver(functions: &Arc<Functions>, name: &str, deployed: &Function) {
+    while !deployed.settings.events.is_empty() {
+        if let Ok(function) = functions.find(name)
+            && function.deployed == deployed.deployed
+        {
+            let mut trigger = Trigger {
+                functions,
+                name,
+                cursor: function.cursor,
+                function,
+            };
+            functions.note(
+                name,
+                &delivery::run(&mut trigger, &functions.host.context().rng).await,
+            );
+        }
+        sleep(RESTART_DELAY).await;
+    }
+}
+
+fn damaged(error: impl ToString) -> Failure {
+    Failure::new(codes::LOG_DAMAGED, error.to_string())
+}
+
+impl Consumer for Trigger<'_> {
+    type Message = (Position, Bytes);
+
+    async fn next(&mut self) -> Result<Vec<Self::Message>, Failure> {
+        let (context, cursor) = (self.functions.host.context().clone(), self.cursor);
+        if cursor >= self.functions.find(self.name)?.cursor + MAX_UNSAVED {
+            self.functions
+                .append(self.name, None, &Delivered { cursor })
+                .await?;
+        }
+        sleep(BATCH_DELAY).await;
+        context.tail.wait_past(&context.tenant, cursor).await;
+        let lines = blocking(move || context.tail.read(&context.tenant, cursor + 1, BATCH)).await;
+        let mut messages = Vec::new();
+        for line in lines.map_err(damaged)? {
+            let event = line.event().map_err(damaged)?;
+            let is_wanted = |pattern: &String| {
+                let (kind, stream) = pattern.split_once(':').unwrap_or((pattern, "*"));
+                matches(kind, event.body.kind()) && matches(stream, &event.stream)
+            };
+            self.cursor = line.seq;
+            // The cursor's own events would trigger it forever.
+            if event.stream != "ext/functions" && self.function.settings.events.iter().any(is_wanted) {
+                messages.push((line.seq, line.bytes));
+            }
+        }
+        Ok(messages)
+    }
+
+    async fn send(&mut self, (_, line): &Self::Message, _: Duration) -> Result<Attempt, Failure> {
+        let call = self
+            .functions
+            .trigger(self.name, self.function.clone(), "event", line.clone());
+        Ok(call.await.map_or_else(
+            |failure| Attempt::Failed(failure.message),
+            |()| Attempt::Delivered,
+        ))
+    }
+
+    async fn save(&mut self, &(cursor, _): &Self::Message, _: Option<&str>) -> Result<(), Failure> {
+        self.functions
+            .append(self.name, None, &Delivered { cursor })
+            .await
+    }
+
+    fn report(&self, error: Option<&str>) {
+        self.functions.note(
+            self.name,
+            &error.map_or(Ok(()), |error| Err(Failure::new(crate::FAILED, error))),
+        );
+    }
+
+    fn is_current(&self) -> bool {
+        self.functions
+            .find(self.name)
+            .is_ok_and(|now| now.deployed == self.function.deployed)
+    }
+}
