@@ -1,7 +1,7 @@
 // @ts-check
 // The console page that lists functions, calls them and shows their output.
 
-/** @typedef {{public: boolean, every_secs: number | null, events: string[], origins: string[], key: string | null}} Settings */
+/** @typedef {{public: boolean, every_secs: number | null, calendar?: {cron: string}, events: string[], origins: string[], key: string | null}} Settings */
 /** @typedef {{name: string, size_bytes: number, deployed: string, settings: Settings, activity: {calls: number, failures: number, lines: [string, string][]}}} Info */
 
 /** @param {import('../../operations/web/assets/js/kit.js').PageContext} context */
@@ -17,7 +17,7 @@ export default async function functions({ root, signal, params, kit, go }) {
   const rows = all.map(({ name, size_bytes: size, deployed, settings, activity }) => [
     h('a', { href: `/functions?name=${name}` }, name),
     `${bytes(size)}, ${ago(deployed)}`,
-    [settings.public ? 'public requests' : 'requests', settings.every_secs && `every ${settings.every_secs} s`, ...settings.events].filter(Boolean).join(', '),
+    [settings.public ? 'public requests' : 'requests', settings.calendar?.cron ?? (settings.every_secs && `every ${settings.every_secs} s`), ...settings.events].filter(Boolean).join(', '),
     [settings.key && 'the API', ...settings.origins].filter(Boolean).join(', ') || 'Nothing',
     `${activity.calls} (${activity.failures} failed)`,
     [button('Call', () => call(name), name), confirmButton('Delete', name, 'Its triggers stop.', () => remove(path('functions', name)).then(() => go('/functions')))],

@@ -30,6 +30,7 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_gateway_fuse::FuseModule)
         .module(stead_snapshots::SnapshotsModule)
         .module(stead_quotas::QuotasModule)
+        .module(stead_schedules::SchedulesModule::default())
         .module(stead_databases::DatabasesModule)
         .module(stead_models::ModelsModule)
         .module(stead_types::TypesModule)

@@ -101,6 +101,16 @@ def test_triggers_continue_on_another_node(cluster, probe):
     wait_for(lambda: keys()[-1:] == ["later"] and len(lines("timer")) >= 2)
 
 
+def test_a_cron_trigger_fires_at_the_start_of_its_minute(node, probe):
+    node.run("fn", "deploy", probe, "--name", "minutely", "--cron", "* * * * *")
+    job = lambda: next(job for job in node.json("schedule", "list")["jobs"] if job["name"] == "minutely")
+    due = job()["next_run"]
+    assert due.endswith(":00.000000Z")
+    wait_for(lambda: (job()["last_run"] or "") >= due and ok(node, node.ready, "GET", "functions/minutely")["activity"]["lines"], 90)
+    assert job()["last_run"][:16] == due[:16]
+    ok(node, node.ready, "DELETE", "functions/minutely")
+
+
 def test_events_arrive_in_order_and_only_at_the_deployed_version(node, probe):
     def watch(*options):
         node.run("fn", "deploy", probe, "--name", "ordered", "--on", "object.put:bucket/ordered", *options)

@@ -19,7 +19,7 @@ use stead_module::api::{
 use stead_module::auth::Caller;
 
 pub const MAX_CODE_BYTES: usize = 64 << 20;
-const MAX_FUNCTIONS: usize = 500;
+pub const MAX_FUNCTIONS: usize = 500;
 const MAX_RESULT_BYTES: usize = 1 << 20;
 
 stead_module::requests! {
@@ -192,7 +192,11 @@ async fn deploy(
     {
         return Err(invalid(format!("the limit of {MAX_FUNCTIONS} functions is reached")).into());
     }
+    let settings = settings.resolve_calendar(functions.host.context().now())?;
     let mut transaction = functions.host.state().transaction(&caller);
+    if settings.calendar.is_some() {
+        transaction.append(&name, &stead_module::jobs::CalendarSet {})?;
+    }
     let blob = transaction.put_blob(&code[..]).await?;
     functions.compile(blob.cid, code.into()).await?;
     transaction.append(&name, &Deployed { code: blob, settings })?;

@@ -54,6 +54,8 @@ pub struct DeployOptions {
     /// Call it at this interval, such as 5m
     #[arg(long, value_parser = parse_millis)]
     every: Option<u64>,
+    #[command(flatten)]
+    cron: stead_cli::calendar::CronArgs,
     /// Call it for each matching log event, such as 'object.put:bucket/photos*'
     #[arg(long, value_name = "KIND[:STREAM]")]
     on: Vec<String>,
@@ -126,6 +128,7 @@ async fn deploy(global: &Global, client: &Client, options: DeployOptions) -> Res
         environment: options.env.into_iter().collect(),
         secrets: options.secret.into_iter().collect(),
         every_secs: options.every.map(|millis| millis / 1000),
+        calendar: options.cron.over(None, false),
         events: options.on,
     };
     let request = client::request(
@@ -159,7 +162,7 @@ fn row(
         .chain(
             settings
                 .every_secs
-                .map(|secs| format!("every {}", output::duration(secs))),
+                .map(|secs| stead_module::jobs::describe(secs, &settings.calendar.unwrap_or_default())),
         )
         .chain(settings.events);
     vec![

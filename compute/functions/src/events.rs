@@ -6,7 +6,7 @@ use crate::triggers::matches;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_event::Position;
+use stead_event::{Position, Timestamp};
 use stead_module::delivery::{self, Attempt, Consumer};
 use stead_module::{Failure, codes};
 use stead_runtime::blocking;
@@ -27,10 +27,11 @@ struct Trigger<'a> {
 }
 
 /// Runs until it is cancelled.
-pub async fn deliver(functions: &Arc<Functions>, name: &str, deployed: &Function) {
-    while !deployed.settings.events.is_empty() {
+pub async fn deliver(functions: Arc<Functions>, name: String, deployed: Timestamp) {
+    let (functions, name) = (&functions, name.as_str());
+    loop {
         if let Ok(function) = functions.find(name)
-            && function.deployed == deployed.deployed
+            && function.deployed == deployed
         {
             let mut trigger = Trigger {
                 functions,

@@ -8,6 +8,7 @@ mod cli;
 mod events;
 mod outgoing;
 mod runtime;
+mod schedule;
 mod server;
 mod state;
 mod triggers;

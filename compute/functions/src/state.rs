@@ -6,8 +6,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use stead_event::{Position, Timestamp};
 use stead_module::Failure;
+use stead_module::jobs::CalendarSet;
 use stead_module::net::client::TcpEndpoint;
 use stead_module::state::{Blob, EventKind, Schema, Table};
+use stead_schedule::Calendar;
 
 pub const FUNCTIONS: Table<Function> = Table::new("functions");
 
@@ -29,6 +31,9 @@ pub struct FunctionSettings {
     pub secrets: BTreeMap<String, String>,
     /// Calls it at this interval.
     pub every_secs: Option<u64>,
+    /// Calls it at the times of a cron expression instead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub calendar: Option<Calendar>,
     /// Calls it for each log event that matches `KIND[:STREAM]`. Either part may end in `*`.
     pub events: Vec<String>,
 }
@@ -44,12 +49,28 @@ impl Default for FunctionSettings {
             environment: BTreeMap::new(),
             secrets: BTreeMap::new(),
             every_secs: None,
+            calendar: None,
             events: Vec::new(),
         }
     }
 }
 
 impl FunctionSettings {
+    /// Validates the calendar, and derives the interval from it.
+    pub fn resolve_calendar(mut self, now: Timestamp) -> Result<Self, Failure> {
+        let Some(calendar) = self.calendar else {
+            return Ok(self);
+        };
+        if calendar.cron.is_none() || calendar.extra_snapshots() > 0 {
+            return Err(invalid(
+                "a function's calendar needs a cron expression, and has no retention rules",
+            ));
+        }
+        let (every_secs, calendar) = Calendar::resolve((0, Some(calendar)), None, now).map_err(invalid)?;
+        (self.every_secs, self.calendar) = (Some(every_secs), calendar);
+        Ok(self)
+    }
+
     pub fn check(&self) -> Result<(), Failure> {
         let is_origin = |origin: &String| {
             TcpEndpoint::from_url(origin).is_ok_and(|endpoint| endpoint.origin() == *origin)
@@ -106,6 +127,9 @@ pub struct Function {
     pub cursor: Position,
     /// The last scheduled call, or its first deployment.
     pub scheduled: Timestamp,
+    /// Whether `scheduled` is a call.
+    #[serde(default)]
+    pub has_run: bool,
 }
 
 stead_module::events! {
@@ -124,6 +148,7 @@ impl EventKind for Deleted {
 
 pub fn schema() -> Schema {
     Schema::new(1)
+        .on::<CalendarSet>(|_, _| Ok(()))
         .on::<Deployed>(|tables, event| {
             let (old, Deployed { code, settings }) = (tables.get(&FUNCTIONS, &event.subject)?, event.data);
             // An update continues with the events that the old code has not handled.
@@ -139,6 +164,7 @@ pub fn schema() -> Schema {
                     settings,
                     deployed: event.at,
                     cursor,
+                    has_run: old.as_ref().is_some_and(|old| old.has_run),
                     scheduled: old.map_or(event.at, |old| old.scheduled),
                 },
             )
@@ -160,6 +186,7 @@ pub fn schema() -> Schema {
                 event.subject,
                 &Function {
                     scheduled: event.at,
+                    has_run: true,
                     ..function
                 },
             ),

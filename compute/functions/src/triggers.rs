@@ -4,7 +4,7 @@ use crate::api::GetActivity;
 use crate::outgoing::boxed;
 use crate::runtime::Functions;
 use crate::server::TRIGGER;
-use crate::state::{Function, Scheduled};
+use crate::state::Function;
 use crate::{FAILED, NAME};
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -28,7 +28,7 @@ pub fn matches(pattern: &str, text: &str) -> bool {
 }
 
 pub fn start(functions: &Arc<Functions>) {
-    let this = functions.clone();
+    let (this, schedules) = (functions.clone(), functions.host.run_jobs(functions.clone()));
     functions.host.health_check(move || {
         let warn = |(name, problem): (&String, &String)| {
             (
@@ -36,7 +36,9 @@ pub fn start(functions: &Arc<Functions>) {
                 health::warn(NAME, problem, format!("run `stead fn logs {name}`")),
             )
         };
-        this.problems.lock().iter().map(warn).collect()
+        let (jobs, mut problems) = (schedules.list().unwrap_or_default(), this.problems.lock().clone());
+        problems.extend(jobs.into_iter().filter_map(|job| Some((job.name, job.error?))));
+        problems.iter().map(warn).collect()
     });
     functions
         .host
@@ -44,7 +46,7 @@ pub fn start(functions: &Arc<Functions>) {
 }
 
 impl Functions {
-    async fn is_elected(&self) -> bool {
+    pub async fn is_elected(&self) -> bool {
         let responses = self
             .host
             .request_all(&GetActivity(Some(String::new())), ELECTION_INTERVAL / 2)
@@ -67,9 +69,7 @@ impl Functions {
             self.tidy(&all);
             let triggered: Vec<_> = all
                 .iter()
-                .filter(|(_, function)| {
-                    function.settings.every_secs.is_some() || !function.settings.events.is_empty()
-                })
+                .filter(|(_, function)| !function.settings.events.is_empty())
                 .collect();
             let own = if !triggered.is_empty() && self.is_elected().await {
                 &triggered[..]
@@ -88,7 +88,7 @@ impl Functions {
                     AbortOnDropHandle::new(self.host.tasks().spawn(
                         TaskKind::Background,
                         "function trigger",
-                        self.clone().work(name.clone(), function.clone()),
+                        crate::events::deliver(self.clone(), name.clone(), function.deployed),
                     ))
                 };
                 workers
@@ -100,23 +100,6 @@ impl Functions {
             }
             sleep(ELECTION_INTERVAL).await;
         }
-    }
-
-    async fn work(self: Arc<Self>, name: String, function: Function) {
-        let schedule = async {
-            while let Some(interval) = function.settings.every_secs.map(Duration::from_secs) {
-                let result = self.run_when_due(&name, interval).await;
-                self.note(&name, &result);
-                sleep(if result.is_ok() {
-                    Duration::ZERO
-                } else {
-                    ELECTION_INTERVAL.min(interval)
-                })
-                .await;
-            }
-        };
-        let events = async { crate::events::deliver(&self, &name, &function).await };
-        tokio::join!(schedule, events);
     }
 
     pub fn note(&self, name: &str, result: &Result<(), Failure>) {
@@ -178,21 +161,5 @@ impl Functions {
             .is_success()
             .then_some(())
             .ok_or_else(|| failed(&response.status))
-    }
-
-    /// Records the call first, so that only one node makes it. Missed calls are not made up.
-    async fn run_when_due(self: &Arc<Self>, name: &str, interval: Duration) -> Result<(), Failure> {
-        let before = self.find(name)?.scheduled;
-        let since = self.host.context().now().to_datetime() - before.to_datetime();
-        sleep(interval.saturating_sub(since.try_into().unwrap_or_default())).await;
-        let (revision, function) = (
-            self.host.state().read(&self.system).await?.revision(name)?,
-            self.find(name)?,
-        );
-        if function.scheduled != before {
-            return Ok(());
-        }
-        self.append(name, Some(revision), &Scheduled {}).await?;
-        self.trigger(name, function, "schedule", "{}".into()).await
     }
 }

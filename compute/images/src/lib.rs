@@ -15,7 +15,7 @@ mod store;
 mod upstream;
 
 pub use manifest::{Descriptor, INDEX, MAX_MANIFEST_BYTES};
-pub use reference::{check_digest, check_repository};
+pub use reference::{check_digest, check_repository, oci_code};
 pub use state::{Content, Manifest as ManifestInfo};
 pub use store::{Images, Upload};
 

@@ -4,6 +4,20 @@ use crate::invalid;
 use sha2::{Digest, Sha256};
 use stead_module::Failure;
 
+/// These failures share a released code, so only the start of the message tells them apart.
+const INVALID_DIGEST: &str = "invalid digest";
+const INVALID_REPOSITORY: &str = "invalid repository name";
+
+/// The OCI error code of a failure that reports a malformed digest or repository name.
+pub fn oci_code(failure: &Failure) -> Option<&'static str> {
+    [
+        (INVALID_DIGEST, "DIGEST_INVALID"),
+        (INVALID_REPOSITORY, "NAME_INVALID"),
+    ]
+    .into_iter()
+    .find_map(|(start, code)| failure.message.starts_with(start).then_some(code))
+}
+
 pub fn digest_of(bytes: &[u8]) -> String {
     format!("sha256:{}", hex::encode(Sha256::digest(bytes)))
 }

@@ -28,7 +28,7 @@ impl From<Failure> for Refusal {
             failure.is(DIGEST_MISMATCH),
             failure.message.clone(),
         );
-        let malformed = stead_images::reference::oci_code(&failure);
+        let malformed = stead_images::oci_code(&failure);
         let status = Images::to_api(failure).status;
         let code = match status {
             _ if is_missing => "BLOB_UNKNOWN",

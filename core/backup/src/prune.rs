@@ -7,6 +7,7 @@ use std::io;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 use stead_block::{BlockError, CollectOptions};
+use stead_schedule::{Calendar, Retention};
 
 /// The result of pruning.
 #[derive(Debug, Serialize)]
@@ -25,6 +26,11 @@ impl Repository {
 
     /// Like [`Self::prune`], and rewrites only packs with more than `compact_percent` of garbage.
     pub fn prune_with(&self, keep: NonZeroUsize, compact_percent: u8) -> Result<Pruned> {
+        self.retain(Calendar::default().retention(keep.get()), compact_percent)
+    }
+
+    /// Like [`Self::prune_with`], by any rules. An incomplete snapshot never takes the place of a complete one.
+    pub fn retain(&self, mut retention: Retention, compact_percent: u8) -> Result<Pruned> {
         // After a failed verification, the index alone cannot show that a snapshot is complete.
         let mut verification = self
             .catalog
@@ -32,20 +38,27 @@ impl Repository {
             .then(|| Verification::new(self, &|_| {}));
         let mut removed = self.numbers()?;
         let (mut log_blocks, mut pages, mut absent) = (HashSet::new(), HashSet::new(), HashSet::new());
-        let mut complete = 0;
-        while complete < keep.get()
+        let mut thinned = Vec::new();
+        while !retention.is_satisfied()
             && let Some(number) = removed.pop()
         {
             let snapshot = self.snapshot(number)?;
+            if !retention.wants(snapshot.created) {
+                thinned.push(number);
+                continue;
+            }
             let missing = match &mut verification {
                 Some(verification) => verification.check(&snapshot)?,
                 None => self.find_missing(&snapshot)?,
             };
-            complete += usize::from(missing.blocks.is_empty());
+            if missing.blocks.is_empty() {
+                retention.keep(snapshot.created);
+            }
             log_blocks.extend(snapshot.log_blocks().copied());
             pages.extend(snapshot.roots);
             absent.extend(missing.blocks.into_iter().chain(snapshot.absent));
         }
+        removed.extend(thinned.into_iter().rev());
         removed
             .iter()
             .try_for_each(|number| self.catalog.remove(*number))?;

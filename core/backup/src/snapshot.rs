@@ -33,7 +33,7 @@ pub struct Snapshot {
     pub(crate) absent: BTreeSet<Cid>,
     /// False if the cluster could not read some referenced blocks.
     pub complete: bool,
-    /// For display only: snapshots are ordered by number.
+    /// For display and retention. Snapshots are ordered by number.
     pub created: Timestamp,
     /// Key and settings files, by name.
     pub files: BTreeMap<String, String>,

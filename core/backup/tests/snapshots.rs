@@ -147,6 +147,34 @@ fn an_incomplete_snapshot_never_displaces_a_complete_one() {
 }
 
 #[test]
+fn a_daily_rule_keeps_the_last_complete_snapshot_of_each_day() {
+    let (dir, mut cluster) = (tempdir().unwrap(), Cluster::new());
+    for hour in [1, 25, 26, 27, 49, 50] {
+        let cid = cluster.put("file", &hour.to_string());
+        if hour == 27 {
+            cluster.blocks.insert(cid, "other bytes".into());
+        }
+        let repository = Repository::open_or_init(dir.path()).unwrap();
+        repository
+            .create(
+                &mut cluster,
+                BTreeMap::new(),
+                Timestamp::default().plus_secs(hour * 3600),
+                &|_| {},
+            )
+            .unwrap();
+    }
+    let mut calendar = stead_schedule::Calendar::default();
+    calendar.keep_daily = 2;
+    let pruned = Repository::open(dir.path())
+        .unwrap()
+        .retain(calendar.retention(1), 1)
+        .unwrap();
+    assert_eq!(pruned.removed, [1, 2, 5]);
+    assert!(verifies(dir.path(), 3) && verifies(dir.path(), 6));
+}
+
+#[test]
 fn a_long_log_is_copied_incrementally_and_survives_pruning() {
     let (dir, restored, mut cluster) = (tempdir().unwrap(), tempdir().unwrap(), Cluster::new());
     cluster.put("line longer than a block", &"x".repeat(3 << 19));

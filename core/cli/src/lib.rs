@@ -2,6 +2,7 @@
 //!
 //! A module adds commands by declaring [`Commands`] in its manifest.
 
+pub mod calendar;
 pub mod client;
 mod commands;
 pub mod context;

@@ -15,6 +15,7 @@ pub mod files;
 pub mod health;
 mod host;
 mod http_auth;
+pub mod jobs;
 pub mod machine;
 mod manifest;
 mod registry;

@@ -36,13 +36,19 @@ const AGAIN: Duration = Duration::from_secs(3600);
 struct Kept {
     /// When the last collection by itself ended; before the first, when the node was started first.
     since: Timestamp,
+    /// Whether `since` is a collection.
+    #[serde(default)]
+    has_run: bool,
 }
 
 impl Kept {
     fn load(data: &Path, now: Timestamp) -> Self {
         let read = std::fs::read(data.join(FILE)).ok();
         let kept: Option<Self> = read.and_then(|text| serde_json::from_slice(&text).ok());
-        kept.unwrap_or(Self { since: now })
+        kept.unwrap_or(Self {
+            since: now,
+            has_run: false,
+        })
     }
 
     async fn save(self, node: &NodeState) {
@@ -82,6 +88,18 @@ pub(super) async fn by_itself(node: &NodeState) {
     let mut changes = node.live.changes();
     // How far history was pruned when this node collected last.
     let mut seen = pruned(node).await;
+    let listed = crate::jobs::Listed::new(node, "gc");
+    let list = |kept: Kept, left| {
+        listed.update(
+            node.live.now().gc.every_hours,
+            kept.has_run.then_some(kept.since),
+            left,
+        )
+    };
+    list(
+        kept,
+        until(after(kept.since, period(node)), node.read.now()).max(settle(period(node), share)),
+    );
     // Meanwhile a clock that stood still while the machine was off is told the time.
     tokio::time::sleep(settle(period(node), share)).await;
     let now = node.read.now();
@@ -104,6 +122,7 @@ pub(super) async fn by_itself(node: &NodeState) {
         } else {
             pause.left(clocks(node), period)
         };
+        list(kept, left);
         if !left.is_zero() {
             tokio::select! {
                 () = tokio::time::sleep(left.min(LOOK)) => {}
@@ -114,11 +133,12 @@ pub(super) async fn by_itself(node: &NodeState) {
         moved = moves();
         if let Err(error) = collect(node, &mut clean).await {
             tracing::warn!(%error, "garbage collection failed");
+            listed.fail(&error, AGAIN);
             tokio::time::sleep(AGAIN).await;
             continue;
         }
         pause = Pause::since(Duration::ZERO, share, clocks(node));
-        kept.since = node.read.now();
+        (kept.since, kept.has_run) = (node.read.now(), true);
         kept.save(node).await;
         seen = pruned(node).await;
     }
@@ -208,7 +228,13 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let write = |text: &[u8]| std::fs::write(data.path().join(FILE), text).unwrap();
         assert_eq!(Kept::load(data.path(), at(1)).since, at(1));
-        write(&serde_json::to_vec(&Kept { since: NOW }).unwrap());
+        write(
+            &serde_json::to_vec(&Kept {
+                has_run: true,
+                since: NOW,
+            })
+            .unwrap(),
+        );
         assert_eq!(Kept::load(data.path(), at(1)).since, NOW);
         write(b"rubbish");
         assert_eq!(Kept::load(data.path(), at(1)).since, at(1));

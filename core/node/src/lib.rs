@@ -23,6 +23,7 @@ mod heal;
 mod health;
 mod history_size;
 pub mod inventory;
+mod jobs;
 mod join_target;
 mod journals;
 mod key_files;

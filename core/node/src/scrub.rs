@@ -120,6 +120,7 @@ async fn by_itself(node: &NodeState) {
     // The time before the first run counts from the first start on.
     node.scrubs.save().await;
     let mut changes = node.live.changes();
+    let listed = crate::jobs::Listed::new(node, "scrub");
     loop {
         let (wanted, now, uptime) = (node.live.now().scrub, node.read.now(), node.uptime());
         let is_corrected = node.scrubs.kept().correct(now, uptime);
@@ -127,6 +128,7 @@ async fn by_itself(node: &NodeState) {
             node.scrubs.save().await;
         }
         let left = node.scrubs.left(&wanted, &node.read.node, (uptime, now));
+        listed.update(wanted.every_hours, node.scrubs.last().map(|last| last.at), left);
         if !left.is_zero() {
             tokio::select! {
                 () = tokio::time::sleep(left.min(LOOK)) => {}
@@ -144,6 +146,7 @@ async fn by_itself(node: &NodeState) {
                 Ok(found) => tell(&found),
                 Err(error) => {
                     tracing::warn!(%error, "scrub failed");
+                    listed.fail(&error, AGAIN);
                     node.scrubs.due.store(i64::MAX, Ordering::Relaxed);
                     tokio::time::sleep(AGAIN).await;
                 }

@@ -29,12 +29,13 @@ pub const ACTIONS: &[&str] = &[
 ];
 
 /// The services that tenants other than `main` have, besides S3.
-const TENANT_SERVICES: [&str; 9] = [
+const TENANT_SERVICES: [&str; 10] = [
     "audit",
     "databases",
     "directory",
     "files",
     "quotas",
+    "schedules",
     "schemas",
     "secrets",
     "snapshots",

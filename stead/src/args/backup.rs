@@ -72,6 +72,8 @@ identity and never contacts the original cluster.")]
         /// Number of complete snapshots to keep, newest first
         #[arg(long, value_name = "COUNT")]
         keep: NonZeroUsize,
+        #[command(flatten)]
+        retention: stead_cli::calendar::RetentionArgs,
     },
     #[command(flatten)]
     Targets(stead_backups::cli::Command),

@@ -14,6 +14,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use stead_backup::Repository;
+use stead_cli::calendar::{CronArgs, RetentionArgs};
 use stead_cli::client::{Needs, Url, find, json_request};
 use stead_cli::output::{self, Align, Table, count, duration, moment, size};
 use stead_cli::{Global, progress};
@@ -24,6 +25,10 @@ use stead_units::Period;
 
 /// Subcommands of `stead backup`.
 #[derive(Debug, Subcommand)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "the variants are released, and a process has one value"
+)]
 pub enum Command {
     /// Manage places for scheduled, encrypted backups
     #[command(
@@ -73,7 +78,8 @@ pub enum TargetCommand {
     },
     /// Change a target's schedule, address or credentials
     #[command(after_help = "Examples:
-  stead backup target set nas --keep 90
+  stead backup target set nas --keep 7 --keep-monthly 12
+  stead backup target set nas --cron '30 2 * * *' --time-zone Europe/Berlin
   stead backup target set anna --at anna.example.org:7305
   stead backup target set cloud s3 --url https://s3.example.org/backups")]
     Set {
@@ -137,6 +143,10 @@ pub struct ScheduleArgs {
     /// Number of complete snapshots to keep [default: 30]
     #[arg(long, value_name = "COUNT", global = true, value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
+    #[command(flatten)]
+    cron: CronArgs,
+    #[command(flatten)]
+    retention: RetentionArgs,
 }
 
 impl ScheduleArgs {
@@ -147,6 +157,9 @@ impl ScheduleArgs {
                 .test_every
                 .map_or(base.test_every_secs, |interval| interval.0),
             keep: self.keep.unwrap_or(base.keep),
+            calendar: self
+                .retention
+                .over(self.cron.over(base.calendar, self.every.is_some())),
         }
     }
 }
@@ -393,7 +406,7 @@ async fn target(global: &Global, command: TargetCommand) -> Result<(), Failure> 
             let current = targets
                 .iter()
                 .find(|target| target.name == name)
-                .map(|target| target.schedule);
+                .map(|target| target.schedule.clone());
             let (location, address) = (
                 location.map(Location::complete).transpose()?,
                 at.as_deref().map(absolute_if_path),
@@ -451,8 +464,16 @@ fn list(global: &Global, targets: &[BackupTarget]) {
             target.problem.as_ref().map_or("ok", |_| "problem")
         };
         let (every, keep) = (
-            target.schedule.every_secs.map_or("off".into(), duration),
-            target.schedule.keep.to_string(),
+            target
+                .schedule
+                .calendar()
+                .cron
+                .or(target.schedule.every_secs.map(duration))
+                .unwrap_or("off".into()),
+            target
+                .schedule
+                .calendar()
+                .describe_retention(target.schedule.keep as usize),
         );
         table.row([
             target.name.clone(),

@@ -8,7 +8,6 @@ use crate::repository::{Opened, Purpose};
 use crate::service::{Backups, own_caller};
 use crate::state::{Job, JobRan, Outcome, Target, subject};
 use bytes::Bytes;
-use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -156,10 +155,15 @@ fn backup(
 ) -> Result<Outcome, Failure> {
     opened.recheck.store(target.damaged, Ordering::Relaxed);
     let finding = spot_check(target, opened)?;
-    let keep = NonZeroUsize::new(target.schedule.keep as usize).unwrap_or(NonZeroUsize::MIN);
+    let keep = target.schedule.keep as usize;
+    let prune = || {
+        opened
+            .repository
+            .retain(target.schedule.calendar().retention(keep), COMPACT_PERCENT)
+    };
     // Lowering `keep` must free a full target. The second attempt reports errors.
-    if opened.repository.numbers()?.len() > keep.get() && finding.is_none() {
-        let _ = opened.repository.prune_with(keep, COMPACT_PERCENT);
+    if opened.repository.numbers()?.len() > keep && finding.is_none() {
+        let _ = prune();
     }
     let created = host
         .require::<stead_node::backup::Backups>()?
@@ -168,7 +172,7 @@ fn backup(
         .err()
         .map(|failure| failure.message);
 
-    let pruned = opened.repository.prune_with(keep, COMPACT_PERCENT).err();
+    let pruned = prune().err();
     let warning = finding
         .map(|finding| format!("{finding}; the new snapshot replaces it, but older ones may be incomplete"));
     Ok(Outcome {

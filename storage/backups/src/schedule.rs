@@ -10,7 +10,9 @@ use stead_metrics::prometheus_client::metrics::family::Family;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::Failure;
 use stead_module::health::{self, Check};
+use stead_module::jobs::{self, Jobs};
 use stead_module::text::moment;
+use stead_schedule::Calendar;
 
 const TICK: Duration = Duration::from_secs(5);
 const CHECK_SECONDS: u64 = 6 * 3600;
@@ -23,44 +25,52 @@ const JOBS: [(Job, &str); 3] = [
     (Job::Check, "spot check"),
 ];
 
-/// Whether this many seconds have passed. A time in the future came from a wrong clock, and must not postpone a job.
-fn has_passed(since: Option<Timestamp>, seconds: u64, now: Timestamp) -> bool {
-    since.is_none_or(|since| since > now.plus_secs(60) || since.plus_secs(seconds as i64) <= now)
-}
+/// By priority. Backups that take longer than their interval must not starve the test.
+const KINDS: [(Job, &str); 3] = [
+    (Job::Test, "backup-test"),
+    (Job::Backup, "backup"),
+    (Job::Check, "backup-check"),
+];
 
 impl Target {
     fn job(&self, job: Job) -> JobState {
         self.jobs.get(&job).cloned().unwrap_or_default()
     }
 
+    /// The schedule of one of its jobs, unless that is off.
+    fn scheduled(&self, name: &str, (job, kind): (Job, &str), now: Timestamp) -> Option<jobs::Job> {
+        let (every, state, plain) = (self.schedule.every_secs?, self.job(job), Calendar::default());
+        let (backed_up, calendar) = (self.job(Job::Backup).succeeded, self.schedule.calendar());
+        let (since, timing, retry) = match job {
+            // A finding is repaired without waiting for the next interval.
+            Job::Backup if self.has_failed(Job::Check) || self.has_failed(Job::Test) => {
+                (None, (every, &calendar), RETRY_SECONDS)
+            }
+            Job::Backup => (state.succeeded, (every, &calendar), RETRY_SECONDS),
+            Job::Test => (
+                state.succeeded,
+                (backed_up.and(self.schedule.test_every_secs)?, &plain),
+                TEST_RETRY_SECONDS,
+            ),
+            // Every backup includes a spot check.
+            Job::Check => (
+                state.succeeded.max(Some(backed_up?)),
+                (CHECK_SECONDS, &plain),
+                RETRY_SECONDS,
+            ),
+        };
+        let mut listed = jobs::Job::new(kind, name, timing, state.started, now);
+        let earliest = listed.next_run?.min(plain.next_run(retry, state.started, now));
+        listed.next_run = (!self.paused).then(|| timing.1.next_run(timing.0, since, now).max(earliest));
+        listed.keeps = (job == Job::Backup).then(|| calendar.describe_retention(self.schedule.keep as usize));
+        listed.error = state.outcome.and_then(|outcome| outcome.error);
+        Some(listed)
+    }
+
     /// The most important job that is due.
     fn due(&self, now: Timestamp) -> Option<Job> {
-        let every = self.schedule.every_secs.filter(|_| !self.paused)?;
-        let backed_up = self.job(Job::Backup).succeeded;
-        let is_due = |job| {
-            let JobState {
-                started, succeeded, ..
-            } = self.job(job);
-            let (since, interval, retry) = match job {
-                // A finding is repaired without waiting for the next interval.
-                Job::Backup if self.has_failed(Job::Check) || self.has_failed(Job::Test) => {
-                    (None, every, RETRY_SECONDS)
-                }
-                Job::Backup => (succeeded, every, RETRY_SECONDS),
-                Job::Test => (
-                    succeeded,
-                    backed_up.and(self.schedule.test_every_secs)?,
-                    TEST_RETRY_SECONDS,
-                ),
-                // Every backup includes a spot check.
-                Job::Check => (succeeded.max(Some(backed_up?)), CHECK_SECONDS, RETRY_SECONDS),
-            };
-            Some(has_passed(since, interval, now) && has_passed(started, retry.min(interval), now))
-        };
-        // Backups that take longer than their interval must not starve the test.
-        [Job::Test, Job::Backup, Job::Check]
-            .into_iter()
-            .find(|job| is_due(*job) == Some(true))
+        let is_due = |kind: &(Job, &str)| self.scheduled("", *kind, now).is_some_and(|job| job.is_due(now));
+        KINDS.into_iter().find(is_due).map(|(job, _)| job)
     }
 
     fn has_failed(&self, job: Job) -> bool {
@@ -97,7 +107,7 @@ impl Target {
         } else if self
             .schedule
             .every_secs
-            .is_some_and(|every| since.plus_secs(2 * every as i64 + 3600) < now)
+            .is_some_and(|every| self.schedule.calendar().is_overdue(every, since, 3600, now))
         {
             (format!("backups to {name} are overdue: {last}"), create)
         } else if let Some(warning) = outcomes().find_map(|(_, outcome)| outcome.warning) {
@@ -155,14 +165,13 @@ pub fn start(backups: &Arc<Backups>) {
             .chain(checked.hosting.health());
         checks.map(|check| (TARGET_FAILED.code, check)).collect()
     });
+    host.run_jobs(backups.clone());
     let backups = backups.clone();
-    host.spawn_on_leader("backup-schedule", move || {
+    host.spawn_on_leader("backup-pause", move || {
         let backups = backups.clone();
         async move {
-            loop {
-                if let Err(failure) = backups.start_due_jobs().await {
-                    tracing::debug!(failure.message, "cannot schedule backups");
-                }
+            while let Err(failure) = backups.pause_restored_targets().await {
+                tracing::debug!(failure.message, "cannot pause the restored backup targets");
                 tokio::time::sleep(TICK).await;
             }
         }
@@ -170,7 +179,7 @@ pub fn start(backups: &Arc<Backups>) {
 }
 
 impl Backups {
-    async fn start_due_jobs(self: &Arc<Self>) -> Result<(), Failure> {
+    async fn pause_restored_targets(&self) -> Result<(), Failure> {
         for (name, target) in self.targets()? {
             if target.changed.0 <= self.restored_at {
                 let event = TargetSet {
@@ -187,18 +196,40 @@ impl Backups {
                     &event,
                 )
                 .await?;
-            } else if let Some(job) = target.due(self.host.context().now())
-                && !self.running_jobs().await.contains(&name)
-            {
-                let backups = self.clone();
-                self.host.spawn("backup-job", async move {
-                    if let Err(failure) = backups.run(&name, job, Arc::new(drop)).await {
-                        tracing::warn!(name, failure.message, "cannot run a backup job");
-                    }
-                });
             }
         }
         Ok(())
+    }
+}
+
+#[stead_module::async_trait]
+impl Jobs for Backups {
+    fn jobs(&self) -> Result<Vec<jobs::Job>, Failure> {
+        let (now, mut jobs) = (self.host.context().now(), Vec::new());
+        for (name, mut target) in self.targets()? {
+            target.paused = self.is_paused(&target);
+            jobs.extend(
+                KINDS
+                    .into_iter()
+                    .filter_map(|kind| target.scheduled(&name, kind, now)),
+            );
+        }
+        Ok(jobs)
+    }
+
+    async fn run_job(self: Arc<Self>, listed: &jobs::Job) -> Result<(), Failure> {
+        if self.running_jobs().await.contains(&listed.name) {
+            return Ok(());
+        }
+        let due = self.target(&listed.name)?.0.due(self.host.context().now());
+        match due {
+            Some(job) => self.run(&listed.name, job, Arc::new(drop)).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    fn concurrency(&self) -> usize {
+        crate::service::MAX_ENTRIES
     }
 }
 

@@ -10,8 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_auth::{Caller, Identity};
 use stead_event::Via;
+use stead_module::jobs::CalendarSet;
 use stead_module::state::{EventKind, Position, Reader, StateError, Table};
 use stead_module::{Failure, Host, codes};
+use stead_schedule::Calendar;
 
 /// Targets, and friends.
 pub const MAX_ENTRIES: usize = 32;
@@ -164,6 +166,27 @@ impl Backups {
         self.save_target(caller, name, &kit, schedule, false).await
     }
 
+    /// Validates the schedule that a request has for a target.
+    pub fn resolve(&self, name: &str, mut schedule: Schedule) -> Result<Schedule, Failure> {
+        let is_valid =
+            |seconds: Option<u64>| seconds.is_none_or(|seconds| (1..=3650 * 86_400).contains(&seconds));
+        if schedule.keep == 0 || !is_valid(schedule.every_secs) || !is_valid(schedule.test_every_secs) {
+            return Err(invalid(
+                "a target keeps at least one snapshot, and its intervals are from 1 s to 10 years",
+                "see `stead backup target --help`",
+            ));
+        }
+        let timing = |schedule: &Schedule| (schedule.every_secs.unwrap_or(0), schedule.calendar.clone());
+        let current = self
+            .tables()?
+            .get(&TARGETS, name)?
+            .map(|target| timing(&target.schedule));
+        let (every_secs, calendar) = Calendar::resolve(timing(&schedule), current, self.host.context().now())
+            .map_err(|error| invalid(error, "see `stead backup target --help`"))?;
+        (schedule.every_secs, schedule.calendar) = (Some(every_secs).filter(|secs| *secs > 0), calendar);
+        Ok(schedule)
+    }
+
     /// Adds or changes a target. A new kit is tested first. `resume` takes the backup over.
     pub async fn save_target(
         &self,
@@ -173,14 +196,7 @@ impl Backups {
         schedule: Schedule,
         resume: bool,
     ) -> Result<(), Failure> {
-        let is_valid =
-            |seconds: Option<u64>| seconds.is_none_or(|seconds| (1..=3650 * 86_400).contains(&seconds));
-        if schedule.keep == 0 || !is_valid(schedule.every_secs) || !is_valid(schedule.test_every_secs) {
-            return Err(invalid(
-                "a target keeps at least one snapshot, and its intervals are from 1 s to 10 years",
-                "see `stead backup target --help`",
-            ));
-        }
+        let schedule = self.resolve(name, schedule)?;
         let (context, bytes) = (self.host.context(), crate::kit::wrap(kit));
         if bytes.len() > 99 * 15 {
             return Err(invalid(
@@ -243,9 +259,13 @@ impl Backups {
             new_kit,
             owner,
         };
-        self.append(caller, &subject("target", name), Some(revision), &event)
-            .await
-            .map(drop)
+        let (subject, mut transaction) = (subject("target", name), self.host.state().transaction(caller));
+        transaction.expect(&subject, revision);
+        if event.schedule.calendar.is_some() {
+            transaction.append(&subject, &CalendarSet {})?;
+        }
+        transaction.append(&subject, &event)?;
+        Ok(transaction.commit().await.map(drop)?)
     }
 
     /// Forgets a target and stops its running job. Its backup stays where it is.

@@ -4,7 +4,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use stead_event::{NodeId, Timestamp};
+use stead_module::jobs::CalendarSet;
 use stead_module::state::{EventKind, Position, Schema, StateError, Table, Writer};
+use stead_schedule::Calendar;
 
 /// By name.
 pub const TARGETS: Table<Target> = Table::new("targets");
@@ -30,14 +32,23 @@ pub enum Job {
     Test,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Schedule {
-    /// The interval between backups. Null turns off all scheduled jobs.
+    /// The interval between backups. Without a cron expression, null turns off all scheduled jobs.
     pub every_secs: Option<u64>,
     /// The interval between test restores.
     pub test_every_secs: Option<u64>,
     /// The number of complete snapshots to keep.
     pub keep: u32,
+    /// If a request omits it, the current one stays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calendar: Option<Calendar>,
+}
+
+impl Schedule {
+    pub fn calendar(&self) -> Calendar {
+        self.calendar.clone().unwrap_or_default()
+    }
 }
 
 impl Default for Schedule {
@@ -46,6 +57,7 @@ impl Default for Schedule {
             every_secs: Some(86_400),
             test_every_secs: Some(30 * 86_400),
             keep: 30,
+            calendar: None,
         }
     }
 }
@@ -169,6 +181,7 @@ fn update(
 
 pub fn schema() -> Schema {
     Schema::new(1)
+        .on::<CalendarSet>(|_, _| Ok(()))
         .on::<TargetSet>(|tables, event| {
             let (
                 name,

@@ -6,6 +6,7 @@ use crate::schedule::SnapshotSchedule;
 use clap::Subcommand;
 use http::Method;
 use serde_json::json;
+use stead_cli::calendar::{CronArgs, RetentionArgs};
 use stead_cli::client::{Client, Needs, Url, find};
 use stead_cli::output::{self, Align, Table};
 use stead_cli::{Global, progress, when};
@@ -76,19 +77,24 @@ pub enum Action {
         /// The new bucket
         new_bucket: String,
     },
-    /// Take snapshots at an interval, and delete the oldest of them
-    #[command(
-        after_help = "Examples:\n  stead snapshot schedule photos --every 1h --keep 48\n  stead snapshot schedule photos --every off"
-    )]
+    /// Take snapshots on a schedule, and delete the expired ones
+    #[command(after_help = "Examples:
+  stead snapshot schedule photos --every 1h --keep 48
+  stead snapshot schedule photos --cron '0 3 * * *' --keep-monthly 12
+  stead snapshot schedule photos --every off")]
     Schedule {
         /// The bucket
         bucket: String,
         /// An interval such as 15m, 1h or 1d, or `off`
         #[arg(long, value_name = "INTERVAL")]
-        every: String,
+        every: Option<String>,
         /// The number of scheduled snapshots to keep [default: the current number, or 30]
         #[arg(long, value_name = "COUNT")]
         keep: Option<usize>,
+        #[command(flatten)]
+        cron: CronArgs,
+        #[command(flatten)]
+        retention: RetentionArgs,
     },
 }
 
@@ -165,25 +171,40 @@ pub async fn run(global: &Global, Command::Snapshot(action): Command) -> Result<
                 ),
             )
         }
-        Action::Schedule { bucket, every, keep } => {
+        Action::Schedule {
+            bucket,
+            every,
+            keep,
+            cron,
+            retention,
+        } => {
             let url = Url::new("/api/v1/snapshot-schedules").segment(&bucket);
-            if every == "off" {
+            if every.as_deref() == Some("off") {
                 client.call(Method::DELETE, url).await?;
                 (
                     json!({"bucket": bucket, "schedule": null}),
                     format!("Ended the schedule of {bucket}. Its snapshots remain."),
                 )
             } else {
-                let current: BucketSnapshots =
-                    client.get(Url::new(SNAPSHOTS).with("bucket", &bucket)).await?;
-                let keep = keep
-                    .or(current.schedules.get(&bucket).map(|schedule| schedule.keep))
-                    .unwrap_or(30);
-                let schedule = SnapshotSchedule {
-                    every_secs: when::duration(&every)?.as_secs(),
-                    keep,
+                let stored = async || {
+                    let mut list: BucketSnapshots =
+                        client.get(Url::new(SNAPSHOTS).with("bucket", &bucket)).await?;
+                    Ok::<_, Failure>(list.schedules.remove(&bucket))
                 };
+                let mut schedule = stored().await?.unwrap_or(SnapshotSchedule {
+                    every_secs: 0,
+                    keep: 30,
+                    calendar: None,
+                });
+                schedule.keep = keep.unwrap_or(schedule.keep);
+                schedule.calendar = retention.over(cron.over(schedule.calendar, every.is_some()));
+                if let Some(every) = every {
+                    schedule.every_secs = when::duration(&every)?.as_secs();
+                } else if schedule.every_secs == 0 && schedule.calendar().cron.is_none() {
+                    return Err(Failure::usage("a new schedule needs --every or --cron"));
+                }
                 client.put(url, &schedule).await?;
+                let schedule = stored().await?.unwrap_or(schedule);
                 (
                     json!({"bucket": bucket, "schedule": schedule}),
                     describe(&bucket, schedule),
@@ -201,9 +222,9 @@ pub async fn run(global: &Global, Command::Snapshot(action): Command) -> Result<
 
 fn describe(bucket: &str, schedule: SnapshotSchedule) -> String {
     format!(
-        "{bucket}: a snapshot every {}, keeping {}",
-        output::duration(schedule.every_secs),
-        schedule.keep
+        "{bucket}: a snapshot {}, keeping {}",
+        stead_module::jobs::describe(schedule.every_secs, &schedule.calendar()),
+        schedule.calendar().describe_retention(schedule.keep)
     )
 }
 

@@ -35,7 +35,7 @@ impl Module for SnapshotsModule {
         host.provide(snapshots.clone());
         let checked = snapshots.clone();
         host.health_check(move || checked.health());
-        host.spawn_on_leader("snapshot-schedule", move || snapshots.clone().run_schedules());
+        host.run_jobs(snapshots);
         Ok(())
     }
 }

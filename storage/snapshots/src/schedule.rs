@@ -1,31 +1,41 @@
-//! Scheduled snapshots. Retention is a count, so a wrong clock cannot expire them all.
+//! Scheduled snapshots.
 
 use crate::service::{MAX_SNAPSHOTS, Result, Snapshots};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use std::time::Duration;
 use stead_event::Via;
 use stead_module::Failure;
 use stead_module::api::ApiError;
 use stead_module::auth::{Caller, Identity};
 use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check};
+use stead_module::jobs::{CalendarSet, Job, Jobs};
 use stead_module::state::{EventKind, Table};
+use stead_schedule::Calendar;
 use stead_view::names::SnapshotRecord;
 
 /// By bucket name.
 pub const SCHEDULES: Table<Scheduled> = Table::new("schedules");
 /// Only snapshots with this prefix count as scheduled, and expire.
 pub const PREFIX: &str = "auto-";
-const POLL_SECONDS: u64 = 5;
 
-#[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SnapshotSchedule {
+    #[serde(default)]
     pub every_secs: u64,
     /// The number of scheduled snapshots to keep.
     pub keep: usize,
+    /// If a request omits it, the current one stays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calendar: Option<Calendar>,
+}
+
+impl SnapshotSchedule {
+    pub fn calendar(&self) -> Calendar {
+        self.calendar.clone().unwrap_or_default()
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -54,18 +64,37 @@ impl Snapshots {
         &self,
         caller: &Caller,
         bucket: &str,
-        schedule: Option<SnapshotSchedule>,
+        mut schedule: Option<SnapshotSchedule>,
     ) -> Result<()> {
         self.host.context().authorize_administrator(&caller.identity)?;
-        if schedule.is_some_and(|schedule| {
-            !(1..=366 * 86_400).contains(&schedule.every_secs) || !(1..MAX_SNAPSHOTS).contains(&schedule.keep)
+        if let Some(new) = &mut schedule {
+            let current = self.schedule(bucket)?.map(|old| (old.every_secs, old.calendar));
+            (new.every_secs, new.calendar) = Calendar::resolve(
+                (new.every_secs, new.calendar.take()),
+                current,
+                self.host.context().now(),
+            )
+            .map_err(ApiError::invalid)?;
+        }
+        if schedule.as_ref().is_some_and(|schedule| {
+            !(1..=366 * 86_400).contains(&schedule.every_secs)
+                || !(1..MAX_SNAPSHOTS.saturating_sub(schedule.calendar().extra_snapshots()))
+                    .contains(&schedule.keep)
         }) {
             return Err(ApiError::invalid(format!(
-                "a schedule needs an interval of 1 second to 1 year, and keeps 1 to {} snapshots",
+                "a schedule needs a cron expression or an interval of 1 second to 1 year, and keeps 1 to {} snapshots in all",
                 MAX_SNAPSHOTS - 1
             )));
         }
         let mut transaction = self.host.state().transaction(caller);
+        if schedule
+            .as_ref()
+            .is_some_and(|schedule| schedule.calendar.is_some())
+        {
+            transaction
+                .append(bucket, &CalendarSet {})
+                .map_err(Failure::from)?;
+        }
         transaction
             .append(
                 bucket,
@@ -96,55 +125,47 @@ impl Snapshots {
         Ok(schedules.collect())
     }
 
-    /// A bucket's scheduled snapshots, and the seconds between now and the newest. A clock that was set back counts too.
-    fn scheduled(&self, bucket: &str) -> Result<(Vec<SnapshotRecord>, Option<u64>)> {
-        let mut snapshots = self.list(bucket)?;
+    fn schedule(&self, bucket: &str) -> Result<Option<SnapshotSchedule>> {
+        Ok(self
+            .schedules()?
+            .into_iter()
+            .find_map(|(name, schedule)| (name == bucket).then_some(schedule)))
+    }
+
+    /// A bucket's job, and its expired snapshots.
+    fn plan(&self, bucket: &str, schedule: &SnapshotSchedule) -> Result<(Job, Vec<SnapshotRecord>)> {
+        let (mut snapshots, calendar) = (self.list(bucket)?, schedule.calendar());
         snapshots.retain(|snapshot| snapshot.name.starts_with(PREFIX));
-        let age = snapshots.last().map(|newest| {
-            newest
-                .created
-                .as_secs()
-                .abs_diff(self.host.context().now().as_secs())
-        });
-        Ok((snapshots, age))
-    }
-
-    pub async fn run_schedules(self: Arc<Self>) {
-        loop {
-            let mut pause = POLL_SECONDS;
-            for (bucket, schedule) in self.schedules().unwrap_or_default() {
-                match self.run_schedule(&bucket, schedule).await {
-                    Ok(()) => pause = pause.min(schedule.every_secs),
-                    Err(error) => {
-                        tracing::warn!(bucket, error = %Failure::from(error).message, "a scheduled snapshot failed")
-                    }
-                }
-            }
-            tokio::time::sleep(Duration::from_secs(pause)).await;
-        }
-    }
-
-    async fn run_schedule(&self, bucket: &str, schedule: SnapshotSchedule) -> Result<()> {
-        if self
-            .scheduled(bucket)?
-            .1
-            .is_none_or(|age| age >= schedule.every_secs)
-        {
-            self.create(&scheduler(), bucket, &format!("{PREFIX}{}", self.timestamp()))
-                .await?;
-        }
-        for expired in self.scheduled(bucket)?.0.iter().rev().skip(schedule.keep) {
-            self.delete(&scheduler(), bucket, &expired.name).await?;
-        }
-        Ok(())
+        snapshots.reverse();
+        let (last, mut retention) = (
+            snapshots.first().map(|newest| newest.created),
+            calendar.retention(schedule.keep),
+        );
+        let mut job = Job::new(
+            "bucket-snapshot",
+            bucket,
+            (schedule.every_secs, &calendar),
+            last,
+            self.host.context().now(),
+        );
+        job.keeps = Some(calendar.describe_retention(schedule.keep));
+        snapshots.retain(|snapshot| !retention.keep(snapshot.created));
+        Ok((job, snapshots))
     }
 
     /// Reports nothing without schedules.
     pub fn health(&self) -> Vec<(Code, Check)> {
         let check = |(bucket, schedule): (String, SnapshotSchedule)| {
             let name = format!("snapshots-{bucket}");
-            let check = match self.scheduled(&bucket).map(|(_, age)| age) {
-                Ok(Some(age)) if age <= 2 * schedule.every_secs + 60 => {
+            let check = match self.plan(&bucket, &schedule).map(|(job, _)| job.last_run) {
+                Ok(Some(last))
+                    if !schedule.calendar().is_overdue(
+                        schedule.every_secs,
+                        last,
+                        60,
+                        self.host.context().now(),
+                    ) =>
+                {
                     health::ok(&name, "snapshots are on schedule")
                 }
                 Ok(None) if self.list(&bucket).is_ok_and(|all| all.len() < MAX_SNAPSHOTS) => {
@@ -163,5 +184,40 @@ impl Snapshots {
             .into_iter()
             .map(check)
             .collect()
+    }
+}
+
+#[stead_module::async_trait]
+impl Jobs for Snapshots {
+    fn jobs(&self) -> std::result::Result<Vec<Job>, Failure> {
+        let mut jobs = Vec::new();
+        for (bucket, schedule) in self.schedules()? {
+            let (mut job, expired) = self.plan(&bucket, &schedule)?;
+            // Stricter rules apply at once.
+            if !expired.is_empty() {
+                job.next_run = Some(self.host.context().now());
+            }
+            jobs.push(job);
+        }
+        Ok(jobs)
+    }
+
+    async fn run_job(self: Arc<Self>, job: &Job) -> std::result::Result<(), Failure> {
+        self.host.context().caught_up().await?;
+        let (bucket, Some(schedule)) = (&job.name, self.schedule(&job.name)?) else {
+            return Ok(());
+        };
+        let mut created = Ok(());
+        if self.plan(bucket, &schedule)?.0.is_due(self.host.context().now()) {
+            created = self
+                .create(&scheduler(), bucket, &format!("{PREFIX}{}", self.timestamp()))
+                .await
+                .map(drop);
+        }
+        // Deleting may make the room that the new snapshot lacked.
+        for expired in self.plan(bucket, &schedule)?.1 {
+            self.delete(&scheduler(), bucket, &expired.name).await?;
+        }
+        Ok(created?)
     }
 }

@@ -9,6 +9,7 @@ use stead_event::body::BucketConfigured;
 use stead_log::Draft;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::{Caller, ObjectError};
+use stead_module::jobs::CalendarSet;
 use stead_module::state::{EventKind, Schema};
 use stead_module::{Failure, Host, codes};
 use stead_objects::{Batch, Objects};
@@ -45,6 +46,7 @@ impl EventKind for Restored {
 
 pub fn schema() -> Schema {
     Schema::new(1)
+        .on::<CalendarSet>(|_, _| Ok(()))
         .on::<Created>(|_, _| Ok(()))
         .on::<Deleted>(|_, _| Ok(()))
         .on::<Restored>(|_, _| Ok(()))

@@ -3,11 +3,11 @@
 use crate::attach::require_detached;
 use crate::overlay::{Extent, Overlay};
 use crate::service::{Current, Volumes, invalid};
-use crate::snapshots::MAX_SNAPSHOTS;
 use crate::state::{Configured, Created, Deleted, Image, Replaced, Schedule, VOLUMES};
 use crate::tree::MAX_SIZE;
 use std::sync::Arc;
 use stead_module::auth::Caller;
+use stead_module::jobs::CalendarSet;
 use stead_module::state::{StateError, Transaction};
 use stead_module::{Failure, codes};
 
@@ -116,21 +116,23 @@ impl Volumes {
         write_back: Option<bool>,
         schedule: Option<Option<Schedule>>,
     ) -> Result<(), Failure> {
-        if let Some(Some(Schedule { every_secs, keep })) = schedule
-            && (every_secs == 0 || !(1..=MAX_SNAPSHOTS / 2).contains(&keep))
-        {
-            return Err(invalid(format!(
-                "a schedule needs a positive interval and keeps 1 to {} snapshots",
-                MAX_SNAPSHOTS / 2
-            )));
-        }
         let change = self.change(caller, name, |current, transaction| {
-            if write_back == Some(true) || schedule.flatten().is_some() {
+            if write_back == Some(true) || matches!(schedule, Some(Some(_))) {
                 current.volume.require_blocks("write-back or snapshots")?;
+            }
+            let schedule = match (schedule.clone(), current.volume.schedule.clone()) {
+                (Some(Some(new)), old) => Some(new.resolve(old, self.host.context().now())?),
+                (new, old) => new.unwrap_or(old),
+            };
+            if schedule
+                .as_ref()
+                .is_some_and(|schedule| schedule.calendar.is_some())
+            {
+                transaction.append(name, &CalendarSet {})?;
             }
             let event = Configured {
                 write_back: write_back.unwrap_or(current.volume.write_back),
-                schedule: schedule.unwrap_or(current.volume.schedule),
+                schedule,
             };
             Ok(transaction.append(name, &event)?)
         });

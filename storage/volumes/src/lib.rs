@@ -18,6 +18,7 @@ mod monitor;
 
 mod rbd;
 mod reserved;
+mod schedule;
 mod service;
 mod snapshots;
 mod state;

@@ -4,10 +4,9 @@ use crate::admin::{check_name, replace};
 use crate::attach::require_detached;
 use crate::disk::READERS;
 use crate::service::{Current, Volumes, block_failure, invalid};
-use crate::state::{Created, SNAPSHOTS, Snapshot, SnapshotCreated, SnapshotDeleted, Volume, snapshot_key};
+use crate::state::{Created, SNAPSHOTS, Snapshot, SnapshotCreated, SnapshotDeleted, snapshot_key};
 use std::ops::Range;
 use std::sync::Arc;
-use stead_event::Timestamp;
 use stead_module::auth::Caller;
 use stead_module::state::{StateError, Transaction};
 use stead_module::{Failure, codes};
@@ -32,7 +31,7 @@ impl Current {
     }
 
     /// Adds a snapshot to a transaction that deletes `deleted` others.
-    fn add_snapshot(
+    pub fn add_snapshot(
         &self,
         transaction: &mut Transaction,
         name: &str,
@@ -60,16 +59,6 @@ impl Current {
     }
 }
 
-impl Volume {
-    /// A previous snapshot in the future also counts as old, because the clock was then wrong.
-    pub fn is_snapshot_due(&self, now: Timestamp) -> bool {
-        let age = self.last_scheduled.map_or(u64::MAX, |last| {
-            now.as_micros().abs_diff(last.as_micros()) / 1_000_000
-        });
-        self.schedule.is_some_and(|schedule| age >= schedule.every_secs)
-    }
-}
-
 impl Volumes {
     pub(crate) async fn snapshot(
         self: &Arc<Self>,
@@ -83,34 +72,6 @@ impl Volumes {
             current.add_snapshot(transaction, snapshot, false, 0)
         })
         .await
-    }
-
-    /// Takes a scheduled snapshot and deletes the oldest ones. Fails with `PRECONDITION` if none is due.
-    pub(crate) async fn scheduled_snapshot(self: &Arc<Self>, name: &str) -> Result<(), Failure> {
-        self.sync(name).await?;
-        let change = self.change(&self.system, name, |current, transaction| {
-            let now = self.host.context().now();
-            let schedule = current
-                .volume
-                .schedule
-                .filter(|_| current.volume.is_snapshot_due(now));
-            let schedule = schedule.ok_or_else(|| Failure::new(codes::PRECONDITION, "no snapshot is due"))?;
-            let scheduled = current
-                .snapshots()?
-                .into_iter()
-                .rev()
-                .filter(|(_, snapshot)| snapshot.scheduled);
-            let expired: Vec<_> = scheduled.skip(schedule.keep as usize - 1).collect();
-            let time = stead_module::text::moment(now)
-                .replace(['-', ':'], "")
-                .replace(' ', "-");
-            current.add_snapshot(transaction, &format!("auto-{time}"), true, expired.len())?;
-            for (snapshot, _) in expired {
-                transaction.append(name, &SnapshotDeleted { name: snapshot })?;
-            }
-            Ok(())
-        });
-        change.await
     }
 
     pub(crate) async fn delete_snapshot(

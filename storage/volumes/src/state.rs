@@ -5,7 +5,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_event::{Position, Timestamp};
 use stead_journal::{Attachment, Descriptor, Owner};
+use stead_module::jobs::CalendarSet;
 use stead_module::state::{EventKind, Recorded, Schema, StateError, Table, Writer};
+use stead_schedule::Calendar;
 
 pub const VOLUMES: Table<Volume> = Table::new("volumes").rewritten();
 /// Keyed by [`snapshot_key`].
@@ -63,13 +65,23 @@ pub struct Snapshot {
 }
 
 /// Automatic snapshots.
-#[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "VolumeSchedule")]
 pub struct Schedule {
+    #[serde(default)]
     pub every_secs: u64,
     /// The number of scheduled snapshots to keep.
     pub keep: u32,
+    /// If a request omits it, the current one stays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calendar: Option<Calendar>,
+}
+
+impl Schedule {
+    pub fn calendar(&self) -> Calendar {
+        self.calendar.clone().unwrap_or_default()
+    }
 }
 
 stead_module::events! {
@@ -125,6 +137,7 @@ pub fn journal_owner() -> Owner {
 
 pub fn schema() -> Schema {
     Schema::new(1)
+        .on::<CalendarSet>(|_, _| Ok(()))
         .on::<Created>(|tables, event| {
             let volume = Volume {
                 id: event.position,
@@ -140,9 +153,9 @@ pub fn schema() -> Schema {
             tables.put(&VOLUMES, event.subject, &volume)
         })
         .on::<Configured>(|tables, event| {
-            let Configured { write_back, schedule } = event.data;
+            let Configured { write_back, schedule } = &event.data;
             change(tables, &event, |volume| {
-                (volume.write_back, volume.schedule) = (write_back, schedule)
+                (volume.write_back, volume.schedule) = (*write_back, schedule.clone())
             })
             .map(drop)
         })

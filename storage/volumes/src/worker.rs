@@ -1,4 +1,4 @@
-//! Background work: recovers stale attachments, takes scheduled snapshots and deletes obsolete journals.
+//! Background work: recovers stale attachments, reports failed snapshots and deletes obsolete journals.
 //!
 //! With nothing to do, the worker waits for the next event instead of a timer.
 
@@ -8,7 +8,7 @@ use crate::service::Volumes;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_module::{Failure, codes};
+use stead_module::Failure;
 use stead_runtime::scaled;
 
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -17,6 +17,7 @@ const OFFLINE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn run(volumes: Arc<Volumes>) {
     let context = volumes.host.context();
+    let schedules = volumes.host.run_jobs(volumes.clone());
     // By journal id.
     let mut offline_since = HashMap::new();
     loop {
@@ -50,14 +51,11 @@ pub async fn run(volumes: Arc<Volumes>) {
                     problems.push(format!("{}; {}", failure.message, failure.next));
                 }
             }
-            if context.leads()
-                && volume.is_snapshot_due(context.now())
-                && let Err(failure) = volumes.scheduled_snapshot(name).await
-                && !failure.is(codes::PRECONDITION)
-            {
-                problems.push(format!("cannot snapshot volume {name}: {}", failure.message));
-            }
         }
+        let jobs = schedules.list().unwrap_or_default().into_iter();
+        problems.extend(
+            jobs.filter_map(|job| Some(format!("cannot snapshot volume {}: {}", job.name, job.error?))),
+        );
         volumes.monitor.report(problems);
         let current = async {
             context.caught_up().await?;

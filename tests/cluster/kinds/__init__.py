@@ -18,6 +18,7 @@ NO_DATA = {
     "inventory": "reports members and machines to other programs",
     "ldap": "serves the identity module's users read-only",
     "planner": "computes forecasts from an inventory file and the membership",
+    "schedules": "lists the jobs that other modules store",
     "power": "reads devices that the settings name",
     "process": "tests processes through the APIs of other modules",
     "system-db": "presents the state of other modules as read-only tables",

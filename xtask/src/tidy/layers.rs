@@ -41,7 +41,7 @@ const CORE: &[&[&str]] = &[
         "runtime",
         "units",
     ],
-    &["block", "hardware", "log", "metrics", "sigv4"],
+    &["block", "hardware", "log", "metrics", "schedule", "sigv4"],
     &["backup", "cluster", "image", "net", "view"],
     &["auth", "client"],
     &["objects"],

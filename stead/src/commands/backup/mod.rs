@@ -20,6 +20,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use stead_backup::{Repository, Totals, Verification};
 use stead_backups::cli::{self, Source};
+use stead_cli::calendar::RetentionArgs;
 use stead_client::wire;
 use stead_node::backup::{check_separate, require_complete};
 use stead_node::restore;
@@ -51,7 +52,7 @@ pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, F
             block_in_place(|| list(global, &repository))
         }
         BackupCommand::Targets(command) => cli::run(global, command).await,
-        BackupCommand::Prune { dir, keep } => prune(global, &dir, keep),
+        BackupCommand::Prune { dir, keep, retention } => prune(global, &dir, keep, &retention),
     }
     .map(|()| failure::OK)
 }
@@ -182,8 +183,10 @@ fn list(global: &Global, repository: &Repository) -> Result<(), Failure> {
     Ok(())
 }
 
-fn prune(global: &Global, dir: &Path, keep: NonZeroUsize) -> Result<(), Failure> {
-    let pruned = Repository::open(dir)?.prune(keep)?;
+fn prune(global: &Global, dir: &Path, keep: NonZeroUsize, rules: &RetentionArgs) -> Result<(), Failure> {
+    const COMPACT_PERCENT: u8 = 10;
+    let retention = rules.over(None).unwrap_or_default().retention(keep.get());
+    let pruned = Repository::open(dir)?.retain(retention, COMPACT_PERCENT)?;
     if global.json {
         output::json(&pruned);
     } else {

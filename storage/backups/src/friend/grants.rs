@@ -155,6 +155,8 @@ impl Backups {
             renew,
         } = request;
         let (Invitation(invited, offer), context) = (invitation.parse()?, self.host.context());
+        // A bad schedule must not use the invitation up.
+        let schedule = self.resolve(name, schedule)?;
         let existing = renew.then(|| self.target(name)).transpose()?;
         match &existing {
             None => self.check_new_target(name)?,

@@ -3,6 +3,7 @@
 use clap::Subcommand;
 use std::path::PathBuf;
 use std::str::FromStr;
+use stead_cli::calendar::{CronArgs, RetentionArgs};
 use stead_units::{Period, Size};
 
 #[derive(Subcommand)]
@@ -178,18 +179,23 @@ pub enum SnapshotAction {
     /// Take snapshots automatically
     #[command(after_help = "Examples:
   stead volume snapshot schedule vm1 --every 1h --keep 24
+  stead volume snapshot schedule vm1 --cron '0 3 * * *' --keep-weekly 8
   stead volume snapshot schedule vm1 --off")]
     Schedule {
         /// The volume
         name: String,
         /// The interval, such as 1h or 1d
-        #[arg(long, value_name = "TIME", required_unless_present = "off")]
+        #[arg(long, value_name = "TIME", required_unless_present_any = ["off", "cron", "time_zone", "keep", "keep_daily", "keep_weekly", "keep_monthly"])]
         every: Option<Period>,
-        /// The number of scheduled snapshots to keep
-        #[arg(long, default_value_t = 24)]
-        keep: u32,
+        /// The number of scheduled snapshots to keep [default: 24 with --every, otherwise the current number]
+        #[arg(long)]
+        keep: Option<u32>,
+        #[command(flatten)]
+        cron: CronArgs,
+        #[command(flatten)]
+        retention: RetentionArgs,
         /// Stop taking snapshots, and keep the existing ones
-        #[arg(long, conflicts_with_all = ["every", "keep"])]
+        #[arg(long, conflicts_with_all = ["every", "keep", "CronArgs", "RetentionArgs"])]
         off: bool,
     },
 }

@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::json;
 use stead_cli::Global;
 use stead_cli::client::{self, Client, Needs, Url, find};
-use stead_cli::output::{self, Align, Table, count, duration, moment, report as print, size};
+use stead_cli::output::{self, Align, Table, count, moment, report as print, size};
 use stead_module::failure::{self, Failure};
 
 fn url(name: &str) -> Url {
@@ -160,13 +160,21 @@ async fn snapshot(global: &Global, client: &Client, action: SnapshotAction) -> R
         ),
         SnapshotAction::Schedule {
             name,
-            every: Some(every),
+            every,
             keep,
-            ..
+            cron,
+            retention,
+            off: false,
         } => {
+            let current = client.get::<VolumeInfo>(url(&name)).await?.schedule;
+            let unchanged = current.as_ref().filter(|_| every.is_none());
             let schedule = Schedule {
-                every_secs: every.0,
-                keep,
+                every_secs: every
+                    .map(|every| every.0)
+                    .or(unchanged.map(|old| old.every_secs))
+                    .unwrap_or(0),
+                keep: keep.or(unchanged.map(|old| old.keep)).unwrap_or(24),
+                calendar: retention.over(cron.over(current.and_then(|old| old.calendar), every.is_some())),
             };
             (
                 "scheduled snapshots of".into(),
@@ -247,8 +255,14 @@ fn list(volumes: Vec<VolumeInfo>) {
 }
 
 fn show(volume: VolumeInfo) {
-    let schedule =
-        |Schedule { every_secs, keep }| format!(", every {}, keeping {keep}", duration(every_secs));
+    let schedule = |schedule: Schedule| {
+        let calendar = schedule.calendar();
+        format!(
+            ", {}, keeping {}",
+            stead_module::jobs::describe(schedule.every_secs, &calendar),
+            calendar.describe_retention(schedule.keep as usize)
+        )
+    };
     let attached = |node| format!("{node}; journal on {}", volume.journal_replicas.join(", "));
     let rbd = volume.store.as_ref().zip(volume.rbd_image.as_ref());
     for (label, value) in [
