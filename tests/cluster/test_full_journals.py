@@ -11,7 +11,6 @@ from botocore.exceptions import ClientError, ConnectionClosedError
 from databases import sql
 from nbd import connect, content, run, uri
 from nodes import wait_for
-from storage import refused
 from test_full import fill, on_disks
 
 NBD = ("--enable", "nbd")
@@ -25,8 +24,8 @@ def free(node):
 
 
 def leave(node, size):
-    with open(Path(node.data, f"filler-{size}"), "wb") as filler:
-        os.posix_fallocate(filler.fileno(), 0, max(free(node) - size, 1))
+    with open(Path(node.data, "filler"), "ab") as filler:
+        os.posix_fallocate(filler.fileno(), filler.tell(), max(free(node) - size, 1))
 
 
 @pytest.fixture(params=[pytest.param(1, marks=pytest.mark.essential), 3])
@@ -93,7 +92,14 @@ def test_uploads_leave_the_space_that_a_volume_s_journal_needs(cluster, nodes, t
         fill_with_objects(nodes)
         node.run("backup", "create", tmp_path / "backup")
     crash(cluster)
-    assert "is full" in refused(node, "db", "create", "db")
+    wait_for(lambda: node.json("volume", "show", "disk")["node"] is None)
+
+    def is_full():
+        for member in nodes:
+            leave(member, RESERVE - MIB)
+        return "is full" in node.run("bucket", "create", f"new-{os.urandom(4).hex()}", check=False).stderr
+
+    wait_for(is_full)
     run("qemu-io", "-f", "raw", "-d", "unmap", "-c", "discard 4k 16M", "-c", "flush", uri(node, "disk"))
     data = data[:4096] + bytes(16 * MIB) + data[4096 + 16 * MIB :]
     node.run("volume", "export", "disk", tmp_path / "disk.raw")

@@ -67,7 +67,7 @@ def test_daily_rules_thin_out_all_kinds_of_snapshots(cluster, tmp_path):
     for snapshots in (
         node.json("snapshot", "list")["snapshots"],
         node.json("volume", "snapshot", "list", "disk"),
-        node.json("backup", "list", "--target", "usb")["snapshots"],
+        node.json("backup", "list", "--target", "usb"),
     ):
         assert [snapshot["created"][:13] for snapshot in snapshots] == [f"{run:%FT%H}" for run in runs[1::2]]
 
