@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 from botocore.exceptions import ClientError, ConnectionClosedError
-from databases import sql
+from databases import now, sql
 from nbd import connect, content, run, uri
 from nodes import wait_for
 from test_full import fill, on_disks
+from test_rewrites import stored
 
 NBD = ("--enable", "nbd")
 MIB = 1 << 20
@@ -59,6 +60,8 @@ def crash(cluster):
 def test_a_database_that_filled_the_disk_is_exported_backed_up_and_emptied(cluster, nodes, tmp_path):
     node, rows = nodes[0], 0
     node.run("db", "create", "db")
+    (tmp_path / "usb").mkdir()
+    node.run("backup", "target", "add", "usb", "dir", "--path", tmp_path / "usb", "--every", "off")
     sql(node, "db", "create table t (v); create table kept as select randomblob(50000) v")
     kept = sql(node, "db", "select hex(v) from kept")
     for size in (4_000_000, 500_000):
@@ -67,11 +70,13 @@ def test_a_database_that_filled_the_disk_is_exported_backed_up_and_emptied(clust
             rows += 1
         assert "is full" in result.stderr
     crash(cluster)
-    [[stored]] = sql(node, "db", "select count(*) from t")
-    assert stored >= rows > 5
+    [[count]] = sql(node, "db", "select count(*) from t")
+    assert count >= rows > 5
     node.run("db", "export", "db", tmp_path / "db.sqlite")
-    assert sqlite3.connect(tmp_path / "db.sqlite").execute("select count(*) from t").fetchall() == [(stored,)]
+    assert sqlite3.connect(tmp_path / "db.sqlite").execute("select count(*) from t").fetchall() == [(count,)]
     node.run("backup", "create", tmp_path / "backup")
+    node.run("backup", "target", "set", "usb", "--keep-daily", "1")
+    node.run("backup", "create", "--target", "usb")
 
     sql(node, "db", "delete from t where rowid = 1")
     sql(node, "db", "drop table t")
@@ -80,6 +85,29 @@ def test_a_database_that_filled_the_disk_is_exported_backed_up_and_emptied(clust
     sql(node, "db", "create table again as select randomblob(3000000)")
     assert sql(node, "db", "pragma integrity_check") == [["ok"]]
     assert sql(node, "db", "select hex(v) from kept") == kept
+
+
+@pytest.mark.parametrize("page_size, auto_vacuum", [(4096, 0), (1024, 2), (65536, 0)])
+def test_deleted_rows_return_their_space_and_their_pages_are_reused(cluster, tmp_path, page_size, auto_vacuum):
+    def insert(count):
+        return f"insert into t select value, printf('%.*c', 90000, char(65 + value % 26)) from generate_series(1, {count})"
+
+    node, file = cluster.found(), tmp_path / "db.sqlite"
+    script = f"pragma page_size = {page_size}; pragma auto_vacuum = {auto_vacuum}; create table t (id, v)"
+    sqlite3.connect(file).executescript(script)
+    node.run("db", "import", "db", file)
+    sql(node, "db", insert(100))
+    sql(node, "db", "create table large as select randomblob(1000000) from generate_series(1, 30)")
+    before = now()
+    sql(node, "db", "drop table large; delete from t where id % 3")
+    assert sql(node, "db", "select count(*) from large", "--at", before) == [[30]]
+    node.run("gc", "--free-now")
+    wait_for(lambda: stored(node) < 12 * MIB)
+    sql(node, "db", insert(20))
+    node.kill()
+    node.start()
+    assert sql(node, "db", "pragma integrity_check") == [["ok"]]
+    assert sql(node, "db", "select count(*) from t where v = printf('%.*c', 90000, char(65 + id % 26))") == [[53]]
 
 
 def test_uploads_leave_the_space_that_a_volume_s_journal_needs(cluster, nodes, tmp_path):

@@ -8,18 +8,25 @@ use stead_runtime::Space;
 const PRUNE_BYTES: u64 = 9 << 20;
 /// Free space required to delete. It is higher, so that deletes cannot lock out the prune that must follow.
 const DELETE_BYTES: u64 = 12 << 20;
-/// Free space required to sign in or to change an account. It is higher again, so that they cannot lock out deletes.
+/// Free space required to sign in, change an account or back up. It is higher again, so that they cannot lock out deletes.
 const ACCOUNT_BYTES: u64 = 14 << 20;
 /// Owner of the events about users, sessions and tenants.
 const ACCOUNT_OWNER: &str = "identity";
 /// Owner of the extension event that prunes history.
 const PRUNE_OWNER: &str = "names";
 /// Owners and kinds of module events that help to recover from a full disk, without deleting their subject.
-const RECOVERY: [(&str, &str); 3] = [
+const RECOVERY: [(&str, &str); 9] = [
+    ("backups", "calendar-set"),
     ("backups", "kit-printed"),
+    ("backups", "target-set"),
     ("databases", "configured"),
+    ("snapshots", "calendar-set"),
+    ("snapshots", "scheduled"),
+    ("volumes", "calendar-set"),
+    ("volumes", "configured"),
     ("volumes", "snapshot-deleted"),
 ];
+const BACKUP_JOB: (&str, &str) = ("backups", "job");
 /// Modules with journals, and the events without which their data can be neither read nor backed up.
 const JOURNAL_OWNERS: [&str; 2] = ["databases", "volumes"];
 const JOURNAL_KINDS: [&str; 3] = ["attached", "checkpointed", "detached"];
@@ -54,6 +61,13 @@ pub(crate) fn admits(append: &Append, space: &Space) -> bool {
                 Some(DELETE_BYTES)
             }
             Body::Ext(ext) if ext.owner == ACCOUNT_OWNER => Some(ACCOUNT_BYTES),
+            Body::Ext(ext)
+                if ext
+                    .envelope()
+                    .is_some_and(|envelope| (&*ext.owner, &*envelope.kind) == BACKUP_JOB) =>
+            {
+                Some(ACCOUNT_BYTES)
+            }
             _ => None,
         });
     append.blocks.is_empty() && required.is_some_and(|bytes| space.has(bytes))

@@ -51,6 +51,8 @@ struct State {
 
 #[derive(Clone, Default)]
 struct Progress {
+    /// The checkpoint that the last request carried.
+    checkpoint: u64,
     end: u64,
     /// When the last request that renewed the lease was sent.
     renewed: Option<Instant>,
@@ -178,6 +180,12 @@ impl Writer {
         self.shared.progressed.send_replace(());
     }
 
+    /// Waits briefly for the replicas to free the disk space of truncated records. They do so at the next heartbeat.
+    pub async fn wait_truncated(&self) {
+        let all = self.wait(|state| Ok(state.count(|replica| replica.checkpoint < state.checkpoint) == 0));
+        let _ = tokio::time::timeout(2 * self.shared.journals.lease / HEARTBEATS, all).await;
+    }
+
     /// Waits until the records before `end` are durable. Waits indefinitely while a quorum is offline.
     pub async fn flush(&self, end: u64) -> Result<(), JournalError> {
         self.shared.requested.send_if_modified(|requested| {
@@ -270,6 +278,7 @@ impl Shared {
             if matches!(outcome, Ok(_) | Err(JournalError::Full)) {
                 progress.renewed = Some(sent);
             }
+            progress.checkpoint = checkpoint;
             progress.error = outcome.map(|response| progress.end = response.end).err();
             {
                 let mut state = self.state.lock();

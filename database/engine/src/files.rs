@@ -50,6 +50,19 @@ impl Storage {
         })
     }
 
+    /// Like [`Self::make_space`], for a transaction that frees space.
+    pub fn make_space_in_reserve(&self, bytes: usize) -> Result<(), Error> {
+        let fits = || self.host.context().space.admits_checkpoint(bytes as u64);
+        if fits() {
+            return Ok(());
+        }
+        self.make_space(bytes).or_else(|error| {
+            fits()
+                .then_some(())
+                .ok_or_else(|| advise(error, "delete fewer rows at a time"))
+        })
+    }
+
     /// A snapshot of a checkpoint that stays readable after the history has dropped it.
     pub fn snapshot(&self, base: Image, end: u64) -> Snapshot {
         let mut snapshot = Snapshot::new(base, end);
@@ -64,6 +77,11 @@ impl Storage {
             size: 0,
         }
     }
+}
+
+fn advise(mut error: Error, advice: &str) -> Error {
+    error.message = format!("{}; {advice}", error.message);
+    error
 }
 
 pub struct Spool {
@@ -85,7 +103,14 @@ impl File for Spool {
     fn write(&mut self, offset: u64, data: &[u8]) -> Result<(), Error> {
         let end = offset + data.len() as u64;
         if end > self.size && end >> 20 != self.size >> 20 {
-            self.storage.require_space(data.len().max(1 << 20))?;
+            self.storage
+                .require_space(data.len().max(1 << 20))
+                .map_err(|error| {
+                    advise(
+                        error,
+                        "the statement needs a temporary file, so use fewer rows or export a SQLite file",
+                    )
+                })?;
         }
         self.file.seek(SeekFrom::Start(offset))?;
         self.file.write_all(data)?;

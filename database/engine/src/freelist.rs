@@ -1,26 +1,39 @@
 //! Reads SQLite's list of unused pages, as section 1.5 of its file format describes it.
 
 use crate::Error;
+use crate::snapshot::PAGE;
 use crate::vfs::File;
+use bytes::Buf;
 use std::ops::Range;
 
 /// Offsets in the file header.
-const PAGE_SIZE: u64 = 16;
+const PAGE_SIZE: usize = 16;
 const FIRST_TRUNK: u64 = 32;
-pub const FREE_PAGES: u64 = 36;
+const FREE_PAGES: usize = 36;
 
-pub fn number(file: &mut dyn File, offset: u64) -> Result<u64, Error> {
+/// The start of the file.
+pub type Header = [u8; 40];
+
+fn number(file: &mut dyn File, offset: u64) -> Result<u64, Error> {
     let mut bytes = [0; 4];
     file.read(offset, &mut bytes)?;
     Ok(u32::from_be_bytes(bytes).into())
 }
 
-/// The byte ranges of the list's leaf pages. SQLite never uses their content.
-pub fn leaves(file: &mut dyn File) -> Result<Vec<Range<u64>>, Error> {
-    let size = match number(file, PAGE_SIZE)? >> 16 {
+fn page_size(header: &Header) -> u64 {
+    match u16::from_be_bytes([header[PAGE_SIZE], header[PAGE_SIZE + 1]]) {
         1 => 1 << 16,
-        size => size,
-    };
+        size => size.into(),
+    }
+}
+
+pub fn free_bytes(header: &Header) -> u64 {
+    page_size(header) * u64::from((&header[FREE_PAGES..]).get_u32())
+}
+
+/// The whole image pages within the list's leaves, whose content SQLite never uses.
+pub fn unused(file: &mut dyn File, header: &Header) -> Result<Vec<Range<u64>>, Error> {
+    let size = page_size(header).max(1);
     let (damaged, end) = (
         || Error::new("XX001", "the database's list of free pages is damaged"),
         file.size(),
@@ -31,7 +44,7 @@ pub fn leaves(file: &mut dyn File) -> Result<Vec<Range<u64>>, Error> {
             .ok_or_else(damaged)
     };
     let (mut trunk, mut leaves) = (number(file, FIRST_TRUNK)?, Vec::new());
-    let mut remaining = number(file, FREE_PAGES)?.min(end / size.max(1));
+    let mut remaining = free_bytes(header).min(end) / size;
     while trunk != 0 {
         let start = range(trunk)?.start;
         let count = number(file, start + 4)?;
@@ -44,5 +57,8 @@ pub fn leaves(file: &mut dyn File) -> Result<Vec<Range<u64>>, Error> {
         }
         trunk = number(file, start)?;
     }
-    Ok(leaves)
+    leaves.sort_unstable_by_key(|leaf| leaf.start);
+    let runs = leaves.chunk_by(|leaf, next| leaf.end == next.start);
+    let aligned = runs.map(|run| run[0].start.next_multiple_of(PAGE)..run[run.len() - 1].end / PAGE * PAGE);
+    Ok(aligned.filter(|range| !range.is_empty()).collect())
 }

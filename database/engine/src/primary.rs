@@ -12,6 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use stead_event::Timestamp;
 use stead_image::tree::PAGE_BYTES;
@@ -59,6 +60,8 @@ pub struct Primary {
     pub waiters: Arc<()>,
     /// The requests that wait for the write lock.
     pub writes: Arc<Queue>,
+    /// The free pages that are known to take no space.
+    pub trimmed_bytes: AtomicU64,
     pub checkpoint_lock: tokio::sync::Mutex<()>,
     /// Wakes the checkpoint task.
     pub wake: Notify,
@@ -93,6 +96,7 @@ impl Primary {
             write_lock: Arc::default(),
             waiters: Arc::default(),
             writes: Arc::default(),
+            trimmed_bytes: AtomicU64::new(0),
             checkpoint_lock: Default::default(),
             wake: Notify::new(),
             versions: watch::Sender::new(version),
@@ -153,7 +157,11 @@ impl Primary {
     pub fn make_space(&self, pages: usize) -> Result<(), Error> {
         let storage = &self.databases.storage;
         storage.require_space(self.space_for(pages)).or_else(|_| {
-            tokio::runtime::Handle::current().block_on(self.checkpoint())?;
+            let runtime = tokio::runtime::Handle::current();
+            runtime.block_on(self.checkpoint())?;
+            if storage.require_space(self.space_for(pages)).is_err() {
+                runtime.block_on(self.journal.wait_truncated());
+            }
             storage.make_space(self.space_for(pages))
         })
     }

@@ -20,7 +20,7 @@ const PING_TIMEOUT: Duration = Duration::from_millis(LEASE.as_millis() as u64 / 
 /// Time to find or become the primary.
 pub const ROUTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The space that the changes between two checkpoints can need.
-pub const HEADROOM_BYTES: usize = 64 << 20;
+const HEADROOM_BYTES: usize = 64 << 20;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]

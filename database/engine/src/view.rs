@@ -5,24 +5,24 @@
 
 use crate::Error;
 use crate::files::Storage;
-use crate::freelist;
+use crate::freelist::{self, Header};
 use crate::primary::{Head, Primary};
-use crate::routing::HEADROOM_BYTES;
 use crate::snapshot::{PAGE, Pages, Snapshot};
 use crate::state::Image;
 use crate::vfs::File;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use stead_block::Written;
 use stead_image::overlay::Extent;
 use stead_journal::MAX_RECORD_BYTES;
 use tokio::runtime::Handle;
 
 const SPILL_PAGES: usize = 2048;
-/// On a nearly full disk, a transaction that frees this many pages returns their space.
-const TRIM_PAGES: u64 = 256;
+/// Free pages leave the image when they have grown by this much, and by a sixteenth of the database.
+const TRIM_BYTES: u64 = 4 << 20;
 /// SQLite increments this field of the file header in each commit, and restores it in a rollback.
-const CHANGE_COUNTER: u64 = 24;
+const CHANGE_COUNTER: Range<usize> = 24..28;
 
 pub struct View {
     pub storage: Arc<Storage>,
@@ -105,19 +105,22 @@ impl View {
         primary.ok_or_else(|| Error::internal("SQLite wrote without the write lock"))
     }
 
+    /// The blocks that the transaction has stored, on top of a checkpoint of all earlier ones.
+    fn take_spilled(&mut self, primary: &Primary) -> Result<Spilled, Error> {
+        if let Some(spilled) = self.spilled.take() {
+            return Ok(spilled);
+        }
+        Handle::current().block_on(primary.checkpoint())?;
+        Ok(Spilled {
+            snapshot: primary.head().snapshot,
+            pins: Vec::new(),
+        })
+    }
+
     /// Moves the dirty pages into blocks, and returns the image that results.
     fn spill(&mut self) -> Result<Image, Error> {
         let (primary, runtime) = (self.writer()?, Handle::current());
-        let mut spilled = match self.spilled.take() {
-            Some(spilled) => spilled,
-            None => {
-                runtime.block_on(primary.checkpoint())?;
-                Spilled {
-                    snapshot: primary.head().snapshot,
-                    pins: Vec::new(),
-                }
-            }
-        };
+        let mut spilled = self.take_spilled(&primary)?;
         self.storage.make_space(self.dirty.len() * PAGE as usize)?;
         spilled
             .snapshot
@@ -138,44 +141,46 @@ impl View {
         Ok(image)
     }
 
-    /// Whether the transaction frees pages whose space the disk needs.
-    fn should_trim(&mut self) -> Result<bool, Error> {
-        if self.spilled.is_some() || self.size == 0 || self.size > self.head.snapshot.size {
-            return Ok(false);
-        }
-        let mut before = [0; 4];
-        self.head
-            .snapshot
-            .read(&self.storage.tree, freelist::FREE_PAGES, &mut before)?;
-        let free =
-            freelist::number(self, freelist::FREE_PAGES)? + (self.head.snapshot.size - self.size) / PAGE;
-        let wanted = match free.saturating_sub(u32::from_be_bytes(before).into()) {
-            0 => return Ok(false),
-            TRIM_PAGES.. => HEADROOM_BYTES,
-            _ => self.writer()?.space_for(self.dirty.len()),
-        };
-        Ok(self.storage.require_space(wanted).is_err())
+    /// Whether the transaction has shrunk the data, and either much space is unused or the disk is full.
+    fn should_trim(&self, primary: &Primary, [free_before, free]: [u64; 2]) -> bool {
+        let trimmed = primary.trimmed_bytes.fetch_min(free, Ordering::Relaxed);
+        let has_shrunk = self.size > 0 && self.size + free_before < self.head.snapshot.size + free;
+        has_shrunk
+            && (free >= trimmed + TRIM_BYTES.max(self.size / 16)
+                || self
+                    .storage
+                    .require_space(primary.space_for(self.dirty.len()))
+                    .is_err())
     }
 
     /// Commits as a checkpoint without the unused pages. Unlike a journal record, that works on a full disk.
-    fn commit_trimmed(&mut self, primary: &Primary) -> Result<(), Error> {
-        let (unused, runtime) = (freelist::leaves(self)?, Handle::current());
-        runtime.block_on(primary.checkpoint())?;
-        let mut snapshot = primary.head().snapshot;
+    fn commit_trimmed(&mut self, primary: &Primary, header: &Header) -> Result<(), Error> {
+        let (unused, runtime) = (freelist::unused(self, header)?, Handle::current());
+        let Spilled {
+            mut snapshot,
+            mut pins,
+        } = self.take_spilled(primary)?;
+        self.storage
+            .make_space_in_reserve(self.dirty.len() * PAGE as usize)?;
         snapshot.advance(self.size, std::mem::take(&mut self.dirty));
         let mut overlay = snapshot.overlay();
         for range in unused {
             overlay.insert(Extent::new(range, None));
         }
-        let (root, pins) =
+        let (root, written) =
             runtime.block_on(self.storage.tree.clone().checkpoint(snapshot.base.root, overlay))?;
+        pins.push(Arc::new(written));
         runtime.block_on(primary.commit_image(
             Image {
                 size: self.size,
                 root,
             },
-            &[Arc::new(pins)],
-        ))
+            &pins,
+        ))?;
+        primary
+            .trimmed_bytes
+            .store(freelist::free_bytes(header), Ordering::Relaxed);
+        Ok(())
     }
 
     /// Publishes the transaction that SQLite has just ended, unless it was rolled back. Returns whether it did.
@@ -184,12 +189,12 @@ impl View {
             return Ok(false);
         }
         let (primary, tree) = (self.writer()?, self.storage.tree.clone());
-        let (mut before, mut after) = ([0; 4], [0; 4]);
-        self.head.snapshot.read(&tree, CHANGE_COUNTER, &mut before)?;
+        let (mut before, mut after): (Header, Header) = ([0; _], [0; _]);
+        self.head.snapshot.read(&tree, 0, &mut before)?;
         if self.size > 0 {
-            self.read(CHANGE_COUNTER, &mut after)?;
+            self.read(0, &mut after)?;
         }
-        if before == after {
+        if before[CHANGE_COUNTER] == after[CHANGE_COUNTER] {
             self.refresh();
             return Ok(false);
         }
@@ -198,8 +203,8 @@ impl View {
                 .databases
                 .check_quota(self.size - self.head.snapshot.size)?;
         }
-        if self.should_trim()? {
-            self.commit_trimmed(&primary)?;
+        if self.should_trim(&primary, [&before, &after].map(freelist::free_bytes)) {
+            self.commit_trimmed(&primary, &after)?;
             self.refresh();
             return Ok(true);
         }

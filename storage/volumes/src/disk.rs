@@ -221,6 +221,9 @@ impl Disk {
         if self.state.lock().failure.is_none() {
             self.sync().await?;
         }
+        if !self.host.context().store.has_space_for(needed()) {
+            self.journal.wait_truncated().await;
+        }
         match self.host.context().make_space(needed()).await {
             true => Ok(()),
             false => Err(Failure::new(codes::DISK_FULL, "the node's disk is full")),
