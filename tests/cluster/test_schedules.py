@@ -45,8 +45,9 @@ def test_all_schedules_take_the_same_options(cluster, tmp_path):
 
     # A program that predates the rules must not remove them.
     ok(node, node.ready, "PUT", "snapshot-schedules/box", {"every_secs": 604_800, "keep": 3})
-    for command in (VOLUME, BACKUP):
-        node.run(*command, "--every", "1w", "--keep", "3")
+    for command, stop in [(BUCKET, "--off"), (VOLUME, "--off"), (BACKUP, "--every=off")]:
+        for option in ("--keep=3", stop, "--every=1w"):
+            node.run(*command, option)
     assert {(job["schedule"][:7], job["keeps"]) for job in jobs(node)} == {("every 7", "3, 6 monthly")}
 
 

@@ -58,7 +58,14 @@ impl Calendar {
                 "a cron expression is one line of at most {MAX_CRON_BYTES} ASCII characters"
             ));
         }
+        // In a crontab, a day or weekday that starts with `*` makes both fields apply.
+        let needs_both = cron
+            .split(' ')
+            .skip(2)
+            .step_by(2)
+            .any(|field| field.starts_with("*/"));
         let parser = CronParser::builder()
+            .dom_and_dow(needs_both)
             .seconds(Seconds::Disallowed)
             .year(Year::Disallowed)
             .sloppy_ranges(true)

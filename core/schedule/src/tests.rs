@@ -32,6 +32,18 @@ fn a_nightly_job_runs_once_on_the_days_of_a_clock_change() {
 }
 
 #[test]
+fn days_and_weekdays_combine_as_in_a_crontab() {
+    let now = utc("2026-12-29T00:00");
+    for (cron, next) in [
+        ("0 1 1-7 * */7", "2027-01-03T00:00"),
+        ("0 1 */2 * 1", "2027-01-11T00:00"),
+        ("0 1 31 * 1", "2026-12-31T00:00"),
+    ] {
+        assert_eq!(in_berlin(cron).next_run(1, Some(now), now), utc(next), "{cron}");
+    }
+}
+
+#[test]
 fn a_weekend_is_not_overdue_and_a_wrong_clock_does_not_postpone() {
     let (weekdays, friday) = (in_berlin("0 9 * * mon-fri"), utc("2027-01-08T08:00"));
     assert_eq!(

@@ -1,10 +1,11 @@
 //! API routes.
 
 use crate::compare::SnapshotDiff;
-use crate::schedule::{PREFIX, SnapshotSchedule};
+use crate::schedule::{PREFIX, SCHEDULES, STOPPED, SnapshotSchedule};
 use crate::service::{Result, Snapshots};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Query, Service, StatusCode, delete, get, post, put,
 };
@@ -27,7 +28,10 @@ pub struct BucketSnapshots {
     /// By bucket, oldest first.
     pub snapshots: Vec<BucketSnapshot>,
     /// By bucket.
-    pub schedules: std::collections::BTreeMap<String, SnapshotSchedule>,
+    pub schedules: BTreeMap<String, SnapshotSchedule>,
+    /// The last schedule of each bucket whose snapshots were stopped.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stopped_schedules: BTreeMap<String, SnapshotSchedule>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -153,12 +157,18 @@ async fn list(
                 .map(|record| describe(bucket, record)),
         );
     }
-    let schedules = service
-        .schedules()?
-        .into_iter()
-        .filter(|(bucket, _)| buckets.contains(bucket))
-        .collect();
-    Ok(Json(BucketSnapshots { snapshots, schedules }))
+    let listed = |table| {
+        service.schedules(table).map(|all| {
+            all.into_iter()
+                .filter(|(bucket, _)| buckets.contains(bucket))
+                .collect()
+        })
+    };
+    Ok(Json(BucketSnapshots {
+        snapshots,
+        schedules: listed(&SCHEDULES)?,
+        stopped_schedules: listed(&STOPPED)?,
+    }))
 }
 
 async fn create(

@@ -86,7 +86,7 @@ pub enum Action {
         /// The bucket
         bucket: String,
         /// An interval such as 15m, 1h or 1d, or `off`
-        #[arg(long, value_name = "INTERVAL")]
+        #[arg(long, value_name = "INTERVAL", required_unless_present_any = ["off", "keep", "CronArgs", "RetentionArgs"])]
         every: Option<String>,
         /// The number of scheduled snapshots to keep [default: the current number, or 30]
         #[arg(long, value_name = "COUNT")]
@@ -95,6 +95,9 @@ pub enum Action {
         cron: CronArgs,
         #[command(flatten)]
         retention: RetentionArgs,
+        /// Stop taking snapshots, and keep the existing ones
+        #[arg(long, conflicts_with_all = ["every", "keep", "CronArgs", "RetentionArgs"])]
+        off: bool,
     },
 }
 
@@ -177,9 +180,10 @@ pub async fn run(global: &Global, Command::Snapshot(action): Command) -> Result<
             keep,
             cron,
             retention,
+            off,
         } => {
             let url = Url::new("/api/v1/snapshot-schedules").segment(&bucket);
-            if every.as_deref() == Some("off") {
+            if off || every.as_deref() == Some("off") {
                 client.call(Method::DELETE, url).await?;
                 (
                     json!({"bucket": bucket, "schedule": null}),
@@ -189,7 +193,11 @@ pub async fn run(global: &Global, Command::Snapshot(action): Command) -> Result<
                 let stored = async || {
                     let mut list: BucketSnapshots =
                         client.get(Url::new(SNAPSHOTS).with("bucket", &bucket)).await?;
-                    Ok::<_, Failure>(list.schedules.remove(&bucket))
+                    Ok::<_, Failure>(
+                        list.schedules
+                            .remove(&bucket)
+                            .or(list.stopped_schedules.remove(&bucket)),
+                    )
                 };
                 let mut schedule = stored().await?.unwrap_or(SnapshotSchedule {
                     every_secs: 0,

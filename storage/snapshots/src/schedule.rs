@@ -17,6 +17,8 @@ use stead_view::names::SnapshotRecord;
 
 /// By bucket name.
 pub const SCHEDULES: Table<Scheduled> = Table::new("schedules");
+/// The last schedule of each bucket that has none now. The next one inherits its rules.
+pub const STOPPED: Table<Scheduled> = Table::new("stopped");
 /// Only snapshots with this prefix count as scheduled, and expire.
 pub const PREFIX: &str = "auto-";
 
@@ -68,7 +70,10 @@ impl Snapshots {
     ) -> Result<()> {
         self.host.context().authorize_administrator(&caller.identity)?;
         if let Some(new) = &mut schedule {
-            let current = self.schedule(bucket)?.map(|old| (old.every_secs, old.calendar));
+            let current = self
+                .schedule(&SCHEDULES, bucket)?
+                .or(self.schedule(&STOPPED, bucket)?)
+                .map(|old| (old.every_secs, old.calendar));
             (new.every_secs, new.calendar) = Calendar::resolve(
                 (new.every_secs, new.calendar.take()),
                 current,
@@ -107,12 +112,12 @@ impl Snapshots {
         Ok(transaction.commit().await.map(drop).map_err(Failure::from)?)
     }
 
-    pub fn schedules(&self) -> Result<Vec<(String, SnapshotSchedule)>> {
+    pub fn schedules(&self, table: &Table<Scheduled>) -> Result<Vec<(String, SnapshotSchedule)>> {
         let rows = self
             .host
             .state()
             .read_local(&scheduler())
-            .and_then(|tables| tables.scan(&SCHEDULES, b"", None, usize::MAX));
+            .and_then(|tables| tables.scan(table, b"", None, usize::MAX));
         let schedules = rows
             .map_err(Failure::from)?
             .into_iter()
@@ -125,9 +130,9 @@ impl Snapshots {
         Ok(schedules.collect())
     }
 
-    fn schedule(&self, bucket: &str) -> Result<Option<SnapshotSchedule>> {
+    fn schedule(&self, table: &Table<Scheduled>, bucket: &str) -> Result<Option<SnapshotSchedule>> {
         Ok(self
-            .schedules()?
+            .schedules(table)?
             .into_iter()
             .find_map(|(name, schedule)| (name == bucket).then_some(schedule)))
     }
@@ -179,7 +184,7 @@ impl Snapshots {
             };
             (codes::BUCKET_STATE, check)
         };
-        self.schedules()
+        self.schedules(&SCHEDULES)
             .unwrap_or_default()
             .into_iter()
             .map(check)
@@ -191,7 +196,7 @@ impl Snapshots {
 impl Jobs for Snapshots {
     fn jobs(&self) -> std::result::Result<Vec<Job>, Failure> {
         let mut jobs = Vec::new();
-        for (bucket, schedule) in self.schedules()? {
+        for (bucket, schedule) in self.schedules(&SCHEDULES)? {
             let (mut job, expired) = self.plan(&bucket, &schedule)?;
             // Stricter rules apply at once.
             if !expired.is_empty() {
@@ -204,7 +209,7 @@ impl Jobs for Snapshots {
 
     async fn run_job(self: Arc<Self>, job: &Job) -> std::result::Result<(), Failure> {
         self.host.context().caught_up().await?;
-        let (bucket, Some(schedule)) = (&job.name, self.schedule(&job.name)?) else {
+        let (bucket, Some(schedule)) = (&job.name, self.schedule(&SCHEDULES, &job.name)?) else {
             return Ok(());
         };
         let mut created = Ok(());

@@ -3,7 +3,7 @@
 //! Each change also appends one of this module's events. That requires every member to support snapshots, and keeps out
 //! older releases, whose GC would delete their history.
 
-use crate::schedule::{SCHEDULES, Scheduled};
+use crate::schedule::{SCHEDULES, STOPPED, Scheduled};
 use serde::{Deserialize, Serialize};
 use stead_event::body::BucketConfigured;
 use stead_log::Draft;
@@ -51,8 +51,16 @@ pub fn schema() -> Schema {
         .on::<Deleted>(|_, _| Ok(()))
         .on::<Restored>(|_, _| Ok(()))
         .on::<Scheduled>(|tables, event| match event.data.schedule {
-            Some(_) => tables.put(&SCHEDULES, &event.subject, &event.data),
-            None => tables.remove(&SCHEDULES, &event.subject),
+            Some(_) => {
+                tables.remove(&STOPPED, &event.subject)?;
+                tables.put(&SCHEDULES, &event.subject, &event.data)
+            }
+            None => {
+                if let Some(last) = tables.get(&SCHEDULES, &event.subject)? {
+                    tables.put(&STOPPED, &event.subject, &last)?;
+                }
+                tables.remove(&SCHEDULES, &event.subject)
+            }
         })
 }
 

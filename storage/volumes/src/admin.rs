@@ -121,7 +121,9 @@ impl Volumes {
                 current.volume.require_blocks("write-back or snapshots")?;
             }
             let schedule = match (schedule.clone(), current.volume.schedule.clone()) {
-                (Some(Some(new)), old) => Some(new.resolve(old, self.host.context().now())?),
+                (Some(Some(new)), _) => {
+                    Some(new.resolve(current.volume.latest_schedule(), self.host.context().now())?)
+                }
                 (new, old) => new.unwrap_or(old),
             };
             if schedule

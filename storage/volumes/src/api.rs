@@ -33,6 +33,9 @@ pub struct VolumeInfo {
     pub journal_replicas: Vec<String>,
     pub snapshots: u32,
     pub schedule: Option<Schedule>,
+    /// The last schedule, if snapshots were stopped. The next one inherits its rules.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped_schedule: Option<Schedule>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -222,6 +225,7 @@ fn info(volumes: &Volumes, name: String, volume: Volume) -> VolumeInfo {
             .collect(),
         snapshots: volume.snapshots,
         schedule: volume.schedule,
+        stopped_schedule: volume.stopped_schedule,
     }
 }
 

@@ -43,8 +43,17 @@ pub struct Volume {
     pub attachment: Option<Attachment>,
     pub write_back: bool,
     pub schedule: Option<Schedule>,
+    /// The last schedule, if snapshots were stopped. The next one inherits its rules.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped_schedule: Option<Schedule>,
     pub last_scheduled: Option<Timestamp>,
     pub snapshots: u32,
+}
+
+impl Volume {
+    pub fn latest_schedule(&self) -> Option<Schedule> {
+        self.schedule.as_ref().or(self.stopped_schedule.as_ref()).cloned()
+    }
 }
 
 /// An RBD image in the pool of a Ceph store.
@@ -147,6 +156,7 @@ pub fn schema() -> Schema {
                 attachment: None,
                 write_back: event.data.write_back,
                 schedule: None,
+                stopped_schedule: None,
                 last_scheduled: None,
                 snapshots: 0,
             };
@@ -155,6 +165,7 @@ pub fn schema() -> Schema {
         .on::<Configured>(|tables, event| {
             let Configured { write_back, schedule } = &event.data;
             change(tables, &event, |volume| {
+                volume.stopped_schedule = volume.latest_schedule().filter(|_| schedule.is_none());
                 (volume.write_back, volume.schedule) = (*write_back, schedule.clone())
             })
             .map(drop)

@@ -185,9 +185,9 @@ pub enum SnapshotAction {
         /// The volume
         name: String,
         /// The interval, such as 1h or 1d
-        #[arg(long, value_name = "TIME", required_unless_present_any = ["off", "cron", "time_zone", "keep", "keep_daily", "keep_weekly", "keep_monthly"])]
+        #[arg(long, value_name = "TIME", required_unless_present_any = ["off", "keep", "CronArgs", "RetentionArgs"])]
         every: Option<Period>,
-        /// The number of scheduled snapshots to keep [default: 24 with --every, otherwise the current number]
+        /// The number of scheduled snapshots to keep [default: the current number, or 24]
         #[arg(long)]
         keep: Option<u32>,
         #[command(flatten)]

@@ -166,14 +166,14 @@ async fn snapshot(global: &Global, client: &Client, action: SnapshotAction) -> R
             retention,
             off: false,
         } => {
-            let current = client.get::<VolumeInfo>(url(&name)).await?.schedule;
-            let unchanged = current.as_ref().filter(|_| every.is_none());
+            let volume: VolumeInfo = client.get(url(&name)).await?;
+            let current = volume.schedule.or(volume.stopped_schedule);
             let schedule = Schedule {
                 every_secs: every
                     .map(|every| every.0)
-                    .or(unchanged.map(|old| old.every_secs))
+                    .or(current.as_ref().map(|old| old.every_secs))
                     .unwrap_or(0),
-                keep: keep.or(unchanged.map(|old| old.keep)).unwrap_or(24),
+                keep: keep.or(current.as_ref().map(|old| old.keep)).unwrap_or(24),
                 calendar: retention.over(cron.over(current.and_then(|old| old.calendar), every.is_some())),
             };
             (
