@@ -81,7 +81,12 @@ impl Client {
     }
 
     /// Sends a request. An answer that is not a success is [`Error::Refused`].
-    pub async fn send(&self, mut request: Request<Body>) -> Result<Response<Answer>, Error> {
+    pub async fn send(&self, request: Request<Body>) -> Result<Response<Answer>, Error> {
+        self.exchange(request).await
+    }
+
+    #[stead_runtime::boxed]
+    async fn exchange(&self, mut request: Request<Body>) -> Result<Response<Answer>, Error> {
         for (name, value) in &self.headers {
             request.headers_mut().entry(name).or_insert_with(|| value.clone());
         }

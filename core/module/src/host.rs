@@ -3,6 +3,7 @@
 use crate::codes::{self, Code};
 use crate::health::Check;
 use crate::{Failure, MemberError, Registry};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -133,6 +134,10 @@ impl Host {
 
     /// Runs a server loop once all modules have started. It must drain and return on the shutdown signal.
     pub fn serve(&self, name: &str, server: impl Future<Output = ()> + Send + 'static) {
+        self.serve_boxed(name, Box::pin(server));
+    }
+
+    fn serve_boxed(&self, name: &str, server: BoxFuture<'static, ()>) {
         let mut ready = self.core.ready.subscribe();
         let mut stop = self.tasks.shutdown_signal();
         self.tasks.spawn(TaskKind::Listener, name, async move {
@@ -168,8 +173,11 @@ impl Host {
 
     /// Runs a worker on this node. When the module stops, the worker is cancelled at its next await.
     pub fn spawn(&self, name: &str, worker: impl Future<Output = ()> + Send + 'static) {
-        // Unboxed, the task would have room for two copies of the worker.
-        let (mut stop, worker) = (self.tasks.shutdown_signal(), Box::pin(worker));
+        self.spawn_boxed(name, Box::pin(worker));
+    }
+
+    fn spawn_boxed(&self, name: &str, worker: BoxFuture<'static, ()>) {
+        let mut stop = self.tasks.shutdown_signal();
         self.tasks.spawn(TaskKind::Background, name, async move {
             tokio::select! {
                 () = worker => {}

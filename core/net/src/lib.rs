@@ -1,6 +1,7 @@
 //! Listeners and server loops for HTTP and plain TCP, with TLS, connection limits and graceful shutdown.
 //! [`client`] sends outgoing HTTP requests.
 
+mod boxed;
 pub mod cidr;
 pub mod client;
 pub mod listen;

@@ -1,11 +1,14 @@
 //! Tasks: each has a kind, can be listed, and ends by the bound that a drain sets.
 
 use parking_lot::Mutex;
+use std::any::Any;
 use std::future::Future;
 use std::panic::resume_unwind;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinHandle;
 
 /// What a task is for, and so how it drains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -124,17 +127,15 @@ impl Tasks {
     }
 
     /// Runs a future as a task. Must be called within a Tokio runtime.
-    #[allow(clippy::disallowed_methods)] // this is the one place
-    pub fn spawn<F>(&self, kind: TaskKind, name: &str, future: F) -> tokio::task::JoinHandle<F::Output>
+    pub fn spawn<F>(&self, kind: TaskKind, name: &str, future: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
         let entry = self.enter(kind, name);
-        tokio::spawn(async move {
-            let _entry = entry;
-            future.await
-        })
+        // Tokio's task code is compiled for each type of future.
+        let future: Pin<Box<dyn Future<Output = F::Output> + Send>> = Box::pin(future);
+        spawn_boxed(entry, future)
     }
 
     /// Runs `work` on a thread of its own, for state that one thread owns.
@@ -183,6 +184,19 @@ impl Tasks {
     }
 }
 
+#[allow(clippy::disallowed_methods)] // this is the one place
+fn spawn_boxed<T: Send + 'static>(
+    entry: Entry,
+    future: Pin<Box<dyn Future<Output = T> + Send>>,
+) -> JoinHandle<T> {
+    tokio::spawn(async move {
+        let _entry = entry;
+        future.await
+    })
+}
+
+type AnyResult = Box<dyn Any + Send>;
+
 /// How many threads of the runtime's pool one sort of blocking work may hold at once; more of it waits, and holds none.
 ///
 /// So no sort waits for a thread that another one holds. The pool itself has to be larger than all sorts together: an
@@ -200,12 +214,18 @@ impl Threads {
     }
 
     /// As [`blocking`], on these.
-    #[allow(clippy::disallowed_methods)] // this is the one place
     pub async fn run<T, F>(&'static self, work: F) -> T
     where
         T: Send + 'static,
         F: FnOnce() -> T + Send + 'static,
     {
+        let result = self.run_boxed(Box::new(move || Box::new(work()))).await;
+        *result.downcast().expect("the work returns this type")
+    }
+
+    /// Not generic, so that hundreds of callers share one copy of Tokio's task code.
+    #[allow(clippy::disallowed_methods)] // this is the one place
+    async fn run_boxed(&'static self, work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
         // Nobody closes it. The place goes with the work, which ends also where nobody waits for it any more.
         let place = self.0.acquire().await.ok();
         let placed = move || {

@@ -74,6 +74,11 @@ pub async fn whole(headers: &HeaderMap, body: Body) -> Result<Bytes, ApiError> {
 
 /// Reads a body of at most `max_bytes`, a multiple of 1 MiB, and verifies its signed hash.
 pub async fn limited(headers: &HeaderMap, body: Body, max_bytes: usize) -> Result<Bytes, ApiError> {
+    read_verified(headers, body, max_bytes).await
+}
+
+#[stead_runtime::boxed]
+async fn read_verified(headers: &HeaderMap, body: Body, max_bytes: usize) -> Result<Bytes, ApiError> {
     let mib = max_bytes >> 20;
     let signed = signed_hash(headers)?;
     let bytes = axum::body::to_bytes(body, max_bytes).await.map_err(|e| {

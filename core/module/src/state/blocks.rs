@@ -118,6 +118,7 @@ impl Transaction {
         self.blocks.protected.extend(blocks);
     }
 
+    #[stead_runtime::boxed]
     async fn stage(&mut self, block: Block) -> Result<(), StateError> {
         let (staged, cid) = (&mut self.blocks, block.cid);
         let inline_bytes: usize = staged.inline.iter().map(|(_, bytes)| bytes.len()).sum();

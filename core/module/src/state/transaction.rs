@@ -77,31 +77,45 @@ impl Transaction {
 
     /// Adds an event. It may link only to blocks that this transaction has stored or [reused](Self::reuse).
     pub fn append<E: EventKind>(&mut self, subject: &str, event: &E) -> Result<(), StateError> {
-        let host = &self.state.host;
-        let mut schemas = host.registry().declared::<Schema>();
-        if !schemas.any(|(name, schema)| name == host.name() && schema.kinds().any(|kind| kind == E::KIND)) {
-            return Err(StateError::Invalid(format!(
-                "module {} does not declare the event kind {}",
-                host.name(),
-                E::KIND
-            )));
-        }
         // Unlike `to_ipld`, the CBOR encoder accepts unit values such as a JSON null.
         let encoded = serde_ipld_dagcbor::to_vec(event).map_err(StateError::invalid)?;
-        let data: Ipld = serde_ipld_dagcbor::from_slice(&encoded).map_err(StateError::invalid)?;
+        let decode = |data| {
+            ipld_core::serde::from_ipld::<E>(data)
+                .map(drop)
+                .map_err(StateError::invalid)
+        };
+        self.append_encoded(subject, (E::KIND, E::DELETES), &encoded, decode)
+    }
+
+    fn append_encoded(
+        &mut self,
+        subject: &str,
+        (kind, deletes): (&str, bool),
+        encoded: &[u8],
+        decode: fn(Ipld) -> Result<(), StateError>,
+    ) -> Result<(), StateError> {
+        let host = &self.state.host;
+        let mut schemas = host.registry().declared::<Schema>();
+        if !schemas.any(|(name, schema)| name == host.name() && schema.kinds().any(|own| own == kind)) {
+            return Err(StateError::Invalid(format!(
+                "module {} does not declare the event kind {kind}",
+                host.name()
+            )));
+        }
+        let data: Ipld = serde_ipld_dagcbor::from_slice(encoded).map_err(StateError::invalid)?;
         check_limit("bytes in a subject", subject.len(), MAX_SUBJECT_BYTES)?;
         check_limit("events in a transaction", self.events.len() + 1, MAX_EVENTS)?;
         check_limit("levels of nesting in an event", depth(&data), MAX_DEPTH)?;
         // A payload that does not decode would fail the fold on every member.
-        ipld_core::serde::from_ipld::<E>(data.clone()).map_err(StateError::invalid)?;
+        decode(data.clone())?;
         let mut links = Vec::new();
         data.references(&mut links);
         self.blocks.require_protected(&links)?;
         self.events.push(Envelope {
             data,
-            deletes: E::DELETES,
+            deletes,
             expect: Vec::new(),
-            kind: E::KIND.to_owned(),
+            kind: kind.to_owned(),
             subject: subject.to_owned(),
             via: self.caller.via.clone(),
         });
@@ -116,7 +130,12 @@ impl Transaction {
     }
 
     /// Like [`Self::commit`], and also returns tables that include the change.
-    pub async fn commit_and_read(mut self) -> Result<(Position, Reader), StateError> {
+    pub async fn commit_and_read(self) -> Result<(Position, Reader), StateError> {
+        self.finish().await
+    }
+
+    #[stead_runtime::boxed]
+    async fn finish(mut self) -> Result<(Position, Reader), StateError> {
         if self.blocks.interrupted {
             return Err(StateError::invalid(
                 "a block write of this transaction failed or was cancelled",

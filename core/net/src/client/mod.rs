@@ -12,6 +12,7 @@ mod tls;
 pub use connect::{Endpoint, TcpEndpoint};
 pub use tls::connect as start_tls;
 
+use crate::boxed::{BoxedBody, box_body};
 use bytes::Bytes;
 use connect::Connector;
 use http::header::HOST;
@@ -22,6 +23,7 @@ use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use std::error::Error;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use stead_runtime::{TaskKind, Tasks};
 
@@ -42,8 +44,13 @@ pub enum HttpError {
 
 /// A client for one endpoint, with request bodies of type `B`. Dropping it closes its idle connections.
 pub struct HttpClient<B = Full<Bytes>> {
+    pool: Pool,
+    body: PhantomData<fn(B)>,
+}
+
+struct Pool {
     endpoint: Arc<Endpoint>,
-    pool: Client<Connector, B>,
+    client: Client<Connector, BoxedBody>,
 }
 
 impl<B> HttpClient<B>
@@ -53,21 +60,40 @@ where
 {
     /// Creates a client without connecting. Its connections run in `tasks`.
     pub fn new(endpoint: Endpoint, tasks: Tasks) -> Self {
-        let endpoint = Arc::new(endpoint);
-        let pool = Client::builder(Executor(tasks)).build(Connector(endpoint.clone()));
-        Self { endpoint, pool }
+        Self {
+            pool: Pool::new(endpoint, tasks),
+            body: PhantomData,
+        }
     }
 
     /// Checks that the endpoint accepts a connection. A TLS failure has the kind `InvalidData`.
     pub async fn probe(&self) -> std::io::Result<()> {
-        self.endpoint.connect().await.map(drop)
+        self.pool.probe().await
     }
 
     /// Sends a request, whose URI is a path and query, and adds `Host` if missing. Both bodies are streamed.
-    pub async fn send(&self, mut request: Request<B>) -> Result<Response<Incoming>, HttpError> {
+    pub async fn send(&self, request: Request<B>) -> Result<Response<Incoming>, HttpError> {
+        self.pool.send(request.map(box_body)).await
+    }
+}
+
+impl Pool {
+    fn new(endpoint: Endpoint, tasks: Tasks) -> Self {
+        let endpoint = Arc::new(endpoint);
+        let client = Client::builder(Executor(tasks)).build(Connector(endpoint.clone()));
+        Self { endpoint, client }
+    }
+
+    #[stead_runtime::boxed]
+    async fn probe(&self) -> std::io::Result<()> {
+        self.endpoint.connect().await.map(drop)
+    }
+
+    #[stead_runtime::boxed]
+    async fn send(&self, mut request: Request<BoxedBody>) -> Result<Response<Incoming>, HttpError> {
         self.set_target(&mut request)
             .map_err(|error| HttpError::Connect(error.to_string()))?;
-        self.pool.request(request).await.map_err(|error| {
+        self.client.request(request).await.map_err(|error| {
             let message = error_chain(error.source().unwrap_or(&error));
             if error.is_connect() {
                 HttpError::Connect(message)
@@ -77,7 +103,7 @@ where
         })
     }
 
-    fn set_target(&self, request: &mut Request<B>) -> http::Result<()> {
+    fn set_target(&self, request: &mut Request<BoxedBody>) -> http::Result<()> {
         request
             .headers_mut()
             .entry(HOST)

@@ -7,12 +7,14 @@ use super::source::Source;
 use super::tcp::handshake;
 use super::{AllowList, Stream, http2};
 use super::{Body, ListenOptions, Listener, Peer, Runtime, Service, TrustedProxies};
+use crate::boxed::{BoxedBody, box_body};
 use crate::tls::Acceptor;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::header::{CONNECTION, EXPECT, HeaderValue};
 use http::{Request, Response, StatusCode};
 use http_body::{Frame, SizeHint};
-use http_body_util::{BodyExt, Either, Full};
+use http_body_util::Full;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -95,6 +97,18 @@ impl Connections {
 
 /// Serves until shutdown is asked for, then finishes the requests in flight, at most `options.drain`.
 pub async fn serve<S: Service>(listener: Listener, service: S, options: ListenOptions, runtime: Runtime) {
+    let handler = move |peer, request| -> BoxFuture<'static, _> {
+        let service = service.clone();
+        Box::pin(async move { service.call(peer, request).await.map(box_body) })
+    };
+    serve_boxed(listener, Arc::new(handler), options, runtime).await;
+}
+
+/// A [`Service`] without its type, so that hyper, h2 and TLS are compiled once.
+type Handler = Arc<dyn Fn(Peer, Request<Body>) -> BoxFuture<'static, Response<BoxedBody>> + Send + Sync>;
+
+#[stead_runtime::boxed]
+async fn serve_boxed(listener: Listener, service: Handler, options: ListenOptions, runtime: Runtime) {
     let connections = Arc::new(Connections {
         open: Mutex::default(),
         gauge: runtime.metrics.connections(options.name),
@@ -162,9 +176,9 @@ async fn drain(connections: &Connections, options: &ListenOptions) {
     connections.abort_all();
 }
 
-fn admit<S: Service>(
+fn admit(
     accepted: Accepted,
-    service: &S,
+    service: &Handler,
     options: &ListenOptions,
     runtime: &Runtime,
     connections: &Arc<Connections>,
@@ -213,7 +227,7 @@ fn admit<S: Service>(
 }
 
 /// Performs the TLS handshake, if any, and serves the negotiated protocol.
-async fn connection<S: Service>(accepted: Accepted, answering: Answering<S>) -> Result<(), http2::Error> {
+async fn connection(accepted: Accepted, answering: Answering) -> Result<(), http2::Error> {
     let connections = answering.connections.clone();
     let (options, marks) = (&connections.options, answering.marks.clone());
     let inner = match accepted {
@@ -231,18 +245,14 @@ async fn connection<S: Service>(accepted: Accepted, answering: Answering<S>) -> 
         clock: answering.runtime.clock.clone(),
         tasks: answering.runtime.tasks.clone(),
         requests: connections.http2_requests.clone(),
-        handler: Box::new(move |request| {
-            let answering = answering.clone();
-            Box::pin(async move { answering.answer(request).await.map(BodyExt::boxed_unsync) })
-        }),
+        handler: Box::new(move |request| Box::pin(answering.clone().answer(request))),
     };
     Box::pin(server.serve(io, &|| patience(options, connections.count()).idle)).await
 }
 
-async fn serve_http1<T, S>(mut io: Marked<T>, answering: Answering<S>) -> Result<(), hyper::Error>
+async fn serve_http1<T>(mut io: Marked<T>, answering: Answering) -> Result<(), hyper::Error>
 where
     T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    S: Service,
 {
     let head_bytes = answering.connections.options.head_bytes;
     let service = hyper::service::service_fn(move |request: Request<_>| {
@@ -276,15 +286,13 @@ where
 
 /// What it takes to answer a request of one connection.
 #[derive(Clone)]
-struct Answering<S> {
-    service: S,
+struct Answering {
+    service: Handler,
     peer: Peer,
     marks: Arc<Marks>,
     connections: Arc<Connections>,
     runtime: Runtime,
 }
-
-type Answer<B> = Either<B, Full<Bytes>>;
 
 /// The parser stops reading a head at its limit, but may have read up to that much more by then.
 fn head_bytes(request: &Request<Body>) -> usize {
@@ -299,8 +307,8 @@ fn head_bytes(request: &Request<Body>) -> usize {
         .sum::<usize>()
 }
 
-fn reject<B>(status: StatusCode, message: &'static str) -> Response<Answer<B>> {
-    let mut response = Response::new(Either::Right(Full::from(message)));
+fn reject(status: StatusCode, message: &'static str) -> Response<BoxedBody> {
+    let mut response = Response::new(box_body(Full::from(message)));
     *response.status_mut() = status;
     response
         .headers_mut()
@@ -308,8 +316,8 @@ fn reject<B>(status: StatusCode, message: &'static str) -> Response<Answer<B>> {
     response
 }
 
-impl<S: Service> Answering<S> {
-    async fn answer(self, request: Request<Source>) -> Response<Answer<S::Body>> {
+impl Answering {
+    async fn answer(self, request: Request<Source>) -> Response<BoxedBody> {
         let Connections {
             options,
             proxies,
@@ -334,7 +342,7 @@ impl<S: Service> Answering<S> {
                         if acceptor.is_some() {
                             proxies.mark_secure(self.peer, request.headers_mut());
                         }
-                        self.service.call(client, request).await.map(Either::Left)
+                        (self.service)(client, request).await
                     }
                     Err(message) => reject(StatusCode::BAD_REQUEST, message),
                 }

@@ -16,6 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 pub type Stream = Either<TcpStream, Box<TlsStream>>;
 
 /// Performs the TLS handshake if there is an acceptor.
+#[stead_runtime::boxed]
 pub(super) async fn handshake(
     stream: TcpStream,
     acceptor: Option<&Acceptor>,

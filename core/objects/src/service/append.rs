@@ -52,6 +52,7 @@ impl Objects {
     }
 
     /// An append to another tenant's log: the system's, which has the keys.
+    #[stead_runtime::boxed]
     pub(super) async fn append_to(
         &self,
         tenant: Tenant,

@@ -53,6 +53,7 @@ impl Objects {
     }
 
     #[allow(clippy::too_many_arguments)] // one value each of the event that it appends
+    #[stead_runtime::boxed]
     async fn append_complete(
         &self,
         request: CompleteRequest,

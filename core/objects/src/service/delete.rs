@@ -60,6 +60,7 @@ impl Objects {
         Err(ObjectError::Busy)
     }
 
+    #[stead_runtime::boxed]
     async fn try_delete_many(
         &self,
         bucket: &str,

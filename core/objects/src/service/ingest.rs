@@ -14,6 +14,7 @@ use crate::ReadContext;
 use crate::stores::DataUpload;
 use crate::transfer::{BLOCK_BYTES, Budget, Chunk, Lease};
 use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
 use futures::future::OptionFuture;
 use futures::{Stream, StreamExt};
 use sha2::{Digest, Sha256};
@@ -76,35 +77,37 @@ pub(super) struct Keeping {
 }
 
 /// Takes a body of at most `max` bytes in.
-pub(super) async fn ingest(
-    context: &ReadContext,
-    intake: &Intake,
-    mut body: Incoming<'_>,
+pub(super) fn ingest<'a, 'body: 'a>(
+    context: &'a ReadContext,
+    intake: &'a Intake,
+    mut body: Incoming<'body>,
     verify: Verify,
     max: u64,
     keeping: Keeping,
-) -> Result<Ingested, ObjectError> {
-    let claims = Claims::new(verify)?;
-    let limit = Limit {
-        announced: claims.length,
-        max,
-    };
-    limit.admits(claims.length.unwrap_or(0))?;
-    let announced_small = claims.length.is_none_or(|length| length <= INLINE_MAX as u64);
-    let start = if announced_small {
-        gather(&mut body, &limit).await?
-    } else {
-        Start::Large(Bytes::new())
-    };
-    match start {
-        Start::Whole(bytes) => small(bytes, claims, keeping.cipher).await,
-        Start::Large(head) => {
-            if keeping.external.is_none() && !context.make_space(claims.length.unwrap_or(0)).await {
-                return Err(ObjectError::Full);
+) -> BoxFuture<'a, Result<Ingested, ObjectError>> {
+    Box::pin(async move {
+        let claims = Claims::new(verify)?;
+        let limit = Limit {
+            announced: claims.length,
+            max,
+        };
+        limit.admits(claims.length.unwrap_or(0))?;
+        let announced_small = claims.length.is_none_or(|length| length <= INLINE_MAX as u64);
+        let start = if announced_small {
+            gather(&mut body, &limit).await?
+        } else {
+            Start::Large(Bytes::new())
+        };
+        match start {
+            Start::Whole(bytes) => small(bytes, claims, keeping.cipher).await,
+            Start::Large(head) => {
+                if keeping.external.is_none() && !context.make_space(claims.length.unwrap_or(0)).await {
+                    return Err(ObjectError::Full);
+                }
+                large(context, intake, (head, body), claims, limit, keeping).await
             }
-            large(context, intake, (head, body), claims, limit, keeping).await
         }
-    }
+    })
 }
 
 /// How many bytes a body may have.

@@ -8,6 +8,7 @@ use super::{
     PartRequest, StartRequest, Verify, copy, put, rules,
 };
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use std::pin::pin;
 use stead_auth::Caller;
@@ -95,69 +96,71 @@ impl Objects {
         self.put_part_pinned(request, body, verify).await
     }
 
-    async fn put_part_pinned(
-        &self,
+    fn put_part_pinned<'a, 'body: 'a>(
+        &'a self,
         request: PartRequest,
-        body: Incoming<'_>,
+        body: Incoming<'body>,
         mut verify: Verify,
-    ) -> Result<PartDone, ObjectError> {
-        let upload = self.open_upload(&request)?;
-        verify.checksum = part_checksum(&upload, verify.checksum)?;
-        let encrypted = upload.encryption.as_ref().map(|encryption| encryption.holder);
-        let (cipher, salt) = self.begin_part(&upload, request.customer_key.as_ref())?.unzip();
-        let PartRequest {
-            bucket,
-            key,
-            upload,
-            number,
-            customer_key: _,
-            caller,
-        } = request;
-        let Caller { identity, via } = caller;
-        let max = self.context().limits.put_bytes;
-        self.check_quota(&bucket, [(&*key, verify.content_length)])?;
-        let keeping = self.keeping(&bucket, verify.content_length, cipher)?;
-        let taken = ingest(self.context(), &self.intake, body, verify, max, keeping).await?;
-        let Ingested {
-            cid,
-            size,
-            md5,
-            checksum,
-            attached,
-            stripes,
-            pin,
-        } = taken;
-        let etag = hex::encode(md5);
-        let require = vec![Precondition::UploadOpen {
-            bucket: bucket.clone(),
-            key: key.clone(),
-            upload: upload.clone(),
-        }];
-        let part = UploadPart {
-            salt,
-            stripes,
-            bucket,
-            checksum: Some(checksum.clone()),
-            cid,
-            etag: etag.clone(),
-            key,
-            number,
-            size,
-            upload,
-            via,
-        };
-        let draft = self.draft(&identity, part);
-        let Draft { at, .. } = draft;
-        let appended = self.append_attached(&identity, require, draft, attached).await;
-        drop(pin);
-        Ok(PartDone {
-            cid,
-            etag,
-            size,
-            position: appended?.last,
-            at,
-            checksum: Some(checksum),
-            encrypted,
+    ) -> BoxFuture<'a, Result<PartDone, ObjectError>> {
+        Box::pin(async move {
+            let upload = self.open_upload(&request)?;
+            verify.checksum = part_checksum(&upload, verify.checksum)?;
+            let encrypted = upload.encryption.as_ref().map(|encryption| encryption.holder);
+            let (cipher, salt) = self.begin_part(&upload, request.customer_key.as_ref())?.unzip();
+            let PartRequest {
+                bucket,
+                key,
+                upload,
+                number,
+                customer_key: _,
+                caller,
+            } = request;
+            let Caller { identity, via } = caller;
+            let max = self.context().limits.put_bytes;
+            self.check_quota(&bucket, [(&*key, verify.content_length)])?;
+            let keeping = self.keeping(&bucket, verify.content_length, cipher)?;
+            let taken = ingest(self.context(), &self.intake, body, verify, max, keeping).await?;
+            let Ingested {
+                cid,
+                size,
+                md5,
+                checksum,
+                attached,
+                stripes,
+                pin,
+            } = taken;
+            let etag = hex::encode(md5);
+            let require = vec![Precondition::UploadOpen {
+                bucket: bucket.clone(),
+                key: key.clone(),
+                upload: upload.clone(),
+            }];
+            let part = UploadPart {
+                salt,
+                stripes,
+                bucket,
+                checksum: Some(checksum.clone()),
+                cid,
+                etag: etag.clone(),
+                key,
+                number,
+                size,
+                upload,
+                via,
+            };
+            let draft = self.draft(&identity, part);
+            let Draft { at, .. } = draft;
+            let appended = self.append_attached(&identity, require, draft, attached).await;
+            drop(pin);
+            Ok(PartDone {
+                cid,
+                etag,
+                size,
+                position: appended?.last,
+                at,
+                checksum: Some(checksum),
+                encrypted,
+            })
         })
     }
 

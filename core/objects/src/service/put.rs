@@ -6,6 +6,7 @@ use super::{BodyError, Lock, ObjectError, Objects, PutDone, PutRequest, Verify, 
 use crate::Limits;
 use bytes::Bytes;
 use futures::Stream;
+use futures::future::BoxFuture;
 use std::pin::pin;
 use stead_auth::Caller;
 use stead_auth::access::{Belongs, Wanted};
@@ -51,89 +52,92 @@ impl Objects {
         self.put_pinned(request, belongs, body, verify).await
     }
 
-    async fn put_pinned(
-        &self,
+    fn put_pinned<'a, 'body: 'a>(
+        &'a self,
         request: PutRequest,
         belongs: Belongs,
-        body: Incoming<'_>,
+        body: Incoming<'body>,
         verify: Verify,
-    ) -> Result<PutDone, ObjectError> {
-        let PutRequest {
-            bucket,
-            key,
-            headers,
-            metadata,
-            tags,
-            lock,
-            protect,
-            expect,
-            caller,
-        } = request;
-        let Caller { identity, via } = caller;
-        rules::key(&key)?;
-        if lock != Lock::default() {
-            self.require_lock(&bucket)?;
-        }
-        let limits = &self.context().limits;
-        check_metadata(limits, &metadata)?;
-        check_tags(limits, &tags)?;
-        let is_large = verify
-            .content_length
-            .is_none_or(|length| length > INLINE_MAX as u64);
-        if is_large {
-            // The append checks this for all; here it spares a client from sending gigabytes in vain.
-            self.require_bucket(&bucket)?;
-            self.check_quota(&bucket, [(&*key, verify.content_length)])?;
-        }
-        let (cipher, encryption) = self.begin(self.secret_for(&bucket, protect)?).unzip();
-        let (mut keeping, mut max_bytes) = (
-            self.keeping(&bucket, verify.content_length, cipher)?,
-            limits.put_bytes,
-        );
-        if is_large && self.binding(&bucket)?.is_some() {
-            typed::check_size(verify.content_length.unwrap_or(0))?;
-            // Validation reads the blocks back, which an external store allows only after the commit.
-            (keeping.external, max_bytes) = (None, typed::MAX_TYPED_BYTES);
-        }
-        let taken = ingest(self.context(), &self.intake, body, verify, max_bytes, keeping).await?;
-        let Ingested {
-            cid,
-            size,
-            md5,
-            checksum,
-            attached,
-            stripes,
-            pin,
-        } = taken;
-        let put = ObjectPut {
-            encryption,
-            acl: belongs.acl,
-            hold: lock.hold,
-            owner: belongs.owner,
-            retention: lock.retention,
-            bucket,
-            checksum: Some(checksum),
-            cid,
-            stripes,
-            etag: hex::encode(md5),
-            headers,
-            key,
-            metadata,
-            parts: Vec::new(),
-            size,
-            source: None,
-            tags,
-            upload: None,
-            via,
-        };
-        let done = self
-            .append_put(&identity, put, Vec::new(), expect, attached)
-            .await;
-        drop(pin);
-        done
+    ) -> BoxFuture<'a, Result<PutDone, ObjectError>> {
+        Box::pin(async move {
+            let PutRequest {
+                bucket,
+                key,
+                headers,
+                metadata,
+                tags,
+                lock,
+                protect,
+                expect,
+                caller,
+            } = request;
+            let Caller { identity, via } = caller;
+            rules::key(&key)?;
+            if lock != Lock::default() {
+                self.require_lock(&bucket)?;
+            }
+            let limits = &self.context().limits;
+            check_metadata(limits, &metadata)?;
+            check_tags(limits, &tags)?;
+            let is_large = verify
+                .content_length
+                .is_none_or(|length| length > INLINE_MAX as u64);
+            if is_large {
+                // The append checks this for all; here it spares a client from sending gigabytes in vain.
+                self.require_bucket(&bucket)?;
+                self.check_quota(&bucket, [(&*key, verify.content_length)])?;
+            }
+            let (cipher, encryption) = self.begin(self.secret_for(&bucket, protect)?).unzip();
+            let (mut keeping, mut max_bytes) = (
+                self.keeping(&bucket, verify.content_length, cipher)?,
+                limits.put_bytes,
+            );
+            if is_large && self.binding(&bucket)?.is_some() {
+                typed::check_size(verify.content_length.unwrap_or(0))?;
+                // Validation reads the blocks back, which an external store allows only after the commit.
+                (keeping.external, max_bytes) = (None, typed::MAX_TYPED_BYTES);
+            }
+            let taken = ingest(self.context(), &self.intake, body, verify, max_bytes, keeping).await?;
+            let Ingested {
+                cid,
+                size,
+                md5,
+                checksum,
+                attached,
+                stripes,
+                pin,
+            } = taken;
+            let put = ObjectPut {
+                encryption,
+                acl: belongs.acl,
+                hold: lock.hold,
+                owner: belongs.owner,
+                retention: lock.retention,
+                bucket,
+                checksum: Some(checksum),
+                cid,
+                stripes,
+                etag: hex::encode(md5),
+                headers,
+                key,
+                metadata,
+                parts: Vec::new(),
+                size,
+                source: None,
+                tags,
+                upload: None,
+                via,
+            };
+            let done = self
+                .append_put(&identity, put, Vec::new(), expect, attached)
+                .await;
+            drop(pin);
+            done
+        })
     }
 
     /// Appends a put whose blocks are stored or attached.
+    #[stead_runtime::boxed]
     pub(super) async fn append_put(
         &self,
         who: &stead_auth::Identity,

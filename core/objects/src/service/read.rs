@@ -243,6 +243,7 @@ impl Source {
         }
     }
 
+    #[stead_runtime::boxed]
     async fn next(mut self) -> Result<Option<(Batch, Self)>, ObjectError> {
         let context = self.context.clone();
         let budget = context.transfers();

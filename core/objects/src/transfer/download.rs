@@ -136,6 +136,7 @@ impl Download {
     }
 
     /// Reads the first batch, so that an error there can still become a status, and continues in a task.
+    #[stead_runtime::boxed]
     pub async fn start(
         source: BoxStream<'static, Result<Batch, ObjectError>>,
         length: Option<u64>,

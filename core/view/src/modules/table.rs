@@ -41,6 +41,14 @@ impl<V> Table<V> {
         self.rewritten = true;
         self
     }
+
+    fn untyped(&self) -> Table<()> {
+        Table {
+            name: self.name,
+            rewritten: self.rewritten,
+            row: PhantomData,
+        }
+    }
 }
 
 /// Keys with their rows, in key order.
@@ -48,29 +56,48 @@ type Page<V> = Vec<(Vec<u8>, V)>;
 /// The outer error is the database's; the inner one is the module's.
 type Lookup<T> = Result<Result<T, StateError>, ViewError>;
 
+/// Takes a key and its encoded row. It is not generic, so that the database's code is compiled once.
+type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), StateError>;
+
+enum Keys<'a> {
+    One(&'a [u8]),
+    Range {
+        prefix: &'a [u8],
+        after: Option<&'a [u8]>,
+        limit: usize,
+    },
+}
+
+impl Keys<'_> {
+    fn visit(self, read: &impl Read, scope: &Scope, table: &str, visit: Visit<'_>) -> Lookup<()> {
+        let full_key = |key: &[u8]| scope.row(Section::Rows, table, key);
+        match self {
+            Self::One(key) => Ok(read
+                .get(AnyTable::Modules, &full_key(key), |bytes| Ok(visit(key, bytes)))?
+                .unwrap_or(Ok(()))),
+            Self::Range { prefix, after, limit } => {
+                let next = after.map(|key| [key, &[0]].concat()).unwrap_or_default();
+                let (from, to) = (full_key(prefix.max(&next)), successor(&full_key(prefix)));
+                let skip = full_key(&[]).len();
+                let rows = read.rows(AnyTable::Modules, &from, to.as_deref())?.take(limit);
+                rows.map(|row| row.map(|row| visit(&row.key()[skip..], row.bytes())))
+                    .collect()
+            }
+        }
+    }
+}
+
 impl<V: DeserializeOwned> Table<V> {
-    fn get(&self, read: &impl Read, scope: &Scope, key: &[u8]) -> Lookup<Option<V>> {
-        let key = scope.row(Section::Rows, self.name, key);
-        Ok(read
-            .get(AnyTable::Modules, &key, |bytes| Ok(self.decode(bytes)))?
-            .transpose())
+    fn first(&self, read: impl FnOnce(Visit<'_>) -> Result<(), StateError>) -> Result<Option<V>, StateError> {
+        let mut found = None;
+        read(&mut |_, bytes| self.decode(bytes).map(|row| found = Some(row)))?;
+        Ok(found)
     }
 
-    fn scan(
-        &self,
-        read: &impl Read,
-        scope: &Scope,
-        prefix: &[u8],
-        after: Option<&[u8]>,
-        limit: usize,
-    ) -> Lookup<Page<V>> {
-        let full_key = |key| scope.row(Section::Rows, self.name, key);
-        let next = after.map(|key| [key, &[0]].concat()).unwrap_or_default();
-        let (from, to) = (full_key(prefix.max(&next)), successor(&full_key(prefix)));
-        let skip = full_key(&[]).len();
-        let rows = read.rows(AnyTable::Modules, &from, to.as_deref())?.take(limit);
-        rows.map(|row| row.map(|row| Ok((row.key()[skip..].to_vec(), self.decode(row.bytes())?))))
-            .collect()
+    fn page(&self, read: impl FnOnce(Visit<'_>) -> Result<(), StateError>) -> Result<Page<V>, StateError> {
+        let mut page = Vec::new();
+        read(&mut |key, bytes| self.decode(bytes).map(|row| page.push((key.to_vec(), row))))?;
+        Ok(page)
     }
 
     fn decode(&self, bytes: &[u8]) -> Result<V, StateError> {
@@ -115,7 +142,7 @@ impl Reader {
         table: &Table<V>,
         key: impl AsRef<[u8]>,
     ) -> Result<Option<V>, StateError> {
-        table.get(&self.snapshot, &self.scope, key.as_ref())?
+        table.first(|visit| self.visit(table.name, Keys::One(key.as_ref()), visit))
     }
 
     /// Lists up to `limit` rows whose keys start with `prefix` and are greater than `after`.
@@ -126,7 +153,11 @@ impl Reader {
         after: Option<&[u8]>,
         limit: usize,
     ) -> Result<Page<V>, StateError> {
-        table.scan(&self.snapshot, &self.scope, prefix, after, limit)?
+        table.page(|visit| self.visit(table.name, Keys::Range { prefix, after, limit }, visit))
+    }
+
+    fn visit(&self, table: &str, keys: Keys<'_>, visit: Visit<'_>) -> Result<(), StateError> {
+        keys.visit(&self.snapshot, &self.scope, table, visit)?
     }
 
     /// The position of a subject's last event, or 0 if it has none or was deleted.
@@ -169,7 +200,7 @@ impl<'a, 't> Writer<'a, 't> {
         table: &Table<V>,
         key: impl AsRef<[u8]>,
     ) -> Result<Option<V>, StateError> {
-        self.check(table.get(&*self.tables, self.scope, key.as_ref()))?
+        table.first(|visit| self.visit(table.name, Keys::One(key.as_ref()), visit))
     }
 
     /// See [`Reader::scan`].
@@ -180,7 +211,11 @@ impl<'a, 't> Writer<'a, 't> {
         after: Option<&[u8]>,
         limit: usize,
     ) -> Result<Page<V>, StateError> {
-        self.check(table.scan(&*self.tables, self.scope, prefix, after, limit))?
+        table.page(|visit| self.visit(table.name, Keys::Range { prefix, after, limit }, visit))
+    }
+
+    fn visit(&self, table: &str, keys: Keys<'_>, visit: Visit<'_>) -> Result<(), StateError> {
+        self.check(keys.visit(&*self.tables, self.scope, table, visit))?
     }
 
     /// Inserts or replaces a row. Its links must come from the event or from existing rows.
@@ -191,24 +226,28 @@ impl<'a, 't> Writer<'a, 't> {
         row: &V,
     ) -> Result<(), StateError> {
         let bytes = serde_ipld_dagcbor::to_vec(row).map_err(StateError::invalid)?;
+        self.put_encoded(&table.untyped(), key.as_ref(), &bytes)
+    }
+
+    fn put_encoded(&mut self, table: &Table<()>, key: &[u8], bytes: &[u8]) -> Result<(), StateError> {
         let mut links = Vec::new();
         if bytes.windows(2).any(|pair| pair == LINK_TAG) {
-            let decoded: Ipld = serde_ipld_dagcbor::from_slice(&bytes).map_err(StateError::invalid)?;
+            let decoded: Ipld = serde_ipld_dagcbor::from_slice(bytes).map_err(StateError::invalid)?;
             decoded.references(&mut links);
         }
-        let result = self.write(table, key.as_ref(), Some(&bytes), &Roots(links));
+        let result = self.write(table, key, Some(bytes), &Roots(links));
         self.check(result)
     }
 
     /// Removes a row, if it exists. GC may then free its blocks.
     pub fn remove<V>(&mut self, table: &Table<V>, key: impl AsRef<[u8]>) -> Result<(), StateError> {
-        let result = self.write(table, key.as_ref(), None, &Roots(Vec::new()));
+        let result = self.write(&table.untyped(), key.as_ref(), None, &Roots(Vec::new()));
         self.check(result)
     }
 
-    fn write<V>(
+    fn write(
         &mut self,
-        table: &Table<V>,
+        table: &Table<()>,
         key: &[u8],
         row: Option<&[u8]>,
         roots: &Roots,
