@@ -58,8 +58,6 @@ impl Databases {
             }
             let (root, written) = self
                 .storage
-                .tree
-                .clone()
                 .checkpoint(snapshot.base.root, snapshot.overlay())
                 .await?;
             (to, pins) = (

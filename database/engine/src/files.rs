@@ -7,7 +7,9 @@ use crate::vfs::File;
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
-use stead_image::tree::Tree;
+use stead_block::{BlockError, Written};
+use stead_image::overlay::Overlay;
+use stead_image::tree::{Link, Tree};
 use stead_module::Host;
 use tempfile::SpooledTempFile;
 
@@ -61,6 +63,21 @@ impl Storage {
                 .then_some(())
                 .ok_or_else(|| advise(error, "delete fewer rows at a time"))
         })
+    }
+
+    /// Stores changes, in the reserve if necessary. GC also uses the reserve, so a refusal is retried after its run.
+    pub async fn checkpoint(
+        &self,
+        root: Option<Link>,
+        overlay: Overlay,
+    ) -> Result<(Option<Link>, Written), BlockError> {
+        let result = self.tree.clone().checkpoint(root, overlay.clone()).await;
+        if !matches!(result, Err(BlockError::Full)) {
+            return result;
+        }
+        let context = self.host.context();
+        context.make_space(context.space.reserve()).await;
+        self.tree.clone().checkpoint(root, overlay).await
     }
 
     /// A snapshot of a checkpoint that stays readable after the history has dropped it.

@@ -167,8 +167,7 @@ impl View {
         for range in unused {
             overlay.insert(Extent::new(range, None));
         }
-        let (root, written) =
-            runtime.block_on(self.storage.tree.clone().checkpoint(snapshot.base.root, overlay))?;
+        let (root, written) = runtime.block_on(self.storage.checkpoint(snapshot.base.root, overlay))?;
         pins.push(Arc::new(written));
         runtime.block_on(primary.commit_image(
             Image {

@@ -139,9 +139,9 @@ impl Volumes {
         overlay: Overlay,
     ) -> Result<(Option<Link>, Arc<stead_block::Written>), Failure> {
         let mut result = tree.clone().checkpoint(root, overlay.clone()).await;
-        if matches!(result, Err(BlockError::Full))
-            && self.host.context().make_space(CHECKPOINT_BYTES as u64).await
-        {
+        if matches!(result, Err(BlockError::Full)) {
+            // This also waits for a GC run that is using the reserve.
+            self.host.context().make_space(CHECKPOINT_BYTES as u64).await;
             result = tree.checkpoint(root, overlay).await;
         }
         result
