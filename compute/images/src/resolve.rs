@@ -5,6 +5,7 @@ use crate::manifest::Document;
 use crate::reference::split;
 use crate::state::REPOSITORIES;
 use crate::store::{Images, not_found};
+use futures::future::BoxFuture;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use stead_module::auth::Caller;
@@ -134,65 +135,76 @@ impl Images {
         reference: &str,
         architectures: &BTreeSet<String>,
     ) -> Result<BTreeMap<String, Image>, Failure> {
-        let mut images = BTreeMap::new();
-        for Variant {
-            repository,
-            digest,
-            manifest,
-            configuration,
-        } in self.variants(caller, reference, architectures).await?
-        {
-            let (links, mut layers) = (manifest.layers.unwrap_or_default(), Vec::new());
-            if links.len() > MAX_LAYERS {
-                return Err(invalid(format!(
-                    "{reference} exceeds the limit of {MAX_LAYERS} layers"
-                )));
-            }
-            for link in links {
-                let Blob { cid, size } = self.blob(caller, &repository, &link.digest).await?;
-                layers.push(Layer {
-                    digest: link.digest,
-                    cid: cid.to_string(),
-                    size,
-                });
-            }
-            let (settings, text) = (&configuration["config"], |value: &Value| {
-                value.as_str().unwrap_or_default().to_owned()
-            });
-            let (check, variables) = (&settings["Healthcheck"], texts(&settings["Env"]));
-            let millis = |key| {
-                check[key]
-                    .as_u64()
-                    .filter(|nanos| *nanos > 0)
-                    .map(|nanos| nanos / 1_000_000)
-            };
-            let health = HealthCheck {
-                command: HealthCheck::command_of(&texts(&check["Test"])).ok(),
-                interval_millis: millis("Interval"),
-                timeout_millis: millis("Timeout"),
-                start_millis: millis("StartPeriod"),
-                retries: check["Retries"]
-                    .as_u64()
-                    .and_then(|retries| retries.try_into().ok()),
-            };
-            let image = Image {
+        self.resolve_boxed(caller, reference, architectures).await
+    }
+
+    fn resolve_boxed<'a>(
+        &'a self,
+        caller: &'a Caller,
+        reference: &'a str,
+        architectures: &'a BTreeSet<String>,
+    ) -> BoxFuture<'a, Result<BTreeMap<String, Image>, Failure>> {
+        Box::pin(async move {
+            let mut images = BTreeMap::new();
+            for Variant {
                 repository,
                 digest,
-                layers,
-                health,
-                entrypoint: texts(&settings["Entrypoint"]),
-                command: texts(&settings["Cmd"]),
-                environment: variables
-                    .iter()
-                    .filter_map(|pair| pair.split_once('='))
-                    .map(|(name, value)| (name.into(), value.into()))
-                    .collect(),
-                user: text(&settings["User"]),
-                working_dir: text(&settings["WorkingDir"]),
-                stop_signal: text(&settings["StopSignal"]),
-            };
-            images.insert(text(&configuration["architecture"]), image);
-        }
-        Ok(images)
+                manifest,
+                configuration,
+            } in self.variants(caller, reference, architectures).await?
+            {
+                let (links, mut layers) = (manifest.layers.unwrap_or_default(), Vec::new());
+                if links.len() > MAX_LAYERS {
+                    return Err(invalid(format!(
+                        "{reference} exceeds the limit of {MAX_LAYERS} layers"
+                    )));
+                }
+                for link in links {
+                    let Blob { cid, size } = self.blob(caller, &repository, &link.digest).await?;
+                    layers.push(Layer {
+                        digest: link.digest,
+                        cid: cid.to_string(),
+                        size,
+                    });
+                }
+                let (settings, text) = (&configuration["config"], |value: &Value| {
+                    value.as_str().unwrap_or_default().to_owned()
+                });
+                let (check, variables) = (&settings["Healthcheck"], texts(&settings["Env"]));
+                let millis = |key| {
+                    check[key]
+                        .as_u64()
+                        .filter(|nanos| *nanos > 0)
+                        .map(|nanos| nanos / 1_000_000)
+                };
+                let health = HealthCheck {
+                    command: HealthCheck::command_of(&texts(&check["Test"])).ok(),
+                    interval_millis: millis("Interval"),
+                    timeout_millis: millis("Timeout"),
+                    start_millis: millis("StartPeriod"),
+                    retries: check["Retries"]
+                        .as_u64()
+                        .and_then(|retries| retries.try_into().ok()),
+                };
+                let image = Image {
+                    repository,
+                    digest,
+                    layers,
+                    health,
+                    entrypoint: texts(&settings["Entrypoint"]),
+                    command: texts(&settings["Cmd"]),
+                    environment: variables
+                        .iter()
+                        .filter_map(|pair| pair.split_once('='))
+                        .map(|(name, value)| (name.into(), value.into()))
+                        .collect(),
+                    user: text(&settings["User"]),
+                    working_dir: text(&settings["WorkingDir"]),
+                    stop_signal: text(&settings["StopSignal"]),
+                };
+                images.insert(text(&configuration["architecture"]), image);
+            }
+            Ok(images)
+        })
     }
 }

@@ -6,6 +6,7 @@ use crate::state::{CONTENT, Content, REPOSITORIES, Removed, Stored, TAGS, Tagged
 use crate::{DIGEST_MISMATCH, NOT_FOUND, invalid};
 use bytes::Bytes;
 use futures::channel::mpsc;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{SinkExt, Stream, StreamExt, TryStreamExt};
 use sha2::{Digest, Sha256};
@@ -309,64 +310,66 @@ impl Images {
             .await
     }
 
-    pub(crate) async fn store_manifest(
-        &self,
-        caller: &Caller,
-        repository: &str,
-        version: &str,
-        bytes: &[u8],
+    pub(crate) fn store_manifest<'a>(
+        &'a self,
+        caller: &'a Caller,
+        repository: &'a str,
+        version: &'a str,
+        bytes: &'a [u8],
         is_complete: bool,
-    ) -> Result<(String, Option<String>), Failure> {
-        let (document, digest) = (Document::parse(bytes)?, digest_of(bytes));
-        check_content(if is_digest(version) { version } else { &digest }, &digest)?;
-        let links = document.links()?;
-        loop {
-            let (tables, mut transaction) = (self.tables().await?, self.host.state().transaction(caller));
-            for link in document
-                .references()
-                .filter(|link| is_complete && link.urls.is_none())
-            {
-                let content = tables
-                    .get(&CONTENT, key(repository, &link.digest))?
-                    .filter(|content| document.config.is_some() || content.manifest.is_some());
-                if content
-                    .ok_or_else(|| not_found(format_args!("{} of {repository}", link.digest)))?
-                    .blob
-                    .size
-                    != link.size
+    ) -> BoxFuture<'a, Result<(String, Option<String>), Failure>> {
+        Box::pin(async move {
+            let (document, digest) = (Document::parse(bytes)?, digest_of(bytes));
+            check_content(if is_digest(version) { version } else { &digest }, &digest)?;
+            let links = document.links()?;
+            loop {
+                let (tables, mut transaction) = (self.tables().await?, self.host.state().transaction(caller));
+                for link in document
+                    .references()
+                    .filter(|link| is_complete && link.urls.is_none())
                 {
-                    return Err(invalid(format!(
-                        "invalid manifest: {} does not have {} bytes",
-                        link.digest, link.size
-                    )));
+                    let content = tables
+                        .get(&CONTENT, key(repository, &link.digest))?
+                        .filter(|content| document.config.is_some() || content.manifest.is_some());
+                    if content
+                        .ok_or_else(|| not_found(format_args!("{} of {repository}", link.digest)))?
+                        .blob
+                        .size
+                        != link.size
+                    {
+                        return Err(invalid(format!(
+                            "invalid manifest: {} does not have {} bytes",
+                            link.digest, link.size
+                        )));
+                    }
                 }
-            }
-            // GC may not remove a reference between the check and the commit.
-            transaction.expect(repository, tables.revision(repository)?);
-            drop(tables);
-            let blob = transaction.put_blob(bytes).await?;
-            transaction.append(
-                repository,
-                &Stored {
-                    digest: digest.clone(),
-                    blob,
-                    manifest: Some(links.clone()),
-                },
-            )?;
-            if !is_digest(version) {
+                // GC may not remove a reference between the check and the commit.
+                transaction.expect(repository, tables.revision(repository)?);
+                drop(tables);
+                let blob = transaction.put_blob(bytes).await?;
                 transaction.append(
                     repository,
-                    &Tagged {
-                        tag: version.to_owned(),
-                        digest: Some(digest.clone()),
+                    &Stored {
+                        digest: digest.clone(),
+                        blob,
+                        manifest: Some(links.clone()),
                     },
                 )?;
+                if !is_digest(version) {
+                    transaction.append(
+                        repository,
+                        &Tagged {
+                            tag: version.to_owned(),
+                            digest: Some(digest.clone()),
+                        },
+                    )?;
+                }
+                match transaction.commit().await {
+                    Err(StateError::Conflict) => {}
+                    result => return Ok(result.map(|_| (digest, links.subject))?),
+                }
             }
-            match transaction.commit().await {
-                Err(StateError::Conflict) => {}
-                result => return Ok(result.map(|_| (digest, links.subject))?),
-            }
-        }
+        })
     }
 
     /// Deletes a tag, or content that no manifest refers to.

@@ -5,6 +5,7 @@ use crate::store::{Images, not_found};
 use crate::{Settings, UPSTREAM};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -154,32 +155,34 @@ impl Images {
             .map(|token| format!("Bearer {token}")))
     }
 
-    async fn get(
-        &self,
-        upstream: &Upstream,
+    fn get<'a>(
+        &'a self,
+        upstream: &'a Upstream,
         method: Method,
-        repository: &str,
-        kind: &str,
-        version: &str,
-    ) -> Result<Response<Incoming>, Failure> {
-        let path = &repository[upstream.name.len() + 1..];
-        let url = upstream
-            .url
-            .join(&format!("/v2/{path}/{kind}/{version}"))
-            .map_err(|error| upstream.failure(error))?;
-        let mut response = self.send(upstream, &method, url.clone(), None).await?;
-        if response.status() == StatusCode::UNAUTHORIZED {
-            let challenge = header(&response, header::WWW_AUTHENTICATE).to_owned();
-            let authorization = self.authorization(upstream, &challenge, path).await?;
-            response = self
-                .send(upstream, &method, url, authorization.as_deref())
-                .await?;
-        }
-        match response.status() {
-            StatusCode::OK => Ok(response),
-            StatusCode::NOT_FOUND => Err(not_found(format_args!("{version} of {repository}"))),
-            status => Err(upstream.failure(format_args!("{path} returned {status}"))),
-        }
+        repository: &'a str,
+        kind: &'a str,
+        version: &'a str,
+    ) -> BoxFuture<'a, Result<Response<Incoming>, Failure>> {
+        Box::pin(async move {
+            let path = &repository[upstream.name.len() + 1..];
+            let url = upstream
+                .url
+                .join(&format!("/v2/{path}/{kind}/{version}"))
+                .map_err(|error| upstream.failure(error))?;
+            let mut response = self.send(upstream, &method, url.clone(), None).await?;
+            if response.status() == StatusCode::UNAUTHORIZED {
+                let challenge = header(&response, header::WWW_AUTHENTICATE).to_owned();
+                let authorization = self.authorization(upstream, &challenge, path).await?;
+                response = self
+                    .send(upstream, &method, url, authorization.as_deref())
+                    .await?;
+            }
+            match response.status() {
+                StatusCode::OK => Ok(response),
+                StatusCode::NOT_FOUND => Err(not_found(format_args!("{version} of {repository}"))),
+                status => Err(upstream.failure(format_args!("{path} returned {status}"))),
+            }
+        })
     }
 
     pub(crate) async fn fetch_manifest(

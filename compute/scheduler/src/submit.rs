@@ -3,6 +3,7 @@
 use crate::service::{SEAL, Scheduler, Snapshot, check_access, check_not_removing, require_administrator};
 use crate::state::{Deployed, Payload, Rolled, SUBJECT, key};
 use crate::{NO_NODE, invalid};
+use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use stead_accounts::Accounts;
@@ -162,72 +163,82 @@ impl Scheduler {
     ///
     /// Returns whether it differs from the current revision.
     pub async fn submit(self: &Arc<Self>, caller: &Caller, submission: Submission) -> Result<bool, Failure> {
-        let (
-            Submission {
-                kind,
-                name,
-                mut spec,
-                queue,
-                summary,
-                dry_run,
-            },
-            own,
-        ) = (submission, caller.undelegated());
-        check_name(&name).and(spec.normalize()).map_err(invalid)?;
-        if spec.services.values().any(|one| {
-            (kind.is_batch() && one.task.restart == Restart::Always)
-                || one.task.machine.is_some() != (kind == Kind::Vm)
-        }) {
-            return Err(invalid(
-                "a job cannot always restart, and only a virtual machine has `machine`",
-            ));
-        }
-        // A job owns no volumes.
-        let privilege = spec
-            .privilege(if kind == Kind::App { &name } else { "" })
-            .filter(|_| kind != Kind::Vm);
-        privilege
-            .iter()
-            .try_for_each(|reason| require_administrator(caller, reason))?;
-        let paths = spec
-            .services
-            .values()
-            .flat_map(|one| one.service.needs.paths.clone())
-            .collect();
-        let nodes = self.survey(paths).await.nodes;
-        check_fit(kind, &spec, &nodes)?;
-        if kind.module() == "apps" {
-            let available = nodes
+        self.submit_boxed(caller, submission).await
+    }
+
+    fn submit_boxed<'a>(
+        self: &'a Arc<Self>,
+        caller: &'a Caller,
+        submission: Submission,
+    ) -> BoxFuture<'a, Result<bool, Failure>> {
+        Box::pin(async move {
+            let (
+                Submission {
+                    kind,
+                    name,
+                    mut spec,
+                    queue,
+                    summary,
+                    dry_run,
+                },
+                own,
+            ) = (submission, caller.undelegated());
+            check_name(&name).and(spec.normalize()).map_err(invalid)?;
+            if spec.services.values().any(|one| {
+                (kind.is_batch() && one.task.restart == Restart::Always)
+                    || one.task.machine.is_some() != (kind == Kind::Vm)
+            }) {
+                return Err(invalid(
+                    "a job cannot always restart, and only a virtual machine has `machine`",
+                ));
+            }
+            // A job owns no volumes.
+            let privilege = spec
+                .privilege(if kind == Kind::App { &name } else { "" })
+                .filter(|_| kind != Kind::Vm);
+            privilege
                 .iter()
-                .filter_map(|node| Some(node.offer(kind).ok()?.architecture.clone()))
-                .collect();
-            self.resolve_images(&own, &mut spec, &available).await?;
-            check_fit(kind, &spec, &nodes)?;
-        }
-        self.complete(&own, &mut spec).await?;
-        let images: BTreeSet<_> = spec.services.values().map(|one| one.task.image.clone()).collect();
-        let revision = Revision {
-            services: spec
+                .try_for_each(|reason| require_administrator(caller, reason))?;
+            let paths = spec
                 .services
-                .iter()
-                .map(|(name, one)| (name.clone(), one.service.clone()))
-                .collect(),
-            timeout_secs: spec.timeout_secs.unwrap_or(DEFAULT_TIMEOUT_SECS),
-            privileged: privilege.is_some(),
-            summary: format!(
-                "{:.200}",
-                summary.unwrap_or_else(|| Vec::from_iter(images).join(", "))
-            ),
-            queue,
-            ..Revision::default()
-        };
-        let snapshot = self.current().await?;
-        admit(&snapshot, caller, kind, &name, &revision)?;
-        let is_new = same_revision(&snapshot, kind, &name, &revision).is_none();
-        if !dry_run {
-            self.commit(caller, kind, &name, revision, spec).await?;
-        }
-        Ok(is_new)
+                .values()
+                .flat_map(|one| one.service.needs.paths.clone())
+                .collect();
+            let nodes = self.survey(paths).await.nodes;
+            check_fit(kind, &spec, &nodes)?;
+            if kind.module() == "apps" {
+                let available = nodes
+                    .iter()
+                    .filter_map(|node| Some(node.offer(kind).ok()?.architecture.clone()))
+                    .collect();
+                self.resolve_images(&own, &mut spec, &available).await?;
+                check_fit(kind, &spec, &nodes)?;
+            }
+            self.complete(&own, &mut spec).await?;
+            let images: BTreeSet<_> = spec.services.values().map(|one| one.task.image.clone()).collect();
+            let revision = Revision {
+                services: spec
+                    .services
+                    .iter()
+                    .map(|(name, one)| (name.clone(), one.service.clone()))
+                    .collect(),
+                timeout_secs: spec.timeout_secs.unwrap_or(DEFAULT_TIMEOUT_SECS),
+                privileged: privilege.is_some(),
+                summary: format!(
+                    "{:.200}",
+                    summary.unwrap_or_else(|| Vec::from_iter(images).join(", "))
+                ),
+                queue,
+                ..Revision::default()
+            };
+            let snapshot = self.current().await?;
+            admit(&snapshot, caller, kind, &name, &revision)?;
+            let is_new = same_revision(&snapshot, kind, &name, &revision).is_none();
+            if !dry_run {
+                self.commit(caller, kind, &name, revision, spec).await?;
+            }
+            Ok(is_new)
+        })
     }
 
     async fn commit(

@@ -85,16 +85,17 @@ impl Client {
         self.exchange(request).await
     }
 
-    #[stead_runtime::boxed]
-    async fn exchange(&self, mut request: Request<Body>) -> Result<Response<Answer>, Error> {
-        for (name, value) in &self.headers {
-            request.headers_mut().entry(name).or_insert_with(|| value.clone());
-        }
-        let response = self.transport.send(request).await?;
-        if response.status().is_success() {
-            return Ok(response);
-        }
-        Err(refusal(response).await)
+    fn exchange(&self, mut request: Request<Body>) -> BoxFuture<'_, Result<Response<Answer>, Error>> {
+        Box::pin(async move {
+            for (name, value) in &self.headers {
+                request.headers_mut().entry(name).or_insert_with(|| value.clone());
+            }
+            let response = self.transport.send(request).await?;
+            if response.status().is_success() {
+                return Ok(response);
+            }
+            Err(refusal(response).await)
+        })
     }
 
     /// What the headers of an object say.

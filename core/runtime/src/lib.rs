@@ -17,9 +17,6 @@ mod tasks;
 mod timers;
 
 pub use adjustable::{Adjustable, Changes};
-/// Makes an `async fn` return a boxed future, so that its own crate compiles it. Otherwise, every crate that awaits it
-/// compiles another copy, with everything that it awaits in turn.
-pub use async_recursion::async_recursion as boxed;
 pub use backoff::Backoff;
 pub use buffers::{Buffer, Buffers, keep_large_buffers};
 pub use clock::{Clock, ManualTime, TimeSource};

@@ -5,6 +5,7 @@ use crate::primary::{Head, Primary};
 use crate::queue::{Job, Queue, WRITERS};
 use crate::view::View;
 use crate::{Context, Databases, Error, Procedure};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -195,81 +196,83 @@ impl Backend {
         (activity.in_transaction, activity.has_lock) = (in_transaction, has_lock);
     }
 
-    async fn run(&self, options: Options, atomic: bool, mut work: Box<Work>) -> Reply<()> {
-        let has_lock = match self.begin(options) {
-            Ok(has_lock) => has_lock,
-            Err(error) => {
-                return Reply {
-                    in_transaction: false,
-                    ..Reply::refused(error, options)
-                };
-            }
-        };
-        let (_running, cancelled) = (Running(self), self.control.start(options.timeout));
-        let locking = self
-            .primary
-            .as_ref()
-            .filter(|_| options.lock && options.may_write && !has_lock);
-        // Until the outcome is known, so that an abandoned request expires like an idle transaction.
-        self.set_transaction(true, has_lock || locking.is_some());
-        let (engine, (sender, mut receiver)) = (self.engine.clone(), oneshot::channel());
-        let job: Job = Box::new(move |lock| {
-            let mut engine = engine.lock();
-            engine.lock = lock.or(engine.lock.take());
-            let outcome = engine.run(options, atomic, &mut work);
-            let result = (outcome, engine.in_transaction(), engine.lock.is_some());
-            drop(engine);
-            _ = sender.send(result);
-        });
-        let result = if let Some(primary) = locking {
-            let ticket = primary.writes.push(job);
-            let wait = tokio::select! {
-                biased;
-                result = &mut receiver => Ok(result),
-                error = ticket.run_writes(primary) => Err(error),
-                () = primary.stopped.cancelled() => Err(primary.moved()),
-                () = cancelled.cancelled() => Err(Error::new("57014", "the statement was cancelled")),
-                () = tokio::time::sleep(options.timeout) => Err(Error::new("55P03", "timed out waiting for another transaction's write lock")),
+    fn run(&self, options: Options, atomic: bool, mut work: Box<Work>) -> BoxFuture<'_, Reply<()>> {
+        Box::pin(async move {
+            let has_lock = match self.begin(options) {
+                Ok(has_lock) => has_lock,
+                Err(error) => {
+                    return Reply {
+                        in_transaction: false,
+                        ..Reply::refused(error, options)
+                    };
+                }
             };
-            match wait {
-                Ok(result) => result,
-                Err(error) if ticket.withdraw().is_some() => {
-                    self.set_transaction(options.in_transaction, false);
-                    return Reply::refused(error, options);
+            let (_running, cancelled) = (Running(self), self.control.start(options.timeout));
+            let locking = self
+                .primary
+                .as_ref()
+                .filter(|_| options.lock && options.may_write && !has_lock);
+            // Until the outcome is known, so that an abandoned request expires like an idle transaction.
+            self.set_transaction(true, has_lock || locking.is_some());
+            let (engine, (sender, mut receiver)) = (self.engine.clone(), oneshot::channel());
+            let job: Job = Box::new(move |lock| {
+                let mut engine = engine.lock();
+                engine.lock = lock.or(engine.lock.take());
+                let outcome = engine.run(options, atomic, &mut work);
+                let result = (outcome, engine.in_transaction(), engine.lock.is_some());
+                drop(engine);
+                _ = sender.send(result);
+            });
+            let result = if let Some(primary) = locking {
+                let ticket = primary.writes.push(job);
+                let wait = tokio::select! {
+                    biased;
+                    result = &mut receiver => Ok(result),
+                    error = ticket.run_writes(primary) => Err(error),
+                    () = primary.stopped.cancelled() => Err(primary.moved()),
+                    () = cancelled.cancelled() => Err(Error::new("57014", "the statement was cancelled")),
+                    () = tokio::time::sleep(options.timeout) => Err(Error::new("55P03", "timed out waiting for another transaction's write lock")),
+                };
+                match wait {
+                    Ok(result) => result,
+                    Err(error) if ticket.withdraw().is_some() => {
+                        self.set_transaction(options.in_transaction, false);
+                        return Reply::refused(error, options);
+                    }
+                    Err(_) => receiver.await,
                 }
-                Err(_) => receiver.await,
-            }
-        } else if has_lock {
-            WRITERS.run(move || job(None)).await;
-            receiver.await
-        } else {
-            let ticket = self.reads.push(job);
-            tokio::select! {
-                biased;
-                result = &mut receiver => result,
-                () = ticket.run_read() => receiver.await,
-            }
-        };
-        let Ok((outcome, in_transaction, has_lock)) = result else {
-            return Reply::refused(Error::unknown_outcome("the request failed unexpectedly"), options);
-        };
-        self.set_transaction(in_transaction, has_lock);
-        let mut reply = Reply {
-            result: outcome.result.map(|done| done.then_some(())),
-            in_transaction,
-            version: outcome.seen.0,
-            moved: false,
-        };
-        if let Some(primary) = &self.primary {
-            primary.databases.monitor.requests.inc();
-            if let Err(error) = primary.confirm(outcome.seen.1, outcome.committed).await {
-                reply.moved = true;
-                if !reply.result.as_ref().is_err_and(|error| error.is("08007")) {
-                    reply.result = Err(error);
+            } else if has_lock {
+                WRITERS.run(move || job(None)).await;
+                receiver.await
+            } else {
+                let ticket = self.reads.push(job);
+                tokio::select! {
+                    biased;
+                    result = &mut receiver => result,
+                    () = ticket.run_read() => receiver.await,
+                }
+            };
+            let Ok((outcome, in_transaction, has_lock)) = result else {
+                return Reply::refused(Error::unknown_outcome("the request failed unexpectedly"), options);
+            };
+            self.set_transaction(in_transaction, has_lock);
+            let mut reply = Reply {
+                result: outcome.result.map(|done| done.then_some(())),
+                in_transaction,
+                version: outcome.seen.0,
+                moved: false,
+            };
+            if let Some(primary) = &self.primary {
+                primary.databases.monitor.requests.inc();
+                if let Err(error) = primary.confirm(outcome.seen.1, outcome.committed).await {
+                    reply.moved = true;
+                    if !reply.result.as_ref().is_err_and(|error| error.is("08007")) {
+                        reply.result = Err(error);
+                    }
                 }
             }
-        }
-        reply
+            reply
+        })
     }
 }
 

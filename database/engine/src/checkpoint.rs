@@ -5,6 +5,7 @@ use crate::snapshot::{Record, Snapshot};
 use crate::state::{Attached, Checkpointed, Database, Detached, Image};
 use crate::{Databases, Error, history};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_block::Written;
@@ -87,73 +88,76 @@ impl Databases {
         Ok(committed.then(|| to.map_or(snapshot.base, |(image, _)| image)))
     }
 
-    async fn commit(&self, name: &str, change: Change<'_>) -> Result<bool, Error> {
-        let (base, journal, start) = change.from;
-        let sequence = start + change.records.len() as u64;
-        let earliest = history::times(change.records)?.into_iter().min();
-        let superseded = tokio::sync::OnceCell::new();
-        loop {
-            let current = match self.current(name).await {
-                Err(error) if error.is("3D000") => return Ok(false),
-                current => current?,
-            };
-            let Database {
-                image, attachment, ..
-            } = &current.database;
-            if *image != base
-                || !attachment
-                    .as_ref()
-                    .is_some_and(|at| at.journal == *journal && at.sequence == start)
-            {
-                return Ok(false);
-            }
-            let mut transaction: Transaction = self.host.state().transaction(&self.system);
-            transaction.reuse(
-                name,
-                current.revision,
-                change.to.and_then(|(image, _)| Some(image.root?.cid)),
-            );
-            change.pins.iter().for_each(|pins| transaction.keep_pinned(pins));
-            if let Some((image, time)) = change.to {
-                let tree = self.storage.tree.clone();
-                let measure =
-                    || stead_runtime::blocking(move || tree.superseded_bytes(base.root, image.root));
-                let superseded = *superseded.get_or_try_init(measure).await?;
-                let history_bytes = superseded + change.records.iter().map(Bytes::len).sum::<usize>() as u64;
-                let (keep_from, records) = (
-                    self.keep_from(&current, history_bytes)?,
-                    history::store(&mut transaction, change.records).await?,
+    fn commit<'a>(&'a self, name: &'a str, change: Change<'a>) -> BoxFuture<'a, Result<bool, Error>> {
+        Box::pin(async move {
+            let (base, journal, start) = change.from;
+            let sequence = start + change.records.len() as u64;
+            let earliest = history::times(change.records)?.into_iter().min();
+            let superseded = tokio::sync::OnceCell::new();
+            loop {
+                let current = match self.current(name).await {
+                    Err(error) if error.is("3D000") => return Ok(false),
+                    current => current?,
+                };
+                let Database {
+                    image, attachment, ..
+                } = &current.database;
+                if *image != base
+                    || !attachment
+                        .as_ref()
+                        .is_some_and(|at| at.journal == *journal && at.sequence == start)
+                {
+                    return Ok(false);
+                }
+                let mut transaction: Transaction = self.host.state().transaction(&self.system);
+                transaction.reuse(
+                    name,
+                    current.revision,
+                    change.to.and_then(|(image, _)| Some(image.root?.cid)),
                 );
-                transaction.append(
-                    name,
-                    &Checkpointed {
-                        image,
-                        sequence,
-                        time,
-                        earliest: earliest.unwrap_or(time),
-                        records,
-                        history_bytes,
-                        keep_from,
-                    },
-                )?;
+                change.pins.iter().for_each(|pins| transaction.keep_pinned(pins));
+                if let Some((image, time)) = change.to {
+                    let tree = self.storage.tree.clone();
+                    let measure =
+                        || stead_runtime::blocking(move || tree.superseded_bytes(base.root, image.root));
+                    let superseded = *superseded.get_or_try_init(measure).await?;
+                    let history_bytes =
+                        superseded + change.records.iter().map(Bytes::len).sum::<usize>() as u64;
+                    let (keep_from, records) = (
+                        self.keep_from(&current, history_bytes)?,
+                        history::store(&mut transaction, change.records).await?,
+                    );
+                    transaction.append(
+                        name,
+                        &Checkpointed {
+                            image,
+                            sequence,
+                            time,
+                            earliest: earliest.unwrap_or(time),
+                            records,
+                            history_bytes,
+                            keep_from,
+                        },
+                    )?;
+                }
+                match &change.then {
+                    Then::Continue => {}
+                    Then::Switch(journal) => transaction.append(
+                        name,
+                        &Attached {
+                            journal: journal.clone(),
+                            sequence,
+                        },
+                    )?,
+                    Then::Detach => transaction.append(name, &Detached {})?,
+                }
+                drop(current);
+                match transaction.commit().await {
+                    Err(StateError::Conflict) => {}
+                    result => return Ok(result.map(|_| true)?),
+                }
             }
-            match &change.then {
-                Then::Continue => {}
-                Then::Switch(journal) => transaction.append(
-                    name,
-                    &Attached {
-                        journal: journal.clone(),
-                        sequence,
-                    },
-                )?,
-                Then::Detach => transaction.append(name, &Detached {})?,
-            }
-            drop(current);
-            match transaction.commit().await {
-                Err(StateError::Conflict) => {}
-                result => return Ok(result.map(|_| true)?),
-            }
-        }
+        })
     }
 }
 
@@ -163,32 +167,34 @@ impl Primary {
         self.checkpoint_and(Then::Continue).await
     }
 
-    async fn checkpoint_and(&self, then: Then) -> Result<(), Error> {
-        let _lock = self.checkpoint_lock.lock().await;
-        let (snapshot, records) = {
-            let state = self.state.lock();
-            (state.head.snapshot.clone(), state.records.clone())
-        };
-        if records.is_empty() && matches!(then, Then::Continue) {
-            return Ok(());
-        }
-        let journal = self.journal.descriptor();
-        let image = self
-            .databases
-            .checkpoint(&self.name, &journal, &snapshot, &records, then)
-            .await?;
-        // Another node has taken over, or an attempt that timed out has committed. Recovery handles both.
-        let image = image.ok_or_else(|| self.stop())?;
-        let mut state = self.state.lock();
-        state
-            .head
-            .snapshot
-            .rebase(&self.databases.storage.tree, image, snapshot.end);
-        state.records.drain(..records.len());
-        self.hold_space(&mut state);
-        self.journal.truncate(snapshot.end);
-        self.databases.monitor.checkpoints.inc();
-        Ok(())
+    fn checkpoint_and(&self, then: Then) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let _lock = self.checkpoint_lock.lock().await;
+            let (snapshot, records) = {
+                let state = self.state.lock();
+                (state.head.snapshot.clone(), state.records.clone())
+            };
+            if records.is_empty() && matches!(then, Then::Continue) {
+                return Ok(());
+            }
+            let journal = self.journal.descriptor();
+            let image = self
+                .databases
+                .checkpoint(&self.name, &journal, &snapshot, &records, then)
+                .await?;
+            // Another node has taken over, or an attempt that timed out has committed. Recovery handles both.
+            let image = image.ok_or_else(|| self.stop())?;
+            let mut state = self.state.lock();
+            state
+                .head
+                .snapshot
+                .rebase(&self.databases.storage.tree, image, snapshot.end);
+            state.records.drain(..records.len());
+            self.hold_space(&mut state);
+            self.journal.truncate(snapshot.end);
+            self.databases.monitor.checkpoints.inc();
+            Ok(())
+        })
     }
 
     /// Commits a large transaction. The caller holds the write lock, and started from a checkpoint of all records.

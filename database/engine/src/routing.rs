@@ -214,36 +214,38 @@ impl Databases {
     }
 
     /// Moves all transactions that were acknowledged so far into the database's checkpoint.
-    pub(crate) async fn sync(self: &Arc<Self>, name: &str) -> Result<(), Error> {
-        let sync = async {
-            let id = self.current(name).await?.database.id;
-            loop {
-                let result = match self.find_primary(name, id, &mut None).await? {
-                    None => Ok(()),
-                    Some(Route::Local(primary)) => primary.sync().await,
-                    Some(Route::Remote(node)) => {
-                        match self.request(&node, &Request::Sync(id), SYNC_TIMEOUT).await? {
-                            Response::Synced(result) => result,
-                            _ => {
-                                tokio::time::sleep(POLL).await;
-                                continue;
+    pub(crate) fn sync<'a>(self: &'a Arc<Self>, name: &'a str) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let sync = async {
+                let id = self.current(name).await?.database.id;
+                loop {
+                    let result = match self.find_primary(name, id, &mut None).await? {
+                        None => Ok(()),
+                        Some(Route::Local(primary)) => primary.sync().await,
+                        Some(Route::Remote(node)) => {
+                            match self.request(&node, &Request::Sync(id), SYNC_TIMEOUT).await? {
+                                Response::Synced(result) => result,
+                                _ => {
+                                    tokio::time::sleep(POLL).await;
+                                    continue;
+                                }
                             }
                         }
+                    };
+                    if !result.as_ref().is_err_and(|error| error.is("40001")) {
+                        return result;
                     }
-                };
-                if !result.as_ref().is_err_and(|error| error.is("40001")) {
-                    return result;
                 }
-            }
-        };
-        let timed_out = |_| {
-            Err(Error::unavailable(format!(
-                "the checkpoint of database {name} timed out"
-            )))
-        };
-        tokio::time::timeout(SYNC_TIMEOUT, sync)
-            .await
-            .unwrap_or_else(timed_out)
+            };
+            let timed_out = |_| {
+                Err(Error::unavailable(format!(
+                    "the checkpoint of database {name} timed out"
+                )))
+            };
+            tokio::time::timeout(SYNC_TIMEOUT, sync)
+                .await
+                .unwrap_or_else(timed_out)
+        })
     }
 }
 

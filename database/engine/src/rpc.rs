@@ -5,6 +5,7 @@ use crate::procedure::Registered;
 use crate::{Databases, Error};
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -96,27 +97,29 @@ impl Databases {
             });
     }
 
-    pub(crate) async fn request(
-        &self,
-        node: &NodeId,
-        request: &Request,
+    pub(crate) fn request<'a>(
+        &'a self,
+        node: &'a NodeId,
+        request: &'a Request,
         timeout: Duration,
-    ) -> Result<Response, Error> {
-        let mut bytes = PREFIX.to_vec();
-        rmp_serde::encode::write_named(&mut bytes, request).map_err(Error::internal)?;
-        let response = tokio::time::timeout(
-            timeout,
-            self.host
-                .cluster()
-                .request_peer(node, self.host.address_request(bytes), timeout),
-        )
-        .await;
-        match response.map_err(Error::unavailable)? {
-            Ok(response) => decode(&response),
-            // The request did not run: the node is stopping, or has left.
-            Err(ClusterError::Refused(_)) => Ok(Response::Refused),
-            Err(error) => Err(Error::unavailable(error)),
-        }
+    ) -> BoxFuture<'a, Result<Response, Error>> {
+        Box::pin(async move {
+            let mut bytes = PREFIX.to_vec();
+            rmp_serde::encode::write_named(&mut bytes, request).map_err(Error::internal)?;
+            let response = tokio::time::timeout(
+                timeout,
+                self.host
+                    .cluster()
+                    .request_peer(node, self.host.address_request(bytes), timeout),
+            )
+            .await;
+            match response.map_err(Error::unavailable)? {
+                Ok(response) => decode(&response),
+                // The request did not run: the node is stopping, or has left.
+                Err(ClusterError::Refused(_)) => Ok(Response::Refused),
+                Err(error) => Err(Error::unavailable(error)),
+            }
+        })
     }
 
     async fn handle(self: &Arc<Self>, request: Request) -> Response {

@@ -8,6 +8,7 @@ use crate::queue::Queue;
 use crate::state::{DATABASES, Database};
 use crate::{Error, SYSTEM, Session, Settings, worker};
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -133,14 +134,16 @@ impl Databases {
         })
     }
 
-    pub(crate) async fn current(&self, name: &str) -> Result<Current, Error> {
-        let tables = self.host.state().read(&self.system).await?;
-        let missing = || Error::new("3D000", format!("database {name:?} does not exist"));
-        Ok(Current {
-            name: name.to_owned(),
-            database: tables.get(&DATABASES, name)?.ok_or_else(missing)?,
-            revision: tables.revision(name)?,
-            tables,
+    pub(crate) fn current<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Current, Error>> {
+        Box::pin(async move {
+            let tables = self.host.state().read(&self.system).await?;
+            let missing = || Error::new("3D000", format!("database {name:?} does not exist"));
+            Ok(Current {
+                name: name.to_owned(),
+                database: tables.get(&DATABASES, name)?.ok_or_else(missing)?,
+                revision: tables.revision(name)?,
+                tables,
+            })
         })
     }
 

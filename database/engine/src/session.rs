@@ -296,7 +296,7 @@ impl Session {
                     } else {
                         lock && options.may_write
                     };
-                    let reply = Box::pin(self.call_remote(&node, &call, options, may_commit)).await;
+                    let reply = self.call_remote(&node, &call, options, may_commit).await;
                     reply.and_then(|output| rpc::decode(&output).map(Some))
                 }
                 Err(error) => Reply {
@@ -501,25 +501,27 @@ impl Session {
         Ok(response)
     }
 
-    async fn call_remote(
-        &mut self,
-        node: &NodeId,
-        call: &Request,
+    fn call_remote<'a>(
+        &'a mut self,
+        node: &'a NodeId,
+        call: &'a Request,
         options: Options,
         may_commit: bool,
-    ) -> Reply<bytes::Bytes> {
-        let error = match self.forward(node, call, options.timeout + COMMIT_TIMEOUT).await {
-            Ok(Response::Called(reply)) => return reply,
-            Err(error) if may_commit => Error::unknown_outcome(error),
-            _ => Error::new(
-                "40001",
-                format!("the primary of database {} has changed", self.name),
-            ),
-        };
-        Reply {
-            moved: true,
-            ..Reply::refused(error, options)
-        }
+    ) -> BoxFuture<'a, Reply<bytes::Bytes>> {
+        Box::pin(async move {
+            let error = match self.forward(node, call, options.timeout + COMMIT_TIMEOUT).await {
+                Ok(Response::Called(reply)) => return reply,
+                Err(error) if may_commit => Error::unknown_outcome(error),
+                _ => Error::new(
+                    "40001",
+                    format!("the primary of database {} has changed", self.name),
+                ),
+            };
+            Reply {
+                moved: true,
+                ..Reply::refused(error, options)
+            }
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use crate::attributes::{self, Posix};
 use crate::state::{Moved, RootChanged};
 use crate::tree::{Entry, IMPLICIT, Tree};
 use crate::{Change, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
+use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_event::TextMap;
@@ -233,34 +234,36 @@ impl<'a> Edit<'a> {
         Ok(self.batch.put(key, version)?)
     }
 
-    pub async fn commit(mut self) -> Result<()> {
-        let (share, bucket) = (self.tree.share, self.tree.bucket.id);
-        let transaction = || share.files.host.state().transaction(&share.caller);
-        if let Some(metadata) = self.root {
-            let mut transaction = transaction();
-            transaction.append(&share.bucket, &RootChanged { bucket, metadata })?;
-            return Ok(transaction.commit().await.map(drop)?);
-        }
-        if self.is_empty {
-            return Ok(());
-        }
-        // Removing the row of an implicit directory would renumber a later one at its original key.
-        let rows = self
-            .rows
-            .into_iter()
-            .filter(|(inode, keys)| inode & IMPLICIT == 0 || !keys.is_empty());
-        for inodes in rows.collect::<Vec<_>>().chunks(INODES_PER_EVENT) {
-            let mut transaction = transaction();
-            transaction.append(
-                &share.bucket,
-                &Moved {
-                    bucket,
-                    inodes: inodes.to_vec(),
-                },
-            )?;
-            self.batch.attach(transaction.into_events().await?);
-        }
-        Ok(self.batch.commit().await.map(drop)?)
+    pub fn commit(mut self) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let (share, bucket) = (self.tree.share, self.tree.bucket.id);
+            let transaction = || share.files.host.state().transaction(&share.caller);
+            if let Some(metadata) = self.root {
+                let mut transaction = transaction();
+                transaction.append(&share.bucket, &RootChanged { bucket, metadata })?;
+                return Ok(transaction.commit().await.map(drop)?);
+            }
+            if self.is_empty {
+                return Ok(());
+            }
+            // Removing the row of an implicit directory would renumber a later one at its original key.
+            let rows = self
+                .rows
+                .into_iter()
+                .filter(|(inode, keys)| inode & IMPLICIT == 0 || !keys.is_empty());
+            for inodes in rows.collect::<Vec<_>>().chunks(INODES_PER_EVENT) {
+                let mut transaction = transaction();
+                transaction.append(
+                    &share.bucket,
+                    &Moved {
+                        bucket,
+                        inodes: inodes.to_vec(),
+                    },
+                )?;
+                self.batch.attach(transaction.into_events().await?);
+            }
+            Ok(self.batch.commit().await.map(drop)?)
+        })
     }
 }
 

@@ -7,6 +7,7 @@ mod docs;
 mod files;
 mod hidden_tests;
 mod layers;
+mod profiles;
 
 pub use files::sources;
 pub use layers::packages;
@@ -42,6 +43,7 @@ fn check() -> Outcome<Findings> {
     files::check(&root, &mut findings)?;
     hidden_tests::check(&root, &packages, &mut findings)?;
     docs::check(&root, &packages, &mut findings)?;
+    profiles::check(&std::fs::read_to_string(root.join("Cargo.toml"))?, &mut findings);
     Ok(findings)
 }
 

@@ -6,6 +6,7 @@ use crate::backend::Upload;
 use crate::stripe::{self, Durability, Keep, Scheme, Stripe};
 use crate::unixfs::LEAF_BYTES;
 use crate::{Block, BlockError, Replicator};
+use futures::future::BoxFuture;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -172,18 +173,24 @@ impl BlockWriter {
     }
 
     /// Waits until all blocks are durable on this node and on the write quorum.
-    pub async fn finish(mut self) -> Result<Written, BlockError> {
-        let mut stripes = Ok(None);
-        if self.coding.is_some() {
-            (stripes, self) = blocking(move || (self.finish_coding(), self)).await;
-        }
-        let stripes = stripes?;
-        let replication = self.send_last_batch();
-        let pin = blocking(move || self.commit()).await?;
-        if let Some(mut replication) = replication {
-            replication.wait(0).await?;
-        }
-        Ok(Written { pin, stripes })
+    pub async fn finish(self) -> Result<Written, BlockError> {
+        self.finish_boxed().await
+    }
+
+    fn finish_boxed(mut self) -> BoxFuture<'static, Result<Written, BlockError>> {
+        Box::pin(async move {
+            let mut stripes = Ok(None);
+            if self.coding.is_some() {
+                (stripes, self) = blocking(move || (self.finish_coding(), self)).await;
+            }
+            let stripes = stripes?;
+            let replication = self.send_last_batch();
+            let pin = blocking(move || self.commit()).await?;
+            if let Some(mut replication) = replication {
+                replication.wait(0).await?;
+            }
+            Ok(Written { pin, stripes })
+        })
     }
 
     /// The blocking form of [`Self::finish`]. Do not call it on an async worker thread.

@@ -32,26 +32,27 @@ pub enum Needs {
 
 /// Finds the node, or opens the directory.
 pub async fn find(global: &Global, needs: Needs) -> Result<Client, Failure> {
-    match place(global)? {
-        Place::Server => Context::from_options(global)?.connect().await,
-        Place::Context(name) => {
-            Context::load(&name)?
-                .connect()
-                .await
-                .map_err(|failure| {
-                    match failure.is(codes::NOT_RUNNING) {
+    find_boxed(global, needs).await
+}
+
+fn find_boxed(global: &Global, needs: Needs) -> BoxFuture<'_, Result<Client, Failure>> {
+    Box::pin(async move {
+        match place(global)? {
+            Place::Server => Context::from_options(global)?.connect().await,
+            Place::Context(name) => Context::load(&name)?.connect().await.map_err(|failure| {
+                match failure.is(codes::NOT_RUNNING) {
                 true => failure.next(format!(
                     "check the node of context {name}, or run `stead context use local` to use this machine's"
                 )),
                 false => failure,
             }
-                })
+            }),
+            Place::Directory(_) => match global.connect_local {
+                Some(connect) => connect(global, needs).await,
+                None => Err(Failure::usage("this program requires --server")),
+            },
         }
-        Place::Directory(_) => match global.connect_local {
-            Some(connect) => connect(global, needs).await,
-            None => Err(Failure::usage("this program requires --server")),
-        },
-    }
+    })
 }
 
 /// The data directory that was given, if any. Fails for `--server` or a remote context.

@@ -61,6 +61,14 @@ pub struct Ext {
     pub version: u32,
 }
 
+/// Inlining the decoders of all kinds into one function makes the optimiser very slow.
+#[inline(never)]
+fn out_of_line<'de, T: Deserialize<'de>, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    T::deserialize(deserializer)
+}
+
 macro_rules! kinds {
     ($($variant:ident = $kind:literal,)*) => {
         /// What happened, by kind.
@@ -72,7 +80,7 @@ macro_rules! kinds {
         pub enum Body {
             $(
                 #[doc = concat!("`", $kind, "`")]
-                #[serde(rename = $kind)]
+                #[serde(rename = $kind, deserialize_with = "out_of_line")]
                 $variant($variant),
             )*
         }

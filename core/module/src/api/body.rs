@@ -3,6 +3,7 @@
 use super::ApiError;
 use axum::body::Body;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use http::HeaderMap;
 use stead_auth::sigv4::UNSIGNED_PAYLOAD;
@@ -77,25 +78,30 @@ pub async fn limited(headers: &HeaderMap, body: Body, max_bytes: usize) -> Resul
     read_verified(headers, body, max_bytes).await
 }
 
-#[stead_runtime::boxed]
-async fn read_verified(headers: &HeaderMap, body: Body, max_bytes: usize) -> Result<Bytes, ApiError> {
-    let mib = max_bytes >> 20;
-    let signed = signed_hash(headers)?;
-    let bytes = axum::body::to_bytes(body, max_bytes).await.map_err(|e| {
-        ApiError::invalid(format!(
-            "the request body is incomplete or exceeds {mib} MiB: {e}"
-        ))
-        .next(format!(
-            "send at most {mib} MiB; retry if the connection was interrupted"
-        ))
-    })?;
-    if let Some(signed) = signed
-        && cids::digest(&cids::raw(&bytes)) != Some(signed)
-    {
-        return Err(ApiError::invalid("the request body does not match its signature")
-            .next("sign the exact body, and check that no proxy modifies it"));
-    }
-    Ok(bytes)
+fn read_verified(
+    headers: &HeaderMap,
+    body: Body,
+    max_bytes: usize,
+) -> BoxFuture<'_, Result<Bytes, ApiError>> {
+    Box::pin(async move {
+        let mib = max_bytes >> 20;
+        let signed = signed_hash(headers)?;
+        let bytes = axum::body::to_bytes(body, max_bytes).await.map_err(|e| {
+            ApiError::invalid(format!(
+                "the request body is incomplete or exceeds {mib} MiB: {e}"
+            ))
+            .next(format!(
+                "send at most {mib} MiB; retry if the connection was interrupted"
+            ))
+        })?;
+        if let Some(signed) = signed
+            && cids::digest(&cids::raw(&bytes)) != Some(signed)
+        {
+            return Err(ApiError::invalid("the request body does not match its signature")
+                .next("sign the exact body, and check that no proxy modifies it"));
+        }
+        Ok(bytes)
+    })
 }
 
 /// A JSON document.

@@ -2,6 +2,7 @@
 
 use super::{State, StateError, Transaction};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
 use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
@@ -118,26 +119,28 @@ impl Transaction {
         self.blocks.protected.extend(blocks);
     }
 
-    #[stead_runtime::boxed]
-    async fn stage(&mut self, block: Block) -> Result<(), StateError> {
-        let (staged, cid) = (&mut self.blocks, block.cid);
-        let inline_bytes: usize = staged.inline.iter().map(|(_, bytes)| bytes.len()).sum();
-        let fits = inline_bytes + block.bytes.len() <= INLINE_MAX && staged.inline.len() < MAX_INLINE_BLOCKS;
-        if fits && staged.writer.is_none() {
-            staged.inline.push((cid, block.bytes));
-        } else {
-            let interrupted = std::mem::replace(&mut staged.interrupted, true);
-            let store = &self.state.host.context().store;
-            let writer = staged.writer.get_or_insert_with(|| store.writer());
-            // GC follows the links of pinned blocks, so children must reach the store before their parents.
-            for (cid, bytes) in std::mem::take(&mut staged.inline) {
-                writer.write(Block { cid, bytes }).await?;
+    fn stage(&mut self, block: Block) -> BoxFuture<'_, Result<(), StateError>> {
+        Box::pin(async move {
+            let (staged, cid) = (&mut self.blocks, block.cid);
+            let inline_bytes: usize = staged.inline.iter().map(|(_, bytes)| bytes.len()).sum();
+            let fits =
+                inline_bytes + block.bytes.len() <= INLINE_MAX && staged.inline.len() < MAX_INLINE_BLOCKS;
+            if fits && staged.writer.is_none() {
+                staged.inline.push((cid, block.bytes));
+            } else {
+                let interrupted = std::mem::replace(&mut staged.interrupted, true);
+                let store = &self.state.host.context().store;
+                let writer = staged.writer.get_or_insert_with(|| store.writer());
+                // GC follows the links of pinned blocks, so children must reach the store before their parents.
+                for (cid, bytes) in std::mem::take(&mut staged.inline) {
+                    writer.write(Block { cid, bytes }).await?;
+                }
+                writer.write(block).await?;
+                staged.interrupted = interrupted;
             }
-            writer.write(block).await?;
-            staged.interrupted = interrupted;
-        }
-        staged.protected.insert(cid);
-        Ok(())
+            staged.protected.insert(cid);
+            Ok(())
+        })
     }
 }
 
@@ -156,19 +159,30 @@ impl State {
         blob: Blob,
         range: Option<Range<u64>>,
     ) -> Result<BoxStream<'static, Result<Bytes, StateError>>, StateError> {
-        let store = self.host.context().store.clone();
-        let list = move || Leaves::new(|cid: &Cid| store.read(cid), blob.cid, blob.size, range).collect();
-        let (leaves, state): (Result<Vec<_>, _>, _) = (blocking(list).await, self.clone());
-        let read = move |leaf: Leaf| {
-            let state = state.clone();
-            async move {
-                let bytes = state.read_block(leaf.cid).await?;
-                let part = bytes.get(leaf.slice.start as usize..leaf.slice.end as usize);
-                Ok(bytes
-                    .slice_ref(part.ok_or_else(|| StateError::invalid("the blob is shorter than its size"))?))
-            }
-        };
-        Ok(stream::iter(leaves?).map(read).buffered(2).boxed())
+        self.stream_blob_boxed(blob, range).await
+    }
+
+    fn stream_blob_boxed(
+        &self,
+        blob: Blob,
+        range: Option<Range<u64>>,
+    ) -> BoxFuture<'_, Result<BoxStream<'static, Result<Bytes, StateError>>, StateError>> {
+        Box::pin(async move {
+            let store = self.host.context().store.clone();
+            let list = move || Leaves::new(|cid: &Cid| store.read(cid), blob.cid, blob.size, range).collect();
+            let (leaves, state): (Result<Vec<_>, _>, _) = (blocking(list).await, self.clone());
+            let read = move |leaf: Leaf| {
+                let state = state.clone();
+                async move {
+                    let bytes = state.read_block(leaf.cid).await?;
+                    let part = bytes.get(leaf.slice.start as usize..leaf.slice.end as usize);
+                    Ok(bytes.slice_ref(
+                        part.ok_or_else(|| StateError::invalid("the blob is shorter than its size"))?,
+                    ))
+                }
+            };
+            Ok(stream::iter(leaves?).map(read).buffered(2).boxed())
+        })
     }
 
     /// Reads a blob, or the part of it within `range`, into memory.

@@ -2,6 +2,7 @@
 
 use super::blocks::Staged;
 use super::{EventKind, FEATURE, Reader, Schema, State, StateError, feature};
+use futures::future::BoxFuture;
 use ipld_core::ipld::Ipld;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -134,44 +135,45 @@ impl Transaction {
         self.finish().await
     }
 
-    #[stead_runtime::boxed]
-    async fn finish(mut self) -> Result<(Position, Reader), StateError> {
-        if self.blocks.interrupted {
-            return Err(StateError::invalid(
-                "a block write of this transaction failed or was cancelled",
-            ));
-        }
-        wait_for_support(&self.state, self.required_features()?).await?;
-        let append = self.take_append()?;
-        if let Some(writer) = self.blocks.writer {
-            self.pins.push(Arc::new(writer.finish().await?));
-        }
-        let (pins, host) = (self.pins, self.state.host.clone());
-        let context = self.state.host.context();
-        let log = context.log().clone();
-        // A separate task keeps the blocks pinned until the outcome is known, even if the caller is cancelled.
-        let task = context
-            .tasks
-            .spawn(TaskKind::Connection, "module-commit", async move {
-                let result = log.append(append).await;
-                if matches!(result, Err(LogError::Unavailable(_))) && !pins.is_empty() {
-                    host.spawn("module-pins", async move {
-                        tokio::time::sleep(UNKNOWN_OUTCOME_GRACE).await;
-                        // Without a quorum, the outcome stays open.
-                        while log.caught_up().await.is_err() {
+    fn finish(mut self) -> BoxFuture<'static, Result<(Position, Reader), StateError>> {
+        Box::pin(async move {
+            if self.blocks.interrupted {
+                return Err(StateError::invalid(
+                    "a block write of this transaction failed or was cancelled",
+                ));
+            }
+            wait_for_support(&self.state, self.required_features()?).await?;
+            let append = self.take_append()?;
+            if let Some(writer) = self.blocks.writer {
+                self.pins.push(Arc::new(writer.finish().await?));
+            }
+            let (pins, host) = (self.pins, self.state.host.clone());
+            let context = self.state.host.context();
+            let log = context.log().clone();
+            // A separate task keeps the blocks pinned until the outcome is known, even if the caller is cancelled.
+            let task = context
+                .tasks
+                .spawn(TaskKind::Connection, "module-commit", async move {
+                    let result = log.append(append).await;
+                    if matches!(result, Err(LogError::Unavailable(_))) && !pins.is_empty() {
+                        host.spawn("module-pins", async move {
                             tokio::time::sleep(UNKNOWN_OUTCOME_GRACE).await;
-                        }
-                        drop(pins);
-                    });
-                }
-                result
-            });
-        let appended = task
-            .await
-            .map_err(|error| LogError::Unavailable(error.to_string()))??;
-        context.metrics.appended(appended.last + 1 - appended.first);
-        // Reports a fold that failed on these events.
-        Ok((appended.last, self.state.read_local(&self.caller)?))
+                            // Without a quorum, the outcome stays open.
+                            while log.caught_up().await.is_err() {
+                                tokio::time::sleep(UNKNOWN_OUTCOME_GRACE).await;
+                            }
+                            drop(pins);
+                        });
+                    }
+                    result
+                });
+            let appended = task
+                .await
+                .map_err(|error| LogError::Unavailable(error.to_string()))??;
+            context.metrics.appended(appended.last + 1 - appended.first);
+            // Reports a fold that failed on these events.
+            Ok((appended.last, self.state.read_local(&self.caller)?))
+        })
     }
 
     /// Returns the events for another append, such as a batch of objects. Their expected revisions apply to all of it.

@@ -15,6 +15,7 @@ pub use tls::connect as start_tls;
 use crate::boxed::{BoxedBody, box_body};
 use bytes::Bytes;
 use connect::Connector;
+use futures::future::BoxFuture;
 use http::header::HOST;
 use http::uri::{Authority, Scheme};
 use http::{HeaderValue, Request, Response, Uri};
@@ -84,22 +85,22 @@ impl Pool {
         Self { endpoint, client }
     }
 
-    #[stead_runtime::boxed]
-    async fn probe(&self) -> std::io::Result<()> {
-        self.endpoint.connect().await.map(drop)
+    fn probe(&self) -> BoxFuture<'_, std::io::Result<()>> {
+        Box::pin(async move { self.endpoint.connect().await.map(drop) })
     }
 
-    #[stead_runtime::boxed]
-    async fn send(&self, mut request: Request<BoxedBody>) -> Result<Response<Incoming>, HttpError> {
-        self.set_target(&mut request)
-            .map_err(|error| HttpError::Connect(error.to_string()))?;
-        self.client.request(request).await.map_err(|error| {
-            let message = error_chain(error.source().unwrap_or(&error));
-            if error.is_connect() {
-                HttpError::Connect(message)
-            } else {
-                HttpError::Transfer(message)
-            }
+    fn send(&self, mut request: Request<BoxedBody>) -> BoxFuture<'_, Result<Response<Incoming>, HttpError>> {
+        Box::pin(async move {
+            self.set_target(&mut request)
+                .map_err(|error| HttpError::Connect(error.to_string()))?;
+            self.client.request(request).await.map_err(|error| {
+                let message = error_chain(error.source().unwrap_or(&error));
+                if error.is_connect() {
+                    HttpError::Connect(message)
+                } else {
+                    HttpError::Transfer(message)
+                }
+            })
         })
     }
 

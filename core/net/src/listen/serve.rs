@@ -107,36 +107,42 @@ pub async fn serve<S: Service>(listener: Listener, service: S, options: ListenOp
 /// A [`Service`] without its type, so that hyper, h2 and TLS are compiled once.
 type Handler = Arc<dyn Fn(Peer, Request<Body>) -> BoxFuture<'static, Response<BoxedBody>> + Send + Sync>;
 
-#[stead_runtime::boxed]
-async fn serve_boxed(listener: Listener, service: Handler, options: ListenOptions, runtime: Runtime) {
-    let connections = Arc::new(Connections {
-        open: Mutex::default(),
-        gauge: runtime.metrics.connections(options.name),
-        draining: AtomicBool::new(false),
-        proxies: listener.proxies().clone(),
-        allowed: listener.allow_list().clone(),
-        acceptor: listener.tls().map(|tls| tls.acceptor(&["h2", "http/1.1"])),
-        http2_requests: Arc::new(Semaphore::new(
-            options.max_connections.min(Semaphore::MAX_PERMITS),
-        )),
-        options: options.clone(),
-    });
-    let mut shutdown = runtime.tasks.shutdown_signal();
-    let mut sweep = tokio::time::interval(SWEEP_EVERY);
-    sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            biased;
-            () = shutdown.wait() => break,
-            _ = sweep.tick() => connections.sweep(patience(&options, connections.count())),
-            accepted = listener.accept() => match accepted {
-                Ok(accepted) => admit(accepted, &service, &options, &runtime, &connections),
-                Err(error) => back_off(&error).await,
-            },
+fn serve_boxed(
+    listener: Listener,
+    service: Handler,
+    options: ListenOptions,
+    runtime: Runtime,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let connections = Arc::new(Connections {
+            open: Mutex::default(),
+            gauge: runtime.metrics.connections(options.name),
+            draining: AtomicBool::new(false),
+            proxies: listener.proxies().clone(),
+            allowed: listener.allow_list().clone(),
+            acceptor: listener.tls().map(|tls| tls.acceptor(&["h2", "http/1.1"])),
+            http2_requests: Arc::new(Semaphore::new(
+                options.max_connections.min(Semaphore::MAX_PERMITS),
+            )),
+            options: options.clone(),
+        });
+        let mut shutdown = runtime.tasks.shutdown_signal();
+        let mut sweep = tokio::time::interval(SWEEP_EVERY);
+        sweep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                biased;
+                () = shutdown.wait() => break,
+                _ = sweep.tick() => connections.sweep(patience(&options, connections.count())),
+                accepted = listener.accept() => match accepted {
+                    Ok(accepted) => admit(accepted, &service, &options, &runtime, &connections),
+                    Err(error) => back_off(&error).await,
+                },
+            }
         }
-    }
-    drop(listener);
-    drain(&connections, &options).await;
+        drop(listener);
+        drain(&connections, &options).await;
+    })
 }
 
 /// A broken connection is nothing; being out of file descriptors is waited out instead of spun on.

@@ -4,6 +4,7 @@ use super::bind::Accepted;
 use super::serve::back_off;
 use super::{ListenOptions, Listener, Peer, Runtime};
 use crate::tls::{Acceptor, TlsStream};
+use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use std::io;
 use std::time::Duration;
@@ -16,19 +17,20 @@ use tokio_util::task::AbortOnDropHandle;
 pub type Stream = Either<TcpStream, Box<TlsStream>>;
 
 /// Performs the TLS handshake if there is an acceptor.
-#[stead_runtime::boxed]
-pub(super) async fn handshake(
+pub(super) fn handshake(
     stream: TcpStream,
     acceptor: Option<&Acceptor>,
     timeout: Duration,
-) -> io::Result<Stream> {
-    let Some(acceptor) = acceptor else {
-        return Ok(Either::Left(stream));
-    };
-    // Boxed to keep the tasks of idle connections small.
-    let stream = tokio::time::timeout(timeout, Box::pin(acceptor.accept(stream))).await?;
-    let stream = stream.inspect_err(|error| tracing::debug!(%error, "TLS handshake failed"))?;
-    Ok(Either::Right(Box::new(stream)))
+) -> BoxFuture<'_, io::Result<Stream>> {
+    Box::pin(async move {
+        let Some(acceptor) = acceptor else {
+            return Ok(Either::Left(stream));
+        };
+        // Boxed to keep the tasks of idle connections small.
+        let stream = tokio::time::timeout(timeout, Box::pin(acceptor.accept(stream))).await?;
+        let stream = stream.inspect_err(|error| tracing::debug!(%error, "TLS handshake failed"))?;
+        Ok(Either::Right(Box::new(stream)))
+    })
 }
 
 /// Runs `handler` in its own task for each connection of a TCP listener, until shutdown. If the listener

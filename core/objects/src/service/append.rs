@@ -4,6 +4,7 @@ use super::ingest::Attached;
 use super::{ObjectError, Objects};
 use crate::Fence;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use stead_auth::Identity;
 use stead_event::{Body, Cid, Tenant, Timestamp};
 use stead_log::{Append, Appended, Draft, LogError, Precondition, Rejection};
@@ -52,41 +53,42 @@ impl Objects {
     }
 
     /// An append to another tenant's log: the system's, which has the keys.
-    #[stead_runtime::boxed]
-    pub(super) async fn append_to(
+    pub(super) fn append_to(
         &self,
         tenant: Tenant,
         require: Vec<Precondition>,
         events: Vec<Draft>,
         blocks: Vec<(Cid, Bytes)>,
-    ) -> Result<Appended, ObjectError> {
-        let context = self.context();
-        let has_packs = matches!(
-            &events[..],
-            [
-                Draft {
-                    body: Body::Ext(_),
-                    ..
-                },
-                _
-            ]
-        );
-        let append = Append {
-            node: None,
-            tenant,
-            require,
-            events,
-            blocks,
-        };
-        let appended = match context.log().append(append).await {
-            Err(LogError::Rejected(Rejection(Precondition::LogAt(_)))) if has_packs => {
-                let why = "the external store was removed or collected during the upload; try again";
-                return Err(ObjectError::Behind(why.into()));
-            }
-            appended => appended?,
-        };
-        context.metrics.appended(appended.last + 1 - appended.first);
-        Ok(appended)
+    ) -> BoxFuture<'_, Result<Appended, ObjectError>> {
+        Box::pin(async move {
+            let context = self.context();
+            let has_packs = matches!(
+                &events[..],
+                [
+                    Draft {
+                        body: Body::Ext(_),
+                        ..
+                    },
+                    _
+                ]
+            );
+            let append = Append {
+                node: None,
+                tenant,
+                require,
+                events,
+                blocks,
+            };
+            let appended = match context.log().append(append).await {
+                Err(LogError::Rejected(Rejection(Precondition::LogAt(_)))) if has_packs => {
+                    let why = "the external store was removed or collected during the upload; try again";
+                    return Err(ObjectError::Behind(why.into()));
+                }
+                appended => appended?,
+            };
+            context.metrics.appended(appended.last + 1 - appended.first);
+            Ok(appended)
+        })
     }
 
     /// An append of one event without blocks, for services that have authorized it themselves.

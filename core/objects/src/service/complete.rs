@@ -4,6 +4,7 @@ use super::checksum::{Algorithm, read_sum};
 use super::digest::{composite, joined, multipart_etag};
 use super::{CompleteRequest, CompletedPart, GetRequest, ObjectError, Objects, PutDone};
 use crate::Limits;
+use futures::future::BoxFuture;
 use std::collections::HashMap;
 use stead_auth::Caller;
 use stead_auth::access::Action;
@@ -53,8 +54,7 @@ impl Objects {
     }
 
     #[allow(clippy::too_many_arguments)] // one value each of the event that it appends
-    #[stead_runtime::boxed]
-    async fn append_complete(
+    fn append_complete(
         &self,
         request: CompleteRequest,
         upload: UploadRecord,
@@ -63,67 +63,69 @@ impl Objects {
         size: u64,
         etag: String,
         checksum: Option<Checksum>,
-    ) -> Result<PutDone, ObjectError> {
-        let CompleteRequest {
-            bucket,
-            key,
-            upload: id,
-            expect,
-            caller,
-            ..
-        } = request;
-        let Caller { identity, via } = caller;
-        let require = vec![
-            Precondition::UploadOpen {
-                bucket: bucket.clone(),
-                key: key.clone(),
-                upload: id.clone(),
-            },
-            Precondition::UploadParts {
-                upload: id.clone(),
-                parts: parts
-                    .iter()
-                    .map(|part| (part.number, part.etag.clone()))
-                    .collect(),
-            },
-        ];
-        let parts = parts.into_iter().map(
-            |PartRecord {
-                 number,
-                 size,
-                 checksum,
-                 salt,
-                 ..
-             }| Part {
-                salt,
-                number,
-                size,
+    ) -> BoxFuture<'_, Result<PutDone, ObjectError>> {
+        Box::pin(async move {
+            let CompleteRequest {
+                bucket,
+                key,
+                upload: id,
+                expect,
+                caller,
+                ..
+            } = request;
+            let Caller { identity, via } = caller;
+            let require = vec![
+                Precondition::UploadOpen {
+                    bucket: bucket.clone(),
+                    key: key.clone(),
+                    upload: id.clone(),
+                },
+                Precondition::UploadParts {
+                    upload: id.clone(),
+                    parts: parts
+                        .iter()
+                        .map(|part| (part.number, part.etag.clone()))
+                        .collect(),
+                },
+            ];
+            let parts = parts.into_iter().map(
+                |PartRecord {
+                     number,
+                     size,
+                     checksum,
+                     salt,
+                     ..
+                 }| Part {
+                    salt,
+                    number,
+                    size,
+                    checksum,
+                },
+            );
+            let put = ObjectPut {
+                encryption: upload.encryption,
+                acl: upload.acl,
+                hold: upload.hold,
+                owner: upload.owner,
+                retention: upload.retention,
+                bucket,
                 checksum,
-            },
-        );
-        let put = ObjectPut {
-            encryption: upload.encryption,
-            acl: upload.acl,
-            hold: upload.hold,
-            owner: upload.owner,
-            retention: upload.retention,
-            bucket,
-            checksum,
-            cid,
-            stripes,
-            etag,
-            headers: upload.headers,
-            key,
-            metadata: upload.metadata,
-            parts: parts.collect(),
-            size,
-            source: None,
-            tags: upload.tags,
-            upload: Some(id),
-            via,
-        };
-        self.append_put(&identity, put, require, expect, Default::default())
-            .await
+                cid,
+                stripes,
+                etag,
+                headers: upload.headers,
+                key,
+                metadata: upload.metadata,
+                parts: parts.collect(),
+                size,
+                source: None,
+                tags: upload.tags,
+                upload: Some(id),
+                via,
+            };
+            self.append_put(&identity, put, require, expect, Default::default())
+                .await
+        })
     }
 
     fn completed_before(&self, request: &CompleteRequest) -> Option<PutDone> {

@@ -8,6 +8,7 @@ use super::{
     Algorithm, BodyError, ChecksumSpec, CopyRequest, GetRequest, ObjectError, Objects, Protect, PutDone,
     Verify, rules,
 };
+use futures::future::BoxFuture;
 
 use futures::StreamExt;
 use std::pin::pin;
@@ -53,95 +54,107 @@ impl Objects {
         algorithm: Option<Algorithm>,
         list: &Wanted,
     ) -> Result<PutDone, ObjectError> {
-        let CopyRequest {
-            source_bucket,
-            source_key,
-            source_version,
-            source_at,
-            source_etag,
-            bucket,
-            key,
-            metadata,
-            tags,
-            lock,
-            protect,
-            source_customer_key,
-            as_one,
-            expect,
-            caller: Caller { identity, via },
-        } = request;
-        self.authorize_put(
-            &identity,
-            &bucket,
-            &key,
-            tags.as_ref().unwrap_or(&TextMap::new()),
-            lock,
-            list,
-        )?;
-        rules::key(&key)?;
-        let belongs = self.context().access().belongs(&identity, &bucket, list)?;
-        let same_place = source_bucket == bucket && source_key == key;
-        let current = source_version.is_none() && source_at.is_none();
-        let as_is = metadata.is_none() && tags.is_none() && matches!(protect, Protect::AsBucket);
-        if same_place && current && as_is {
-            let why = "a copy of an object onto itself must change its metadata, its tags or its encryption";
-            return Err(ObjectError::Invalid(why.into()));
-        }
-        let (record, pin) = self.pinned(&GetRequest {
-            who: &identity,
-            bucket: &source_bucket,
-            key: &source_key,
-            version: source_version.as_deref(),
-            at: source_at,
-            range: None,
-        })?;
-        if tags.is_none() && !record.tags.is_empty() && source_at.is_none() {
-            let ask = Ask::object(&identity, Action::GetObjectTagging, &source_bucket, &source_key);
-            self.context
-                .authorize_action(&ask.version(source_version.as_deref()))?;
-        }
-        check_source_etag(source_etag.as_deref(), &record.etag)?;
-        if let Some((_, metadata)) = &metadata {
-            check_metadata(&self.context().limits, metadata)?;
-        }
-        let (headers, metadata) =
-            metadata.unwrap_or_else(|| (record.headers.clone(), record.metadata.clone()));
-        let tags = tags.unwrap_or_else(|| record.tags.clone());
+        self.copy_listed_boxed(request, algorithm, list).await
+    }
 
-        check_tags(&self.context().limits, &tags)?;
-        let secret = self.secret_for(&bucket, protect)?;
-        let stored = self
-            .stored_as(&record, secret, source_customer_key.as_ref(), algorithm, as_one)
-            .await?;
-        // Each leaf has one replica, so the copy needs the parity until it is converted to its bucket's redundancy.
-        let stripes = record.stripes.filter(|_| record.cid == Some(stored.cid));
-        let source = source_name(&source_bucket, &source_key, record.version.as_deref());
-        let put = ObjectPut {
-            encryption: stored.encryption,
-            acl: belongs.acl,
-            hold: lock.hold,
-            owner: belongs.owner,
-            retention: lock.retention,
-            bucket,
-            checksum: stored.checksum,
-            cid: stored.cid,
-            stripes,
-            etag: stored.etag,
-            headers,
-            key,
-            metadata,
-            parts: stored.parts,
-            size: record.size,
-            source: Some(source),
-            tags,
-            upload: None,
-            via,
-        };
-        let done = self
-            .append_put(&identity, put, Vec::new(), expect, stored.attached)
-            .await;
-        drop((pin, stored.pin));
-        done
+    fn copy_listed_boxed<'a>(
+        &'a self,
+        request: CopyRequest,
+        algorithm: Option<Algorithm>,
+        list: &'a Wanted,
+    ) -> BoxFuture<'a, Result<PutDone, ObjectError>> {
+        Box::pin(async move {
+            let CopyRequest {
+                source_bucket,
+                source_key,
+                source_version,
+                source_at,
+                source_etag,
+                bucket,
+                key,
+                metadata,
+                tags,
+                lock,
+                protect,
+                source_customer_key,
+                as_one,
+                expect,
+                caller: Caller { identity, via },
+            } = request;
+            self.authorize_put(
+                &identity,
+                &bucket,
+                &key,
+                tags.as_ref().unwrap_or(&TextMap::new()),
+                lock,
+                list,
+            )?;
+            rules::key(&key)?;
+            let belongs = self.context().access().belongs(&identity, &bucket, list)?;
+            let same_place = source_bucket == bucket && source_key == key;
+            let current = source_version.is_none() && source_at.is_none();
+            let as_is = metadata.is_none() && tags.is_none() && matches!(protect, Protect::AsBucket);
+            if same_place && current && as_is {
+                let why =
+                    "a copy of an object onto itself must change its metadata, its tags or its encryption";
+                return Err(ObjectError::Invalid(why.into()));
+            }
+            let (record, pin) = self.pinned(&GetRequest {
+                who: &identity,
+                bucket: &source_bucket,
+                key: &source_key,
+                version: source_version.as_deref(),
+                at: source_at,
+                range: None,
+            })?;
+            if tags.is_none() && !record.tags.is_empty() && source_at.is_none() {
+                let ask = Ask::object(&identity, Action::GetObjectTagging, &source_bucket, &source_key);
+                self.context
+                    .authorize_action(&ask.version(source_version.as_deref()))?;
+            }
+            check_source_etag(source_etag.as_deref(), &record.etag)?;
+            if let Some((_, metadata)) = &metadata {
+                check_metadata(&self.context().limits, metadata)?;
+            }
+            let (headers, metadata) =
+                metadata.unwrap_or_else(|| (record.headers.clone(), record.metadata.clone()));
+            let tags = tags.unwrap_or_else(|| record.tags.clone());
+
+            check_tags(&self.context().limits, &tags)?;
+            let secret = self.secret_for(&bucket, protect)?;
+            let stored = self
+                .stored_as(&record, secret, source_customer_key.as_ref(), algorithm, as_one)
+                .await?;
+            // Each leaf has one replica, so the copy needs the parity until it is converted to its bucket's redundancy.
+            let stripes = record.stripes.filter(|_| record.cid == Some(stored.cid));
+            let source = source_name(&source_bucket, &source_key, record.version.as_deref());
+            let put = ObjectPut {
+                encryption: stored.encryption,
+                acl: belongs.acl,
+                hold: lock.hold,
+                owner: belongs.owner,
+                retention: lock.retention,
+                bucket,
+                checksum: stored.checksum,
+                cid: stored.cid,
+                stripes,
+                etag: stored.etag,
+                headers,
+                key,
+                metadata,
+                parts: stored.parts,
+                size: record.size,
+                source: Some(source),
+                tags,
+                upload: None,
+                via,
+            };
+            let done = self
+                .append_put(&identity, put, Vec::new(), expect, stored.attached)
+                .await;
+            drop((pin, stored.pin));
+            done
+        })
     }
 
     /// The bytes of a copy: those of its source, unless they are encrypted in another way.

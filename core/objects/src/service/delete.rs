@@ -1,6 +1,7 @@
 //! Deleting and tagging.
 
 use super::{DeleteDone, DeleteRequest, DeleteTarget, ObjectError, Objects, TagRequest, put, rules};
+use futures::future::BoxFuture;
 use stead_auth::access::Action;
 use stead_auth::{Caller, Identity};
 use stead_event::body::{ObjectDeleted, ObjectTagged, Versioning};
@@ -60,43 +61,44 @@ impl Objects {
         Err(ObjectError::Busy)
     }
 
-    #[stead_runtime::boxed]
-    async fn try_delete_many(
-        &self,
-        bucket: &str,
-        targets: &[DeleteTarget],
-        caller: &Caller,
-    ) -> Result<Vec<Result<DeleteDone, ObjectError>>, ObjectError> {
-        let mut require = vec![Precondition::BucketExists(bucket.to_owned())];
-        let mut events = Vec::with_capacity(targets.len());
-        let mut outcomes = Vec::with_capacity(targets.len());
-        {
-            let names = self.context().views.names()?;
-            let Some(record) = names.bucket(bucket)? else {
-                return Err(ObjectError::NoSuchBucket(bucket.to_owned()));
-            };
-            for target in targets {
-                let plan = self
-                    .authorize_delete(&caller.identity, bucket, target)
-                    .and_then(|()| self.plan_delete(&names, record.versioning, bucket, target, caller));
-                outcomes.push(plan.map(|plan| {
-                    let at = plan.event.as_ref().map(|_| events.len() as u64);
-                    events.extend(plan.event);
-                    require.extend(plan.require);
-                    (plan.done, at)
-                }));
+    fn try_delete_many<'a>(
+        &'a self,
+        bucket: &'a str,
+        targets: &'a [DeleteTarget],
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<Vec<Result<DeleteDone, ObjectError>>, ObjectError>> {
+        Box::pin(async move {
+            let mut require = vec![Precondition::BucketExists(bucket.to_owned())];
+            let mut events = Vec::with_capacity(targets.len());
+            let mut outcomes = Vec::with_capacity(targets.len());
+            {
+                let names = self.context().views.names()?;
+                let Some(record) = names.bucket(bucket)? else {
+                    return Err(ObjectError::NoSuchBucket(bucket.to_owned()));
+                };
+                for target in targets {
+                    let plan = self
+                        .authorize_delete(&caller.identity, bucket, target)
+                        .and_then(|()| self.plan_delete(&names, record.versioning, bucket, target, caller));
+                    outcomes.push(plan.map(|plan| {
+                        let at = plan.event.as_ref().map(|_| events.len() as u64);
+                        events.extend(plan.event);
+                        require.extend(plan.require);
+                        (plan.done, at)
+                    }));
+                }
             }
-        }
-        let first = if events.is_empty() {
-            0
-        } else {
-            self.append(require, events, Vec::new()).await?.first
-        };
-        let placed = |(done, at): (DeleteDone, Option<u64>)| DeleteDone {
-            position: at.map(|at| first + at),
-            ..done
-        };
-        Ok(outcomes.into_iter().map(|outcome| outcome.map(placed)).collect())
+            let first = if events.is_empty() {
+                0
+            } else {
+                self.append(require, events, Vec::new()).await?.first
+            };
+            let placed = |(done, at): (DeleteDone, Option<u64>)| DeleteDone {
+                position: at.map(|at| first + at),
+                ..done
+            };
+            Ok(outcomes.into_iter().map(|outcome| outcome.map(placed)).collect())
+        })
     }
 
     fn authorize_delete(

@@ -6,6 +6,7 @@
 use super::cipher::{self, Cipher, Protect, Secret};
 use super::{Content, Keep, ObjectError, Objects};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use md5::{Digest, Md5};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -269,54 +270,60 @@ impl Editor {
     /// Makes all blocks durable. The editor protects them from GC, so keep it until the content is committed. The commit
     /// must require a version with the original's bytes.
     pub async fn finish(&mut self) -> Result<Content, ObjectError> {
-        let size = self.size();
-        let whole = match self.leaves.len() {
-            0 | 1 => Some(self.read(0, size as usize).await?),
-            _ => None,
-        };
-        let md5 = whole.as_ref().map(|bytes| hex::encode(Md5::digest(bytes)));
-        let content = |cid, etag| Content {
-            etag,
-            cid,
-            size,
-            checksum: None,
-            parts: Vec::new(),
-            encryption: None,
-            stripes: None,
-            inline: None,
-        };
-        if let Some(mut bytes) = whole.filter(|bytes| bytes.len() <= INLINE_MAX) {
-            let (cipher, encryption) = self.objects.begin(self.secret.clone()).unzip();
-            cipher.inspect(|cipher| cipher.apply(0, &mut bytes));
-            let block = Block::raw(bytes.into());
-            return Ok(Content {
+        self.finish_boxed().await
+    }
+
+    fn finish_boxed(&mut self) -> BoxFuture<'_, Result<Content, ObjectError>> {
+        Box::pin(async move {
+            let size = self.size();
+            let whole = match self.leaves.len() {
+                0 | 1 => Some(self.read(0, size as usize).await?),
+                _ => None,
+            };
+            let md5 = whole.as_ref().map(|bytes| hex::encode(Md5::digest(bytes)));
+            let content = |cid, etag| Content {
+                etag,
+                cid,
+                size,
+                checksum: None,
+                parts: Vec::new(),
+                encryption: None,
+                stripes: None,
+                inline: None,
+            };
+            if let Some(mut bytes) = whole.filter(|bytes| bytes.len() <= INLINE_MAX) {
+                let (cipher, encryption) = self.objects.begin(self.secret.clone()).unzip();
+                cipher.inspect(|cipher| cipher.apply(0, &mut bytes));
+                let block = Block::raw(bytes.into());
+                return Ok(Content {
+                    encryption,
+                    inline: Some(block.bytes),
+                    ..content(block.cid, md5.unwrap_or_default())
+                });
+            }
+            let root = self.store_tree().await?;
+            let stripes = self.store_stripe_list().await?;
+            if let Some(writer) = self.writer.take() {
+                self.pins.push(writer.finish().await?.pin);
+            }
+            let mut parts = self.parts();
+            // The MD5 would require reading everything. The suffix tells S3 clients that this ETag is not one.
+            let etag = md5.unwrap_or_else(|| format!("{}{}", etag_prefix(&root), parts.len().max(1)));
+            let salt = parts.first().and_then(|part| part.salt.clone());
+            let encryption = self
+                .secret
+                .as_ref()
+                .zip(salt)
+                .map(|(secret, salt)| secret.describe(salt));
+            if parts.len() == 1 {
+                parts.clear();
+            }
+            Ok(Content {
+                parts,
                 encryption,
-                inline: Some(block.bytes),
-                ..content(block.cid, md5.unwrap_or_default())
-            });
-        }
-        let root = self.store_tree().await?;
-        let stripes = self.store_stripe_list().await?;
-        if let Some(writer) = self.writer.take() {
-            self.pins.push(writer.finish().await?.pin);
-        }
-        let mut parts = self.parts();
-        // The MD5 would require reading everything. The suffix tells S3 clients that this ETag is not one.
-        let etag = md5.unwrap_or_else(|| format!("{}{}", etag_prefix(&root), parts.len().max(1)));
-        let salt = parts.first().and_then(|part| part.salt.clone());
-        let encryption = self
-            .secret
-            .as_ref()
-            .zip(salt)
-            .map(|(secret, salt)| secret.describe(salt));
-        if parts.len() == 1 {
-            parts.clear();
-        }
-        Ok(Content {
-            parts,
-            encryption,
-            stripes,
-            ..content(root, etag)
+                stripes,
+                ..content(root, etag)
+            })
         })
     }
 

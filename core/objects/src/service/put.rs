@@ -137,63 +137,64 @@ impl Objects {
     }
 
     /// Appends a put whose blocks are stored or attached.
-    #[stead_runtime::boxed]
-    pub(super) async fn append_put(
-        &self,
-        who: &stead_auth::Identity,
+    pub(super) fn append_put<'a>(
+        &'a self,
+        who: &'a stead_auth::Identity,
         mut put: ObjectPut,
         mut require: Vec<Precondition>,
         expect: Option<Expect>,
         mut attached: Attached,
-    ) -> Result<PutDone, ObjectError> {
-        let (bucket, checksum) = (put.bucket.clone(), put.checksum.clone());
-        let (cid, etag, size) = (put.cid, put.etag.clone(), put.size);
-        let encrypted = put.encryption.as_ref().map(|encryption| encryption.holder);
-        require.insert(0, Precondition::BucketExists(bucket.clone()));
-        // Whoever asked for nothing to be there is never told that nothing is: the object that was in the way may
-        // be gone again by the time that this is looked at.
-        let expected = expect.as_ref().filter(|expect| **expect != Expect::Absent);
-        let expected = expected.map(|_| put.key.clone());
-        if let Some(expect) = expect {
-            require.push(Precondition::Object {
-                bucket: bucket.clone(),
-                key: put.key.clone(),
-                expect,
-            });
-        }
-        // The bucket may have been bound to a type during the upload.
-        if let Some(binding) = self.binding(&bucket)? {
-            attached.events = Box::pin(self.check_type(&binding, &mut put, &attached.blocks)).await?;
-        }
-        let asked = Lock {
-            retention: put.retention,
-            hold: put.hold,
-        };
-        let at = self.context().now();
-        put.retention = self.lock_of_put(&bucket, asked, at)?.retention;
-        self.check_quota(&bucket, [(&*put.key, Some(size))])?;
-        // An upload can outlast its access key.
-        self.context().check_not_revoked(who)?;
-        let draft = Draft {
-            at,
-            ..self.draft(who, put)
-        };
-        let event = draft.id;
-        let appended = match self.append_attached(who, require, draft, attached).await {
-            Err(ObjectError::Precondition(why)) => return Err(self.unmet(&bucket, expected, why)),
-            appended => appended?,
-        };
-        let version = self.version_of(&bucket, event)?;
-        Ok(PutDone {
-            cid,
-            etag,
-            size,
-            position: appended.last,
-            event,
-            at,
-            version,
-            checksum,
-            encrypted,
+    ) -> BoxFuture<'a, Result<PutDone, ObjectError>> {
+        Box::pin(async move {
+            let (bucket, checksum) = (put.bucket.clone(), put.checksum.clone());
+            let (cid, etag, size) = (put.cid, put.etag.clone(), put.size);
+            let encrypted = put.encryption.as_ref().map(|encryption| encryption.holder);
+            require.insert(0, Precondition::BucketExists(bucket.clone()));
+            // Whoever asked for nothing to be there is never told that nothing is: the object that was in the way may
+            // be gone again by the time that this is looked at.
+            let expected = expect.as_ref().filter(|expect| **expect != Expect::Absent);
+            let expected = expected.map(|_| put.key.clone());
+            if let Some(expect) = expect {
+                require.push(Precondition::Object {
+                    bucket: bucket.clone(),
+                    key: put.key.clone(),
+                    expect,
+                });
+            }
+            // The bucket may have been bound to a type during the upload.
+            if let Some(binding) = self.binding(&bucket)? {
+                attached.events = Box::pin(self.check_type(&binding, &mut put, &attached.blocks)).await?;
+            }
+            let asked = Lock {
+                retention: put.retention,
+                hold: put.hold,
+            };
+            let at = self.context().now();
+            put.retention = self.lock_of_put(&bucket, asked, at)?.retention;
+            self.check_quota(&bucket, [(&*put.key, Some(size))])?;
+            // An upload can outlast its access key.
+            self.context().check_not_revoked(who)?;
+            let draft = Draft {
+                at,
+                ..self.draft(who, put)
+            };
+            let event = draft.id;
+            let appended = match self.append_attached(who, require, draft, attached).await {
+                Err(ObjectError::Precondition(why)) => return Err(self.unmet(&bucket, expected, why)),
+                appended => appended?,
+            };
+            let version = self.version_of(&bucket, event)?;
+            Ok(PutDone {
+                cid,
+                etag,
+                size,
+                position: appended.last,
+                event,
+                at,
+                version,
+                checksum,
+                encrypted,
+            })
         })
     }
 

@@ -6,6 +6,7 @@ use crate::ReadContext;
 use crate::transfer::Lease;
 use crate::transfer::{BLOCK_BYTES, Batch, Download, FRAME_BYTES};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt, stream};
 use http_body::Frame;
 use std::collections::VecDeque;
@@ -243,47 +244,48 @@ impl Source {
         }
     }
 
-    #[stead_runtime::boxed]
-    async fn next(mut self) -> Result<Option<(Batch, Self)>, ObjectError> {
-        let context = self.context.clone();
-        let budget = context.transfers();
-        let mut work = budget.work(self.block_bytes).await;
-        let next = blocking(move || {
-            let (leaf, prefetched) = self
-                .ahead
-                .pop_front()
-                .or_else(|| Some((self.leaves.next()?, None)))?;
-            Some(leaf.map(|leaf| {
-                let block = self.context.store.read_here(&leaf.cid);
-                if block.is_err() && self.context.store.stored_size(&leaf.cid).is_some() {
-                    self.prefetch();
-                }
-                (block, leaf, prefetched, self)
-            }))
-        });
-        let Some((mut block, leaf, prefetched, source)) = next.await.transpose()? else {
-            return Ok(None);
-        };
-        let memory = leaf.size as usize;
-        if block.is_err() {
-            drop(work);
-            // A slow external store must not hold the budget of other reads. It limits its own requests.
-            if let Some(task) = prefetched
-                && let Ok((result, _lease)) = task.await
-            {
-                block = result;
-            } else if let Some(read) = context.store.read_external(&leaf.cid) {
-                block = read.await;
-            }
-            let _turn = match block.is_err() {
-                true => Some(budget.remote(memory).await),
-                false => None,
+    fn next(mut self) -> BoxFuture<'static, Result<Option<(Batch, Self)>, ObjectError>> {
+        Box::pin(async move {
+            let context = self.context.clone();
+            let budget = context.transfers();
+            let mut work = budget.work(self.block_bytes).await;
+            let next = blocking(move || {
+                let (leaf, prefetched) = self
+                    .ahead
+                    .pop_front()
+                    .or_else(|| Some((self.leaves.next()?, None)))?;
+                Some(leaf.map(|leaf| {
+                    let block = self.context.store.read_here(&leaf.cid);
+                    if block.is_err() && self.context.store.stored_size(&leaf.cid).is_some() {
+                        self.prefetch();
+                    }
+                    (block, leaf, prefetched, self)
+                }))
+            });
+            let Some((mut block, leaf, prefetched, source)) = next.await.transpose()? else {
+                return Ok(None);
             };
-            work = budget.work(memory).await;
-            block = context.store.or_fetch(&leaf.cid, block).await;
-        }
-        let pieces = vec![slice(&leaf.cid, block?, leaf.slice)?];
-        Ok(Some((Batch { pieces, memory, work }, source)))
+            let memory = leaf.size as usize;
+            if block.is_err() {
+                drop(work);
+                // A slow external store must not hold the budget of other reads. It limits its own requests.
+                if let Some(task) = prefetched
+                    && let Ok((result, _lease)) = task.await
+                {
+                    block = result;
+                } else if let Some(read) = context.store.read_external(&leaf.cid) {
+                    block = read.await;
+                }
+                let _turn = match block.is_err() {
+                    true => Some(budget.remote(memory).await),
+                    false => None,
+                };
+                work = budget.work(memory).await;
+                block = context.store.or_fetch(&leaf.cid, block).await;
+            }
+            let pieces = vec![slice(&leaf.cid, block?, leaf.slice)?];
+            Ok(Some((Batch { pieces, memory, work }, source)))
+        })
     }
 }
 
