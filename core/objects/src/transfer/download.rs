@@ -4,7 +4,6 @@ use super::spool::Spool;
 use super::{Budget, FRAME_BYTES, Lease, leased};
 use crate::ObjectError;
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
 use std::collections::VecDeque;
@@ -137,42 +136,40 @@ impl Download {
     }
 
     /// Reads the first batch, so that an error there can still become a status, and continues in a task.
-    pub fn start<'a>(
+    pub async fn start(
         source: BoxStream<'static, Result<Batch, ObjectError>>,
         length: Option<u64>,
-        budget: &'a Budget,
-        tasks: &'a Tasks,
-    ) -> BoxFuture<'a, Result<Self, ObjectError>> {
-        Box::pin(async move {
-            let mut producer = Producer {
-                budget: budget.clone(),
-                source: source.fuse().boxed(),
-                spool: None,
-                batches: 0,
-                last_batch: Instant::now(),
-            };
-            let ready = producer.next().await?;
-            let first: u64 = ready.iter().map(|frame| frame.len() as u64).sum();
-            let feed = length.is_none_or(|length| first < length).then(|| {
-                let (out, frames) = mpsc::channel(READ_AHEAD as usize);
-                let (requested, demand) = watch::channel(0);
-                tasks.spawn(TaskKind::Connection, "read-ahead", async move {
-                    tokio::select! {
-                        () = producer.run(&out, demand) => {}
-                        () = out.closed() => {}
-                    }
-                });
-                Feed {
-                    frames,
-                    requested,
-                    received: 0,
+        budget: &Budget,
+        tasks: &Tasks,
+    ) -> Result<Self, ObjectError> {
+        let mut producer = Producer {
+            budget: budget.clone(),
+            source: source.fuse().boxed(),
+            spool: None,
+            batches: 0,
+            last_batch: Instant::now(),
+        };
+        let ready = producer.next().await?;
+        let first: u64 = ready.iter().map(|frame| frame.len() as u64).sum();
+        let feed = length.is_none_or(|length| first < length).then(|| {
+            let (out, frames) = mpsc::channel(READ_AHEAD as usize);
+            let (requested, demand) = watch::channel(0);
+            tasks.spawn(TaskKind::Connection, "read-ahead", async move {
+                tokio::select! {
+                    () = producer.run(&out, demand) => {}
+                    () = out.closed() => {}
                 }
             });
-            Ok(Self {
-                remaining: length,
-                ready: ready.into(),
-                feed,
-            })
+            Feed {
+                frames,
+                requested,
+                received: 0,
+            }
+        });
+        Ok(Self {
+            remaining: length,
+            ready: ready.into(),
+            feed,
         })
     }
 
