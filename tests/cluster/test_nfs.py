@@ -145,6 +145,8 @@ def test_a_handle_from_after_a_backup_does_not_reach_another_file(cluster, node,
         return nfs, [nfs.create(nfs.mount(), f"{member.number}-{name}") for name in "abc"]
 
     node.run("backup", "create", tmp_path)
+    # A restore appends one event, and both clusters must reach the same position.
+    node.run("bucket", "create", "padding")
     _, lost = create(node)
     copy = restored(cluster, tmp_path)
     copy.stop()

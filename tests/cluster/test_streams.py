@@ -181,15 +181,15 @@ def test_rejected_events_become_dead_letters_and_can_be_retried(node):
     assert "subscribed" in log and secret not in log and "private-token" not in log
 
 
-def test_status_500_is_an_outage_unless_the_attempts_are_limited(node):
-    for name, options, expected in [("outage", [], [1, 2]), ("limited", ["--attempts", "5"], [2])]:
-        port, statuses = free_port(), iter([500] * 5)
-        node.run("subscription", "create", name, name, "--webhook", f"http://127.0.0.1:{port}/", *options)
-        with webhook(port, lambda _: next(statuses, 204)) as received:
-            append(node, name, 1, 2)
-            wait_for(lambda: subscription(node, name)["pending"] == 0)
-        assert [event["data"] for event in received] == expected
-        node.run("subscription", "delete", name)
+@pytest.mark.parametrize("name, options, expected", [("outage", [], [1, 2]), ("limited", ["--attempts", "5"], [2])])
+def test_status_500_is_an_outage_unless_the_attempts_are_limited(node, name, options, expected):
+    port, statuses = free_port(), iter([500] * 5)
+    node.run("subscription", "create", name, name, "--webhook", f"http://127.0.0.1:{port}/", *options)
+    with webhook(port, lambda _: next(statuses, 204)) as received:
+        append(node, name, 1, 2)
+        wait_for(lambda: subscription(node, name)["pending"] == 0)
+    assert [event["data"] for event in received] == expected
+    node.run("subscription", "delete", name)
 
 
 def test_a_users_webhook_stops_at_private_addresses_and_with_its_key(node):
