@@ -29,7 +29,7 @@ pub enum Attempt {
 
 /// The source and the receiver of one ordered series of messages.
 pub trait Consumer: Send {
-    /// What is sent in one attempt.
+    /// The payload of one attempt.
     type Message: Send + Sync;
     /// The shortest time between saves, each of which appends to the log.
     const SAVE_DELAY: Duration = Duration::ZERO;

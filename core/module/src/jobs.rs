@@ -27,7 +27,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_sec
 #[schemars(rename = "ScheduledJob")]
 #[non_exhaustive]
 pub struct Job {
-    /// What it does, such as `backup`.
+    /// The job type, such as `backup`.
     pub kind: String,
     /// The resource that it acts on. Each runs one job at a time.
     pub name: String,

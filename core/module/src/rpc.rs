@@ -20,7 +20,7 @@ use stead_event::NodeId;
 pub trait Rpc: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Unique among all modules, and the same in all releases.
     const NAME: &'static str;
-    /// What its handler returns.
+    /// The handler's response.
     type Response: Serialize + DeserializeOwned + Send;
 }
 
