@@ -1,4 +1,4 @@
-//! Records the Git commit for `stead version`. A build outside a checkout can set `STEAD_COMMIT`.
+//! Records the Git commit for `stead version`, and selects linker options for release builds.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,7 +12,36 @@ fn git(arguments: &[&str]) -> Option<String> {
     Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
 }
 
+/// Links an empty program with `option`, using the compiler, linker and flags of this build.
+fn linker_accepts(option: &str) -> Option<bool> {
+    let source = Path::new(&std::env::var_os("OUT_DIR")?).join("probe.rs");
+    std::fs::write(&source, "fn main() {}").ok()?;
+    let flags = std::env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
+    let output = Command::new(std::env::var_os("RUSTC")?)
+        .args(flags.split_terminator('\x1f'))
+        .args(std::env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")))
+        .args(["--target", &std::env::var("TARGET").ok()?])
+        .arg(format!("-Clink-arg={option}"))
+        .arg("-o")
+        .arg(source.with_extension(""))
+        .arg(source)
+        .output();
+    Some(output.ok()?.status.success())
+}
+
 fn main() {
+    record_commit();
+    // Each crate compiles its own copy of generic code. LLD and mold can merge the copies; GNU ld cannot.
+    let fold_identical_code = "-Wl,--icf=all";
+    if std::env::var("PROFILE").as_deref() == Ok("release")
+        && linker_accepts(fold_identical_code) == Some(true)
+    {
+        println!("cargo::rustc-link-arg-bins={fold_identical_code}");
+    }
+}
+
+/// A build outside a checkout can set `STEAD_COMMIT`.
+fn record_commit() {
     println!("cargo::rerun-if-env-changed=STEAD_COMMIT");
     // An unpacked archive may lie inside an unrelated repository.
     if std::env::var_os("STEAD_COMMIT").is_some() || !Path::new("../.git").exists() {

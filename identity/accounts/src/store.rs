@@ -2,6 +2,7 @@
 
 use crate::Result;
 use crate::errors::conflict;
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use std::marker::PhantomData;
 use stead_event::Tenant;
@@ -123,37 +124,56 @@ impl Store {
         caller: &Caller,
         mut build: impl FnMut(&mut Change) -> Result<T>,
     ) -> Result<T> {
-        // The socket has neither a tenant nor an address.
-        let caller_is_main = caller
-            .identity
-            .tenant()
-            .map_or(caller.via.remote.is_none(), |tenant| *tenant == Tenant::main());
         for _ in 0..MAX_ATTEMPTS {
-            self.host.context().caught_up().await?;
-            let _turn = self.turn.lock().await;
-            let (transaction, output) = {
-                let mut change = Change {
-                    rows: self.rows()?,
-                    transaction: self.host.system_state().transaction(caller),
-                    is_empty: true,
-                    caller_is_main,
-                };
+            let _turn = self.wait_for_turn().await?;
+            let (commit, output) = {
+                let mut change = self.begin(caller)?;
                 let output = build(&mut change)?;
-                if change.is_empty {
-                    return Ok(output);
-                }
-                (change.transaction, output)
+                (change.commit(), output)
             };
-            match transaction.commit().await {
-                Err(StateError::Conflict) => {}
-                result => return Ok(result.map(|_| output)?),
+            if commit.await? {
+                return Ok(output);
             }
         }
         Err(conflict("too many concurrent changes").next("try again"))
     }
+
+    fn wait_for_turn(&self) -> BoxFuture<'_, Result<tokio::sync::MutexGuard<'_, ()>>> {
+        Box::pin(async move {
+            self.host.context().caught_up().await?;
+            Ok(self.turn.lock().await)
+        })
+    }
+
+    fn begin(&self, caller: &Caller) -> Result<Change> {
+        Ok(Change {
+            rows: self.rows()?,
+            transaction: self.host.system_state().transaction(caller),
+            is_empty: true,
+            // The socket has neither a tenant nor an address.
+            caller_is_main: caller
+                .identity
+                .tenant()
+                .map_or(caller.via.remote.is_none(), |tenant| *tenant == Tenant::main()),
+        })
+    }
 }
 
 impl Change {
+    /// Returns `false` after a conflict.
+    fn commit(self) -> BoxFuture<'static, Result<bool>> {
+        let transaction = (!self.is_empty).then_some(self.transaction);
+        Box::pin(async move {
+            let Some(transaction) = transaction else {
+                return Ok(true);
+            };
+            match transaction.commit().await {
+                Err(StateError::Conflict) => Ok(false),
+                result => Ok(result.map(|_| true)?),
+            }
+        })
+    }
+
     /// Inserts or replaces a row.
     pub fn put<R: Row>(&mut self, action: &str, target: &str, row: &R) -> Result<()> {
         let (subject, audit) = self.prepare(action, target, row)?;

@@ -4,6 +4,7 @@ use crate::disk::Disk;
 use crate::service::{Current, Volumes};
 use crate::state::Attached;
 use crate::{DETACHED, IN_USE, checkpoint};
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -162,36 +163,42 @@ impl Volumes {
     }
 
     /// Attaches a volume to this node. It stays attached until the disk is stopped.
-    pub(crate) async fn attach(self: &Arc<Self>, caller: &Caller, name: &str) -> Result<Arc<Disk>, Failure> {
-        let claim = self.claim(name).await?;
-        self.recover(&claim, false).await?;
-        let journal = self.journals.create(&self.host, name, None).await?;
-        let commit = self.change(caller, name, |current, transaction| {
-            require_detached(current)?;
-            transaction.append(
-                name,
-                &Attached {
-                    journal: journal.clone(),
-                    sequence: 0,
-                },
-            )?;
-            Ok(current.volume.clone())
-        });
-        let volume = commit.await?;
-        let journal = Writer::start(self.journals.clone(), journal);
-        let disk = Arc::new(Disk::new(name, &volume, self.host.clone(), journal));
-        self.claims.0.lock().insert(name.to_owned(), Some(disk.clone()));
-        let opened = match volume.rbd {
-            Some(rbd) => self.open_rbd(&disk, rbd).await,
-            None => Ok(()),
-        };
-        self.host.tasks().spawn(
-            TaskKind::Background,
-            "volume",
-            checkpoint::run(self.clone(), disk.clone(), claim),
-        );
-        opened.inspect_err(|failure| drop(disk.stop(&failure.message)))?;
-        Ok(disk)
+    pub(crate) fn attach<'a>(
+        self: &'a Arc<Self>,
+        caller: &'a Caller,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Arc<Disk>, Failure>> {
+        Box::pin(async move {
+            let claim = self.claim(name).await?;
+            self.recover(&claim, false).await?;
+            let journal = self.journals.create(&self.host, name, None).await?;
+            let commit = self.change(caller, name, |current, transaction| {
+                require_detached(current)?;
+                transaction.append(
+                    name,
+                    &Attached {
+                        journal: journal.clone(),
+                        sequence: 0,
+                    },
+                )?;
+                Ok(current.volume.clone())
+            });
+            let volume = commit.await?;
+            let journal = Writer::start(self.journals.clone(), journal);
+            let disk = Arc::new(Disk::new(name, &volume, self.host.clone(), journal));
+            self.claims.0.lock().insert(name.to_owned(), Some(disk.clone()));
+            let opened = match volume.rbd {
+                Some(rbd) => self.open_rbd(&disk, rbd).await,
+                None => Ok(()),
+            };
+            self.host.tasks().spawn(
+                TaskKind::Background,
+                "volume",
+                checkpoint::run(self.clone(), disk.clone(), claim),
+            );
+            opened.inspect_err(|failure| drop(disk.stop(&failure.message)))?;
+            Ok(disk)
+        })
     }
 
     /// Disconnects the client, if there is one, and moves all writes into the image.
