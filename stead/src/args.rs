@@ -17,12 +17,12 @@ mod plan;
 mod service;
 mod upkeep;
 
-pub use backup::BackupCommand;
+pub use backup::{BackupCommand, BackupRestore};
 pub use bench::{BenchCommand, BenchHost};
 pub use clock::{Clock, ClockCommand};
 pub use config::{ConfigApply, ConfigCommand, ConfigDiff, ConfigSet, ConfigShow};
 pub use context::ContextCommand;
-pub use data::{AtArg, BucketCommand, Cat, Cp, Ls, Rm};
+pub use data::{AtArg, BucketCommand, Cat, Cp, Ls, Rm, Undelete};
 pub use disk::DiskCommand;
 pub use drill::Drill;
 pub use guide::Guide;
@@ -67,6 +67,7 @@ pub fn parser(modules: &Registry) -> clap::Command {
     let program = modules
         .declared::<Commands>()
         .fold(core, |program, (_, commands)| commands.add_to(program));
+    let program = crate::commands::confirmations(modules).add_to(program);
     crate::help::grouped(with_list_aliases(program), modules)
         .about(ABOUT)
         .long_about(None)
@@ -125,11 +126,13 @@ use `stead cluster stop`.")]
     Cat(Cat),
     /// Delete objects
     Rm(Rm),
+    /// Bring deleted objects back
+    Undelete(Undelete),
     /// Show or verify the event log, or sign a checkpoint
     Log(LogCommand),
-    /// Show the history of an object or bucket
+    /// Show the history of an object or any resource
     History(History),
-    /// Show the event that created an object, with a proof and its causes
+    /// Show the last change to an object or resource, with a proof and its causes
     Why(Why),
     /// Create, verify and restore backups of the whole cluster
     #[command(

@@ -11,9 +11,11 @@ mod clock;
 mod cluster;
 mod cluster_status;
 mod config;
+mod confirm;
 mod console;
 mod context;
 mod cp;
+mod deleted;
 mod disk;
 mod doctor;
 mod drill;
@@ -44,11 +46,24 @@ mod versions;
 use crate::args::{BenchCommand, Command, Global, LogSubcommand, Up, parser};
 use crate::failure::Failure;
 use clap::{ArgMatches, FromArgMatches};
+use stead_cli::confirm::Confirmations;
 use stead_cli::{Commands, path, progress};
 use stead_module::Registry;
 
+/// The commands that ask before they destroy data.
+pub fn confirmations(modules: &Registry) -> Confirmations<'_> {
+    Confirmations::new(modules, &confirm::COMMANDS)
+}
+
 /// Runs a command and returns its exit code.
 pub async fn run(modules: &Registry, global: &Global, matches: &ArgMatches) -> Result<u8, Failure> {
+    let hint = confirmations(modules).check(global, matches).await?;
+    let code = dispatch(modules, global, matches).await?;
+    hint.into_iter().for_each(crate::output::aside);
+    Ok(code)
+}
+
+async fn dispatch(modules: &Registry, global: &Global, matches: &ArgMatches) -> Result<u8, Failure> {
     for (_, commands) in modules.declared::<Commands>() {
         if let Some(command) = commands.run(global, matches) {
             return command.await;
@@ -67,6 +82,7 @@ pub async fn run(modules: &Registry, global: &Global, matches: &ArgMatches) -> R
         Command::Cp(args) => cp::run(global, &args).await,
         Command::Cat(args) => cat::run(global, &args).await,
         Command::Rm(args) => rm::run(global, &args).await,
+        Command::Undelete(args) => deleted::undelete(global, &args).await,
         Command::Log(args) => match args.command {
             None => log::show(global, &args.show).await,
             Some(LogSubcommand::Verify(verify)) => log::verify(global, &verify).await,

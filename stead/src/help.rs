@@ -14,7 +14,7 @@ const GROUPS: &[(Group, &str, &[&str])] = &[
     (
         Group::Data,
         "Data",
-        &["bucket", "ls", "cp", "cat", "rm", "history", "why"],
+        &["bucket", "ls", "cp", "cat", "rm", "undelete", "history", "why"],
     ),
     (
         Group::Cluster,

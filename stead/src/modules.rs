@@ -15,6 +15,7 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_tls::TlsModule)
         .module(stead_identity::IdentityModule)
         .module(stead_module_power::PowerModule)
+        .module(stead_resources::ResourcesModule::default())
         .module(stead_stores::StoresModule)
         .module(stead_backups::BackupsModule)
         .module(stead_locks::LocksModule)

@@ -66,6 +66,8 @@ def node():
         node.cid = node.s3().put_object(Bucket="box", Key="key", Body=CANARY)["ResponseMetadata"]["HTTPHeaders"][
             "x-stead-cid"
         ]
+        node.run("db", "create", "deleted")
+        node.run("db", "delete", "deleted")
         node.run("db", "create", "box")
         sql(node, "box", f"create table key (a); insert into key values ('{CANARY}')")
         node.run("volume", "create", "box", "--size", "1M")
@@ -107,6 +109,7 @@ def request_for(node, method, path):
         "upload": "0" * 32,
         "cid": node.cid,
         "job": "check",
+        "kind": "db",
     }
     names |= {"access_key": node.ready["access_key"], "code": "STEAD-0101", "guide": "outage"}
     query = f"time=2020-01-01T00%3A00%3A00Z&bucket=box&key=key&path=box%2Fkey&stream=bucket%2Fbox&format=csv&user=box&action=s3%3AListBucket&resource=box&of=box%2Fkey&fencing_token={node.lock}"
@@ -117,6 +120,9 @@ def request_for(node, method, path):
         "databases/{name}/sql": {"sql": "select * from key"},
         "databases/{name}": {"history_secs": 0} if method == "PUT" else {},
         "locks/{name}": {"token": node.lock} if method == "PUT" else {},
+        "databases/{name}/rewind": {"at": "2020-01-01T00:00:00Z"},
+        "trash/purge": {"resource": "db/deleted"},
+        "trash/restore": {"resource": "db/deleted"},
         "secrets/{name}": {"value": "x"},
         "streams/{stream}": {"events": [{"type": "Added", "data": 1}]},
         "subscriptions/{name}": {"source": "box"},

@@ -12,7 +12,7 @@ from compute import SETTINGS, build_probe, compute_cluster
 from conftest import made
 from kinds import KINDS, NO_DATA, Dataset
 from kinds.buckets import ErasureCoded, ExternalStore
-from kinds.data_models import Redis, Sql, TenantSql, Volumes
+from kinds.data_models import Redis, Sql, TenantSql, Trash, Volumes
 from kinds.services import FencingTokens
 from nodes import wait_for
 from storage import MIB
@@ -103,6 +103,13 @@ def kill(*nodes):
         node.kill()
 
 
+def free_now(data, node):
+    """The trash must survive ordinary GC, but `--free-now` empties it."""
+    node.run("gc", "--grace", "0s", limit=TIMEOUT)
+    data.kinds[Trash].restore(node)
+    node.run("gc", "--free-now", limit=TIMEOUT)
+
+
 def rotate_keys(*nodes):
     def has_new_credential(node):
         root = json.loads(Path(node.data, "root.json").read_text())
@@ -126,11 +133,11 @@ def crash(cluster, data, node):
 
 
 def collect_garbage(cluster, data, node):
-    node.run("gc", "--free-now", limit=TIMEOUT)
+    free_now(data, node)
     data.check(node, "GC")
     node.kill()
     start(node, options=())
-    node.run("gc", "--free-now", limit=TIMEOUT)
+    free_now(data, node)
     # Cached machine code would hide the loss of a function's component.
     shutil.rmtree(Path(node.data, "functions"))
     return restart(cluster, data, node)
@@ -222,7 +229,7 @@ def replace_a_node(cluster, data, first, second, third):
 
 def kill_all(cluster, data, writer, *others):
     """Runs GC first, which must keep the parity and replicas that the writer's absence requires."""
-    writer.run("gc", "--free-now", limit=TIMEOUT)
+    free_now(data, writer)
     data.write(writer, "GC", only=[Volumes, Sql, TenantSql, Redis])
     kill(writer, *others)
     start(*others)

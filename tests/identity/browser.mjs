@@ -226,7 +226,9 @@ const scenarios = {
     await refused(oidc.refreshTokenGrant(config, first.refresh_token), /revoked/);
 
     const second = await oidc.authorizationCodeGrant(elsewhere, ...await authorize());
+    const { logs } = stead('status');
     const refreshed = await oidc.refreshTokenGrant(config, second.refresh_token);
+    assert.deepEqual(stead('status').logs, logs, 'a refresh appends no event');
     await refused(oidc.refreshTokenGrant(elsewhere, second.refresh_token), /already been used/);
     await refused(oidc.refreshTokenGrant(config, refreshed.refresh_token), /revoked/);
 

@@ -12,6 +12,7 @@ import { aws, equal, finish, holds, link, stead, steadJson, step } from './harne
 import { everyPage, look } from './pages.mjs';
 import { bucketTools } from './buckets.mjs';
 import { databases } from './databases.mjs';
+import { trash } from './trash.mjs';
 import { keySignIn } from './signin.mjs';
 import { hostile } from './hostile.mjs';
 import { mirrors } from './mirrors.mjs';
@@ -203,7 +204,7 @@ await step('several are downloaded as a zip, deleted, and brought back', async (
   await go('/object?b=photos&k=plan.txt', 'plan.txt');
   await page.getByRole('button', { name: 'Restore', exact: true }).click();
   await page.locator('.preview pre').getByText('first draft').waitFor();
-  await page.locator('.timeline li').first().getByText('deleted a version of').waitFor();
+  await page.locator('.timeline li').first().getByText('deleted version').waitFor();
   await go('/bucket?b=photos', 'photos');
   await page.getByLabel('Show deleted').check();
   await row('dropped.txt').getByText('deleted').waitFor();
@@ -343,6 +344,7 @@ await step('guides are listed and read, and the one about outages says how the n
 await hostile({ page, origin, wrong, step });
 await bucketTools(browser, origin);
 await databases(browser, origin);
+await trash(browser, origin);
 await keySignIn(browser);
 await everyPage({ browser, context, origin, step, shots: SHOTS });
 await power({ browser, step });

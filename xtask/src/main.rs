@@ -109,6 +109,8 @@ Benchmarks (complete runs update docs/benchmarks.md):
       Databases against PostgreSQL and Valkey; failover, memory and log growth
   bench overwrites [--minutes N] [--smoke]
       Disk use of volumes, SQL and Redis under 20 minutes of overwrites
+  bench resources [--smoke]
+      `du` with a million objects, and the restore of one database
   bench console [--rounds N]
       First paint and transfer size of the overview page in Chromium
   bench mirror [--part NAME]...

@@ -55,6 +55,12 @@ pub struct AppsModule;
 impl Module for AppsModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("apps", "Runs the containers of apps and jobs")
+            .outbound()
+            .declare(stead_cli::Confirmation::trashes("app down", "app"))
+            .declare(stead_cli::Confirmation::destroys(
+                "job rm",
+                "This cancels job {name} and deletes its logs.",
+            ))
             .needs_keys()
             .declare(Requirement::Root)
             .declare(stead_scheduler::required_programs(Some(Containers.programs())))

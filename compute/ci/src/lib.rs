@@ -8,6 +8,7 @@ mod builtin;
 mod cli;
 mod driver;
 mod output;
+mod resource;
 mod runner;
 mod state;
 
@@ -22,7 +23,8 @@ pub struct CiModule;
 #[async_trait]
 impl Module for CiModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("ci", "Runs pipelines, and accepts their webhooks")
+        resource::declare(Manifest::new("ci", "Runs pipelines, and accepts their webhooks"))
+            .outbound()
             .needs_keys()
             .declare(Requirement::Root)
             .declare(stead_scheduler::required_programs(Some(vec![driver::GIT])))

@@ -10,7 +10,7 @@ use stead_module::{Failure, Host, codes};
 use stead_scheduler::{NOT_FOUND, Scheduler, Submission, invalid};
 use stead_workload::{Definition, Kind, Needs, Service, Spec, Task, check_name};
 
-const PIPELINES: Table<Row> = Table::new("pipelines");
+pub const PIPELINES: Table<Row> = Table::new("pipelines");
 const MAX_PIPELINES: usize = 200;
 /// Leaves room for a run's number in its name.
 const MAX_NAME_BYTES: usize = 30;
@@ -108,9 +108,9 @@ impl Pipelines {
             .map_err(|error| Failure::new(codes::UNAVAILABLE, error.to_string()))
     }
 
-    /// Creates or replaces a pipeline, and returns its webhook secret, which a replacement keeps.
-    pub async fn configure(&self, caller: &Caller, pipeline: Pipeline) -> Result<String, Failure> {
-        let (context, url) = (self.host.context(), &pipeline.repository);
+    /// Checks everything but its secrets.
+    pub fn check(&self, pipeline: &Pipeline) -> Result<(), Failure> {
+        let url = &pipeline.repository;
         check_name(&pipeline.name)
             .and(pipeline.apps.iter().try_for_each(|app| check_name(app)))
             .map_err(invalid)?;
@@ -149,7 +149,13 @@ impl Pipelines {
         ];
         rules
             .iter()
-            .try_for_each(|(holds, problem)| holds.then_some(()).ok_or_else(|| invalid(*problem)))?;
+            .try_for_each(|(holds, problem)| holds.then_some(()).ok_or_else(|| invalid(*problem)))
+    }
+
+    /// Creates or replaces a pipeline, and returns its webhook secret, which a replacement keeps.
+    pub async fn configure(&self, caller: &Caller, pipeline: Pipeline) -> Result<String, Failure> {
+        let context = self.host.context();
+        self.check(&pipeline)?;
         for name in pipeline.secrets.iter().chain(&pipeline.credentials) {
             self.scheduler.secret(&self.system, name)?;
         }

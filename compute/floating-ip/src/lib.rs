@@ -65,6 +65,8 @@ impl Module for FloatingIpModule {
         let schema =
             Schema::new(1).on::<Claimed>(|tables, event| tables.put(&HOLDER, NAME, &event.data.node));
         Manifest::new(NAME, "Keeps one LAN address on a working node")
+            .outbound()
+            .sentences("", &[("claimed", "moved the floating IP address to node {node}")])
             .needs_keys()
             .declare(Requirement::Root)
             .declare(Requirement::Programs(PROGRAMS.into()))

@@ -7,6 +7,7 @@ mod api;
 mod cli;
 mod events;
 mod outgoing;
+mod resource;
 mod runtime;
 mod schedule;
 mod server;
@@ -45,7 +46,8 @@ pub struct FunctionsModule;
 #[async_trait]
 impl Module for FunctionsModule {
     fn manifest(&self) -> Manifest {
-        let manifest = Manifest::new(NAME, "Runs WebAssembly functions")
+        let manifest = resource::declare(Manifest::new(NAME, "Runs WebAssembly functions"))
+            .outbound()
             .listen("http", 7390)
             .declare(Requirement::ExecutableMemory)
             .state(state::schema())

@@ -10,6 +10,7 @@ mod collect;
 mod manifest;
 mod reference;
 mod resolve;
+mod resource;
 mod state;
 mod store;
 mod upstream;
@@ -68,7 +69,7 @@ pub struct ImagesModule;
 #[async_trait]
 impl Module for ImagesModule {
     fn manifest(&self) -> Manifest {
-        let manifest = Manifest::new("images", "Container images")
+        let manifest = resource::declare(Manifest::new("images", "Container images"))
             .always_on()
             .needs_keys()
             .settings::<Settings>()

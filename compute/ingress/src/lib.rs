@@ -18,6 +18,7 @@ pub struct IngressModule;
 impl Module for IngressModule {
     fn manifest(&self) -> Manifest {
         Manifest::new(NAME, "Routes HTTP and HTTPS requests to apps")
+            .outbound()
             .listen("http", 7380)
             .declare(Requirement::Root)
             .declare(stead_scheduler::required_programs(None))

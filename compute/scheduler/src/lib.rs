@@ -10,6 +10,7 @@ pub mod cli;
 mod coordinator;
 mod driver;
 mod monitor;
+mod resource;
 mod rpc;
 mod service;
 mod state;
@@ -89,10 +90,11 @@ pub struct ComputeModule;
 #[async_trait]
 impl Module for ComputeModule {
     fn manifest(&self) -> Manifest {
-        let manifest = Manifest::new(
+        let manifest = resource::declare(Manifest::new(
             "compute",
             "The scheduler of apps, jobs, virtual machines and pipelines",
-        )
+        ))
+        .outbound()
         .always_on()
         .settings::<Settings>()
         .state(state::schema())

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use stead_module::auth::{Caller, Identity};
+use stead_module::resources::trash;
 use stead_module::state::{Position, StateError, Transaction};
 use stead_module::{Failure, Host, codes};
 use stead_volumes::Reservations;
@@ -355,7 +356,20 @@ impl Scheduler {
 
     /// Stops and deletes a workload in the background. Its volumes stay.
     pub(crate) async fn remove(&self, caller: &Caller, kind: Kind, name: &str) -> Result<(), Failure> {
-        self.change(caller, kind, name, |_, _, transaction| {
+        let has_trash = !kind.is_batch() && trash::is_available(&self.host).await;
+        self.change(caller, kind, name, |_, workload, transaction| {
+            if has_trash && workload.status.phase != Phase::Removing {
+                let mut entry = trash::Entry::new(&kind.to_string(), name, 0);
+                let volumes = std::collections::BTreeSet::from_iter(
+                    workload.active_services().flat_map(|service| &service.volumes),
+                );
+                entry.needs = volumes
+                    .into_iter()
+                    .map(|volume| format!("volume/{volume}"))
+                    .collect();
+                entry.privileged = workload.revisions.iter().any(|revision| revision.privileged);
+                trash::keep(transaction, &entry)?;
+            }
             Ok(transaction.append(SUBJECT, &Removing { key: key(kind, name) })?)
         })
         .await

@@ -1,7 +1,8 @@
 //! Events and tables. All events have one subject, so every decision sees all reservations, ports and addresses.
 
 use serde::{Deserialize, Serialize};
-use stead_module::state::{Blob, Cid, Schema, StateError, Table, Writer};
+use stead_module::resources::trash;
+use stead_module::state::{Blob, Cid, Position, Schema, StateError, Table, Writer};
 use stead_workload::{Change, Kind, Phase, Revision, Workload};
 
 pub const SUBJECT: &str = "workloads";
@@ -69,8 +70,57 @@ fn prune(tables: &mut Writer<'_, '_>, key: &str, kept: &[Revision]) -> Result<()
     Ok(())
 }
 
+/// An app or a virtual machine in the trash.
+#[derive(Serialize, Deserialize)]
+pub struct Trashed {
+    pub workload: Workload,
+    payloads: Vec<(u32, Payload)>,
+}
+
+impl trash::Contents for Trashed {
+    fn capture(tables: &Writer<'_, '_>, entry: &trash::Entry) -> Result<Self, StateError> {
+        let (key, mut payloads) = (entry.resource(), Vec::new());
+        let workload = tables
+            .get(&WORKLOADS, &key)?
+            .ok_or_else(|| StateError::invalid("the workload does not exist"))?;
+        for Revision { number, .. } in &workload.revisions {
+            payloads.extend(
+                tables
+                    .get(&PAYLOADS, format!("{key}@{number}"))?
+                    .map(|payload| (*number, payload)),
+            );
+        }
+        Ok(Self { workload, payloads })
+    }
+
+    /// A workload keeps its name, which its tasks and volumes contain.
+    fn restore(self, tables: &mut Writer<'_, '_>, _: &str, id: Position) -> Result<(), StateError> {
+        let others = tables.scan(&WORKLOADS, b"", None, usize::MAX)?;
+        let is_free = |network: &u8| {
+            others
+                .iter()
+                .all(|(_, other)| other.is_finished() || other.network != *network)
+        };
+        let network = (crate::submit::FIRST_NETWORK..=u8::MAX)
+            .find(is_free)
+            .ok_or_else(|| StateError::invalid("no network is free"))?;
+        let mut workload = Workload {
+            id,
+            network,
+            instances: Vec::new(),
+            ..self.workload
+        };
+        workload.roll_to(workload.status.current);
+        let key = key(workload.kind, &workload.name);
+        for (number, payload) in &self.payloads {
+            tables.put(&PAYLOADS, format!("{key}@{number}"), payload)?;
+        }
+        tables.put(&WORKLOADS, key, &workload)
+    }
+}
+
 pub fn schema() -> Schema {
-    Schema::new(1)
+    trash::with_trash::<Trashed>(Schema::new(1))
         .on::<Deployed>(|tables, event| {
             let Deployed {
                 kind,

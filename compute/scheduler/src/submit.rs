@@ -15,9 +15,9 @@ use stead_module::{Failure, codes};
 use stead_volumes::Volumes;
 use stead_workload::{Definition, Kind, MountKind, Node, Restart, Revision, Spec, Usage, check_name, place};
 
-const DEFAULT_TIMEOUT_SECS: u64 = 300;
+pub const DEFAULT_TIMEOUT_SECS: u64 = 300;
 /// The lower networks hold the nodes' addresses.
-const FIRST_NETWORK: u8 = 4;
+pub const FIRST_NETWORK: u8 = 4;
 const MAX_QUEUED: usize = 10;
 
 /// A request to run a workload.
@@ -53,7 +53,7 @@ fn same_revision(snapshot: &Snapshot, kind: Kind, name: &str, revision: &Revisio
 }
 
 /// The network of a new or updated workload, if the revision may be added.
-fn admit(
+pub fn admit(
     snapshot: &Snapshot,
     caller: &Caller,
     kind: Kind,
@@ -235,19 +235,21 @@ impl Scheduler {
             admit(&snapshot, caller, kind, &name, &revision)?;
             let is_new = same_revision(&snapshot, kind, &name, &revision).is_none();
             if !dry_run {
-                self.commit(caller, kind, &name, revision, spec).await?;
+                self.commit(caller, kind, &name, revision, spec, &[]).await?;
             }
             Ok(is_new)
         })
     }
 
-    async fn commit(
+    /// Also commits the `preceding` events.
+    pub(crate) async fn commit(
         &self,
         caller: &Caller,
         kind: Kind,
         name: &str,
         revision: Revision,
         spec: Spec,
+        preceding: &[stead_log::Draft],
     ) -> Result<(), Failure> {
         let (context, tasks) = (
             self.host.context(),
@@ -268,6 +270,7 @@ impl Scheduler {
         loop {
             let (snapshot, mut transaction) = (self.current().await?, self.host.state().transaction(caller));
             let network = admit(&snapshot, caller, kind, name, &revision)?;
+            transaction.attach(preceding.iter().cloned());
             // The layers were resolved moments ago, and image GC removes nothing within its grace period.
             transaction.reuse(SUBJECT, snapshot.revision, layers.iter().copied());
             match same_revision(&snapshot, kind, name, &revision) {
@@ -296,7 +299,8 @@ impl Scheduler {
                 }
             }
             match transaction.commit().await {
-                Err(StateError::Conflict) => {}
+                // The preceding events may be the cause, which another attempt would not fix.
+                Err(StateError::Conflict) if self.current().await?.revision != snapshot.revision => {}
                 result => return Ok(result.map(drop)?),
             }
         }

@@ -26,6 +26,12 @@ pub struct VmsModule;
 impl Module for VmsModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("vms", "Runs virtual machines")
+            .outbound()
+            .declare(stead_cli::Confirmation::trashes("vm rm", "vm"))
+            .declare(stead_cli::Confirmation::destroys(
+                "vm restore",
+                "This discards what {name} has written since snapshot {snapshot}.",
+            ))
             .needs_keys()
             .declare(Requirement::Root)
             .declare(stead_scheduler::required_programs(

@@ -20,6 +20,11 @@ impl Repository {
         Self { name, store, catalog }
     }
 
+    /// The blocks of all snapshots.
+    pub fn blocks(&self) -> &BlockStore {
+        &self.store
+    }
+
     /// Numbers of all snapshots, oldest first.
     pub fn numbers(&self) -> Result<Vec<u64>> {
         let mut numbers = self.catalog.numbers()?;

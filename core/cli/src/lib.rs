@@ -5,6 +5,7 @@
 pub mod calendar;
 pub mod client;
 mod commands;
+pub mod confirm;
 pub mod context;
 mod global;
 mod input;
@@ -16,5 +17,6 @@ pub mod signals;
 pub mod when;
 
 pub use commands::{Commands, Group};
+pub use confirm::Confirmation;
 pub use global::{Global, Secret};
 pub use input::{pair, read_text};

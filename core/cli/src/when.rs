@@ -12,7 +12,7 @@ pub fn at(text: Option<&str>) -> Result<Option<String>, Failure> {
 }
 
 fn parse(text: &str, now: Timestamp) -> Result<String, Failure> {
-    let text = text.trim();
+    let text = text.trim().trim_end_matches(" UTC");
     if let Ok(position) = text.parse::<Position>() {
         return Ok(position.to_string());
     }

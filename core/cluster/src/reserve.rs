@@ -14,24 +14,27 @@ const ACCOUNT_BYTES: u64 = 14 << 20;
 const ACCOUNT_OWNER: &str = "identity";
 /// Owner of the extension event that prunes history.
 const PRUNE_OWNER: &str = "names";
-/// Owners and kinds of module events that help to recover from a full disk, without deleting their subject.
-const RECOVERY: [(&str, &str); 9] = [
-    ("backups", "calendar-set"),
-    ("backups", "kit-printed"),
-    ("backups", "target-set"),
-    ("databases", "configured"),
-    ("snapshots", "calendar-set"),
-    ("snapshots", "scheduled"),
-    ("volumes", "calendar-set"),
-    ("volumes", "configured"),
-    ("volumes", "snapshot-deleted"),
-];
-const BACKUP_JOB: (&str, &str) = ("backups", "job");
-/// Modules with journals, and the events without which their data can be neither read nor backed up.
-const JOURNAL_OWNERS: [&str; 2] = ["databases", "volumes"];
-const JOURNAL_KINDS: [&str; 3] = ["attached", "checkpointed", "detached"];
 /// Prefix of the bucket documents that are snapshots.
 const SNAPSHOT_DOCUMENT: &str = "stead-snapshot/";
+
+/// The free space that a module's event requires, if it may use the reserve.
+fn module_event(ext: &stead_event::body::Ext) -> Option<u64> {
+    let envelope = ext.envelope()?;
+    match (ext.owner.as_str(), envelope.kind.as_str()) {
+        _ if envelope.deletes || envelope.subject == "/trash" => Some(DELETE_BYTES),
+        // Without these, journaled data can be neither read nor backed up.
+        ("databases" | "volumes", "attached" | "checkpointed" | "detached")
+        // These help to recover from a full disk.
+        | ("databases" | "volumes", "configured")
+        | ("backups" | "snapshots" | "volumes", "calendar-set")
+        | ("backups", "kit-printed" | "target-set")
+        | ("snapshots", "scheduled")
+        | ("volumes", "snapshot-deleted")
+        | (_, "untrashed") => Some(DELETE_BYTES),
+        (ACCOUNT_OWNER, _) | ("backups", "job") => Some(ACCOUNT_BYTES),
+        _ => None,
+    }
+}
 
 /// Whether the append may use the reserve, and enough of it is left to apply it.
 pub(crate) fn admits(append: &Append, space: &Space) -> bool {
@@ -51,23 +54,7 @@ pub(crate) fn admits(append: &Append, space: &Space) -> bool {
                 Some(DELETE_BYTES)
             }
             Body::Ext(ext) if ext.owner == PRUNE_OWNER => Some(bytes.max(PRUNE_BYTES)),
-            Body::Ext(ext)
-                if ext.envelope().is_some_and(|envelope| {
-                    envelope.deletes
-                        || RECOVERY.contains(&(&ext.owner, &envelope.kind))
-                        || JOURNAL_OWNERS.contains(&&*ext.owner) && JOURNAL_KINDS.contains(&&*envelope.kind)
-                }) =>
-            {
-                Some(DELETE_BYTES)
-            }
-            Body::Ext(ext) if ext.owner == ACCOUNT_OWNER => Some(ACCOUNT_BYTES),
-            Body::Ext(ext)
-                if ext
-                    .envelope()
-                    .is_some_and(|envelope| (&*ext.owner, &*envelope.kind) == BACKUP_JOB) =>
-            {
-                Some(ACCOUNT_BYTES)
-            }
+            Body::Ext(ext) => module_event(ext),
             _ => None,
         });
     append.blocks.is_empty() && required.is_some_and(|bytes| space.has(bytes))

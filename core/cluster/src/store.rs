@@ -34,7 +34,7 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 }
 
 /// A callback and what waits for it.
-fn answer() -> (Done, impl Future<Output = io::Result<()>>) {
+pub(crate) fn answer() -> (Done, impl Future<Output = io::Result<()>>) {
     let (send, receive) = oneshot::channel();
     let done: Done = Box::new(move |result| {
         // Who waited may have gone; then nobody needs the answer.

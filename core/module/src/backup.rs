@@ -12,6 +12,9 @@ use tokio::time::Instant;
 /// It returns the names of what it could not move, and does not prevent the backup of everything else.
 pub struct BeforeBackup(pub Box<dyn Fn() -> BoxFuture<'static, Vec<String>> + Send + Sync>);
 
+/// The declaration of a module that makes backups: it reads the time of the last complete one.
+pub struct LastBackup(pub fn(&stead_objects::ReadContext) -> Option<stead_event::Timestamp>);
+
 /// The core's service that applies all committed events, and starts the modules of every tenant.
 #[doc(hidden)]
 pub struct CatchUp(pub Box<dyn Fn() -> BoxFuture<'static, Result<(), Failure>> + Send + Sync>);

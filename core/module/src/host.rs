@@ -71,6 +71,15 @@ impl Host {
         }
     }
 
+    /// A handle to another module's state, with this module's tasks.
+    pub(crate) fn as_module(&self, name: &'static str) -> Self {
+        Self {
+            name,
+            listener: Arc::default(),
+            ..self.clone()
+        }
+    }
+
     /// Whether this node is a [`Witness`].
     pub fn is_witness(&self) -> bool {
         self.registry().service::<Witness>().is_some()
@@ -176,7 +185,14 @@ impl Host {
         self.spawn_boxed(name, Box::pin(worker));
     }
 
-    fn spawn_boxed(&self, name: &str, worker: BoxFuture<'static, ()>) {
+    fn spawn_boxed(&self, name: &str, mut worker: BoxFuture<'static, ()>) {
+        if self.is_outbound() && self.registry().is_drill() {
+            let registry = self.registry().clone();
+            worker = Box::pin(async move {
+                registry.promoted().await;
+                worker.await;
+            });
+        }
         let mut stop = self.tasks.shutdown_signal();
         self.tasks.spawn(TaskKind::Background, name, async move {
             tokio::select! {

@@ -189,6 +189,7 @@ impl Runner {
     }
 
     async fn run(self: Arc<Self>) {
+        self.host.registry().promoted().await;
         let context = self.host.context();
         loop {
             let head = context.tail.head(&context.tenant).seq;

@@ -100,6 +100,13 @@ impl State {
         }
     }
 
+    /// Whether every member can fold an event kind. It allows a few seconds for their reports.
+    pub async fn is_supported(&self, kind: &str) -> bool {
+        transaction::wait_for_support(self, [feature(self.host.name(), kind)].into())
+            .await
+            .is_ok()
+    }
+
     /// Starts an atomic change to the state of the caller's tenant.
     pub fn transaction(&self, caller: &Caller) -> Transaction {
         Transaction::new(self.clone(), caller.clone())

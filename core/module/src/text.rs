@@ -34,7 +34,7 @@ pub fn duration(secs: u64) -> String {
     }
 }
 
-/// A timestamp's text without its fraction of a second: `2026-11-20 13:00:00`.
+/// A timestamp's text without its fraction of a second: `2026-11-20 13:00:00 UTC`.
 pub fn moment(at: stead_event::Timestamp) -> String {
-    at.to_string().get(..19).unwrap_or_default().replace('T', " ")
+    at.to_string().get(..19).unwrap_or_default().replace('T', " ") + " UTC"
 }

@@ -39,6 +39,8 @@ pub(super) async fn examine(node: &NodeState) -> Doctor {
     }
     let health = Some(Health::of(&report.warnings()));
     checks.extend(report.into_checks());
+    // Other checks report unreadable views and missing keys.
+    checks.extend(crate::last_backup::coverage(node).await);
     Doctor { health, checks }
 }
 

@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use stead_client::wire::{Check, LastBackup};
 use stead_event::Timestamp;
-use stead_module::text::moment;
+use stead_module::api::ApiError;
+use stead_module::resources::{Stage, View};
+use stead_module::text::{count, moment, size};
 
 const FILE: &str = "backup.json";
 
@@ -40,7 +42,7 @@ pub(super) fn check(node: &NodeState) -> Check {
     node.read
         .metrics
         .set_last_backup(last_success.unwrap_or_default());
-    let when = format!("{} UTC", moment(last.at));
+    let when = moment(last.at);
     let max_hours = node.live.now().backup.max_age_hours;
     if last.complete && max_hours > 0 && last.at.plus_secs(max_hours as i64 * 3600) < node.read.now() {
         return doctor::warn(
@@ -58,4 +60,65 @@ pub(super) fn check(node: &NodeState) -> Check {
         format!("the last backup ({when}) failed or is incomplete"),
         next,
     )
+}
+
+/// Names the data that is newer than every backup. It is a note: a cluster without backups is not degraded.
+pub(super) async fn coverage(node: &NodeState) -> Result<Check, ApiError> {
+    const NAME: &str = "backup coverage";
+    let targets = node
+        .registry
+        .declared::<stead_module::backup::LastBackup>()
+        .map(|(_, last)| last.0(&node.read));
+    let last = targets
+        .chain([load(node).and_then(|record| record.last_success)])
+        .flatten()
+        .max();
+    let (mut uncovered, mut bytes) = (Vec::new(), 0);
+    let tenants = Vec::from_iter(
+        node.read
+            .views
+            .names()?
+            .tenants()?
+            .iter()
+            .map(|names| names.tenant().clone()),
+    );
+    for tenant in tenants {
+        let (context, prefix) = match tenant == node.read.tenant {
+            true => (node.read.clone(), String::new()),
+            false => (node.read.for_tenant(&tenant)?, format!("{tenant}:")),
+        };
+        let view = View::new(context, node.read.clone());
+        for kind in node
+            .registry
+            .resource_kinds()
+            .iter()
+            .filter(|kind| kind.stage == Stage::Data && kind.part().is_none())
+        {
+            for item in view.list(kind).await? {
+                if last.is_none() || item.created.map(|(_, at)| at) > last {
+                    uncovered.push(format!("{prefix}{}/{}", kind.name, item.name));
+                    bytes += item.bytes;
+                }
+            }
+        }
+    }
+    let total = uncovered.len() as u64;
+    if total == 0 {
+        return Ok(doctor::ok(
+            NAME,
+            "no bucket, database or volume is newer than the last backup",
+        ));
+    }
+    let summary = format!(
+        "this node knows no backup of {} ({})",
+        count(total, "resource"),
+        size(bytes)
+    );
+    Ok(Check {
+        next: "run `stead backup create DIR`, or schedule backups with `stead backup target add`".to_owned(),
+        ..doctor::ok(
+            NAME,
+            stead_module::health::with_names(summary, uncovered.into_iter().take(5), total),
+        )
+    })
 }

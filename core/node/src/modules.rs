@@ -78,7 +78,7 @@ impl Supervisor {
     pub async fn start(self: &Arc<Self>, core: &Arc<Core>) -> Result<(), Failure> {
         let failures = self.failures.clone();
         core.registry.add_check(CORE, move || failures.lock().clone());
-        let mut changes = self.live.changes();
+        let (mut changes, mut is_drill) = (self.live.changes(), core.registry.is_drill());
         self.reconcile(core).await?;
         core.ready.send_replace(true);
         let (this, shared) = (self.clone(), core.clone());
@@ -87,9 +87,10 @@ impl Supervisor {
                 let retry = !this.failures.lock().is_empty();
                 tokio::select! {
                     _ = changes.next() => {}
+                    () = shared.registry.promoted(), if is_drill => is_drill = false,
                     () = tokio::time::sleep(RETRY), if retry => {}
                 }
-                // Only required modules return errors, and all of them are running.
+                // It returns errors only at startup.
                 let _ = this.reconcile(&shared).await;
             }
         });
@@ -104,13 +105,14 @@ impl Supervisor {
         for (slot, manifest) in slots.iter_mut().zip(core.registry.manifests()) {
             self.update_allow_list(slot, manifest.name);
             let is_wanted = enabled.remove(manifest.name) || slot.required;
-            if !is_wanted || (is_witness && !manifest.runs_on_witness()) {
+            let is_held = !manifest.always_on && manifest.is_outbound() && core.registry.is_drill();
+            if !is_wanted || is_held || (is_witness && !manifest.runs_on_witness()) {
                 slot.stop().await;
             } else if slot.host.is_none()
                 && let Err(failure) = self.start_one(slot, manifest, core).await
             {
                 slot.stop().await;
-                if slot.required {
+                if slot.required && !*core.ready.borrow() {
                     return Err(failure);
                 }
                 failures.push(warning(manifest.name, &failure.message, &failure.next));

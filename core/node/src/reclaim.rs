@@ -14,8 +14,6 @@ use stead_module::space::{Discard, Discardable};
 
 /// Compacting large disks takes hours. An offline member fails much sooner, with its connection.
 const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
-/// Garbage threshold for packs when the operator asks for all space back.
-const THOROUGH_PERCENT: u8 = 1;
 
 stead_module::requests! {
     /// Older releases reject it.
@@ -28,11 +26,22 @@ pub(super) fn prepare(node: &NodeState) -> WriteGuard {
     node.read.store.protect_writes()
 }
 
-/// The share of garbage above which a pack is compacted.
+/// The share of garbage above which a pack is compacted. Without a grace period, no deleted block may stay in a pack.
 pub(super) fn compact_percent(options: &wire::Collect) -> u8 {
-    match (options.retention_secs, options.grace_secs) {
-        (Some(0), Some(0)) => THOROUGH_PERCENT,
+    match options.grace_secs {
+        Some(0) => 0,
         _ => CollectOptions::default().compact_percent,
+    }
+}
+
+/// Removes the WAL's copies of deleted objects. After a failure they remain until its segment is full.
+pub(super) async fn erase_wal(raft: &stead_cluster::RaftLog) {
+    match raft.erase_wal().await {
+        Ok(true) => {}
+        Ok(false) => {
+            tracing::info!("a member still needs the write-ahead log; a later checkpoint removes it")
+        }
+        Err(error) => tracing::warn!(%error, "cannot remove deleted content from the write-ahead log"),
     }
 }
 

@@ -90,6 +90,42 @@ pub async fn run(
     allow_incomplete: bool,
     progress: &(dyn Fn(Totals) + Sync),
 ) -> Result<(Totals, Missing), Failure> {
+    run_with(
+        repository,
+        snapshot,
+        data,
+        registry,
+        Options {
+            allow_incomplete,
+            drill: false,
+        },
+        progress,
+    )
+    .await
+}
+
+/// The options of [`run_with`].
+#[derive(Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Finishes even if data is missing.
+    pub allow_incomplete: bool,
+    /// Makes the new cluster a [drill](stead_module::drill).
+    pub drill: bool,
+}
+
+/// Like [`run`], with more options.
+pub async fn run_with(
+    repository: &Repository,
+    snapshot: &Snapshot,
+    data: &Path,
+    registry: &Registry,
+    Options {
+        allow_incomplete,
+        drill,
+    }: Options,
+    progress: &(dyn Fn(Totals) + Sync),
+) -> Result<(Totals, Missing), Failure> {
     if !allow_incomplete {
         require_complete(&block_in_place(|| {
             repository.find_missing(snapshot).map_err(Failure::from)
@@ -167,6 +203,9 @@ pub async fn run(
     };
     if let Some(shared) = shared {
         write(settings::FILE, &merge(&shared.document)?)?;
+    }
+    if drill {
+        write(stead_module::drill::FILE, "")?;
     }
     directory.finish_restore()?;
     Ok((copied, missing))

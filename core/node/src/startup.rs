@@ -357,6 +357,9 @@ impl Startup {
         registry.provide(CORE, live.clone());
         registry.provide(CORE, Arc::new(crate::backup::Backups(state.clone())));
 
+        if let Some(drill) = stead_module::drill::Drill::open(data) {
+            registry.provide(CORE, Arc::new(drill));
+        }
         match directory::is_witness(data) {
             true => registry.provide(CORE, Arc::new(Witness)),
             false => crate::tenants::Tenants::start(&core, &state, &self.builder.modules),

@@ -13,6 +13,11 @@ pub trait Stores: External + std::any::Any {
     /// Starts an upload, if the bucket is in an external store. Fails if that store cannot accept writes.
     fn upload(&self, bucket: &str) -> Result<Option<Box<dyn DataUpload>>, ObjectError>;
 
+    /// Like [`Self::upload`], into the store of a storage class. [Transition](Self::transition) the objects afterwards.
+    fn upload_to_class(&self, _class: &str) -> Result<Option<Box<dyn DataUpload>>, ObjectError> {
+        Ok(None)
+    }
+
     /// Whether an object belongs in an external store.
     fn is_external(&self, bucket: &str, object: Position) -> bool;
 

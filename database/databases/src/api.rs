@@ -43,6 +43,19 @@ pub struct RecoverDatabase {
     pub tenant: Option<String>,
 }
 
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RewindDatabase {
+    /// The RFC 3339 time to return to.
+    pub at: String,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct DatabaseRewound {
+    /// Rewinding to this time brings the replaced state back, while the history keeps it.
+    pub undo_at: String,
+}
+
 type Reply = Result<Json<Details>, Error>;
 pub type Name = Path<String>;
 
@@ -58,6 +71,8 @@ pub fn routes() -> Vec<Endpoint> {
         delete(database, tag, "Deletes a database", remove).status(204),
         post("/api/v1/databases/{name}/recover", tag, "Recovers a database's journal", recover)
             .takes::<RecoverDatabase>().json::<Details>(),
+        post("/api/v1/databases/{name}/rewind", tag, "Returns a database to an earlier state", rewind)
+            .takes::<RewindDatabase>().json::<DatabaseRewound>(),
         post("/api/v1/databases/{name}/sql", tag, "Runs SQL statements", query::run)
             .takes::<SqlRequest>().json::<SqlResponse>(),
         put(file, tag, "Creates a database from a SQLite file", import::file).takes_bytes().json::<Details>(),
@@ -145,6 +160,19 @@ async fn recover(
     }
     databases.recover_journal(&caller, &name, request.force).await?;
     databases.details(databases.show(&caller, &name).await?).map(Json)
+}
+
+async fn rewind(
+    Service(databases): Service<Databases>,
+    caller: Caller,
+    Path(name): Name,
+    JsonBody(request): JsonBody<RewindDatabase>,
+) -> Result<Json<DatabaseRewound>, Error> {
+    let undo_at = databases
+        .rewind(&caller, &name, time(Some(&request.at))?.unwrap_or_default())
+        .await?
+        .to_string();
+    Ok(Json(DatabaseRewound { undo_at }))
 }
 
 async fn remove(

@@ -7,6 +7,7 @@ mod import;
 mod query;
 mod table_file;
 
+use stead_cli::Confirmation;
 use stead_database::{Databases, procedure};
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 
@@ -20,6 +21,11 @@ impl Module for DatabasesModule {
             .always_on()
             .per_tenant()
             .routes(api::routes())
+            .declare(Confirmation::trashes("db delete", "db"))
+            .declare(Confirmation::destroys(
+                "db recover --force",
+                "This discards the transactions of {name} whose journal is lost.",
+            ))
             .declare(stead_module::accounts::PolicyActions(&[
                 "databases:Read",
                 "databases:Write",

@@ -1,7 +1,7 @@
 //! Creates, branches, configures and deletes databases.
 
 use crate::service::{Current, LEASE};
-use crate::state::{Configured, Created, DATABASES, Database, Deleted, Image};
+use crate::state::{Configured, Created, DATABASES, Database, Image};
 use crate::takeover::Recovery;
 use crate::{Databases, Error, METRICS, SYSTEM, history, retention};
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ use stead_module::state::{StateError, Transaction};
 
 const MAX_NAME_BYTES: usize = 63;
 const MAX_DATABASES: usize = 1000;
-const DEFAULT_HISTORY_SECS: u64 = 86_400;
+pub const DEFAULT_HISTORY_SECS: u64 = 86_400;
 const MAX_HISTORY_SECS: u64 = 3650 * 86_400;
 const MAX_HISTORY_BYTES: u64 = 1 << 50;
 
@@ -241,7 +241,7 @@ impl Databases {
         }
     }
 
-    async fn manage(&self, caller: &Caller, name: &str) -> Result<(Current, Transaction), Error> {
+    pub(crate) async fn manage(&self, caller: &Caller, name: &str) -> Result<(Current, Transaction), Error> {
         self.require_unrestricted(caller, name)?;
         let (current, mut transaction) = (
             self.open(caller, name).await?,
@@ -264,9 +264,7 @@ impl Databases {
         secs: Option<u64>,
         max_bytes: Option<u64>,
     ) -> Result<(), Error> {
-        if secs > Some(MAX_HISTORY_SECS) || max_bytes > Some(MAX_HISTORY_BYTES) {
-            return Err(Error::invalid("the history may be at most 3650 days and 1 PiB"));
-        }
+        check_history(secs, max_bytes)?;
         loop {
             let (mut current, mut transaction) = self.manage(caller, name).await?;
             let mut event = Configured {
@@ -283,15 +281,9 @@ impl Databases {
         }
     }
 
-    /// Deletes a database and its history. Its branches stay.
+    /// Deletes a database and its history, into the trash if there is one. Its branches stay.
     pub async fn delete(&self, caller: &Caller, name: &str) -> Result<(), Error> {
-        let database = loop {
-            let (Current { database, .. }, mut transaction) = self.manage(caller, name).await?;
-            transaction.append(name, &Deleted {})?;
-            if committed(transaction).await? {
-                break database;
-            }
-        };
+        let database = self.host.require::<Self>()?.commit_deletion(caller, name).await?;
         self.primary(database.id).inspect(|primary| drop(primary.stop()));
         // No session may go on to use the deleted database.
         if let Some(journal) = database.attachment.map(|attachment| attachment.journal) {
@@ -349,6 +341,13 @@ impl Databases {
             Ownership::Detached => Ok(()),
             _ => result,
         }
+    }
+}
+
+pub fn check_history(secs: Option<u64>, max_bytes: Option<u64>) -> Result<(), Error> {
+    match secs <= Some(MAX_HISTORY_SECS) && max_bytes <= Some(MAX_HISTORY_BYTES) {
+        true => Ok(()),
+        false => Err(Error::invalid("the history may be at most 3650 days and 1 PiB")),
     }
 }
 

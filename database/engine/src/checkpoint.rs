@@ -324,11 +324,17 @@ impl Primary {
 
     /// Moves to a new journal if that has better replicas.
     async fn replace_journal(&self) -> Result<(), Error> {
-        let (journals, old) = (&self.databases.journals, self.journal.descriptor());
+        let journals = &self.databases.journals;
         let new = journals.create_replacement(&self.databases.host, &self.name, &self.journal);
         let Some(new) = self.stopped.run_until_cancelled(new).await.transpose()?.flatten() else {
             return Ok(());
         };
+        self.switch_journal(new).await
+    }
+
+    /// Writes a checkpoint, continues in a new journal, and removes the old one.
+    pub async fn switch_journal(&self, new: Descriptor) -> Result<(), Error> {
+        let journals = &self.databases.journals;
         // This first attempt may fail harmlessly, and leaves little for the one that holds writers back.
         let lock = async { self.checkpoint().await.and(self.lock().await) };
         let lock = self
@@ -337,6 +343,7 @@ impl Primary {
             .await
             .unwrap_or_else(|| Err(self.moved()));
         let _lock = lock.inspect_err(|_| journals.remove(new.clone()))?;
+        let old = self.journal.descriptor();
         // After a failed commit, either journal may become current.
         self.checkpoint_and(Then::Switch(new.clone()))
             .await

@@ -134,6 +134,8 @@ impl Engine {
         for (_, Extension(install)) in host.registry().declared() {
             install(&connection)?;
         }
+        // Zeroes deleted rows within their page, which is written anyway. `erase.rs` handles free pages.
+        connection.execute_batch("PRAGMA secure_delete = FAST")?;
         if let Some(caller) = &self.system {
             for (_, SystemTables(install)) in host.registry().declared() {
                 let control = self.control.clone();

@@ -2,7 +2,6 @@
 
 use crate::Error;
 use crate::snapshot::PAGE;
-use crate::vfs::File;
 use bytes::Buf;
 use std::ops::Range;
 
@@ -14,9 +13,12 @@ const FREE_PAGES: usize = 36;
 /// The start of the file.
 pub type Header = [u8; 40];
 
-fn number(file: &mut dyn File, offset: u64) -> Result<u64, Error> {
+/// Reads from within one page of the file.
+pub type Read<'a> = &'a mut dyn FnMut(u64, &mut [u8]) -> Result<(), Error>;
+
+fn number(read: Read<'_>, offset: u64) -> Result<u64, Error> {
     let mut bytes = [0; 4];
-    file.read(offset, &mut bytes)?;
+    read(offset, &mut bytes)?;
     Ok(u32::from_be_bytes(bytes).into())
 }
 
@@ -31,34 +33,39 @@ pub fn free_bytes(header: &Header) -> u64 {
     page_size(header) * u64::from((&header[FREE_PAGES..]).get_u32())
 }
 
-/// The whole image pages within the list's leaves, whose content SQLite never uses.
-pub fn unused(file: &mut dyn File, header: &Header) -> Result<Vec<Range<u64>>, Error> {
+/// The list's leaves and the ends of its trunk pages, whose content SQLite never uses. `end` is the file's size.
+pub fn unused(read: Read<'_>, end: u64, header: &Header) -> Result<Vec<Range<u64>>, Error> {
     let size = page_size(header).max(1);
-    let (damaged, end) = (
-        || Error::new("XX001", "the database's list of free pages is damaged"),
-        file.size(),
-    );
+    let damaged = || Error::new("XX001", "the database's list of free pages is damaged");
     let range = |page: u64| {
         (page > 1 && page * size <= end)
             .then(|| (page - 1) * size..page * size)
             .ok_or_else(damaged)
     };
-    let (mut trunk, mut leaves) = (number(file, FIRST_TRUNK)?, Vec::new());
+    let (mut trunk, mut leaves) = (number(read, FIRST_TRUNK)?, Vec::new());
     let mut remaining = free_bytes(header).min(end) / size;
     while trunk != 0 {
         let start = range(trunk)?.start;
-        let count = number(file, start + 4)?;
+        let count = number(read, start + 4)?;
         remaining = remaining
             .checked_sub(count + 1)
             .filter(|_| 8 + 4 * count <= size)
             .ok_or_else(damaged)?;
+        leaves.push(start + 8 + 4 * count..start + size);
         for index in 0..count {
-            leaves.push(range(number(file, start + 8 + 4 * index)?)?);
+            leaves.push(range(number(read, start + 8 + 4 * index)?)?);
         }
-        trunk = number(file, start)?;
+        trunk = number(read, start)?;
     }
     leaves.sort_unstable_by_key(|leaf| leaf.start);
     let runs = leaves.chunk_by(|leaf, next| leaf.end == next.start);
-    let aligned = runs.map(|run| run[0].start.next_multiple_of(PAGE)..run[run.len() - 1].end / PAGE * PAGE);
-    Ok(aligned.filter(|range| !range.is_empty()).collect())
+    Ok(runs
+        .map(|run| run[0].start..run[run.len() - 1].end)
+        .filter(|range| !range.is_empty())
+        .collect())
+}
+
+/// The whole image pages within a range. Dropping them writes no data.
+pub fn whole_pages(range: Range<u64>) -> Option<Range<u64>> {
+    Some(range.start.next_multiple_of(PAGE)..range.end / PAGE * PAGE).filter(|range| !range.is_empty())
 }

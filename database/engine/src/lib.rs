@@ -8,6 +8,7 @@ mod admin;
 mod backend;
 mod checkpoint;
 mod engine;
+mod erase;
 mod error;
 mod files;
 mod freelist;
@@ -17,6 +18,7 @@ mod pragmas;
 mod primary;
 mod procedure;
 mod queue;
+mod resource;
 mod retention;
 mod routing;
 mod rpc;
@@ -30,6 +32,7 @@ mod statement;
 mod takeover;
 mod transfer;
 mod types;
+mod undo;
 mod value;
 mod vfs;
 mod view;
@@ -68,7 +71,7 @@ stead_module::settings! {
 
 /// Adds the state, settings and procedures that [`Databases::start`] requires to its module's manifest.
 pub fn declare(manifest: Manifest) -> Manifest {
-    let manifest = manifest
+    let manifest = resource::declare(manifest)
         .state(state::schema())
         .declare(state::journal_owner())
         .settings::<Settings>()

@@ -110,6 +110,12 @@ impl Databases {
 
     /// A disk that is low on space shortens only the largest history at a time.
     async fn discard_history(&self, reason: Discard) -> Result<bool, Error> {
+        for (name, database) in self.all()?.iter().filter(|_| reason == Discard::Requested) {
+            // Freeing space matters more, and may let the next run succeed.
+            if let Err(error) = Box::pin(self.host.require::<Self>()?.erase(name, database)).await {
+                tracing::warn!(database = name, %error, "deleted rows remain in the journal or in free pages");
+            }
+        }
         let mut sizes = self.history_sizes()?;
         if reason == Discard::LowSpace {
             sizes = Vec::from_iter(sizes.into_iter().max().filter(|(bytes, _)| *bytes >= MIN_BYTES));

@@ -21,7 +21,7 @@ const PING_TIMEOUT: Duration = Duration::from_millis(LEASE.as_millis() as u64 / 
 pub const ROUTE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The space that the changes between two checkpoints can need.
 const HEADROOM_BYTES: usize = 64 << 20;
-const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
+pub const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub enum Route {
@@ -144,7 +144,7 @@ impl Databases {
     }
 
     /// Returns `None` if the database has no primary, after recovering the journal of the last one.
-    async fn find_primary(
+    pub(crate) async fn find_primary(
         self: &Arc<Self>,
         name: &str,
         id: Position,

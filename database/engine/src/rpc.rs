@@ -27,6 +27,9 @@ pub enum Request {
     Attach(Position, String),
     Role(Position),
     Sync(Position),
+    /// Makes the primary write a checkpoint and detach.
+    Release(Position),
+    Erase(Position),
     Call {
         database: Position,
         session: u64,
@@ -135,6 +138,8 @@ impl Databases {
             }
             Request::Role(id)
             | Request::Sync(id)
+            | Request::Release(id)
+            | Request::Erase(id)
             | Request::Call { database: id, .. }
             | Request::Cancel { database: id, .. }
             | Request::Close { database: id, .. }
@@ -147,6 +152,8 @@ impl Databases {
             Request::Suitable | Request::Attach(..) | Request::Role(_) => {
                 return Response::Role(Role::Primary);
             }
+            Request::Release(_) => drop(primary.stop()),
+            Request::Erase(_) => return Response::Synced(Box::pin(primary.erase()).await),
             Request::Sync(_) => return Response::Synced(primary.sync().await),
             Request::Call {
                 session,

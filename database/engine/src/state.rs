@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use stead_event::Timestamp;
 use stead_image::tree::Link;
 use stead_journal::{Attachment, Descriptor, Owner};
+use stead_module::resources::trash;
 use stead_module::state::{Blob, EventKind, Position, Recorded, Schema, StateError, Table, Writer};
 
 pub const DATABASES: Table<Database> = Table::new("databases").rewritten();
@@ -104,6 +105,12 @@ pub struct Detached {}
 #[derive(Serialize, Deserialize)]
 pub struct Deleted {}
 
+/// Follows the checkpoint that returns to an earlier state.
+#[derive(Serialize, Deserialize)]
+pub struct Rewound {
+    pub to: Timestamp,
+}
+
 macro_rules! kinds {
     ($($name:ident = $kind:literal,)*) => {$(
         impl EventKind for $name {
@@ -118,6 +125,7 @@ kinds! {
     Attached = "attached",
     Checkpointed = "checkpointed",
     Detached = "detached",
+    Rewound = "rewound",
 }
 
 impl EventKind for Deleted {
@@ -152,6 +160,40 @@ fn prune(tables: &mut Writer<'_, '_>, name: &str, keep_from: Position) -> Result
     dropped.try_for_each(|(key, _)| tables.remove(&HISTORY, key))
 }
 
+/// A database in the trash.
+#[derive(Serialize, Deserialize)]
+pub struct Trashed {
+    pub database: Database,
+    history: Vec<Checkpoint>,
+}
+
+impl trash::Contents for Trashed {
+    fn capture(tables: &Writer<'_, '_>, entry: &trash::Entry) -> Result<Self, StateError> {
+        let history = tables.scan(&HISTORY, history_prefix(&entry.name).as_bytes(), None, usize::MAX)?;
+        Ok(Self {
+            database: tables
+                .get(&DATABASES, &entry.name)?
+                .ok_or_else(|| StateError::invalid("the database does not exist"))?,
+            history: history.into_iter().map(|(_, checkpoint)| checkpoint).collect(),
+        })
+    }
+
+    fn restore(self, tables: &mut Writer<'_, '_>, name: &str, id: Position) -> Result<(), StateError> {
+        self.history
+            .into_iter()
+            .try_for_each(|checkpoint| retain(tables, name, checkpoint))?;
+        tables.put(
+            &DATABASES,
+            name,
+            &Database {
+                id,
+                attachment: None,
+                ..self.database
+            },
+        )
+    }
+}
+
 pub fn journal_owner() -> Owner {
     Owner::new("database", |tables| {
         let rows = tables.scan(&DATABASES, &[], None, usize::MAX)?.into_iter();
@@ -169,7 +211,8 @@ pub fn journal_owner() -> Owner {
 }
 
 pub fn schema() -> Schema {
-    Schema::new(2)
+    trash::with_trash::<Trashed>(Schema::new(2))
+        .on::<Rewound>(|_, _| Ok(()))
         .on::<Created>(|tables, event| {
             let (
                 Created {

@@ -155,7 +155,12 @@ impl View {
 
     /// Commits as a checkpoint without the unused pages. Unlike a journal record, that works on a full disk.
     fn commit_trimmed(&mut self, primary: &Primary, header: &Header) -> Result<(), Error> {
-        let (unused, runtime) = (freelist::unused(self, header)?, Handle::current());
+        let (size, runtime) = (self.size, Handle::current());
+        let unused = freelist::unused(
+            &mut |offset, bytes| self.read(offset, bytes).map(drop),
+            size,
+            header,
+        )?;
         let Spilled {
             mut snapshot,
             mut pins,
@@ -164,7 +169,7 @@ impl View {
             .make_space_in_reserve(self.dirty.len() * PAGE as usize)?;
         snapshot.advance(self.size, std::mem::take(&mut self.dirty));
         let mut overlay = snapshot.overlay();
-        for range in unused {
+        for range in unused.into_iter().filter_map(freelist::whole_pages) {
             overlay.insert(Extent::new(range, None));
         }
         let (root, written) = runtime.block_on(self.storage.checkpoint(snapshot.base.root, overlay))?;

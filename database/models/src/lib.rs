@@ -13,6 +13,7 @@ mod graph;
 mod json;
 mod maintenance;
 mod operation;
+mod resource;
 mod search;
 pub mod series;
 mod service;
@@ -45,7 +46,7 @@ pub struct ModelsModule;
 #[async_trait]
 impl Module for ModelsModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("models", "Search, documents, time series and graphs in databases")
+        resource::declare(Manifest::new("models", "Search, documents, time series and graphs in databases"))
             .always_on().per_tenant()
             .settings::<Settings>()
             .state(state::schema())

@@ -103,7 +103,7 @@ impl Models {
         Ok(results)
     }
 
-    async fn schedule_retention(&self, database: &str) -> Result<(), Failure> {
+    pub(crate) async fn schedule_retention(&self, database: &str) -> Result<(), Failure> {
         let mut transaction = self.host.state().transaction(&self.system);
         transaction.append(
             &retention_subject(database),

@@ -92,16 +92,7 @@ impl Accounts {
         Ok(())
     }
 
-    /// Creates a custom role, or replaces the policy of one.
-    pub async fn put_role(
-        &self,
-        caller: &Caller,
-        tenant: Option<&Tenant>,
-        name: &str,
-        is_new: bool,
-        policy: &str,
-    ) -> Result<()> {
-        let tenant = self.manage(caller, tenant)?;
+    pub(crate) fn check_role(&self, name: &str, policy: &str) -> Result<RolePolicy> {
         check_name("role", name)?;
         require_custom(name)?;
         let parsed = RolePolicy::parse(policy.trim_start_matches('\u{feff}'));
@@ -113,6 +104,20 @@ impl Accounts {
             return Err(self.unknown_action(action));
         }
         Self::check_services(parsed.text(), &actions)?;
+        Ok(parsed)
+    }
+
+    /// Creates a custom role, or replaces the policy of one.
+    pub async fn put_role(
+        &self,
+        caller: &Caller,
+        tenant: Option<&Tenant>,
+        name: &str,
+        is_new: bool,
+        policy: &str,
+    ) -> Result<()> {
+        let tenant = self.manage(caller, tenant)?;
+        let parsed = self.check_role(name, policy)?;
         let role = Role {
             tenant: tenant.clone(),
             name: name.to_owned(),

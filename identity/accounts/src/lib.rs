@@ -3,6 +3,7 @@
 //! `stead_auth::directory` defines and reads the rows; this crate owns their events. The log is permanent, so personal
 //! data and secrets are sealed under keys that live outside it. Methods that take a caller authorize it.
 
+mod counters;
 mod credentials;
 mod device;
 pub mod errors;
@@ -16,7 +17,9 @@ mod monitor;
 pub mod passkey;
 mod password;
 mod profile;
+mod resource;
 mod secrets;
+mod sentences;
 mod signin;
 pub mod store;
 mod tenants;
@@ -72,8 +75,9 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .rows::<KeyRow>()
         .rows::<profile::SealedProfile>()
         .rows::<tickets::Ticket>()
-        .rows::<Secret>();
-    let manifest = manifest
+        .rows::<Secret>()
+        .rows::<secrets::TrashedSecret>();
+    let manifest = resource::declare(sentences::declare(manifest))
         .state(schema)
         .settings::<monitor::Settings>()
         .declare(PolicyActions(explain::ACTIONS));
@@ -90,6 +94,7 @@ impl Accounts {
             keyring_file: Default::default(),
         });
         keys::start(&accounts);
+        counters::start(host);
         monitor::start(&accounts)?;
         host.provide(accounts.clone());
         Ok(accounts)

@@ -74,19 +74,24 @@ pub fn missing_key(account: &Account) -> ApiError {
     .into()
 }
 
+/// `main` has the keys of the cluster or backup that the rows belong to.
+pub fn open_profile(
+    main: &stead_objects::ReadContext,
+    rows: &Directory,
+    account: &Account,
+) -> Result<Profile> {
+    let Some(row) = rows.get::<SealedProfile>(&account.key())? else {
+        return Ok(Profile::default());
+    };
+    let json = account.unseal((&main.secrets, main.keyring()), &row.key(), &row.sealed);
+    serde_json::from_str(&json.map_err(|_| missing_key(account))?)
+        .map_err(|_| ApiError::internal("cannot decode a profile"))
+}
+
 impl Accounts {
     /// Opens an account's profile. The caller must have authorized this.
     pub fn profile(&self, rows: &Directory, account: &Account) -> Result<Profile> {
-        let Some(row) = rows.get::<SealedProfile>(&account.key())? else {
-            return Ok(Profile::default());
-        };
-        let json = account.unseal(
-            (&self.context().secrets, self.context().keyring()),
-            &row.key(),
-            &row.sealed,
-        );
-        serde_json::from_str(&json.map_err(|_| missing_key(account))?)
-            .map_err(|_| ApiError::internal("cannot decode a profile"))
+        open_profile(self.context(), rows, account)
     }
 
     /// A number that changes when the account's password or other factors do.

@@ -27,6 +27,33 @@ pub struct Rotated {
     pub older_keys: usize,
 }
 
+pub fn check_new_tenant(rows: &Directory, name: &str) -> Result<Tenant> {
+    let invalid = |error: stead_event::ident::IdentError| {
+        ApiError::invalid(error.to_string())
+            .next("use up to 63 lowercase letters, digits and hyphens, starting with a letter")
+    };
+    let tenant: Tenant = name.parse().map_err(invalid)?;
+    // `log/applied` is a file.
+    if ["main", "system", "applied"].contains(&name) {
+        return Err(conflict(format!("the tenant name {name} is reserved")).next("choose another name"));
+    }
+    let all = rows.list::<TenantRow>("")?;
+    match all.iter().find(|row| row.name == tenant) {
+        Some(row) if row.deleted => {
+            return Err(
+                conflict(format!("tenant {name} was deleted, and its log keeps the name"))
+                    .next("choose another name"),
+            );
+        }
+        Some(_) => return Err(exists("tenant", name)),
+        None if all.iter().filter(|row| !row.deleted).count() > MAX_TENANTS => {
+            return Err(conflict(format!("the limit of {MAX_TENANTS} tenants is reached")));
+        }
+        None => {}
+    }
+    Ok(tenant)
+}
+
 impl Accounts {
     fn require_cluster_administrator(&self, caller: &Caller) -> Result<()> {
         match self.manage(caller, None)? == Tenant::main() {
@@ -72,32 +99,12 @@ impl Accounts {
     /// Creates a tenant.
     pub async fn create_tenant(&self, caller: &Caller, name: &str, quota: TenantQuota) -> Result<()> {
         self.require_cluster_administrator(caller)?;
-        let invalid = |error: stead_event::ident::IdentError| {
-            ApiError::invalid(error.to_string())
-                .next("use up to 63 lowercase letters, digits and hyphens, starting with a letter")
-        };
-        let tenant: Tenant = name.parse().map_err(invalid)?;
-        // `log/applied` is a file.
-        if ["main", "system", "applied"].contains(&name) {
-            return Err(conflict(format!("the tenant name {name} is reserved")).next("choose another name"));
-        }
+        let tenant = check_new_tenant(&self.rows()?, name)?;
         let key = self.new_key().await?;
         self.store
             .change(caller, |change| {
                 let all = change.rows.list::<TenantRow>("")?;
-                match all.iter().find(|row| row.name == tenant) {
-                    Some(row) if row.deleted => {
-                        return Err(conflict(format!(
-                            "tenant {name} was deleted, and its log keeps the name"
-                        ))
-                        .next("choose another name"));
-                    }
-                    Some(_) => return Err(exists("tenant", name)),
-                    None if all.iter().filter(|row| !row.deleted).count() > MAX_TENANTS => {
-                        return Err(conflict(format!("the limit of {MAX_TENANTS} tenants is reached")));
-                    }
-                    None => {}
-                }
+                check_new_tenant(&change.rows, name)?;
                 let number = all.iter().map(|row| row.number).max().unwrap_or(0) + 1;
                 // Writing the row of main serializes the choice of numbers.
                 change.put("", "", &self.main_row(&change.rows)?)?;

@@ -259,7 +259,7 @@ impl Accounts {
             .await
     }
 
-    async fn validate(&self, wanted: &UserChange) -> Result<Option<crate::password::Password>> {
+    pub(crate) async fn validate(&self, wanted: &UserChange) -> Result<Option<crate::password::Password>> {
         check_text(
             "the full name",
             wanted.display_name.as_deref().unwrap_or_default(),

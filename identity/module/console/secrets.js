@@ -17,7 +17,7 @@ export default async function render(context) {
     await send('PUT', name ?? existing, { value });
   });
   const rows = secrets.map(({ name, updated }) => [name, ago(updated), h('div', { class: 'row tight' },
-    button('Replace', () => edit(name), name), confirmButton('Delete', name, 'Its value is destroyed.', () => send('DELETE', name)))]);
+    button('Replace', () => edit(name), name), confirmButton('Delete', name, 'It moves to the trash, unless that is disabled.', () => send('DELETE', name)))]);
   put(root, h('h1', {}, 'Secrets', tenant && ` of ${tenant}`), card('Stored values', button('New secret', () => edit()), rows.length
     ? table(['Name', 'Updated', 'Actions'], rows)
     : empty('lock', 'No secrets', h('p', {}, 'Programs read them with ', h('code', {}, 'stead secret get'), '.'))));

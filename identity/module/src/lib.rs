@@ -6,7 +6,7 @@ mod api;
 mod cli;
 
 use stead_accounts::Accounts;
-use stead_cli::{Commands, Group};
+use stead_cli::{Commands, Confirmation, Group};
 use stead_module::accounts::AccountKeys;
 use stead_module::api::ApiContext;
 use stead_module::{
@@ -45,6 +45,18 @@ impl Module for IdentityModule {
             "Users, groups, roles and sign-ins",
         ))
         .routes(api::users::routes())
+        .declare(Confirmation::destroys(
+            "user delete",
+            "This permanently deletes user {name}, with its password, second factors and keys.",
+        ))
+        .declare(Confirmation::destroys(
+            "group delete",
+            "This permanently deletes group {name}; its members lose its roles.",
+        ))
+        .declare(Confirmation::destroys(
+            "role delete",
+            "This permanently deletes role {name}.",
+        ))
         .routes(api::roles::routes())
         .routes(api::signin::routes())
         .declare(ConsolePublic {
@@ -108,6 +120,10 @@ impl Module for TenantsModule {
     fn manifest(&self) -> Manifest {
         let manifest = Manifest::new("tenants", "Separate organisations in one cluster")
             .routes(api::tenants::routes())
+            .declare(Confirmation::computed(
+                "tenant delete",
+                cli::tenants::describe_deletion,
+            ))
             .declare(Commands::new(cli::tenants::run).group(Group::Access));
         with_page(
             manifest,
@@ -122,6 +138,7 @@ impl Module for SecretsModule {
     fn manifest(&self) -> Manifest {
         let manifest = Manifest::new("secrets", "Encrypted values for modules and programs")
             .routes(api::secrets::routes())
+            .declare(Confirmation::trashes("secret delete", "secret"))
             .declare(Commands::new(cli::secrets::run).group(Group::Access));
         with_page(
             manifest,

@@ -16,7 +16,7 @@ use stead_module::auth::Caller;
 use subtle::ConstantTimeEq;
 use url::Url;
 
-const MAX_CLIENTS: usize = 200;
+pub const MAX_CLIENTS: usize = 200;
 const MAX_CONFIG_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub struct Client {
     /// Distinguishes it from a deleted client of the same name.
     pub nonce: String,
     pub config: Config,
-    secret_hash: Option<String>,
+    pub secret_hash: Option<String>,
 }
 
 row!(Client, "client", |row| row.id.clone());
@@ -93,7 +93,7 @@ impl Client {
 
 impl Config {
     /// Browsers send the console's cookie to every port of its host.
-    fn check_host(&self, console: &str) -> Result<()> {
+    pub fn check_host(&self, console: &str) -> Result<()> {
         let host = |uri: &str| Url::parse(uri).ok()?.host_str().map(str::to_owned);
         let Some(own) = host(console) else { return Ok(()) };
         // Programs on the user's own machine receive codes on loopback.
@@ -113,7 +113,7 @@ impl Config {
         }
     }
 
-    fn validate(&mut self) -> Result<(), String> {
+    pub fn validate(&mut self) -> Result<(), String> {
         if serde_json::json!(self).to_string().len() > MAX_CONFIG_BYTES {
             return Err("the application's settings exceed 16 KiB".into());
         }

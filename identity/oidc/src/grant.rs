@@ -24,7 +24,7 @@ pub struct Grant {
     pub client: String,
     pub client_nonce: String,
     pub scope: String,
-    /// The number of the only refresh token that is valid.
+    /// Refresh tokens below this number are used up. The members' counters know of later uses.
     pub generation: u64,
     /// The row stays until `expires`, so that its code cannot be used again.
     pub revoked: bool,
@@ -127,12 +127,20 @@ impl Provider {
     /// Replaces a refresh token. The use of an older one revokes the grant, because one of its users is a thief.
     pub(crate) async fn rotate(&self, mut active: Active, generation: u64, via: &Via) -> Result<Active> {
         let now = self.accounts.context().now();
+        let is_first = self
+            .accounts
+            .is_first_use(&active.grant.id, generation, active.grant.expires)
+            .await;
+        if is_first == Some(true) && generation >= active.grant.generation {
+            active.grant.generation = generation + 1;
+            return Ok(active);
+        }
         let rotated = self
             .store
             .change(&actor(&active.account.name, via), |change| {
                 match change.rows.get::<Grant>(&active.grant.id)? {
                     Some(grant) if grant.revoked => Ok(None),
-                    Some(grant) if grant.generation == generation => {
+                    Some(grant) if is_first.is_none() && generation >= grant.generation => {
                         let grant = Grant {
                             generation: generation + 1,
                             ..grant

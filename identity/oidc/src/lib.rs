@@ -11,6 +11,7 @@ mod grant;
 mod keys;
 mod logout;
 mod protocol;
+mod resource;
 mod token;
 
 use std::sync::Arc;
@@ -38,28 +39,32 @@ struct Provider {
 #[async_trait]
 impl Module for OidcModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("oidc", "Signs users in to other applications with OpenID Connect")
-            .needs_keys()
-            .state(
-                Schema::new(1)
-                    .rows::<clients::Client>()
-                    .rows::<grant::Grant>()
-                    .rows::<keys::StoredKey>(),
-            )
-            .routes(clients::routes())
-            .routes(authorize::routes())
-            .routes(protocol::routes())
-            .declare(ConsolePublic {
-                prefix: "/oidc/",
-                any_host: true,
-            })
-            .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Access))
-            .declare(ConsolePage {
-                title: "Applications",
-                icon: "share",
-                script: include_str!("../console.js"),
-            })
-            .declare(ConsoleNeeds("may_operate"))
+        resource::declare(Manifest::new(
+            "oidc",
+            "Signs users in to other applications with OpenID Connect",
+        ))
+        .outbound()
+        .needs_keys()
+        .state(
+            Schema::new(1)
+                .rows::<clients::Client>()
+                .rows::<grant::Grant>()
+                .rows::<keys::StoredKey>(),
+        )
+        .routes(clients::routes())
+        .routes(authorize::routes())
+        .routes(protocol::routes())
+        .declare(ConsolePublic {
+            prefix: "/oidc/",
+            any_host: true,
+        })
+        .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Access))
+        .declare(ConsolePage {
+            title: "Applications",
+            icon: "share",
+            script: include_str!("../console.js"),
+        })
+        .declare(ConsoleNeeds("may_operate"))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

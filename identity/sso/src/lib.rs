@@ -7,6 +7,7 @@ mod cli;
 mod ldap;
 mod oidc;
 mod provider;
+mod resource;
 mod sts;
 mod token;
 
@@ -44,10 +45,10 @@ struct Sso {
 #[async_trait]
 impl Module for SsoModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new(
+        resource::declare(Manifest::new(
             "sso",
             "Sign-in through external OpenID Connect and LDAP providers",
-        )
+        ))
         .always_on()
         .needs_keys()
         .state(Schema::new(1).rows::<Provider>())

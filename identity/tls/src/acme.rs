@@ -58,7 +58,14 @@ impl Renewer {
                 ordering: this.backoff.try_lock().is_err(),
             }))
         });
-        host.spawn("acme", renewer.clone().run(host.watch_settings()?));
+        let (registry, renewals) = (
+            host.registry().clone(),
+            renewer.clone().run(host.watch_settings()?),
+        );
+        host.spawn("acme", async move {
+            registry.promoted().await;
+            renewals.await;
+        });
         Ok(renewer)
     }
 

@@ -28,6 +28,7 @@ pub struct TlsModule;
 impl Module for TlsModule {
     fn manifest(&self) -> Manifest {
         let manifest = Manifest::new("tls", "TLS certificates for all listeners")
+            .sentences("", &[("changed", "updated the TLS record {subject}")])
             .always_on()
             .needs_keys()
             .settings::<Settings>()

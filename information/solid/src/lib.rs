@@ -79,6 +79,13 @@ pub struct SolidModule;
 impl Module for SolidModule {
     fn manifest(&self) -> Manifest {
         Manifest::new(NAME, "Serves buckets as Solid pods")
+            .sentences(
+                "bucket/{subject}",
+                &[
+                    ("set?pod", "made bucket {subject} a Solid pod of {pod.owner}"),
+                    ("set", "stopped serving bucket {subject} as a Solid pod"),
+                ],
+            )
             .listen("http", 7308)
             .settings::<Settings>()
             .state(pods::schema())

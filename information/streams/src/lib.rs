@@ -10,6 +10,7 @@ mod cli;
 mod links;
 mod model;
 mod read;
+mod resource;
 mod state;
 mod subscriptions;
 
@@ -128,7 +129,8 @@ pub struct StreamsModule;
 #[async_trait]
 impl Module for StreamsModule {
     fn manifest(&self) -> Manifest {
-        let manifest = Manifest::new(NAME, "Event streams and subscriptions")
+        let manifest = resource::declare(Manifest::new(NAME, "Event streams and subscriptions"))
+            .outbound()
             .always_on()
             .per_tenant()
             .needs_keys()

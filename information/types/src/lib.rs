@@ -10,6 +10,7 @@ mod collections;
 mod history;
 mod links;
 mod object_version;
+mod resource;
 mod service;
 mod state;
 mod yaml;
@@ -52,7 +53,7 @@ pub struct TypesModule;
 #[async_trait]
 impl Module for TypesModule {
     fn manifest(&self) -> Manifest {
-        let manifest = Manifest::new("types", "Schemas and typed links")
+        let manifest = resource::declare(Manifest::new("types", "Schemas and typed links"))
             .always_on()
             .per_tenant()
             .needs_keys()

@@ -50,6 +50,32 @@ pub struct MirrorModule;
 impl Module for MirrorModule {
     fn manifest(&self) -> Manifest {
         let manifest = Manifest::new("mirror", "Software mirrors and their redirector")
+            .outbound()
+            .sentences(
+                "",
+                &[
+                    ("applied", "applied the mirror fleet's file and placement"),
+                    ("key-created", "created the mirror fleet's signing key"),
+                    (
+                        "edge-changed",
+                        "changed the credentials of mirror node {subject:name}",
+                    ),
+                    ("sync-requested", "requested a mirror sync of {subject:name}"),
+                    (
+                        "deletion-confirmed",
+                        "confirmed the pending deletion on mirror {subject:name}",
+                    ),
+                    (
+                        "push-token-changed?sha256",
+                        "issued the push token of project {subject:name}",
+                    ),
+                    (
+                        "push-token-changed",
+                        "revoked the push token of project {subject:name}",
+                    ),
+                    ("rollout-changed", "updated the upgrade of the mirror fleet"),
+                ],
+            )
             .listen("http", 7306)
             .settings::<Settings>()
             .state(crate::state::schema())

@@ -10,6 +10,7 @@ mod destination;
 mod ledger;
 mod message;
 mod receivers;
+mod resource;
 mod sender;
 mod service;
 mod smart;
@@ -52,7 +53,8 @@ pub struct AlertsModule;
 #[async_trait]
 impl Module for AlertsModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("alerts", "Health alerts by webhook, ntfy or email")
+        resource::declare(Manifest::new("alerts", "Health alerts by webhook, ntfy or email"))
+            .outbound()
             .always_on()
             .settings::<Settings>()
             .settings::<smart::Settings>()

@@ -56,9 +56,9 @@ pub(crate) fn paragraph(alert: &Alert) -> String {
     let since = stead_module::text::moment(alert.since);
     match alert.status {
         Status::Firing => format!(
-            "{heading}\n{message}\nSince: {since} UTC\nNext step: {}",
+            "{heading}\n{message}\nSince: {since}\nNext step: {}",
             escape_line(&alert.next)
         ),
-        Status::Resolved => format!("{heading}\nThe problem was: {message}\nIt began: {since} UTC"),
+        Status::Resolved => format!("{heading}\nThe problem was: {message}\nIt began: {since}"),
     }
 }

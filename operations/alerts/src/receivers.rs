@@ -27,7 +27,7 @@ impl Receiver {
     }
 }
 
-fn purpose(name: &str) -> String {
+pub(crate) fn purpose(name: &str) -> String {
     format!("alerts/{name}")
 }
 
@@ -69,8 +69,7 @@ pub(crate) fn list(tables: &Reader) -> Result<Vec<Receiver>, StateError> {
     Ok(rows.into_iter().map(|(_, receiver)| receiver).collect())
 }
 
-/// Adds or replaces a receiver.
-pub(crate) async fn set(
+pub(crate) async fn check(
     host: &Host,
     caller: &Caller,
     name: &str,
@@ -91,6 +90,17 @@ pub(crate) async fn set(
             "the limit of {MAX_RECEIVERS} receivers is reached"
         )));
     }
+    Ok(())
+}
+
+/// Adds or replaces a receiver.
+pub(crate) async fn set(
+    host: &Host,
+    caller: &Caller,
+    name: &str,
+    destination: &Destination,
+) -> Result<(), Failure> {
+    check(host, caller, name, destination).await?;
     let json = serde_json::to_string(destination).map_err(StateError::invalid)?;
     let sealed = host
         .context()

@@ -1,9 +1,9 @@
 //! Bringing back what was deleted.
 
 use crate::gateway::Shared;
-use crate::{ApiError, body, wire};
+use crate::{ApiError, body, paging, wire};
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
 use http::HeaderMap;
 use std::sync::Arc;
@@ -102,4 +102,53 @@ async fn unmark(
         version: now.map_or_else(|| "null".to_owned(), |state| state.version_id().to_owned()),
         marker_removed: true,
     })
+}
+
+#[derive(serde::Deserialize, schemars::JsonSchema)]
+pub(crate) struct DeletedQuery {
+    /// Only keys with this prefix.
+    #[serde(default)]
+    prefix: String,
+    /// `next` of the previous page.
+    cursor: Option<String>,
+}
+
+/// Each item describes the state that an undelete brings back, with the time of the deletion.
+pub(crate) async fn deleted(
+    State(shared): State<Arc<Shared>>,
+    Extension(may): Extension<Authorizer>,
+    Path(bucket): Path<String>,
+    Query(query): Query<DeletedQuery>,
+) -> Result<Json<wire::Page<wire::Object>>, ApiError> {
+    let (names, after) = (
+        shared.context().views.names()?,
+        paging::place::<String>(query.cursor.as_deref())?,
+    );
+    names
+        .bucket(&bucket)?
+        .ok_or_else(|| ObjectError::NoSuchBucket(bucket.clone()))?;
+    let (mut items, mut next) = (Vec::new(), after);
+    // The cursor is the last visible key, because it must not reveal a hidden one.
+    loop {
+        let (found, after) = tokio::task::block_in_place(|| {
+            names.list_deleted(&bucket, &query.prefix, next.as_deref(), paging::MOST)
+        })?;
+        for object in found {
+            if may.sees(&bucket, &object.key, &object.last)? {
+                let item = crate::objects::describe(&bucket, &object.key, &object.last);
+                items.push(wire::Object {
+                    at: object.deleted,
+                    marker: true,
+                    headers: Default::default(),
+                    metadata: Default::default(),
+                    ..item
+                });
+            }
+        }
+        if after.is_none() || !items.is_empty() {
+            let next = after.and(items.last()).map(|last| paging::cursor(&last.key));
+            return Ok(Json(wire::Page { items, next }));
+        }
+        next = after;
+    }
 }

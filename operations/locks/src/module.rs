@@ -11,6 +11,13 @@ pub struct LocksModule;
 impl Module for LocksModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("locks", "Named locks with leases and fencing tokens")
+            .sentences(
+                "",
+                &[(
+                    stead_view::Locks::TOKENS_RAISED,
+                    "raised the fencing tokens after a restore or recovery",
+                )],
+            )
             .always_on()
             .state(crate::tokens::schema())
             .routes(crate::routes())

@@ -32,13 +32,7 @@ pub async fn run(global: &Global, Command::Schedule(Action::List): Command) -> R
         return Ok(failure::OK);
     }
     let columns = [
-        "JOB",
-        "NAME",
-        "SCHEDULE",
-        "KEEPS",
-        "LAST RUN (UTC)",
-        "NEXT RUN (UTC)",
-        "STATE",
+        "JOB", "NAME", "SCHEDULE", "KEEPS", "LAST RUN", "NEXT RUN", "STATE",
     ];
     let mut table = Table::new(&columns.map(|name| (name, Align::Left))).or("No job is scheduled.");
     let time = |time: Option<Timestamp>| time.map_or("-".into(), text::moment);

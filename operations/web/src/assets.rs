@@ -41,6 +41,7 @@ const FILES: &[File] = files![
     SCRIPT "js/lifecycle.js",
     SCRIPT "js/search.js",
     SCRIPT "js/share.js",
+    SCRIPT "js/sentences.js",
     SCRIPT "js/travel.js",
     SCRIPT "js/upload.js",
     SCRIPT "js/pages/bucket.js",

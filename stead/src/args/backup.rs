@@ -33,31 +33,22 @@ data. A backup in DIR is not encrypted and includes the cluster's keys.")]
         #[arg(long, value_name = "NUMBER")]
         snapshot: Option<u64>,
     },
-    /// Restore a snapshot as a new cluster, or one bucket into this cluster
+    /// Restore a snapshot as a new cluster, or one resource into this cluster
     #[command(after_help = "\
 Examples:
   stead backup restore /mnt/usb/stead --data /srv/restored
   stead backup restore --kit kit.txt --data /srv/restored
+  stead backup restore /mnt/usb/stead --data /srv/test --drill
+  stead backup restore /mnt/usb/stead --only db/shop --as shop-old
+  stead backup restore /mnt/usb/stead --only tenant/acme --as acme2
   stead backup restore --target cloud --bucket photos --into photos-old
 
-Without --bucket, the data directory must be empty. The new node has its own
-identity and never contacts the original cluster.")]
-    Restore {
-        #[command(flatten)]
-        source: Source,
-        /// The snapshot to restore [default: the newest]
-        #[arg(long, value_name = "NUMBER")]
-        snapshot: Option<u64>,
-        /// Finish even if some objects are missing or damaged
-        #[arg(long)]
-        allow_incomplete: bool,
-        /// Restore only this bucket, into the running cluster; existing keys are kept
-        #[arg(long, conflicts_with = "allow_incomplete")]
-        bucket: Option<String>,
-        /// The bucket to restore into [default: the same name]
-        #[arg(long, value_name = "BUCKET", requires = "bucket")]
-        into: Option<String>,
-    },
+Without --only or --bucket, the data directory must be empty. The new node has
+its own identity and never contacts the original cluster.")]
+    Restore(BackupRestore),
+    /// End a restore drill: start its apps, schedules, webhooks and alerts
+    #[command(after_help = "Example:\n  stead backup promote --data /srv/restored")]
+    Promote,
     /// List the snapshots in a backup
     #[command(after_help = "Example:\n  stead backup list /mnt/usb/stead")]
     List {
@@ -77,4 +68,39 @@ identity and never contacts the original cluster.")]
     },
     #[command(flatten)]
     Targets(stead_backups::cli::Command),
+}
+
+/// `backup restore`
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("single").args(["only", "bucket"]).conflicts_with_all(["allow_incomplete", "drill"]))]
+pub struct BackupRestore {
+    #[command(flatten)]
+    pub source: Source,
+    /// The snapshot to restore [default: the newest]
+    #[arg(long, value_name = "NUMBER")]
+    pub snapshot: Option<u64>,
+    /// Finish even if some objects are missing or damaged
+    #[arg(long)]
+    pub allow_incomplete: bool,
+    /// Make a test copy, which runs and sends nothing until `stead backup promote`
+    #[arg(long)]
+    pub drill: bool,
+    /// Do not ask whether a full restore is a drill
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Restore only this resource, into the running cluster: db/shop, app/wiki, tenant/acme, …
+    #[arg(long, value_name = "KIND/NAME")]
+    pub only: Option<String>,
+    /// The name that the resource gets [default: the same name]
+    #[arg(long = "as", value_name = "NAME", requires = "only", conflicts_with_all = ["bucket", "drill", "allow_incomplete"])]
+    pub name: Option<String>,
+    /// The tenant of the resource or bucket
+    #[arg(long, value_name = "NAME", requires = "single", conflicts_with_all = ["drill", "allow_incomplete"])]
+    pub tenant: Option<stead_event::Tenant>,
+    /// Restore only this bucket, into the running cluster; existing keys are kept
+    #[arg(long)]
+    pub bucket: Option<String>,
+    /// The bucket to restore into [default: the same name]
+    #[arg(long, value_name = "BUCKET", requires = "bucket", conflicts_with_all = ["only", "drill"])]
+    pub into: Option<String>,
 }

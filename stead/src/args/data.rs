@@ -85,7 +85,7 @@ the background.")]
         #[arg(long, value_name = "NAME:TYPE")]
         schema: Option<String>,
     },
-    /// Delete an empty bucket
+    /// Move an empty bucket to the trash
     #[command(visible_alias = "rm", after_help = "Example:\n  stead bucket delete photos")]
     Delete {
         /// The bucket
@@ -101,6 +101,7 @@ Examples:
   stead ls photos/                  the top level of a bucket
   stead ls -r photos/2026/          all objects under a prefix
   stead ls --versions photos/a.jpg  all versions and delete markers
+  stead ls --deleted photos/        deleted objects that can be restored
   stead ls photos/ --at 2d          as of two days ago")]
 pub struct Ls {
     /// BUCKET or BUCKET/PREFIX
@@ -108,6 +109,9 @@ pub struct Ls {
     /// List recursively
     #[arg(short, long)]
     pub recursive: bool,
+    /// List the deleted objects under the prefix, for `stead undelete`
+    #[arg(long, requires = "path", conflicts_with_all = ["at", "versions"])]
+    pub deleted: bool,
     /// List all versions and delete markers
     #[arg(long, requires = "path", conflicts_with = "at")]
     pub versions: bool,
@@ -181,7 +185,7 @@ Examples:
   stead rm --version ID photos/cat.jpg     one version, or a delete marker
   stead rm -r --versions photos/           all objects and all versions
 
-Deleted objects remain readable with --at until the retention period ends.")]
+`stead undelete` brings deleted objects back until the retention period ends.")]
 pub struct Rm {
     /// BUCKET/KEY, or with -r BUCKET/PREFIX
     #[arg(required = true)]
@@ -198,4 +202,26 @@ pub struct Rm {
     /// Succeed even if there is nothing to delete
     #[arg(short, long)]
     pub force: bool,
+}
+
+/// `undelete`
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  stead undelete photos/cat.jpg
+  stead undelete photos/2026/              a folder
+  stead undelete photos/ --since 1h        only those deleted in the last hour
+
+It never replaces an existing object. A renamed file counts as deleted under
+its old name, so use --since for a folder that is mounted.")]
+pub struct Undelete {
+    /// BUCKET/KEY or BUCKET/FOLDER/
+    #[arg(required = true)]
+    pub paths: Vec<String>,
+    /// Also restore the folder of a name that is a deleted object
+    #[arg(short, long)]
+    pub recursive: bool,
+    /// Only objects that were deleted within this duration, or after this UTC time
+    #[arg(long, value_name = "AGE|TIME")]
+    pub since: Option<String>,
 }

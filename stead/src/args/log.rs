@@ -68,13 +68,16 @@ pub struct LogVerify {
 
 /// `history`
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  stead history photos/cat.jpg")]
+#[command(after_help = "Examples:\n  stead history photos/cat.jpg\n  stead history db/shop")]
 pub struct History {
-    /// BUCKET or BUCKET/KEY
+    /// BUCKET, BUCKET/KEY, or a resource as KIND/NAME
     pub path: String,
-    /// Scan the whole log, including expired states, tags and aborted uploads
+    /// Scan the whole log, including expired states, tags, aborted uploads and routine events
     #[arg(long)]
     pub full: bool,
+    /// The tenant of a KIND/NAME, for the cluster's administrator
+    #[arg(long, value_name = "NAME")]
+    pub tenant: Option<String>,
 }
 
 /// `why`
@@ -82,11 +85,15 @@ pub struct History {
 #[command(after_help = "\
 Examples:
   stead why photos/cat.jpg
+  stead why app/wiki
   stead why bafkreifjjcie6lypi6ny7amxnfftagclbuxndqonfipmb64f2km2devei4")]
 pub struct Why {
-    /// BUCKET/KEY, a CID, or the id of a stream's event
+    /// BUCKET/KEY, KIND/NAME, a CID, or the id of a stream's event
     #[arg(value_name = "PATH|CID|ID")]
     pub what: String,
+    /// The tenant of a KIND/NAME, for the cluster's administrator
+    #[arg(long, value_name = "NAME")]
+    pub tenant: Option<String>,
     #[command(flatten)]
     pub at: super::AtArg,
 }

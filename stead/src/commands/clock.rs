@@ -32,13 +32,10 @@ fn print(status: &ClockStatus) {
         ClockSource::Holdover => "holdover",
     };
     let lag = output::duration(status.retention_lag_seconds);
-    output::line(format_args!("System time     {} UTC", moment(status.system_time)));
+    output::line(format_args!("System time     {}", moment(status.system_time)));
+    output::line(format_args!("Cluster time    {} ({source})", moment(status.time)));
     output::line(format_args!(
-        "Cluster time    {} UTC ({source})",
-        moment(status.time)
-    ));
-    output::line(format_args!(
-        "Retention time  {} UTC (lag {lag})",
+        "Retention time  {} (lag {lag})",
         moment(status.retention_time)
     ));
     if !status.peers.is_empty() {

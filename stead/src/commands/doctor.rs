@@ -40,6 +40,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
         .unwrap_or(0);
     for check in &doctor.checks {
         let verdict = match check.verdict {
+            Verdict::Ok if !check.next.is_empty() => "note",
             Verdict::Ok => "ok  ",
             Verdict::Warn => "warn",
             Verdict::Fail => "fail",

@@ -4,8 +4,9 @@
 
 use super::ls::printable;
 use super::node_names::NodeNames;
-use crate::output::{count, size};
 use serde_json::Value;
+use std::sync::LazyLock;
+use stead_module::sentences::Sentences;
 
 /// Characters of a client's name for itself that are shown.
 const AGENT_CHARS: usize = 40;
@@ -18,18 +19,24 @@ fn number(value: &Value, pointer: &str) -> u64 {
     value.pointer(pointer).and_then(Value::as_u64).unwrap_or_default()
 }
 
-/// The moment of an event: `2026-11-20 13:00:00`.
+/// The moment of an event: `2026-11-20 13:00:00 UTC`.
 pub(super) fn moment(event: &Value) -> String {
-    text(event, "/at").get(..19).unwrap_or_default().replace('T', " ")
+    text(event, "/at")
+        .parse()
+        .map(crate::output::moment)
+        .unwrap_or_default()
 }
 
 /// What stands above the lines of the log.
-pub(super) const HEADING: &str = "POSITION  TIME                 USER  EVENT";
+pub(super) const HEADING: &str = "POSITION  TIME                     USER  EVENT";
 
 /// One line for the log: position, moment, who, what.
 pub(super) fn line(event: &Value) -> String {
     let (seq, at) = (number(event, "/seq"), moment(event));
-    let through = text(event, "/body/via/protocol");
+    let through = text(
+        event["body"].get("body").unwrap_or(&event["body"]),
+        "/via/protocol",
+    );
     let through = if through.is_empty() {
         String::new()
     } else {
@@ -84,91 +91,11 @@ fn short(agent: &str) -> String {
     format!("{} …", words.trim_end())
 }
 
-/// What was done, to what.
+/// The words that follow the actor.
 fn deed(event: &Value) -> String {
-    let body = |name: &str| text(event, &format!("/body/{name}"));
-    let path = || printable(&format!("{}/{}", body("bucket"), body("key")));
-    match text(event, "/kind") {
-        "bucket.created" => format!("created bucket {}", body("bucket")),
-        "bucket.deleted" => format!("deleted bucket {}", body("bucket")),
-        "bucket.versioned" => format!(
-            "set the versioning of bucket {} to {}",
-            body("bucket"),
-            body("state")
-        ),
-        "bucket.configured" if body("document").is_empty() => {
-            format!(
-                "removed the {} configuration of bucket {}",
-                body("name"),
-                body("bucket")
-            )
-        }
-        "bucket.configured" => format!(
-            "set the {} configuration of bucket {}",
-            body("name"),
-            body("bucket")
-        ),
-        "object.put" => put(event, &path()),
-        "object.deleted" => match body("version") {
-            "" => format!("deleted {}", path()),
-            version => format!("deleted version {version} of {}", path()),
-        },
-        "object.tagged" => format!("changed the tags of {}", path()),
-        "upload.started" => format!("started a multipart upload of {}", path()),
-        "upload.part" => {
-            let bytes = size(number(event, "/body/size"));
-            format!(
-                "uploaded part {} of {} ({bytes})",
-                number(event, "/body/number"),
-                path()
-            )
-        }
-        "upload.aborted" => format!("aborted an upload of {}", path()),
-        "key.created" => format!(
-            "created access key {} for {}",
-            body("access_key"),
-            printable(body("name"))
-        ),
-        "key.revoked" => format!("revoked access key {}", body("access_key")),
-        "node.started" => format!("started for the first time, release {}", body("release")),
-        "log.sealed" => {
-            let (first, last) = (number(event, "/body/first"), number(event, "/body/last"));
-            format!(
-                "sealed positions {first} to {last} of the log of {}",
-                body("tenant")
-            )
-        }
-        "ext" => extension(event),
-        other => format!("recorded {}", printable(other)),
-    }
-}
-
-fn put(event: &Value, path: &str) -> String {
-    let bytes = size(number(event, "/body/size"));
-    let source = text(event, "/body/source");
-    let parts = event
-        .pointer("/body/parts")
-        .and_then(Value::as_array)
-        .map_or(0, Vec::len) as u64;
-    if !source.is_empty() {
-        return format!("copied {} to {path} ({bytes})", printable(source));
-    }
-    match parts {
-        0 => format!("put {path} ({bytes})"),
-        _ => format!("put {path} ({bytes}, in {})", count(parts, "part")),
-    }
-}
-
-fn extension(event: &Value) -> String {
-    let owner = printable(text(event, "/body/owner"));
-    match event
-        .pointer("/body/body")
-        .and_then(Value::as_object)
-        .and_then(|body| body.keys().next())
-    {
-        Some(what) => format!("{owner}: {}", printable(what)),
-        None => format!("a {owner} module event"),
-    }
+    static SENTENCES: LazyLock<Sentences> =
+        LazyLock::new(|| crate::modules::registry().unwrap_or_default().sentences());
+    printable(&SENTENCES.describe(event).text)
 }
 
 #[cfg(test)]
@@ -182,6 +109,24 @@ mod tests {
         let long = "Boto3/1.40.0 md/Botocore#1.40.0 ua/2.1 os/linux#6.1 md/arch#x86_64 lang/python#3.11";
         assert_eq!(short(long), "Boto3/1.40.0 md/Botocore#1.40.0 ua/2.1 …");
         assert_eq!(short(&"x".repeat(80)), format!("{} …", "x".repeat(40)));
+    }
+
+    #[test]
+    fn every_kind_of_event_has_a_sentence() {
+        let registry = crate::modules::registry().unwrap();
+        let core = stead_event::Body::KINDS
+            .iter()
+            .filter(|kind| **kind != "ext")
+            .map(|kind| ("", *kind));
+        let schemas = registry.declared::<stead_module::state::Schema>();
+        let mut missing = Vec::from_iter(
+            schemas
+                .flat_map(|(module, schema)| schema.kinds().map(move |kind| (module, kind)))
+                .chain(core),
+        );
+        let sentences = registry.sentences();
+        missing.retain(|(module, kind)| !sentences.covers(module, kind));
+        assert!(missing.is_empty(), "{missing:?}");
     }
 
     #[test]
@@ -199,7 +144,7 @@ mod tests {
         );
         assert_eq!(
             line(&event),
-            "      42  2026-11-20 13:00:00  ana  put photos/cat\u{fffd}[2J.jpg (1.5 KiB)  (s3)"
+            "      42  2026-11-20 13:00:00 UTC  ana  put photos/cat\u{fffd}[2J.jpg (1.5 KiB)  (s3)"
         );
     }
 }

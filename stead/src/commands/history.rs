@@ -12,7 +12,48 @@ use serde_json::Value;
 use stead_client::wire;
 use stead_event::{Cid, cids};
 
+/// Tries `BUCKET/KEY` first, because a bucket may be named like a kind.
+async fn object_or_resource(
+    path: &str,
+    tenant: Option<&str>,
+    object: impl Future<Output = Result<u8, Failure>>,
+    resource: impl Future<Output = Result<(), Failure>>,
+) -> Result<u8, Failure> {
+    let missing = match tenant {
+        Some(_) => return resource.await.map(|()| failure::OK),
+        None => match object.await {
+            Err(failure) => failure,
+            found => return found,
+        },
+    };
+    let kinds = crate::modules::registry()?.resource_kinds();
+    let is_kind = |name| ["job", "run"].contains(&name) || kinds.iter().any(|kind| kind.name == name);
+    if !path
+        .split_once('/')
+        .is_some_and(|(kind, name)| is_kind(kind) && !name.is_empty())
+    {
+        return Err(missing);
+    }
+    // Programs rely on the code for a missing object.
+    resource.await.map(|()| failure::OK).map_err(|failure| Failure {
+        code: missing.code,
+        ..failure
+    })
+}
+
 pub(super) async fn history(global: &Global, args: &History) -> Result<u8, Failure> {
+    let tenant = args.tenant.as_deref();
+    let resource = stead_resources::history(global, &args.path, tenant, args.full);
+    object_or_resource(&args.path, tenant, object_history(global, args), resource).await
+}
+
+pub(super) async fn why(global: &Global, args: &Why) -> Result<u8, Failure> {
+    let (tenant, at) = (args.tenant.as_deref(), when::at(args.at.at.as_deref())?);
+    let resource = stead_resources::why(global, &args.what, tenant, at.as_deref());
+    object_or_resource(&args.what, tenant, why_object(global, args), resource).await
+}
+
+async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> {
     let place = place(&args.path)?;
     let client = find(global, Needs::Read).await?;
     let url = Url::new("/api/v1/history").segment(&place.bucket);
@@ -61,7 +102,7 @@ pub(super) async fn history(global: &Global, args: &History) -> Result<u8, Failu
     Ok(failure::OK)
 }
 
-pub(super) async fn why(global: &Global, args: &Why) -> Result<u8, Failure> {
+async fn why_object(global: &Global, args: &Why) -> Result<u8, Failure> {
     if stead_streams::is_event_id(&args.what) {
         let causes = stead_streams::causes(&find(global, Needs::Node).await?, &args.what).await?;
         output::report(global, causes, |causes| output::print(&causes.explain(0)));
@@ -107,7 +148,7 @@ fn tell(why: &wire::Why, names: &NodeNames) -> String {
         text.push('\n');
     };
     say(format!(
-        "  On {} (UTC) {}.",
+        "  On {} {}.",
         moment(&why.fact.event),
         sentence(&why.fact.event, names)
     ));

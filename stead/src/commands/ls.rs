@@ -20,6 +20,9 @@ pub(super) async fn run(global: &Global, args: &Ls) -> Result<u8, Failure> {
         return Ok(failure::OK);
     };
     let mut place = place(path)?;
+    if args.deleted {
+        return super::deleted::list(global, &client, &place).await;
+    }
     if args.versions {
         return super::versions::list(global, &client, &place, args.recursive).await;
     }

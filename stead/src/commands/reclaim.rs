@@ -32,7 +32,7 @@ pub(super) async fn free_now(global: &Global, dry_run: bool) -> Result<u8, Failu
     }
     if dry_run {
         output::aside(
-            "This excludes database history, which would be discarded too; `stead db list` shows its size.",
+            "This excludes database history and the trash, which would be discarded too; see `stead du`.",
         );
     }
     if failed == 0 {

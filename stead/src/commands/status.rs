@@ -11,8 +11,16 @@ use stead_client::wire::{self, DiskState};
 pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     let client = find(global, Needs::Read).await?;
     let status: wire::Status = client.get(Url::new("/api/v1/status")).await?;
+    let (summary, resources) = stead_resources::summary(&client).await.unzip();
     if global.json {
-        output::json(&status);
+        #[derive(serde::Serialize)]
+        struct Report {
+            #[serde(flatten)]
+            status: wire::Status,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            resources: Option<serde_json::Value>,
+        }
+        output::json(&Report { status, resources });
         return Ok(failure::OK);
     }
     let mut table = Table::new(&[("", Align::Left), ("", Align::Left)]);
@@ -42,6 +50,9 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
         "objects",
         format!("{objects} in {buckets}, {}", size(status.object_bytes)),
     );
+    if let Some(summary) = summary.filter(|summary| !summary.is_empty()) {
+        row("resources", format!("{summary}; see `stead du`"));
+    }
     if status.history_bytes > 0 {
         row("history", super::reclaim::history(status.history_bytes));
     }

@@ -1,9 +1,11 @@
 //! API routes. Those that name storage or return secrets are limited to the node's socket.
 
-use crate::bucket::{BucketRestored, Restore};
+use crate::bucket::BucketRestored;
 use crate::friend::{Invite, Offer};
 use crate::kit::{Destination, Kit};
+use crate::replay::Replayed;
 use crate::repository::Purpose;
+use crate::restore::{self, ResourceRestored};
 use crate::service::{Backups, FriendUsage, PEER_TIMEOUT, invalid};
 use crate::state::{Job, JobState, KitPrinted, Outcome, Schedule, subject};
 use schemars::JsonSchema;
@@ -12,12 +14,16 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use stead_auth::Caller;
 use stead_backup::Repository;
+use stead_event::Tenant;
 use stead_location::{Location, require_local};
+use stead_module::api::Progress;
 use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Query, Response, Service, StatusCode, delete, get,
     post, put, steps,
 };
+use stead_module::drill::Drill;
 use stead_module::health::Verdict;
+use stead_module::resources::{Scope, conflict};
 use stead_module::{Failure, codes};
 use stead_runtime::TaskKind;
 
@@ -91,6 +97,25 @@ pub struct RestoreBucket {
     pub bucket: String,
     /// Defaults to the same name.
     pub into: Option<String>,
+    /// Defaults to `main`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub tenant: Option<Tenant>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreResource {
+    pub source: BackupSource,
+    /// Defaults to the newest.
+    pub snapshot: Option<u64>,
+    /// `KIND/NAME`.
+    pub resource: String,
+    /// Defaults to the same name.
+    pub r#as: Option<String>,
+    /// Defaults to `main`.
+    #[schemars(with = "Option<String>")]
+    pub tenant: Option<Tenant>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -179,6 +204,15 @@ pub fn routes() -> Vec<Endpoint> {
         )
         .takes::<RestoreBucket>()
         .steps::<BucketRestored>(),
+        post(
+            "/api/v1/backup/restore/resource",
+            tag,
+            "Restores one resource or tenant; local socket only",
+            restore_resource,
+        )
+        .takes::<RestoreResource>()
+        .steps::<ResourceRestored>(),
+        post("/api/v1/backup/promote", tag, "Ends a restore drill", promote).status(204),
         post(
             "/api/v1/friends/{name}/invite",
             tag,
@@ -376,6 +410,36 @@ async fn run(
     }))
 }
 
+async fn open(
+    backups: &Backups,
+    caller: &Caller,
+    source: BackupSource,
+    snapshot: Option<u64>,
+    progress: Progress,
+) -> Result<(restore::Job, Repository), ApiError> {
+    let (host, scope) = (backups.host.clone(), Scope::new(&backups.host, caller));
+    let repository = match source {
+        BackupSource::Directory(path) => stead_runtime::blocking(move || Repository::open_read_only(&path))
+            .await
+            .map_err(error)?,
+        BackupSource::Target(name) => backups.target(&name)?.1.read(Purpose::Use, host.tasks()).await?,
+        BackupSource::Kit(text) => Kit::parse(&text)?.read(Purpose::Recover, host.tasks()).await?,
+    };
+    let replay = move || {
+        let snapshot = repository.snapshot(snapshot.map_or_else(|| repository.latest(), Ok)?)?;
+        let replayed = Replayed::new(&host, &repository, &snapshot)?;
+        Ok::<_, Failure>((
+            restore::Job {
+                scope,
+                replayed,
+                progress,
+            },
+            repository,
+        ))
+    };
+    crate::jobs::THREADS.run(replay).await.map_err(error)
+}
+
 async fn restore(
     Service(backups): Service<Backups>,
     caller: Caller,
@@ -383,38 +447,40 @@ async fn restore(
 ) -> Result<Response, ApiError> {
     require_local(&caller)?;
     Ok(steps::respond(|progress| async move {
-        let (
-            RestoreBucket {
-                source,
-                snapshot,
-                bucket,
-                into,
-            },
-            host,
-        ) = (request, backups.host.clone());
-        let repository = match source {
-            BackupSource::Directory(path) => {
-                stead_runtime::blocking(move || Repository::open_read_only(&path))
-                    .await
-                    .map_err(error)?
-            }
-            BackupSource::Target(name) => backups.target(&name)?.1.read(Purpose::Use, host.tasks()).await?,
-            BackupSource::Kit(text) => Kit::parse(&text)?.read(Purpose::Recover, host.tasks()).await?,
-        };
-        let restore = move || {
-            let (bucket, into) = (bucket.as_str(), into.as_ref().unwrap_or(&bucket));
-            Restore {
-                host: &host,
-                caller: &caller,
-                repository: &repository,
-                bucket,
-                into,
-                progress,
-            }
-            .run(snapshot)
-        };
-        crate::jobs::THREADS.run(restore).await.map_err(error)
+        let (job, _repository) = open(&backups, &caller, request.source, request.snapshot, progress).await?;
+        job.merge_bucket(
+            request.tenant.as_ref(),
+            &request.bucket,
+            request.into.as_ref().unwrap_or(&request.bucket),
+        )
+        .await
     }))
+}
+
+async fn restore_resource(
+    Service(backups): Service<Backups>,
+    caller: Caller,
+    JsonBody(request): JsonBody<RestoreResource>,
+) -> Result<Response, ApiError> {
+    require_local(&caller)?;
+    Ok(steps::respond(|progress| async move {
+        let _turn = backups.restoring.lock().await;
+        let (job, _repository) = open(&backups, &caller, request.source, request.snapshot, progress).await?;
+        job.only(
+            request.tenant.as_ref(),
+            &request.resource,
+            request.r#as.as_deref(),
+        )
+        .await
+    }))
+}
+
+async fn promote(Service(backups): Service<Backups>) -> Done {
+    let registry = backups.host.registry();
+    let drill = registry.service::<Drill>().filter(|_| registry.is_drill());
+    let drill =
+        drill.ok_or_else(|| conflict("this cluster is not a restore drill", "nothing needs to be done"))?;
+    done(stead_runtime::blocking(move || drill.promote()).await)
 }
 
 async fn invite(

@@ -1,90 +1,27 @@
 //! Restores one bucket of a snapshot into the running cluster. Existing keys are never changed.
 
+mod content;
+
 use crate::service::invalid;
+use content::Content;
 use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
-use stead_auth::{Caller, SecretBox};
-use stead_backup::{Repository, Snapshot};
-use stead_block::{BlockStore, BlockWriter, MemoryBackend};
+use std::collections::BTreeMap;
 use stead_event::Body;
 use stead_event::body::{
-    BucketConfigured, BucketCreated, BucketVersioned, KeyHolder, ObjectDeleted, ObjectPut, Versioning,
+    BucketConfigured, BucketCreated, BucketVersioned, ObjectDeleted, ObjectPut, Versioning,
 };
-use stead_log::{Append, Draft, Expect, Precondition, SegmentOptions};
-use stead_module::api::{Progress, wire};
-use stead_module::{Failure, Host, codes};
-use stead_objects::ObjectError;
-use stead_view::{Engine, EngineOptions, Names, ObjectRecord, VersionQuery, ViewError, Views};
-use tokio::runtime::Handle;
+use stead_log::{Expect, Precondition};
+use stead_module::resources::{Restore, Result, Scope, Stage, View};
+use stead_module::text::count;
+use stead_module::{Failure, codes};
+use stead_objects::Usage;
+use stead_view::{Names, OBJECT_LOCK, ObjectRecord, VersionQuery};
 
-/// The directory of temporary logs and views, in the data directory.
-pub const SCRATCH: &str = "backup-scratch";
-/// An estimate of the disk space for an event and its rows.
-const EVENT_BYTES: u64 = 2048;
 const BATCH_EVENTS: usize = 200;
 const BATCH_BYTES: u64 = 256 << 20;
 const MAX_LISTED: usize = 100;
-const OBJECT_LOCK: &str = "object-lock";
-
-fn view(error: ViewError) -> Failure {
-    ObjectError::from(error).into()
-}
-
-/// The log of a snapshot, restored and folded in a temporary directory.
-pub struct Replayed {
-    views: Views,
-    /// Whether the snapshot's encrypted objects can be read with this cluster's key.
-    pub has_same_key: bool,
-    _engine: Engine,
-    _directory: tempfile::TempDir,
-}
-
-impl Replayed {
-    pub fn new(host: &Host, repository: &Repository, snapshot: &Snapshot) -> Result<Self, Failure> {
-        let (context, parent) = (host.context(), host.data().join(SCRATCH));
-        let needed = snapshot.position() * EVENT_BYTES;
-        if !context.space.admits(needed) {
-            let message = format!(
-                "replaying the snapshot's log needs {} in the data directory",
-                stead_module::text::size(needed)
-            );
-            return Err(Failure::new(codes::DISK_FULL, message));
-        }
-        let directory = std::fs::create_dir_all(&parent).and_then(|()| tempfile::tempdir_in(&parent));
-        let directory = directory
-            .map_err(|error| Failure::io(format_args!("cannot write to {}", parent.display()), &error))?;
-        let rotate_bytes = 64 << 20;
-        repository.restore_log(
-            snapshot,
-            &directory.path().join("log"),
-            SegmentOptions { rotate_bytes },
-        )?;
-        let options = EngineOptions {
-            data: directory.path().to_owned(),
-            node: context.node.clone(),
-            cache_bytes: 16 << 20,
-            rotate_bytes,
-            space: context.space.clone(),
-            tasks: context.tasks.clone(),
-        };
-        let store = BlockStore::new(Arc::new(MemoryBackend::new(0)), context.clock.clone());
-        let (engine, views, _) = Engine::open(options, store).map_err(view)?;
-        let key = snapshot
-            .files
-            .get("secret.key")
-            .and_then(|text| hex::decode(text.trim()).ok()?.try_into().ok());
-        let fingerprint = |secrets: &SecretBox| secrets.sign("fingerprint", b"");
-        let has_same_key =
-            key.is_some_and(|key| fingerprint(&SecretBox::new(key)) == fingerprint(&context.secrets));
-        Ok(Self {
-            views,
-            has_same_key,
-            _engine: engine,
-            _directory: directory,
-        })
-    }
-}
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 pub struct BucketRestored {
@@ -94,41 +31,69 @@ pub struct BucketRestored {
     pub bytes: u64,
     /// Keys that exist in the destination, and were left as they are.
     pub skipped: u64,
-    /// Keys that are damaged in the backup, or encrypted with the key of another cluster.
+    /// Keys that are damaged in the backup, or whose encryption key it lacks.
     pub failed: u64,
     /// The first 100 of those.
     pub failed_keys: Vec<String>,
+    /// Differences from the original.
+    #[serde(default)]
+    pub notes: Vec<String>,
 }
 
-pub struct Restore<'a> {
-    pub host: &'a Host,
-    pub caller: &'a Caller,
-    pub repository: &'a Repository,
-    pub bucket: &'a str,
-    pub into: &'a str,
-    pub progress: Progress,
+impl BucketRestored {
+    pub fn require_complete(&self) -> std::result::Result<(), Failure> {
+        let Some(first) = self.failed_keys.first() else {
+            return Ok(());
+        };
+        let message = format!(
+            "{} could not be restored, including {first:?}: it is damaged in the backup",
+            count(self.failed, "key")
+        );
+        Err(Failure::new(codes::BACKUP_DAMAGED, message)
+            .next("the other keys were restored; repeat the command with another --snapshot to add these"))
+    }
+}
+
+pub struct BucketRestore<'a> {
+    scope: &'a Scope,
+    restore: &'a Restore,
+    backup: View,
+    bucket: &'a str,
+    into: &'a str,
+    changed_ids: Vec<(String, String)>,
 }
 
 /// Keys whose blocks are written, and whose events are not yet appended.
 struct Batch {
-    writer: BlockWriter,
+    content: Content,
     require: Vec<Precondition>,
-    events: Vec<Body>,
-    bytes: u64,
+    /// Each with the storage class that a lifecycle rule had given its object.
+    events: Vec<(Body, Option<String>)>,
+    usage: Usage,
 }
 
-impl Restore<'_> {
-    /// Blocking.
-    pub fn run(&self, number: Option<u64>) -> Result<BucketRestored, Failure> {
-        stead_objects::rules::bucket(self.into)?;
-        let snapshot = self
-            .repository
-            .snapshot(number.map_or_else(|| self.repository.latest(), Ok)?)?;
-        let replayed = Replayed::new(self.host, self.repository, &snapshot)?;
-        let names = replayed.views.names().map_err(view)?;
-        self.create_bucket(&names, snapshot.number)?;
+impl<'a> BucketRestore<'a> {
+    pub fn new(scope: &'a Scope, restore: &'a Restore, bucket: &'a str, into: &'a str) -> Result<Self> {
+        stead_objects::rules::bucket(into)?;
+        Ok(Self {
+            scope,
+            restore,
+            backup: restore.view(scope),
+            bucket,
+            into,
+            changed_ids: restore.changed_ids(scope)?,
+        })
+    }
+
+    /// With `resume`, an existing bucket is one that an interrupted restore has created.
+    pub async fn run(&self, snapshot: u64, resume: bool) -> Result<BucketRestored> {
+        let names = self.backup.context.views.names()?;
+        let is_new = self.create_bucket(&names, snapshot).await? || resume;
+        if is_new {
+            self.restore_parts(Stage::Data).await?;
+        }
         let mut report = BucketRestored {
-            snapshot: snapshot.number,
+            snapshot,
             ..BucketRestored::default()
         };
         let (mut query, mut batch) = (
@@ -140,108 +105,142 @@ impl Restore<'_> {
         );
         let (mut key, mut versions) = (String::new(), Vec::new());
         loop {
-            let page = names.list_versions(self.bucket, &query).map_err(view)?;
+            let page = names.list_versions(self.bucket, &query)?;
             for entry in page.versions {
                 if entry.key != key {
                     let finished = std::mem::replace(&mut key, entry.key);
-                    self.add_key(
-                        &finished,
-                        std::mem::take(&mut versions),
-                        &replayed,
-                        &mut batch,
-                        &mut report,
-                    )?;
+                    self.add_key(&finished, std::mem::take(&mut versions), &mut batch, &mut report)
+                        .await?;
                 }
                 versions.push(entry.record);
             }
             let Some((key, version)) = page.next else { break };
             (query.key_marker, query.version_marker) = (Some(key), version);
         }
-        self.add_key(&key, versions, &replayed, &mut batch, &mut report)?;
-        self.commit(batch).map(|()| report)
+        self.add_key(&key, versions, &mut batch, &mut report).await?;
+        self.commit(batch).await?;
+        if is_new && self.bucket == self.into {
+            self.restore_parts(Stage::Consumer).await?;
+        }
+        Ok(report)
     }
 
-    fn current(&self) -> Result<Names, Failure> {
-        self.host.context().views.names().map_err(view)
+    /// Restores what other modules know about the bucket, such as its store. This cluster may lack what they refer to.
+    async fn restore_parts(&self, stage: Stage) -> Result {
+        for part in self
+            .scope
+            .kinds()
+            .iter()
+            .filter(|part| part.is_part_of("bucket") && part.stage == stage)
+        {
+            let Some(item) = self.backup.find(part, self.bucket).await? else {
+                continue;
+            };
+            match part
+                .resource
+                .restore(&self.scope.of(part), self.restore, &item, self.into)
+                .await
+            {
+                Err(error) if error.status.is_client_error() => self.restore.note(format!(
+                    "{} of {} was not restored: {}",
+                    part.name, self.into, error.body.detail
+                )),
+                result => result?,
+            }
+        }
+        Ok(())
     }
 
-    /// Policies, ACLs and rules name the bucket or act on it, so a copy under another name starts without them.
-    fn create_bucket(&self, names: &Names, snapshot: u64) -> Result<(), Failure> {
+    /// Replaces the ids of users that have another one now.
+    fn translate<T: Serialize + DeserializeOwned>(&self, value: T) -> T {
+        let text = serde_json::json!(value).to_string();
+        serde_json::from_str(
+            &self
+                .changed_ids
+                .iter()
+                .fold(text, |text, (old, new)| text.replace(old, new)),
+        )
+        .unwrap_or(value)
+    }
+
+    /// Returns false if the bucket exists. Policies, ACLs and rules name the bucket or act on it, so a copy under another
+    /// name starts without them.
+    async fn create_bucket(&self, names: &Names, snapshot: u64) -> Result<bool> {
         let missing = || {
             invalid(
                 format!("snapshot {snapshot} has no bucket {:?}", self.bucket),
-                "check the name, or choose an older snapshot with --snapshot",
+                "check the name and --tenant, or choose an older snapshot with --snapshot",
             )
         };
-        let record = names.bucket(self.bucket).map_err(view)?.ok_or_else(missing)?;
-        if self.current()?.bucket(self.into).map_err(view)?.is_some() {
-            return Ok(());
+        let (record, context) = (
+            names.bucket(self.bucket)?.ok_or_else(missing)?,
+            self.scope.host.context(),
+        );
+        if context.views.names()?.bucket(self.into)?.is_some() {
+            return Ok(false);
         }
+        context.check_tenant_quota(Usage {
+            buckets: 1,
+            ..Usage::default()
+        })?;
         let (bucket, via, is_same) = (
             || self.into.to_owned(),
-            || self.caller.via.clone(),
+            || self.scope.caller.via.clone(),
             self.bucket == self.into,
         );
-        let mut events = vec![
-            BucketCreated {
-                bucket: bucket(),
-                owner: record.owner_id.filter(|_| is_same),
-                via: via(),
-            }
-            .into(),
-        ];
+        let owner = self.translate(record.owner_id.filter(|_| is_same));
+        let mut events = vec![self.scope.draft(BucketCreated {
+            bucket: bucket(),
+            owner,
+            via: via(),
+        })];
         if record.versioning != Versioning::Off {
-            events.push(
-                BucketVersioned {
-                    bucket: bucket(),
-                    state: Versioning::Enabled,
-                    via: via(),
-                }
-                .into(),
-            );
+            events.push(self.scope.draft(BucketVersioned {
+                bucket: bucket(),
+                state: Versioning::Enabled,
+                via: via(),
+            }));
         }
-        for name in names.config_names(self.bucket).map_err(view)? {
+        for name in names.config_names(self.bucket)? {
             let is_portable =
                 !name.starts_with("notification") && !name.starts_with(stead_view::names::SNAPSHOT_DOCUMENT);
             if name == stead_objects::ENCRYPTION || is_same && is_portable {
-                let document = names.config(self.bucket, &name).map_err(view)?;
-                events.push(
-                    BucketConfigured {
-                        bucket: bucket(),
-                        name,
-                        document,
-                        via: via(),
-                    }
-                    .into(),
-                );
+                let document = self.translate(names.config(self.bucket, &name)?);
+                events.push(self.scope.draft(BucketConfigured {
+                    bucket: bucket(),
+                    name,
+                    document,
+                    via: via(),
+                }));
             }
         }
-        self.append(vec![Precondition::BucketAbsent(bucket())], events)
+        self.scope
+            .commit(vec![Precondition::BucketAbsent(bucket())], events)
+            .await
+            .map(|_| true)
     }
 
     fn batch(&self) -> Batch {
-        let require = vec![Precondition::BucketExists(self.into.to_owned())];
         Batch {
-            writer: self.host.context().store.writer(),
-            require,
+            content: Content::new(self.scope.host.context(), &self.backup, self.into),
+            require: vec![Precondition::BucketExists(self.into.to_owned())],
             events: Vec::new(),
-            bytes: 0,
+            usage: Usage::default(),
         }
     }
 
     /// Adds all versions of a key, given newest first, or none.
-    fn add_key(
+    async fn add_key(
         &self,
         key: &str,
         mut versions: Vec<ObjectRecord>,
-        replayed: &Replayed,
         batch: &mut Batch,
         report: &mut BucketRestored,
-    ) -> Result<(), Failure> {
-        let current = self.current()?;
-        let is_locking = current.config(self.into, OBJECT_LOCK).map_err(view)?.is_some();
-        let existing = current.object(self.into, key).map_err(view)?;
-        let bucket = current.bucket(self.into).map_err(view)?;
+    ) -> Result {
+        let current = self.scope.host.context().views.names()?;
+        let is_locking = current.config(self.into, OBJECT_LOCK)?.is_some();
+        let (existing, bucket) = (current.object(self.into, key)?, current.bucket(self.into)?);
+        drop(current);
         if existing.as_ref().is_some_and(|record| !record.marker) {
             report.skipped += u64::from(!versions.is_empty());
             return Ok(());
@@ -253,44 +252,28 @@ impl Restore<'_> {
         if versions.is_empty() {
             return Ok(());
         }
-        drop(current);
-        for record in &versions {
-            let needs_key = record
-                .encryption
-                .as_ref()
-                .is_some_and(|encryption| encryption.holder == KeyHolder::Node);
-            let copy = |root| {
-                self.repository
-                    .read_tree(root, |block| Ok(batch.writer.write_blocking(&block)?))
-            };
-            if needs_key && !replayed.has_same_key || record.cid.map(copy).transpose()? == Some(false) {
+        let (bytes, mut events) = (versions.iter().map(|record| record.size).sum::<u64>(), Vec::new());
+        for mut record in versions.into_iter().rev() {
+            let class = batch.content.class_of(&record);
+            if !batch.content.copy(&mut record, self.restore).await? {
                 report.failed += 1;
                 report
                     .failed_keys
                     .extend((report.failed_keys.len() < MAX_LISTED).then(|| key.to_owned()));
                 return Ok(());
             }
+            events.push((self.event(key, record, is_locking), class));
         }
-        let bytes: u64 = versions.iter().map(|record| record.size).sum();
-        (report.restored, report.bytes, batch.bytes) =
-            (report.restored + 1, report.bytes + bytes, batch.bytes + bytes);
+        (report.restored, report.bytes) = (report.restored + 1, report.bytes + bytes);
+        (batch.usage.objects, batch.usage.bytes) = (batch.usage.objects + 1, batch.usage.bytes + bytes);
         batch.require.push(Precondition::Object {
             bucket: self.into.to_owned(),
             key: key.to_owned(),
             expect: Expect::Absent,
         });
-        batch.events.extend(
-            versions
-                .into_iter()
-                .rev()
-                .map(|record| self.event(key, record, is_locking)),
-        );
-        (self.progress)(wire::Progress {
-            done: report.bytes,
-            total: 0,
-        });
-        if batch.events.len() >= BATCH_EVENTS || batch.bytes >= BATCH_BYTES {
-            self.commit(std::mem::replace(batch, self.batch()))?;
+        batch.events.extend(events);
+        if batch.events.len() >= BATCH_EVENTS || batch.usage.bytes >= BATCH_BYTES {
+            self.commit(std::mem::replace(batch, self.batch())).await?;
         }
         Ok(())
     }
@@ -299,7 +282,7 @@ impl Restore<'_> {
         let (bucket, key, via, is_same) = (
             self.into.to_owned(),
             key.to_owned(),
-            self.caller.via.clone(),
+            self.scope.caller.via.clone(),
             self.bucket == self.into,
         );
         let Some(cid) = record.cid else {
@@ -313,7 +296,11 @@ impl Restore<'_> {
             .into();
         };
         let put = ObjectPut {
-            acl: if is_same { record.acl } else { Vec::new() },
+            acl: if is_same {
+                self.translate(record.acl)
+            } else {
+                Vec::new()
+            },
             bucket,
             checksum: record.checksum,
             cid,
@@ -323,7 +310,7 @@ impl Restore<'_> {
             hold: record.hold && is_locking,
             key,
             metadata: record.metadata,
-            owner: record.owner.filter(|_| is_same),
+            owner: self.translate(record.owner.filter(|_| is_same)),
             parts: record.parts,
             retention: record.retention.filter(|_| is_locking),
             size: record.size,
@@ -336,34 +323,45 @@ impl Restore<'_> {
         put.into()
     }
 
-    fn commit(&self, batch: Batch) -> Result<(), Failure> {
-        let _pin = batch.writer.finish_blocking().map_err(ObjectError::from)?;
+    async fn commit(&self, batch: Batch) -> Result {
         if batch.events.is_empty() {
-            Ok(())
-        } else {
-            self.append(batch.require, batch.events)
+            return Ok(());
         }
-    }
-
-    fn append(&self, require: Vec<Precondition>, events: Vec<Body>) -> Result<(), Failure> {
-        let context = self.host.context();
-        let draft = |body| Draft {
-            actor: self.caller.identity.principal.clone(),
-            at: context.now(),
-            body,
-            cause: None,
-            id: context.event_id(),
+        let context = self.scope.host.context();
+        context.check_tenant_quota(batch.usage)?;
+        let (_pins, mut events) = batch.content.finish().await?;
+        let mut classes: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        for (event, class) in batch.events {
+            if let Some((class, root)) = class.zip(event.content()) {
+                classes
+                    .entry(class)
+                    .or_default()
+                    .push((events.len() as u64, *root));
+            }
+            events.push(event);
+        }
+        let first = self
+            .scope
+            .commit(
+                batch.require,
+                events.into_iter().map(|event| self.scope.draft(event)).collect(),
+            )
+            .await
+            .map_err(|error| error.next("repeat the command, which resumes"))?;
+        let Some(stores) = context.stores() else {
+            return Ok(());
         };
-        let append = Append {
-            node: None,
-            tenant: context.tenant.clone(),
-            require,
-            events: events.into_iter().map(draft).collect(),
-            blocks: Vec::new(),
-        };
-        let appended = Handle::current().block_on(context.log().append(append));
-        appended.map(drop).map_err(|error| {
-            Failure::from(ObjectError::from(error)).next("repeat the command, which resumes")
-        })
+        for (class, objects) in classes {
+            stores
+                .transition(
+                    &class,
+                    objects
+                        .into_iter()
+                        .map(|(index, root)| (first + index, root))
+                        .collect(),
+                )
+                .await?;
+        }
+        Ok(())
     }
 }

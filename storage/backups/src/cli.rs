@@ -1,10 +1,12 @@
 //! The parts of `stead backup` that concern targets and recovery kits.
 
 use crate::TARGET_FAILED;
+use crate::api::RestoreResource;
 use crate::api::{BackupSource, BackupTarget, KitRequest, RecoveryKit, RestoreBucket, TargetOptions};
 use crate::bucket::BucketRestored;
 use crate::kit::{Destination, Kit, MAX_TEXT_BYTES};
 use crate::repository::Purpose;
+use crate::restore::ResourceRestored;
 use crate::state::{Job, Outcome, Schedule};
 use clap::{Args, Subcommand};
 use http::Method;
@@ -18,8 +20,9 @@ use stead_cli::calendar::{CronArgs, RetentionArgs};
 use stead_cli::client::{Needs, Url, find, json_request};
 use stead_cli::output::{self, Align, Table, count, duration, moment, size};
 use stead_cli::{Global, progress};
+use stead_event::Tenant;
 use stead_location::Location;
-use stead_module::{Failure, codes};
+use stead_module::Failure;
 use stead_runtime::Tasks;
 use stead_units::Period;
 
@@ -242,40 +245,93 @@ impl Source {
         bucket: String,
         into: Option<String>,
     ) -> Result<(), Failure> {
-        let source = match (&self.dir, &self.target) {
+        self.restore_tenant_bucket(global, snapshot, None, bucket, into)
+            .await
+    }
+
+    async fn for_node(&self) -> Result<BackupSource, Failure> {
+        Ok(match (&self.dir, &self.target) {
             (Some(dir), _) => BackupSource::Directory(std::path::absolute(dir).unwrap_or_default()),
             (_, Some(name)) => BackupSource::Target(name.clone()),
             _ => BackupSource::Kit(self.find_kit().await?.print("")),
-        };
+        })
+    }
+
+    /// Like [`Self::restore_bucket`], in any tenant.
+    pub async fn restore_tenant_bucket(
+        &self,
+        global: &Global,
+        snapshot: Option<u64>,
+        tenant: Option<Tenant>,
+        bucket: String,
+        into: Option<String>,
+    ) -> Result<(), Failure> {
         let request = RestoreBucket {
-            source,
+            source: self.for_node().await?,
             snapshot,
             bucket,
             into,
+            tenant,
         };
         let report: BucketRestored =
             steps(global, "restoring", Url::new("/api/v1/backup/restore"), &request).await?;
-        let (restored, existing) = (
-            count(report.restored, "key"),
-            count(report.skipped, "existing key"),
-        );
-        match global.json {
-            true => output::json(&report),
-            false => output::line(format_args!(
+        output::report(global, &report, |report| {
+            let (restored, existing) = (
+                count(report.restored, "key"),
+                count(report.skipped, "existing key"),
+            );
+            output::line(format_args!(
                 "restored {restored} ({}) from snapshot {}; left {existing} unchanged",
                 size(report.bytes),
                 report.snapshot
-            )),
-        }
-        let Some(first) = report.failed_keys.first() else {
-            return Ok(());
+            ));
+            report
+                .notes
+                .iter()
+                .for_each(|note| output::aside(format_args!("note: {note}")));
+        });
+        report.require_complete()
+    }
+
+    /// Restores `KIND/NAME` into the running cluster.
+    pub async fn restore_resource(
+        &self,
+        global: &Global,
+        snapshot: Option<u64>,
+        tenant: Option<Tenant>,
+        resource: String,
+        new_name: Option<String>,
+    ) -> Result<(), Failure> {
+        let request = RestoreResource {
+            source: self.for_node().await?,
+            snapshot,
+            resource,
+            r#as: new_name,
+            tenant,
         };
-        let message = format!(
-            "{} could not be restored, including {first:?}: it is encrypted with the key of another cluster (SSE-S3), or damaged",
-            count(report.failed, "key")
-        );
-        Err(Failure::new(codes::BACKUP_DAMAGED, message)
-            .next("restore the whole cluster, which includes its key, or try another --snapshot"))
+        let report: ResourceRestored = steps(
+            global,
+            "restoring",
+            Url::new("/api/v1/backup/restore/resource"),
+            &request,
+        )
+        .await?;
+        output::report(global, report, |report| {
+            report
+                .restored
+                .iter()
+                .for_each(|resource| output::line(format_args!("restored {resource}")));
+            output::line(format_args!(
+                "read {} from snapshot {}",
+                size(report.bytes),
+                report.snapshot
+            ));
+            report
+                .notes
+                .iter()
+                .for_each(|note| output::aside(format_args!("note: {note}")));
+        });
+        Ok(())
     }
 }
 
@@ -444,8 +500,8 @@ fn list(global: &Global, targets: &[BackupTarget]) {
         "LOCATION",
         "EVERY",
         "KEEP",
-        "LAST BACKUP (UTC)",
-        "LAST TEST (UTC)",
+        "LAST BACKUP",
+        "LAST TEST",
         "STATE",
     ];
     let mut table = Table::new(&columns.map(|name| (name, Align::Left)))

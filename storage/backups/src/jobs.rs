@@ -3,7 +3,7 @@
 //! A job starts with an event. If a member that was cut off still runs an older job, that event fences it: before it
 //! deletes anything or publishes a snapshot, a job checks that its own event is still the latest.
 
-use crate::bucket::Replayed;
+use crate::replay::Replayed;
 use crate::repository::{Opened, Purpose};
 use crate::service::{Backups, own_caller};
 use crate::state::{Job, JobRan, Outcome, Target, subject};

@@ -13,7 +13,10 @@ mod friend;
 mod jobs;
 mod kit;
 mod owner;
+mod replay;
 mod repository;
+mod resource;
+mod restore;
 mod schedule;
 mod service;
 mod state;
@@ -60,21 +63,24 @@ pub struct BackupsModule;
 #[async_trait]
 impl Module for BackupsModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new(NAME, "Encrypted backups to external storage and friends")
-            .always_on()
-            .settings::<Settings>()
-            .state(state::schema())
-            .routes(api::routes())
-            .error_page(TARGET_FAILED)
-            .error_page(NOT_FOUND)
-            .error_page(BAD_KIT)
-            .declare(stead_cli::Commands::new(friend::cli::run).group(stead_cli::Group::Maintenance))
-            .declare(stead_module::ConsoleNeeds("may_monitor"))
-            .declare(ConsolePage {
-                title: "Backups",
-                icon: "clock",
-                script: include_str!("../console.js"),
-            })
+        resource::declare(Manifest::new(
+            NAME,
+            "Encrypted backups to external storage and friends",
+        ))
+        .always_on()
+        .settings::<Settings>()
+        .state(state::schema())
+        .routes(api::routes())
+        .error_page(TARGET_FAILED)
+        .error_page(NOT_FOUND)
+        .error_page(BAD_KIT)
+        .declare(stead_cli::Commands::new(friend::cli::run).group(stead_cli::Group::Maintenance))
+        .declare(stead_module::ConsoleNeeds("may_monitor"))
+        .declare(ConsolePage {
+            title: "Backups",
+            icon: "clock",
+            script: include_str!("../console.js"),
+        })
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

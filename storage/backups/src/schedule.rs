@@ -90,7 +90,7 @@ impl Target {
             backup.succeeded.map(moment),
         );
         let last = last.map_or("no backup has finished yet".into(), |at| {
-            format!("the last backup is from {at} UTC")
+            format!("the last backup is from {at}")
         });
         let (message, next) = if self.paused {
             (
@@ -121,10 +121,7 @@ impl Target {
                 format!("run `stead backup kit {name}`, and keep the kit away from this cluster"),
             )
         } else {
-            let tested = self
-                .job(Job::Test)
-                .succeeded
-                .map_or("never".into(), |at| format!("{} UTC", moment(at)));
+            let tested = self.job(Job::Test).succeeded.map_or("never".into(), moment);
             return health::ok(&check, format!("{last}; last test restore: {tested}"));
         };
         health::warn(&check, message, next)

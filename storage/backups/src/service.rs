@@ -12,7 +12,7 @@ use stead_auth::{Caller, Identity};
 use stead_event::Via;
 use stead_module::jobs::CalendarSet;
 use stead_module::state::{EventKind, Position, Reader, StateError, Table};
-use stead_module::{Failure, Host, codes};
+use stead_module::{Failure, Host, codes, health};
 use stead_schedule::Calendar;
 
 /// Targets, and friends.
@@ -22,6 +22,8 @@ pub const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Backups {
     pub host: Host,
     pub hosting: Hosting,
+    /// Held by the running restore.
+    pub restoring: tokio::sync::Mutex<()>,
     /// The targets with a job on this node.
     pub running: Mutex<BTreeSet<String>>,
     /// Targets that were last changed by this log position belong to the cluster that this one was restored from.
@@ -62,10 +64,11 @@ impl Backups {
             host: host.clone(),
             hosting: Hosting::new(host, host.settings::<crate::Settings>()?.directory),
             running: Mutex::default(),
+            restoring: Default::default(),
             restored_at: stead_module::stores::restored_at(host.data()),
         });
         // Left by a test or bucket restore that was interrupted.
-        let _ = std::fs::remove_dir_all(host.data().join(crate::bucket::SCRATCH));
+        let _ = std::fs::remove_dir_all(host.data().join(crate::replay::SCRATCH));
         host.provide(backups.clone());
         host.handle(&backups, |this, BackupsRunning| async move {
             Ok(this.running.lock().clone())
@@ -78,6 +81,17 @@ impl Backups {
         });
         host.spawn("friends", backups.clone().host_friends());
         crate::schedule::start(&backups);
+        let registry = host.registry().clone();
+        host.health_check(move || {
+            let warning = || {
+                health::warn(
+                    "drill",
+                    "this cluster is a restore drill: it runs no workloads or schedules, and sends nothing",
+                    "delete it after the test; if it replaces the original, run `stead backup promote`",
+                )
+            };
+            Vec::from_iter(registry.is_drill().then(|| (codes::CLUSTER, warning())))
+        });
         Ok(())
     }
 

@@ -80,6 +80,13 @@ pub struct FilesModule;
 impl Module for FilesModule {
     fn manifest(&self) -> Manifest {
         Manifest::new("files", "Buckets as file systems")
+            .sentences(
+                "",
+                &[
+                    ("moved", "~recorded the new names of moved or linked files"),
+                    ("root_changed", "changed the attributes of a root directory"),
+                ],
+            )
             .always_on()
             .per_tenant()
             .state(state::schema())

@@ -88,7 +88,21 @@ The password is read from STEAD_WEBDAV_PASSWORD.")]
     },
 }
 
+/// The credentials in a definition whose key `location` is a [`Location`].
+pub const SECRETS: &[&str] = &["location.key_id", "location.secret", "location.password"];
+
 impl Location {
+    /// Fails if it names a directory that this node lacks.
+    pub fn check_directory(&self) -> Result<(), ApiError> {
+        match self {
+            Self::Dir { path } if !path.is_absolute() || !path.is_dir() => Err(ApiError::invalid(format!(
+                "{} is not the absolute path of a directory",
+                path.display()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// The connection options, if this is a Ceph pool.
     pub fn ceph_options(&self, namespace: &str, prefix: &str) -> Option<Options> {
         let Self::Ceph {

@@ -12,7 +12,7 @@ use stead_module::api::{
 use stead_module::auth::{Caller, ObjectError};
 use stead_module::{Failure, codes};
 
-const MAX_RULES: usize = 100;
+pub const MAX_RULES: usize = 100;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct ExportList {
@@ -67,7 +67,7 @@ pub fn routes() -> [Endpoint; 3] {
     ]
 }
 
-fn network(text: &str) -> Result<IpNet, ApiError> {
+pub fn network(text: &str) -> Result<IpNet, ApiError> {
     let parsed = text
         .parse::<IpNet>()
         .ok()

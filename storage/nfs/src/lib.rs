@@ -12,6 +12,7 @@ mod mount;
 mod permissions;
 mod procedures;
 mod request;
+mod resource;
 mod xdr;
 
 use std::sync::Arc;
@@ -37,7 +38,7 @@ pub struct NfsModule;
 #[async_trait]
 impl Module for NfsModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new(NAME, "Exported buckets over NFSv3")
+        resource::declare(Manifest::new(NAME, "Exported buckets over NFSv3"))
             .listen_without_tls("nfs", 2049)
             .state(exports::schema())
             .routes(api::routes())

@@ -40,6 +40,7 @@ mod post;
 mod presigned;
 mod range;
 mod redispatch;
+mod resource;
 mod rfc2047;
 mod route;
 mod service;

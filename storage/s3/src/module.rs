@@ -21,7 +21,7 @@ pub struct S3Module;
 #[async_trait]
 impl Module for S3Module {
     fn manifest(&self) -> Manifest {
-        Manifest::new("s3", "S3 object storage")
+        crate::resource::declare(Manifest::new("s3", "S3 object storage"))
             .always_on()
             .per_tenant()
             .listen("http", 7300)

@@ -250,7 +250,7 @@ fn list(global: &Global, list: BucketSnapshots) -> Result<u8, Failure> {
     let columns = [
         ("Bucket", Align::Left),
         ("Name", Align::Left),
-        ("Created (UTC)", Align::Left),
+        ("Created", Align::Left),
         ("Position", Align::Right),
     ];
     let mut table = Table::new(&columns).or("No snapshots. Create one with `stead snapshot create`.");

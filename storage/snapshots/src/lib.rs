@@ -5,6 +5,7 @@
 mod api;
 mod cli;
 mod compare;
+mod resource;
 mod schedule;
 mod service;
 
@@ -17,7 +18,7 @@ pub struct SnapshotsModule;
 #[async_trait]
 impl Module for SnapshotsModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("snapshots", "Snapshots of buckets")
+        resource::declare(Manifest::new("snapshots", "Snapshots of buckets"))
             .always_on()
             .per_tenant()
             .state(service::schema())

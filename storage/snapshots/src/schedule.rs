@@ -35,6 +35,22 @@ pub struct SnapshotSchedule {
 }
 
 impl SnapshotSchedule {
+    /// Validates a request that replaces `current`.
+    pub fn resolve(&mut self, current: Option<Self>, now: stead_event::Timestamp) -> Result<()> {
+        let current = current.map(|old| (old.every_secs, old.calendar));
+        (self.every_secs, self.calendar) =
+            Calendar::resolve((self.every_secs, self.calendar.take()), current, now)
+                .map_err(ApiError::invalid)?;
+        let limit = MAX_SNAPSHOTS.saturating_sub(self.calendar().extra_snapshots());
+        if !(1..=366 * 86_400).contains(&self.every_secs) || !(1..limit).contains(&self.keep) {
+            return Err(ApiError::invalid(format!(
+                "a schedule needs a cron expression or an interval of 1 second to 1 year, and keeps 1 to {} snapshots in all",
+                MAX_SNAPSHOTS - 1
+            )));
+        }
+        Ok(())
+    }
+
     pub fn calendar(&self) -> Calendar {
         self.calendar.clone().unwrap_or_default()
     }
@@ -70,26 +86,11 @@ impl Snapshots {
     ) -> Result<()> {
         self.host.context().authorize_administrator(&caller.identity)?;
         if let Some(new) = &mut schedule {
-            let current = self
-                .schedule(&SCHEDULES, bucket)?
-                .or(self.schedule(&STOPPED, bucket)?)
-                .map(|old| (old.every_secs, old.calendar));
-            (new.every_secs, new.calendar) = Calendar::resolve(
-                (new.every_secs, new.calendar.take()),
-                current,
+            new.resolve(
+                self.schedule(&SCHEDULES, bucket)?
+                    .or(self.schedule(&STOPPED, bucket)?),
                 self.host.context().now(),
-            )
-            .map_err(ApiError::invalid)?;
-        }
-        if schedule.as_ref().is_some_and(|schedule| {
-            !(1..=366 * 86_400).contains(&schedule.every_secs)
-                || !(1..MAX_SNAPSHOTS.saturating_sub(schedule.calendar().extra_snapshots()))
-                    .contains(&schedule.keep)
-        }) {
-            return Err(ApiError::invalid(format!(
-                "a schedule needs a cron expression or an interval of 1 second to 1 year, and keeps 1 to {} snapshots in all",
-                MAX_SNAPSHOTS - 1
-            )));
+            )?;
         }
         let mut transaction = self.host.state().transaction(caller);
         if schedule

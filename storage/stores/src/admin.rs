@@ -57,6 +57,39 @@ fn require_no_buckets(placement: &Placement, store: &StoreRow) -> Result<(), Api
     }
 }
 
+/// Returns the storage class of a new store.
+pub fn check_new(placement: &Placement, name: &str, class: Option<&str>) -> Result<String, ApiError> {
+    stead_location::check_name(name)?;
+    let class = class.unwrap_or(name).to_ascii_uppercase();
+    stead_location::check_name(&class.to_ascii_lowercase())?;
+    if name == LOCAL_NAME || class == "STANDARD" {
+        return Err(
+            ApiError::invalid("`local` and the class STANDARD mean the nodes' own disks")
+                .next("choose another name"),
+        );
+    }
+    if let Some(other) = placement
+        .stores
+        .values()
+        .find(|store| store.row.name == name || store.row.class == class)
+    {
+        let message = format!(
+            "store {} already exists, with the class {}",
+            other.row.name, other.row.class
+        );
+        return Err(in_use(
+            message,
+            "choose another name and class, or change its address with `stead store set`",
+        ));
+    }
+    if placement.stores.len() >= MAX_STORES {
+        return Err(ApiError::invalid(format!(
+            "the limit of {MAX_STORES} stores is reached"
+        )));
+    }
+    Ok(class)
+}
+
 impl Worker {
     pub fn placement(&self) -> Result<Placement, Failure> {
         Ok(self.catalog.refresh()?)
@@ -131,35 +164,8 @@ impl Worker {
         name: String,
         new: crate::api::NewStore,
     ) -> Result<(), ApiError> {
-        stead_location::check_name(&name)?;
-        let class = new.class.as_deref().unwrap_or(&name).to_ascii_uppercase();
-        stead_location::check_name(&class.to_ascii_lowercase())?;
-        if name == LOCAL_NAME || class == "STANDARD" {
-            return Err(
-                ApiError::invalid("`local` and the class STANDARD mean the nodes' own disks")
-                    .next("choose another name"),
-            );
-        }
         let (placement, rng) = (self.placement()?, &self.host.context().rng);
-        if let Some(other) = placement
-            .stores
-            .values()
-            .find(|store| store.row.name == name || store.row.class == class)
-        {
-            let message = format!(
-                "store {} already exists, with the class {}",
-                other.row.name, other.row.class
-            );
-            return Err(in_use(
-                message,
-                "choose another name and class, or change its address with `stead store set`",
-            ));
-        }
-        if placement.stores.len() >= MAX_STORES {
-            return Err(ApiError::invalid(format!(
-                "the limit of {MAX_STORES} stores is reached"
-            )));
-        }
+        let class = check_new(&placement, &name, new.class.as_deref())?;
         let mut transaction = self.host.state().transaction(caller);
         transaction.expect(
             STORES_SUBJECT,
@@ -212,6 +218,7 @@ impl Worker {
         }
         let changed = StoreChanged {
             store: store.row.id,
+            name: Some(name.to_owned()),
             sealed,
             draining: store.row.draining,
         };
@@ -233,6 +240,7 @@ impl Worker {
         }
         let changed = StoreChanged {
             store: row.id,
+            name: Some(row.name),
             sealed: row.sealed,
             draining,
         };
@@ -270,7 +278,10 @@ impl Worker {
             .change(
                 transaction,
                 &store_subject(store.row.id),
-                &StoreRemoved { store: store.row.id },
+                &StoreRemoved {
+                    store: store.row.id,
+                    name: Some(name.to_owned()),
+                },
                 true,
             )
             .await?)
@@ -310,6 +321,7 @@ impl Worker {
         let assigned = BucketAssigned {
             bucket,
             id,
+            name: store.as_ref().map(|store| store.row.name.clone()),
             store: store.map_or(LOCAL, |store| store.row.id),
         };
         Ok(self

@@ -251,6 +251,14 @@ impl Stores for Catalog {
         Ok(Some(Box::new(self.start_upload(store, false))))
     }
 
+    fn upload_to_class(&self, class: &str) -> Result<Option<Box<dyn DataUpload>>, ObjectError> {
+        let Some(store) = self.with_class(class) else {
+            return Ok(None);
+        };
+        store.check_writable()?;
+        Ok(Some(Box::new(self.start_upload(store, false))))
+    }
+
     fn is_external(&self, bucket: &str, object: Position) -> bool {
         let assigned = self
             .cached

@@ -129,7 +129,13 @@ impl Worker {
         let mut transaction = self.transaction();
         transaction.append(LEADER_SUBJECT, &LeaderStarted {})?;
         for (_, row) in rows.iter().filter(|(_, row)| row.id <= self.catalog.restored_at) {
-            transaction.append(&store_subject(row.id), &StoreRemoved { store: row.id })?;
+            transaction.append(
+                &store_subject(row.id),
+                &StoreRemoved {
+                    store: row.id,
+                    name: Some(row.name.clone()),
+                },
+            )?;
         }
         if self.catalog.refresh()?.progress.failed > 0 {
             transaction.append(PLACEMENT, &ScanRequested {})?;
@@ -181,7 +187,12 @@ impl Worker {
             root,
         } in objects
         {
-            let target = Target::Store(placement.store_of(&bucket, None, position)?);
+            // The objects of a deleted bucket stay in its store. A scan finds them if it was restored under another name.
+            let Some(record) = self.host.context().views.names()?.bucket_at(&bucket, position)? else {
+                complete = false;
+                continue;
+            };
+            let target = Target::Store(placement.store_of(&bucket, Some(record.id), position)?);
             complete &= defer(transfer.copy_tree(root, target).await, true, &mut outage)?;
         }
         adapt(&mut cursor.batches[0], started);

@@ -167,9 +167,10 @@ macro_rules! events {
 
 events! {
     StoreAdded = "store-added" { name: String, class: String, sealed: String }
-    StoreChanged = "store-changed" { store: u64, sealed: String, draining: bool }
-    StoreRemoved = "store-removed" { store: u64 }
-    BucketAssigned = "bucket-assigned" { bucket: String, id: u64, store: u64 }
+    /// Here and below, `name` is the store's name for its history. The events of release 5e0e1292 lack it.
+    StoreChanged = "store-changed" { store: u64, name: Option<String>, sealed: String, draining: bool }
+    StoreRemoved = "store-removed" { store: u64, name: Option<String> }
+    BucketAssigned = "bucket-assigned" { bucket: String, id: u64, store: u64, name: Option<String> }
     ObjectsMoved = "objects-moved" { store: u64, objects: Vec<Position> }
     PacksAdded = "packs-added" { store: u64, packs: Vec<Pack> }
     PacksDropped = "packs-dropped" { store: u64, packs: Vec<ByteArray<16>> }
@@ -212,6 +213,7 @@ pub fn schema() -> Schema {
                 store,
                 sealed,
                 draining,
+                ..
             } = event.data;
             let Some(row) = tables.get(&STORES, store.to_be_bytes())? else {
                 return Ok(());

@@ -8,6 +8,7 @@ use crate::tree::MAX_SIZE;
 use std::sync::Arc;
 use stead_module::auth::Caller;
 use stead_module::jobs::CalendarSet;
+use stead_module::resources::trash;
 use stead_module::state::{StateError, Transaction};
 use stead_module::{Failure, codes};
 
@@ -185,7 +186,7 @@ impl Volumes {
         shrink.await
     }
 
-    /// Needs no replay, so it also works on a full disk or after the journal was lost.
+    /// Also works on a full disk or after the journal was lost. The trash then gets only the last checkpoint.
     pub(crate) async fn delete(
         self: &Arc<Self>,
         caller: &Caller,
@@ -202,15 +203,27 @@ impl Volumes {
         check(self.current(name).await?.volume.snapshots)?;
         self.require_unreserved(name)?;
         let claim = self.claim(name).await?;
+        let has_trash = trash::is_available(&self.host).await;
+        if has_trash
+            && let Err(failure) = self.recover(&claim, false).await
+            && failure.is(crate::IN_USE)
+        {
+            return Err(failure);
+        }
         let fenced = self.fence(&claim).await?;
         let rbd = self.current(name).await?.volume.rbd;
-        if let Some(rbd) = rbd {
+        if let Some(rbd) = rbd.filter(|_| !has_trash) {
             self.remove_rbd(rbd).await?;
         }
         let delete = self.change(caller, name, |current, transaction| {
             check(current.volume.snapshots)?;
             if current.volume.attachment != fenced {
                 require_detached(current)?;
+            }
+            if has_trash {
+                let mut entry = trash::Entry::new("volume", name, current.volume.image.allocated());
+                entry.incomplete = current.volume.attachment.is_some();
+                trash::keep(transaction, &entry)?;
             }
             Ok(transaction.append(name, &Deleted {})?)
         });

@@ -15,6 +15,7 @@ mod cli;
 mod disk;
 mod export;
 mod monitor;
+mod resource;
 
 mod rbd;
 mod reserved;
@@ -79,7 +80,7 @@ pub struct VolumesModule;
 #[async_trait]
 impl Module for VolumesModule {
     fn manifest(&self) -> Manifest {
-        let manifest = Manifest::new("volumes", "Block volumes and their snapshots")
+        let manifest = resource::declare(Manifest::new("volumes", "Block volumes and their snapshots"))
             .always_on()
             .state(state::schema())
             .declare(state::journal_owner())

@@ -6,7 +6,7 @@ use crate::state::{Schedule, SnapshotDeleted, Volume};
 use std::sync::Arc;
 use stead_event::Timestamp;
 use stead_module::jobs::{Job, Jobs};
-use stead_module::{Failure, codes, text};
+use stead_module::{Failure, codes};
 use stead_schedule::Calendar;
 
 const MAX_KEPT: u32 = MAX_SNAPSHOTS / 2;
@@ -68,7 +68,9 @@ impl Jobs for Volumes {
             retention.keep(now);
             expired.reverse();
             expired.retain(|(_, snapshot)| snapshot.scheduled && !retention.keep(snapshot.created));
-            let time = text::moment(now).replace(['-', ':'], "").replace(' ', "-");
+            let time = format!("{:.19}", now.to_string())
+                .replace(['-', ':'], "")
+                .replace('T', "-");
             current.add_snapshot(transaction, &format!("auto-{time}"), true, expired.len())?;
             for (snapshot, _) in expired {
                 transaction.append(name, &SnapshotDeleted { name: snapshot })?;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use stead_event::{Position, Timestamp};
 use stead_journal::{Attachment, Descriptor, Owner};
 use stead_module::jobs::CalendarSet;
+use stead_module::resources::trash;
 use stead_module::state::{EventKind, Recorded, Schema, StateError, Table, Writer};
 use stead_schedule::Calendar;
 
@@ -128,6 +129,45 @@ fn change<E>(
     Ok(volume)
 }
 
+/// A volume in the trash.
+#[derive(Serialize, Deserialize)]
+pub struct Trashed {
+    pub volume: Volume,
+    snapshots: Vec<(String, Snapshot)>,
+}
+
+impl trash::Contents for Trashed {
+    fn capture(tables: &Writer<'_, '_>, entry: &trash::Entry) -> Result<Self, StateError> {
+        let prefix = snapshot_key(&entry.name, "");
+        let snapshots = tables
+            .scan(&SNAPSHOTS, prefix.as_bytes(), None, usize::MAX)?
+            .into_iter();
+        Ok(Self {
+            volume: tables
+                .get(&VOLUMES, &entry.name)?
+                .ok_or_else(|| StateError::invalid("the volume does not exist"))?,
+            snapshots: snapshots
+                .map(|(key, row)| (String::from_utf8_lossy(&key[prefix.len()..]).into_owned(), row))
+                .collect(),
+        })
+    }
+
+    fn restore(self, tables: &mut Writer<'_, '_>, name: &str, id: Position) -> Result<(), StateError> {
+        for (snapshot, row) in &self.snapshots {
+            tables.put(&SNAPSHOTS, snapshot_key(name, snapshot), row)?;
+        }
+        tables.put(
+            &VOLUMES,
+            name,
+            &Volume {
+                id,
+                attachment: None,
+                ..self.volume
+            },
+        )
+    }
+}
+
 pub fn journal_owner() -> Owner {
     Owner::new("volume", |tables| {
         let rows = tables.scan(&VOLUMES, &[], None, usize::MAX)?.into_iter();
@@ -145,7 +185,7 @@ pub fn journal_owner() -> Owner {
 }
 
 pub fn schema() -> Schema {
-    Schema::new(1)
+    trash::with_trash::<Trashed>(Schema::new(1))
         .on::<CalendarSet>(|_, _| Ok(()))
         .on::<Created>(|tables, event| {
             let volume = Volume {

@@ -17,6 +17,13 @@ pub struct WebDavModule;
 impl Module for WebDavModule {
     fn manifest(&self) -> Manifest {
         Manifest::new(NAME, "Buckets over WebDAV")
+            .sentences(
+                "",
+                &[
+                    ("locked", "~took a WebDAV lock in {subject}"),
+                    ("unlocked", "~released a WebDAV lock in {subject}"),
+                ],
+            )
             .listen("http", 7307)
             .state(locks::schema())
     }

@@ -101,6 +101,30 @@ class TenantSql(Database):
     modules, in_tenant = ("databases", "tenants"), True
 
 
+class Trash(Kind):
+    """Deleted databases. Each write restores those of earlier generations, because the trash cannot be read."""
+
+    modules = ("resources",)
+
+    def restore(self, node):
+        for tag in [tag for tag, is_deleted in self.receipts.items() if is_deleted]:
+            self.api(node, "POST", "trash/restore", {"resource": f"db/{tag}"})
+            self.receipts[tag] = False
+
+    def write(self, node, tag):
+        self.restore(node)
+        self.api(node, "POST", f"databases/{tag}", {})
+        request(node, tag, f"create table t as select '{tag}'")
+        self.api(node, "DELETE", f"databases/{tag}")
+        return True
+
+    def verify(self, node, tag):
+        if self.receipts[tag]:
+            contains([one["resource"] for one in self.api(node, "GET", "trash")["items"]], f"db/{tag}")
+        else:
+            equal(request(node, tag, "select * from t")["results"][0]["rows"], [[tag]])
+
+
 class RestRows(Database):
     modules = ("rest",)
 

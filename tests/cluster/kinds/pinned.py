@@ -16,7 +16,7 @@ from compatibility import FIXTURES
 from compute import build_probe, compute_cluster
 from conftest import WHY_NO_LAB, made
 from nodes import Node
-from test_matrix import TIMEOUT, kill, populate, start
+from test_matrix import TIMEOUT, free_now, kill, populate, start
 from test_wrong_clocks import set_offset
 
 from . import Dataset, base
@@ -37,7 +37,7 @@ def record(name, cluster, peer):
         nodes[0].wait_can_lose(1)
         # Drops the local copies of blocks that are in the external store.
         for node in nodes:
-            node.run("gc", "--free-now", limit=TIMEOUT)
+            free_now(data, node)
         data.verify(nodes[0], "GC")
         data.write(nodes[0], "GC", only=JOURNALED)
         kill(*nodes)

@@ -21,6 +21,7 @@ mod page;
 mod peers;
 mod release;
 mod report;
+mod resources;
 mod scale;
 mod scenarios;
 mod socket;
@@ -71,6 +72,7 @@ pub fn run(mut args: Args) -> Outcome {
         Some("notifications") => return notifications::run(args),
         Some("overwrites") => return overwrites::run(args),
         Some("release") => return release::run(args),
+        Some("resources") => return resources::run(args),
         Some("streams") => return streams::run(args),
         Some("files") => return files::run(args),
         _ => return Err("unknown benchmark; `cargo xtask help` lists them".into()),

@@ -16,6 +16,9 @@ const FULL_TICK: Duration = Duration::from_secs(3);
 /// Poll interval for the WAL size.
 const POLICY_TICK: Duration = Duration::from_secs(1);
 
+/// The delays between them double, and add up to five seconds.
+const ERASE_ATTEMPTS: u32 = 9;
+
 #[derive(Default)]
 pub(super) struct Checkpoints {
     /// Serializes checkpoints.
@@ -101,6 +104,27 @@ impl Consensus {
             tracing::warn!(%error, "cannot purge the write-ahead log");
         }
         Ok(())
+    }
+
+    /// Removes the WAL files that hold the entries so far. Returns false if Raft still needs them.
+    pub(crate) async fn erase_wal(&self) -> std::io::Result<bool> {
+        let (done, rotated) = crate::store::answer();
+        self.wal.rotate(done);
+        rotated.await?;
+        let Some(end) = self.wal.closed_end() else {
+            return Ok(true);
+        };
+        for attempt in 0..ERASE_ATTEMPTS {
+            if let Some(purged) = self.wal.bounds().0.filter(|purged| purged.index >= end) {
+                let wal = self.wal.clone();
+                return stead_runtime::blocking(move || wal.purge(purged))
+                    .await
+                    .map(|()| true);
+            }
+            self.make_checkpoint().await.map_err(std::io::Error::other)?;
+            tokio::time::sleep(Duration::from_millis(10 << attempt)).await;
+        }
+        Ok(false)
     }
 
     /// Asks connected peers whether they are installing a snapshot, because this node may become the leader.

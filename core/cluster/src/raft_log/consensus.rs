@@ -9,6 +9,12 @@ use stead_event::NodeId;
 use stead_log::Leases;
 
 impl RaftLog {
+    /// Removes this node's WAL files, which hold copies of small objects, after a checkpoint. Returns false if a member
+    /// still needs them; a later checkpoint then removes them.
+    pub async fn erase_wal(&self) -> std::io::Result<bool> {
+        self.consensus.erase_wal().await
+    }
+
     /// The leader's node id, if known.
     pub fn leader_name(&self) -> Option<NodeId> {
         self.consensus.leader_name()

@@ -239,6 +239,23 @@ impl Wal {
         self.send(Command::Skip(upto, done));
     }
 
+    /// Starts a new segment, so that a purge can remove every entry so far from the disk.
+    pub fn rotate(&self, done: Done) {
+        self.send(Command::Rotate(done));
+    }
+
+    /// The highest index in the segments before the current one, or `None` if there are none.
+    pub fn closed_end(&self) -> Option<u64> {
+        self.state
+            .lock()
+            .segments
+            .iter()
+            .rev()
+            .skip(1)
+            .map(|segment| segment.last_index.unwrap_or(0))
+            .max()
+    }
+
     fn send(&self, command: Command) {
         if let Err(mpsc::SendError(command)) = self.commands.send(command) {
             command.fail(gone());

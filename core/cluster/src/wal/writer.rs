@@ -42,6 +42,7 @@ pub enum Command {
     Truncate(Option<LogId>, Done),
     Vote(Vote, Done),
     Skip(LogId, Done),
+    Rotate(Done),
     Stop,
 }
 
@@ -49,7 +50,11 @@ impl Command {
     /// Answers that it will not be done.
     pub fn fail(self, error: io::Error) {
         match self {
-            Self::Append(_, done) | Self::Truncate(_, done) | Self::Vote(_, done) | Self::Skip(_, done) => {
+            Self::Append(_, done)
+            | Self::Truncate(_, done)
+            | Self::Vote(_, done)
+            | Self::Skip(_, done)
+            | Self::Rotate(done) => {
                 done(Err(error));
             }
             Self::Stop => {}
@@ -148,6 +153,10 @@ impl Writer {
                     Command::Skip(upto, done) => {
                         self.commit(std::mem::take(&mut group));
                         done(self.skip_to(upto));
+                    }
+                    Command::Rotate(done) => {
+                        self.commit(std::mem::take(&mut group));
+                        done(self.close_segment());
                     }
                     Command::Stop => {
                         self.commit(group);
@@ -358,6 +367,22 @@ impl Writer {
             self.metrics.stalled.store(true, Ordering::SeqCst);
             std::thread::sleep(FULL_RETRY);
         }
+    }
+
+    /// Starts a new segment early. Unlike a write, it fails on a full disk instead of waiting.
+    fn close_segment(&mut self) -> io::Result<()> {
+        self.check()?;
+        if self.offset <= record::span(0) as u64 {
+            return Ok(());
+        }
+        if self.spare.is_none() {
+            self.spare = Some(self.preparer.take(self.active.number + 1, self.segment_bytes)?);
+        }
+        self.rotate(record::HEADER as u64)?;
+        let committed = self.state.lock().committed.map_or(0, |id| id.index + 1);
+        self.start_segment(committed);
+        self.flush()
+            .inspect_err(|error| self.failed = Some(error.to_string()))
     }
 
     /// Goes on behind `upto`, which is beyond the last entry: only the beginning of a file can say that.

@@ -119,6 +119,11 @@ impl Transaction {
         self.blocks.protected.extend(blocks);
     }
 
+    /// Allows links to blocks that the caller keeps pinned until the commit.
+    pub fn link_pinned(&mut self, blocks: impl IntoIterator<Item = Cid>) {
+        self.blocks.protected.extend(blocks);
+    }
+
     fn stage(&mut self, block: Block) -> BoxFuture<'_, Result<(), StateError>> {
         Box::pin(async move {
             let (staged, cid) = (&mut self.blocks, block.cid);

@@ -228,7 +228,7 @@ impl Transaction {
     }
 }
 
-async fn wait_for_support(state: &State, features: BTreeSet<String>) -> Result<(), StateError> {
+pub(super) async fn wait_for_support(state: &State, features: BTreeSet<String>) -> Result<(), StateError> {
     let started = state.host.context().clock.instant();
     for feature in features {
         while let Some((id, name)) = state.host.cluster().members_lacking(&feature).pop() {

@@ -4,11 +4,13 @@ use crate::due::until;
 use crate::state::NodeState;
 use crate::{module_state, overview, reclaim, root};
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 use stead_block::{BlockError, CollectOptions, InUse, Need};
 use stead_client::wire;
 use stead_event::{Cid, Timestamp};
 use stead_module::api::ApiError;
+use stead_module::resources::trash::Trash;
 use stead_objects::stores::{DataPlacement, StoreCollection};
 use stead_objects::{ReadContext, WriteContext};
 use stead_runtime::blocking;
@@ -78,6 +80,14 @@ async fn on_disks(
             "keeping recent blocks despite the grace period: uploads on other nodes may reference them"
         );
     }
+    if options.retention_secs.is_some()
+        && !options.dry_run
+        && let Some(trash) = node.registry.service::<Arc<dyn Trash>>()
+        && let Err(failure) = trash.expire(before).await
+    {
+        // The collection may free the space that the purge needs. The `trash` check reports the failure.
+        tracing::warn!(error = failure.message, "cannot empty the trash");
+    }
     let pruned = !options.dry_run && prune(node, &running.write, before).await?;
     let (read, absent) = (node.read.clone(), absent(node).await?);
     // The grace period covers the writers of all members, so only readers matter here. They yield if there is none.
@@ -117,6 +127,10 @@ async fn on_disks(
     })
     .await
     .map_err(stead_objects::ObjectError::from)?;
+    if !options.dry_run && (report.deleted > 0 || options.grace_secs == Some(0)) && node.read.space.admits(0)
+    {
+        reclaim::erase_wal(&running.raft).await;
+    }
     let result = wire::Collected {
         dry_run: options.dry_run,
         pruned,

@@ -203,6 +203,38 @@ impl Runs {
     }
 }
 
+/// Converts an object's stored bytes from the key of one cluster or tenant to that of another.
+pub struct Rekey(Runs, Runs);
+
+impl Rekey {
+    /// Updates `record` for the key `to`. Returns `None` if that key can already read the object.
+    pub fn new(
+        record: &mut ObjectRecord,
+        from: &SecretBox,
+        to: &SecretBox,
+    ) -> Result<Option<Self>, ObjectError> {
+        let is_foreign = |own: &&Encryption| own.holder == KeyHolder::Node && open(own, to, None).is_err();
+        let Some(salt) = record
+            .encryption
+            .as_ref()
+            .filter(is_foreign)
+            .map(|own| own.salt.clone())
+        else {
+            return Ok(None);
+        };
+        let old = Runs::of(record, from, None)?;
+        record.encryption = Some(Secret::Node(to.newest()).describe(salt));
+        Ok(old
+            .zip(Runs::of(record, to, None)?)
+            .map(|(old, new)| Self(old, new)))
+    }
+
+    /// Converts the next bytes.
+    pub fn convert(&mut self, bytes: Bytes) -> Bytes {
+        self.1.next(self.0.next(bytes))
+    }
+}
+
 /// What an object or an upload is encrypted from, where that is at hand and the right one.
 pub(super) fn open(
     encryption: &Encryption,

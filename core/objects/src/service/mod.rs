@@ -38,7 +38,7 @@ mod typed;
 
 pub use batch::{Batch, Content, Version};
 pub use checksum::{Algorithm, ChecksumSpec, TrailerValue, Verify};
-pub use cipher::{CustomerKey, Protect};
+pub use cipher::{CustomerKey, Protect, Rekey};
 pub use copies::{keep_wanted, quorum_wanted};
 pub use editor::Editor;
 pub use head::Snapshot;

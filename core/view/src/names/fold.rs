@@ -85,6 +85,10 @@ impl Projection for NamesFold {
                 None => Ok(()),
             },
             Body::Ext(ext) if tenants::is_close(ext) => tenants::close(tables),
+            Body::Ext(ext) if super::deleted::is_event(ext) => {
+                self.buckets.clear();
+                super::deleted::fold(tables, ext)
+            }
             Body::Ext(ext) => match prune_moment(ext) {
                 Some(before) => prune(tables, before, event.at),
                 None => Ok(()),

@@ -46,11 +46,7 @@ fn shown((table, state): (TableId, StoredObject)) -> Option<ObjectRecord> {
 
 impl Names {
     fn bucket_then(&self, name: &str, position: Position) -> Result<Option<StoredBucket>, ViewError> {
-        if let Some(bucket) = super::read::bucket(&*self.snapshot, name)?
-            && bucket.id <= position
-        {
-            return Ok(Some(bucket));
-        }
+        // Deleted buckets come first: a restored one is older than those that had its name in between.
         let prefix = [name.as_bytes(), &[0]].concat();
         for row in self.snapshot.prefixed(TableId::GoneBuckets, &prefix)? {
             let bucket: StoredBucket = row?.value()?;
@@ -58,7 +54,7 @@ impl Names {
                 return Ok(Some(bucket));
             }
         }
-        Ok(None)
+        Ok(super::read::bucket(&*self.snapshot, name)?.filter(|bucket| bucket.id <= position))
     }
 
     /// Total size of the deleted and overwritten objects in history, before deduplication and replication.

@@ -1,5 +1,6 @@
 //! Names: buckets, objects, versions, uploads, and what they were before. Each tenant has its own.
 
+mod deleted;
 mod fold;
 mod history;
 mod listing;
@@ -17,6 +18,7 @@ mod stored;
 mod tenants;
 mod uploads;
 
+pub use deleted::{DeletedObject, deleted_bucket_body};
 pub(crate) use fold::NamesFold;
 pub use locks::OBJECT_LOCK;
 pub(crate) use locks::lock_against;

@@ -99,6 +99,18 @@ impl Reference {
         self.bucket_id
     }
 
+    /// The tenant, unless it is `main`, and the id of an object's bucket in that tenant.
+    pub fn origin(&self) -> (Option<&Tenant>, Option<u64>) {
+        let is_object = matches!(
+            self.kind,
+            ReferenceKind::Object | ReferenceKind::Version | ReferenceKind::History
+        );
+        (
+            self.tenant.as_ref(),
+            rows::bucket_of(&self.source.1).filter(|_| is_object),
+        )
+    }
+
     /// When an object was overwritten or deleted, unless a snapshot retains it.
     pub fn superseded(&self) -> Option<Timestamp> {
         self.superseded

@@ -142,7 +142,18 @@ pub enum Action {
         #[arg(long, value_name = "NAME")]
         tenant: Option<String>,
     },
-    /// Delete a database and its history
+    /// Return a database to an earlier state; the replaced state stays in its history
+    #[command(
+        after_help = "Examples:\n  stead db rewind shop --at 10m\n  stead db rewind shop --at '2026-11-20 09:00'"
+    )]
+    Rewind {
+        /// The database
+        name: String,
+        /// A UTC time, or an age such as 90m
+        #[arg(long, value_name = "TIME", visible_alias = "to")]
+        at: String,
+    },
+    /// Move a database and its history to the trash
     #[command(visible_alias = "rm", after_help = "Example:\n  stead db delete shop-test")]
     Delete {
         /// The database

@@ -4,7 +4,7 @@ mod args;
 mod files;
 mod sql;
 
-use crate::api::{ConfigureDatabase, CreateDatabase, RecoverDatabase};
+use crate::api::{ConfigureDatabase, CreateDatabase, DatabaseRewound, RecoverDatabase, RewindDatabase};
 use args::{Action, At, Command};
 use http::Method;
 use serde::Serialize;
@@ -145,6 +145,21 @@ pub async fn run(global: &Global, Command::Db(action): Command) -> Result<u8, Fa
                     "Acknowledged commits that no remaining node has are lost; check the latest data.",
                 );
             }
+        }
+        Action::Rewind { name, at } => {
+            let request = RewindDatabase {
+                at: when::at(Some(&at))?.unwrap_or_default(),
+            };
+            print(
+                global,
+                client.post(url(&name).segment("rewind"), &request).await?,
+                |DatabaseRewound { undo_at }| {
+                    output::line(format_args!("rewound database {name} to {}", request.at));
+                    output::line(format_args!(
+                        "to undo it, run `stead db rewind {name} --at {undo_at}`"
+                    ));
+                },
+            );
         }
         Action::Delete { name } => {
             client.call(Method::DELETE, url(&name)).await?;

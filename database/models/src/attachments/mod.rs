@@ -40,14 +40,12 @@ pub struct Attachment {
 }
 
 impl Models {
-    fn signature(&self, cid: &str) -> String {
-        hex::encode(
-            &self
-                .host
-                .context()
-                .secrets
-                .sign("database attachment", cid.as_bytes())[..16],
-        )
+    pub(crate) fn signature(&self, cid: &str) -> String {
+        Self::signature_with(&self.host.context().secrets, cid)
+    }
+
+    pub(crate) fn signature_with(key: &stead_module::auth::SecretBox, cid: &str) -> String {
+        hex::encode(&key.sign("database attachment", cid.as_bytes())[..16])
     }
 
     /// The content of an entry, if its signature is valid. The caller has connected, so local state is current.

@@ -2,7 +2,7 @@
 //!
 //! A database holds a CID from the time it is added until a sweep removes it from `stead_attachments`, so a reference
 //! that comes and goes between two sweeps is not missed. Content that no database holds is marked. It is released when
-//! the mark is older than the longest history, because reads and branches can go back that far.
+//! the mark is older than the longest history, because reads and branches can go back that far. That includes the trash.
 
 use super::catalog::{Catalog, PAGE};
 use crate::state::{CONTENTS, ContentMarked, ContentReleased};
@@ -49,7 +49,8 @@ impl Models {
         if candidates.is_empty() {
             return Ok(report);
         }
-        let mut history_secs = 0;
+        // Read before and after the scan, because a database may enter or leave the trash meanwhile.
+        let (trashed, mut history_secs) = (self.databases.oldest_in_trash()?, 0);
         for database in self.databases.list(&self.system).await? {
             history_secs = history_secs.max(database.history_secs as i64);
             self.scan(&database.name, &mut candidates, now.as_secs() - grace_secs)
@@ -62,9 +63,13 @@ impl Models {
                     Failure::new(MAINTENANCE, message)
                 })?;
         }
+        let trashed = trashed.into_iter().chain(self.databases.oldest_in_trash()?).min();
         let mut changes = Vec::new();
         for (cid, candidate) in &candidates {
-            let expired = |since| context.corrected(since).plus_secs(history_secs + grace_secs) <= now;
+            let expired = |since| {
+                context.corrected(since).plus_secs(history_secs + grace_secs) <= now
+                    && trashed.is_none_or(|oldest| since < oldest)
+            };
             let release = !candidate.used && candidate.unused_since.is_some_and(expired);
             if release || candidate.used == candidate.unused_since.is_some() {
                 changes.push((cid, candidate, release));

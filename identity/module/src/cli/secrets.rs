@@ -46,7 +46,7 @@ pub enum Action {
     /// List the names of secrets
     #[command(visible_alias = "ls", after_help = "Example:\n  stead secret list")]
     List,
-    /// Delete a secret and destroy its key
+    /// Move a secret to the trash
     #[command(
         visible_alias = "rm",
         after_help = "Example:\n  stead secret delete smtp-password"

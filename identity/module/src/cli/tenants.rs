@@ -128,3 +128,29 @@ fn print_usage(list: TenantList) {
     }
     table.print();
 }
+
+/// Lists the data that `tenant delete` would destroy.
+pub fn describe_deletion<'a>(
+    global: &'a Global,
+    arguments: &'a clap::ArgMatches,
+) -> stead_cli::confirm::Description<'a> {
+    Box::pin(async move {
+        let name = stead_cli::confirm::argument(arguments, "name");
+        let url = Url::new("/api/v1/usage")
+            .with("estimate", "true")
+            .with("tenant", &name);
+        let client = stead_cli::client::find(global, stead_cli::client::Needs::Node).await?;
+        let usage: serde_json::Value = client.get(url).await.unwrap_or_default();
+        let mut text = format!(
+            "This permanently deletes tenant {name}, with its users, secrets and data. Its name cannot be used again."
+        );
+        for row in usage["resources"].as_array().into_iter().flatten() {
+            text += &format!(
+                "\n  {} ({})",
+                row["resource"].as_str().unwrap_or_default(),
+                stead_cli::output::size(row["size_bytes"].as_u64().unwrap_or(0))
+            );
+        }
+        Ok(Some(text))
+    })
+}

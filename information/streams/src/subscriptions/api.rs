@@ -160,7 +160,7 @@ impl Streams {
     }
 
     /// A webhook, and its secret if that is new.
-    fn webhook(
+    pub(super) fn webhook(
         &self,
         caller: &Caller,
         name: &str,
@@ -262,6 +262,22 @@ async fn list(Service(streams): Service<Streams>, caller: Caller) -> Reply<Vec<S
     Ok(Json(all))
 }
 
+pub(super) fn check_definition(name: &str, types: &[String]) -> Result<(), ApiError> {
+    if !(1..=100).contains(&name.len())
+        || !name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
+        || types.len() > 100
+    {
+        return Err(invalid(
+            "a subscription has a name of 1 to 100 letters, digits, hyphens or underscores, and up to 100 types",
+        ));
+    }
+    types
+        .iter()
+        .try_for_each(|own| check_label("an event's type", own))
+}
+
 async fn create(
     Service(streams): Service<Streams>,
     caller: Caller,
@@ -270,19 +286,7 @@ async fn create(
 ) -> Reply<SubscriptionInfo> {
     streams.authorize_subscriber(&caller, &new.source)?;
 
-    if !(1..=100).contains(&name.len())
-        || !name
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
-        || new.types.len() > 100
-    {
-        return Err(invalid(
-            "a subscription has a name of 1 to 100 letters, digits, hyphens or underscores, and up to 100 types",
-        ));
-    }
-    new.types
-        .iter()
-        .try_for_each(|own| check_label("an event's type", own))?;
+    check_definition(&name, &new.types)?;
     streams.check_selection(
         &caller,
         &Selection {

@@ -2,6 +2,7 @@
 
 pub mod api;
 mod feed;
+pub mod resource;
 mod webhook;
 
 pub use api::routes;

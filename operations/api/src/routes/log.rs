@@ -46,6 +46,15 @@ pub(super) fn log() -> Vec<Route> {
 pub(super) fn history() -> Vec<Route> {
     let routes = [
         get(
+            "/api/v1/deleted/{bucket}",
+            "objects",
+            "Lists the deleted objects that can be restored",
+            crate::restore::deleted,
+        )
+        .guard(guards::history)
+        .query::<crate::restore::DeletedQuery>()
+        .json::<wire::Page<wire::Object>>(),
+        get(
             "/api/v1/meta/{bucket}/{*key}",
             "objects",
             "An object's metadata and versions",

@@ -2,54 +2,31 @@
 
 import { get, path } from './api.js';
 import { h, icon } from './dom.js';
-import { bytes, clock, moment, through } from './format.js';
+import { clock, moment, through, zone } from './format.js';
+import { describe } from './sentences.js';
 import { cidText, dialog, failed, waiting } from './ui.js';
 import { put } from './dom.js';
 
 export const bucketUrl = (bucket, prefix = '', at = '') => `/bucket?${new URLSearchParams({ b: bucket, ...(prefix && { p: prefix }), ...(at && { at }) })}`;
 export const objectUrl = (bucket, key, at = '') => `/object?${new URLSearchParams({ b: bucket, k: key, ...(at && { at }) })}`;
 
-const object = (body) => h('a', { href: objectUrl(body.bucket, body.key) }, `${body.bucket}/${body.key}`);
-const bucket = (body) => h('a', { href: bucketUrl(body.bucket) }, body.bucket);
-
 function what(event) {
-  const body = event.body ?? {};
-  switch (event.kind) {
-    case 'object.put':
-      if (body.source?.split('?versionId=')[0] === `${body.bucket}/${body.key}`) return ['restored an earlier version of ', object(body), ` (${bytes(body.size)})`];
-      if (body.source) return ['copied ', body.source, ' to ', object(body), ` (${bytes(body.size)})`];
-      return ['uploaded ', object(body), ` (${bytes(body.size)})`];
-    case 'object.deleted': return [body.version ? 'deleted a version of ' : 'deleted ', object(body)];
-    case 'object.tagged': return ['tagged ', object(body)];
-    case 'object.granted': return ['changed the ACL of ', object(body)];
-    case 'object.retained': return ['set the retention of ', object(body)];
-    case 'object.held': return [body.hold ? 'placed a legal hold on ' : 'removed the legal hold from ', object(body)];
-    case 'bucket.created': return ['created bucket ', bucket(body)];
-    case 'bucket.deleted': return ['deleted bucket ', h('strong', {}, body.bucket)];
-    case 'bucket.versioned': return ['turned versioning ', body.state === 'enabled' ? 'on' : body.state === 'suspended' ? 'off (suspended)' : 'off', ' for ', bucket(body)];
-    case 'bucket.configured': return [body.document ? 'set ' : 'removed ', h('strong', {}, body.name), ' of ', bucket(body)];
-    case 'upload.started': return ['started uploading ', object(body)];
-    case 'upload.part': return [`uploaded part ${body.number} of `, object(body), ` (${bytes(body.size)})`];
-    case 'upload.aborted': return ['aborted an upload of ', object(body)];
-    case 'key.created': return ['created access key ', h('code', {}, body.access_key), ` for ${body.name}`];
-    case 'key.revoked': return ['revoked access key ', h('code', {}, body.access_key)];
-    case 'node.started': return ['initialized the log with version ', body.release];
-    case 'log.sealed': return [`sealed positions ${body.first} to ${body.last} of the log of ${body.tenant}`];
-    case 'ext': return ['recorded an event for module ', h('strong', {}, body.owner)];
-    default: return [event.kind];
-  }
+  return describe(event, (placeholder, text) => {
+    if (placeholder === 'object') return h('a', { href: objectUrl(event.body.bucket, event.body.key) }, text);
+    return placeholder === 'bucket' && event.kind !== 'bucket.deleted' ? h('a', { href: bucketUrl(text) }, text) : text;
+  });
 }
 
 // Who did what, through what.
 export function sentence(event) {
-  const via = event.body?.via?.protocol;
+  const via = (event.body?.body ?? event.body)?.via?.protocol;
   return [h('strong', {}, event.actor), ' ', what(event), via ? h('span', { class: 'quiet' }, ` via ${through(via)}`) : null];
 }
 
 // An item of a feed, which opens as the line it is.
 export function feedItem({ position, cid, line }, fresh = false) {
   return h('li', { class: fresh ? 'fresh' : '' },
-    h('time', { dateTime: line.at, title: moment(line.at) }, clock(line.at)),
+    h('time', { dateTime: line.at, title: moment(line.at) }, `${clock(line.at)} ${zone(line.at)}`),
     h('div', {}, sentence(line)),
       h('button', { class: 'plain small quiet', type: 'button', 'aria-label': `#${position}: view event and proof`, onclick: () => proof(position, { cid, line }) }, `#${position}`));
 }

@@ -28,8 +28,10 @@ const two = (n) => String(n).padStart(2, '0');
 export function moment(text) {
   const at = new Date(text);
   if (Number.isNaN(at.getTime())) return String(text ?? '–');
-  return `${at.getFullYear()}-${two(at.getMonth() + 1)}-${two(at.getDate())} ${clock(at)}`;
+  return `${at.getFullYear()}-${two(at.getMonth() + 1)}-${two(at.getDate())} ${clock(at)} ${zone(at)}`;
 }
+const ZONE = new Intl.DateTimeFormat('en-GB', { timeZoneName: 'short' });
+export const zone = (text) => ZONE.formatToParts(new Date(text)).find((part) => part.type === 'timeZoneName').value;
 export function clock(text) {
   const at = new Date(text);
   return `${two(at.getHours())}:${two(at.getMinutes())}:${two(at.getSeconds())}`;

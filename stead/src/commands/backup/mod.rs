@@ -1,8 +1,9 @@
-//! `backup create`, `verify`, `restore`, `list` and `prune`.
+//! `backup create`, `verify`, `list` and `prune`.
 //!
 //! The command writes the backup itself, so the node needs no access to the backup disk and never waits for it.
 
 mod report;
+mod restoring;
 mod source;
 
 use super::progress;
@@ -19,7 +20,7 @@ use std::num::NonZeroUsize;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use stead_backup::{Repository, Totals, Verification};
-use stead_backups::cli::{self, Source};
+use stead_backups::cli;
 use stead_cli::calendar::RetentionArgs;
 use stead_client::wire;
 use stead_node::backup::{check_separate, require_complete};
@@ -34,19 +35,8 @@ pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, F
             let repository = source.open(global).await?;
             block_in_place(|| verify(global, &repository, snapshot))
         }
-        BackupCommand::Restore {
-            source,
-            snapshot,
-            bucket: Some(bucket),
-            into,
-            ..
-        } => source.restore_bucket(global, snapshot, bucket, into).await,
-        BackupCommand::Restore {
-            source,
-            snapshot,
-            allow_incomplete,
-            ..
-        } => restore(global, &source, snapshot, allow_incomplete).await,
+        BackupCommand::Restore(args) => restoring::run(global, args).await,
+        BackupCommand::Promote => restoring::promote(global).await,
         BackupCommand::List { source } => {
             let repository = source.open(global).await?;
             block_in_place(|| list(global, &repository))
@@ -121,46 +111,6 @@ fn verify(global: &Global, repository: &Repository, only: Option<u64>) -> Result
         return Err(Failure::new(codes::BACKUP_DAMAGED, message).next(
             "check the backup disk, then run `stead backup create` to copy the damaged blocks again (for a \
              target, run `stead backup test` first); pruning removes old snapshots that stay damaged",
-        ));
-    }
-    Ok(())
-}
-
-async fn restore(
-    global: &Global,
-    source: &Source,
-    number: Option<u64>,
-    allow_incomplete: bool,
-) -> Result<(), Failure> {
-    let data = local_directory(global)?;
-    if source.target.is_some() {
-        let next =
-            "add --bucket NAME; to restore the whole cluster, use --kit FILE and an empty --data directory";
-        return Err(Failure::usage("--target restores single buckets into the running cluster").next(next));
-    }
-    let repository = source.open(global).await?;
-    source.dir.iter().try_for_each(|dir| check_separate(&data, dir))?;
-    let snapshot = block_in_place(|| {
-        repository
-            .snapshot(number.map_or_else(|| repository.latest(), Ok)?)
-            .map_err(Failure::from)
-    })?;
-    let progress = spinner("restoring", global);
-    let (copied, missing) = restore::run(
-        &repository,
-        &snapshot,
-        &data,
-        &crate::modules::registry()?,
-        allow_incomplete,
-        &progress,
-    )
-    .await?;
-    drop(progress);
-    Report::new(&snapshot, missing).print_copied("restored", copied, global);
-    if !global.json {
-        output::line(format_args!(
-            "start the new node with `stead up --data {}`",
-            data.display()
         ));
     }
     Ok(())

@@ -57,7 +57,7 @@ impl Report {
 
     pub fn print(&self, prefix: &str) {
         let detail = match self.position.zip(self.created) {
-            Some((position, created)) => format!("log position {position}, {} UTC", moment(created)),
+            Some((position, created)) => format!("log position {position}, {}", moment(created)),
             None => self.error.clone().unwrap_or_default(),
         };
         output::line(format_args!("{prefix} snapshot {}: {detail}", self.snapshot));
@@ -89,7 +89,7 @@ impl Report {
 pub(super) fn table(reports: &[Report]) -> Table {
     let mut table = Table::new(&[
         ("SNAPSHOT", Align::Right),
-        ("CREATED (UTC)", Align::Left),
+        ("CREATED", Align::Left),
         ("POSITION", Align::Right),
         ("NOTE", Align::Left),
     ]);

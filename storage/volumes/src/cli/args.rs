@@ -67,7 +67,7 @@ pub enum Action {
         #[arg(long)]
         shrink: bool,
     },
-    /// Delete a volume permanently
+    /// Move a volume to the trash
     #[command(
         visible_alias = "rm",
         after_help = "Example:\n  stead volume delete vm1 --snapshots"

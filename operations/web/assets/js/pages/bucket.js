@@ -105,7 +105,7 @@ class Browser {
   }
 
   removeBucket() {
-    form('Delete bucket', [h('p', {}, 'The empty bucket ', h('strong', {}, this.bucket), ' will be deleted. Its history stays in the log.')], 'Delete',
+    form('Delete bucket', [h('p', {}, 'The empty bucket ', h('strong', {}, this.bucket), ' will be moved to the trash.')], 'Delete',
       async () => { await ask('DELETE', path('buckets', this.bucket)); this.go('/buckets'); }, true);
   }
 
@@ -131,13 +131,18 @@ class Browser {
     this.load();
   }
 
-  page(cursor) {
+  // With "Show deleted", the deleted objects follow the others. Their cursor is an object.
+  async page(cursor) {
     const listing = { prefix: this.prefix, cursor, at: this.at, versions: this.deleted && !this.at ? 'true' : '' };
     this.request?.abort();
     this.request = new AbortController();
     const signal = AbortSignal.any([this.signal, this.request.signal]);
     if (this.search) return searchObjects(this.bucket, this.search, listing, signal);
-    return get(path('objects', this.bucket) + query({ ...listing, delimiter: '/', limit: PAGE }), signal);
+    const page = cursor?.deleted ? { items: [], prefixes: [] }
+      : await get(path('objects', this.bucket) + query({ ...listing, versions: '', delimiter: '/', limit: PAGE }), signal);
+    if (!listing.versions || page.next) return page;
+    const { items, next } = await get(path('deleted', this.bucket) + query({ prefix: this.prefix, cursor: cursor?.deleted }), signal);
+    return { ...page, items: [...page.items, ...items], next: next && { deleted: next } };
   }
 
   // Everything of the first page again, with what was picked kept.

@@ -1,0 +1,352 @@
+//! Apps and virtual machines as resources.
+
+use crate::service::SEAL;
+use crate::state::{PAYLOADS, Payload, SUBJECT, Trashed, WORKLOADS, key};
+use crate::submit::{DEFAULT_TIMEOUT_SECS, admit};
+use crate::{NO_NODE, Scheduler, Submission};
+use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_module::Manifest;
+use stead_module::api::ApiError;
+use stead_module::resources::trash;
+use stead_module::resources::{
+    Change, Item, Kind, Plan, Resource, Restore, Result, Retained, Scope, Stage, Value, View, conflict,
+    decode, json, name_taken,
+};
+use stead_workload::{self as workload, Definition, MountKind, Phase, Revision, Spec, Task, Workload};
+use tokio::time::Instant;
+
+#[rustfmt::skip]
+pub fn declare(manifest: Manifest) -> Manifest {
+    manifest
+        .resource(kind("app", workload::Kind::App))
+        .resource(kind("vm", workload::Kind::Vm))
+        .sentences("{kind}/{name}", &[
+            ("deployed", "deployed {kind}/{name} ({revision.summary})"),
+        ])
+        .sentences("{key}", &[
+            ("rolled", "rolled out revision {revision} of {key}"),
+            ("scaled", "scaled service {service} of {key} to {replicas}"),
+            ("planned?change.status.rollback", "rolled {key} back: {change.status.rollback}"),
+            ("planned?change.status.phase=failed", "marked {key} as failed: {change.status.message}"),
+            ("planned", "~updated the instances of {key}, which is {change.status.phase}"),
+            ("removing", "deleted {key}"),
+            ("deleted", "~finished removing {key}"),
+        ])
+        .sentences("", &[
+            ("peers-changed", "~updated the overlay network"),
+        ])
+}
+
+/// The time for a node to start a module that the same file enables.
+const START_TIMEOUT: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Compose may have substituted a password into any of these.
+const SECRETS: &[&str] = &[
+    "services.*.task.environment.*",
+    "services.*.task.files.*.content",
+    "services.*.task.command.*",
+    "services.*.task.entrypoint.*",
+    "services.*.task.health.command.*",
+];
+
+fn kind(name: &'static str, kind: workload::Kind) -> Kind {
+    Kind::new(name, Stage::Consumer, Workloads(kind))
+        .reversible()
+        .actions(kind.module())
+        .tables(&[("payloads", Retained::Live)])
+        .secrets(SECRETS)
+}
+
+fn service(scope: &Scope) -> Result<Arc<Scheduler>> {
+    Ok(scope.host.require()?)
+}
+
+/// The current revision with its decrypted tasks. Blocking.
+fn deployed(view: &View, workload: &Workload) -> Result<(Revision, Payload, Spec)> {
+    let unreadable = || {
+        ApiError::internal(format!(
+            "cannot read the tasks of {} {}",
+            workload.kind, workload.name
+        ))
+    };
+    let revision = workload.current().ok_or_else(unreadable)?.clone();
+    let payload = view.row(
+        &PAYLOADS,
+        &format!("{}@{}", key(workload.kind, &workload.name), revision.number),
+    )?;
+    let text = view.unseal(SEAL, &String::from_utf8_lossy(&view.read_blob(payload.tasks)?))?;
+    let mut tasks: BTreeMap<String, Task> = serde_json::from_str(&text).map_err(|_| unreadable())?;
+    let services = revision.services.clone().into_iter().map(|(name, service)| {
+        let task = tasks.remove(&name).ok_or_else(unreadable)?;
+        Ok((name, Definition { service, task }))
+    });
+    let spec = Spec {
+        services: services.collect::<Result<_>>()?,
+        timeout_secs: Some(revision.timeout_secs),
+    };
+    Ok((revision, payload, spec))
+}
+
+fn volumes(spec: &Spec) -> impl Iterator<Item = &workload::Mount> {
+    spec.services
+        .values()
+        .flat_map(|one| one.task.mounts_of(MountKind::Volume))
+}
+
+/// Removes what a submission resolves: images, hashes and the values of secrets.
+fn declared(mut spec: Spec) -> Spec {
+    spec.timeout_secs.get_or_insert(DEFAULT_TIMEOUT_SECS);
+    for Definition { service, task } in spec.services.values_mut() {
+        service.hash.clear();
+        task.images.clear();
+        if task.machine.is_none() {
+            service.needs.architectures.clear();
+        }
+        task.environment
+            .retain(|variable, _| !task.secret_environment.contains_key(variable));
+        task.files
+            .iter_mut()
+            .filter(|file| file.secret.is_some())
+            .for_each(|file| file.content.clear());
+    }
+    spec
+}
+
+struct Workloads(workload::Kind);
+
+impl Workloads {
+    fn submission(&self, name: &str, spec: Spec, dry_run: bool) -> Submission {
+        Submission {
+            kind: self.0,
+            name: name.to_owned(),
+            spec,
+            dry_run,
+            ..Submission::default()
+        }
+    }
+
+    /// The name of a volume in a copy of its workload.
+    fn volume_name(&self, volume: &str, original: &str, copy: &str) -> String {
+        match self.0 {
+            _ if original == copy => volume.to_owned(),
+            workload::Kind::Vm => format!("vm-{copy}"),
+            _ => format!(
+                "{copy}.{}",
+                volume.strip_prefix(&format!("{original}.")).unwrap_or(volume)
+            ),
+        }
+    }
+
+    /// Keeps a copy from sharing data, ports or host names with the original.
+    fn separate(&self, spec: &mut Spec, original: &str, copy: &str, backup: &Restore) -> Result {
+        for (name, Definition { service, task }) in &mut spec.services {
+            if service.pinned {
+                return Err(conflict(
+                    format!("service {name} writes to a host directory, which a copy would share"),
+                    "restore its volumes one by one",
+                ));
+            }
+            service
+                .claims()
+                .for_each(|claim| backup.note(format!("{}/{copy} does not take over {claim}", self.0)));
+            (service.ports, service.routes) = Default::default();
+            for mount in task
+                .mounts
+                .iter_mut()
+                .filter(|mount| mount.kind == MountKind::Volume)
+            {
+                mount.source = self.volume_name(&mount.source, original, copy);
+            }
+        }
+        workload::check_name(copy)
+            .and(spec.normalize())
+            .map_err(ApiError::invalid)
+    }
+}
+
+#[stead_module::async_trait]
+impl Resource for Workloads {
+    fn list(&self, view: &View) -> Result<Vec<Item>> {
+        let own = view
+            .rows(&WORKLOADS)?
+            .into_iter()
+            .filter(|(_, workload)| workload.kind == self.0 && workload.status.phase != Phase::Removing);
+        let items = own.map(|(_, workload)| {
+            let spec = declared(deployed(view, &workload)?.2);
+            let mut item = Item::defined(workload.name, &spec);
+            item.manages = volumes(&spec)
+                .filter(|mount| !mount.external)
+                .map(|mount| format!("volume/{}", mount.source))
+                .collect();
+            Ok(item)
+        });
+        items.collect()
+    }
+
+    fn normalize(&self, definition: Value) -> Result<Value> {
+        let mut spec: Spec = decode(&definition)?;
+        spec.normalize().map_err(ApiError::invalid)?;
+        Ok(json!(declared(spec)))
+    }
+
+    async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
+        workload::check_name(&change.name).map_err(ApiError::invalid)?;
+        if self.0 == workload::Kind::Vm && !change.is_new() {
+            return Err(conflict(
+                "a virtual machine cannot be changed",
+                "start or stop it to match, or remove it with `stead vm rm`, which keeps its disk",
+            ));
+        }
+        // The dry run must not look for secrets and volumes that the plan has yet to create.
+        let mut spec: Spec = change.wanted()?;
+        for Definition { task, .. } in spec.services.values_mut() {
+            let files = task.files.iter_mut().filter_map(|file| file.secret.take());
+            for secret in std::mem::take(&mut task.secret_environment)
+                .into_values()
+                .chain(files)
+            {
+                plan.require("secret", &secret)?;
+            }
+            for mount in task
+                .mounts
+                .iter_mut()
+                .filter(|mount| mount.kind == MountKind::Volume && mount.external)
+            {
+                plan.require("volume", &mount.source)?;
+                mount.external = false;
+            }
+        }
+        let enables_modules = plan.changes("settings").any(|(section, _)| section == "modules");
+        match service(scope)?
+            .submit(&scope.caller, self.submission(&change.name, spec, true))
+            .await
+        {
+            Err(failure) if failure.is(NO_NODE) && enables_modules => Ok(()),
+            result => result.map(drop).map_err(crate::api::refusal),
+        }
+    }
+
+    async fn apply(&self, scope: &Scope, change: &Change) -> Result {
+        let started = Instant::now();
+        loop {
+            match service(scope)?
+                .submit(
+                    &scope.caller,
+                    self.submission(&change.name, change.wanted()?, false),
+                )
+                .await
+            {
+                Err(failure) if failure.is(NO_NODE) && started.elapsed() < START_TIMEOUT => {
+                    tokio::time::sleep(Duration::from_secs(1)).await
+                }
+                result => return result.map(drop).map_err(crate::api::refusal),
+            }
+        }
+    }
+
+    /// Waits until it has stopped, so that its volumes can follow.
+    async fn delete(&self, scope: &Scope, name: &str) -> Result {
+        let (scheduler, deadline) = (service(scope)?, Instant::now() + STOP_TIMEOUT);
+        scheduler.remove(&scope.caller, self.0, name).await?;
+        loop {
+            let snapshot = scheduler.snapshot()?;
+            if snapshot.find(self.0, name).is_err() {
+                return Ok(());
+            }
+            let changed = tokio::time::timeout_at(deadline, scheduler.changed(snapshot.revision)).await;
+            changed.map_err(|_| conflict("it is still stopping", "repeat the command later"))?;
+        }
+    }
+
+    async fn check_untrash(&self, scope: &Scope, entry: &trash::Entry, name: &str) -> Result {
+        if name != entry.name {
+            return Err(ApiError::invalid(
+                "an app or a virtual machine returns from the trash under its own name",
+            )
+            .next("omit --as, or restore only its volumes"));
+        }
+        let snapshot = service(scope)?.current().await?;
+        let Trashed { workload, .. } = trash::contents(&scope.view().tables()?, entry)?;
+        admit(
+            &snapshot,
+            &scope.caller,
+            self.0,
+            name,
+            workload.current().ok_or_else(|| entry.gone())?,
+        )?;
+        snapshot
+            .find(self.0, name)
+            .map_or(Ok(()), |_| Err(name_taken(&entry.kind, name)))
+    }
+
+    async fn untrash(&self, scope: &Scope, entry: &trash::Entry, name: &str) -> Result {
+        loop {
+            let revision = service(scope)?.current().await?.revision;
+            self.check_untrash(scope, entry, name).await?;
+            if trash::restore(scope, entry, name, (SUBJECT, revision)).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
+        let (scheduler, view, kind) = (service(scope)?, backup.view(scope), scope.kind("volume")?);
+        let (mut revision, payload, mut spec) = tokio::task::block_in_place(|| {
+            deployed(&view, &view.row(&WORKLOADS, &key(self.0, &item.name))?)
+        })?;
+        let sources = BTreeSet::from_iter(volumes(&spec).map(|mount| mount.source.clone()));
+        if name != item.name {
+            self.separate(&mut spec, &item.name, name, backup)?;
+        }
+        for mount in spec
+            .services
+            .values()
+            .flat_map(|one| one.task.mounts_of(MountKind::Bind))
+        {
+            backup.note(format!("backups do not include the host path {}", mount.source));
+        }
+        revision.services = spec
+            .services
+            .iter()
+            .map(|(name, one)| (name.clone(), one.service.clone()))
+            .collect();
+        admit(
+            &*scheduler.current().await?,
+            &scope.caller,
+            self.0,
+            name,
+            &revision,
+        )?;
+        // A service that never started has no volume yet.
+        for volume in view
+            .list(&kind)
+            .await?
+            .iter()
+            .filter(|volume| sources.contains(&volume.name))
+        {
+            backup
+                .prepare(
+                    scope,
+                    &kind,
+                    volume,
+                    &self.volume_name(&volume.name, &item.name, name),
+                )
+                .await?;
+        }
+        backup.copy(scope, payload.layers).await?;
+        if scheduler.current().await?.find(self.0, name).is_ok() {
+            return Err(name_taken(&self.0.to_string(), name));
+        }
+        let revision = Revision {
+            completed: false,
+            ..revision
+        };
+        Ok(scheduler
+            .commit(&scope.caller, self.0, name, revision, spec, &backup.take_events())
+            .await?)
+    }
+}

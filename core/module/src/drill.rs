@@ -1,0 +1,73 @@
+//! A restored cluster that runs and sends nothing until it is promoted, because the original may still be in use.
+
+use crate::{Failure, Host, Manifest, Registry};
+use std::path::{Path, PathBuf};
+use tokio::sync::watch;
+
+/// In the data directory from a restore with `--drill` until the promotion.
+pub const FILE: &str = "drill";
+
+struct Outbound;
+
+/// The service of a node that started as a drill.
+pub struct Drill {
+    data: PathBuf,
+    active: watch::Sender<bool>,
+}
+
+impl Drill {
+    /// `None` unless the data directory is a drill.
+    pub fn open(data: &Path) -> Option<Self> {
+        data.join(FILE).exists().then(|| Self {
+            data: data.to_owned(),
+            active: watch::Sender::new(true),
+        })
+    }
+
+    /// Ends the drill permanently. Blocking.
+    pub fn promote(&self) -> Result<(), Failure> {
+        let path = self.data.join(FILE);
+        let removed = std::fs::remove_file(&path).and_then(|()| std::fs::File::open(&self.data)?.sync_all());
+        removed.map_err(|error| Failure::io(format_args!("cannot remove {}", path.display()), &error))?;
+        self.active.send_replace(false);
+        Ok(())
+    }
+}
+
+impl Manifest {
+    /// Declares that the module runs users' code, or contacts other systems by itself. During a drill, an optional module
+    /// stays off, and the workers of an always-on module wait.
+    #[must_use]
+    pub fn outbound(self) -> Self {
+        self.declare(Outbound)
+    }
+
+    /// Whether it declares [`Self::outbound`].
+    pub fn is_outbound(&self) -> bool {
+        self.declared::<Outbound>().next().is_some()
+    }
+}
+
+impl Registry {
+    /// Whether the cluster is a drill.
+    pub fn is_drill(&self) -> bool {
+        self.service::<Drill>()
+            .is_some_and(|drill| *drill.active.borrow())
+    }
+
+    /// Returns once the cluster is not a drill.
+    pub async fn promoted(&self) {
+        if let Some(drill) = self.service::<Drill>() {
+            let _ = drill.active.subscribe().wait_for(|active| !active).await;
+        }
+    }
+}
+
+impl Host {
+    pub(crate) fn is_outbound(&self) -> bool {
+        self.registry()
+            .manifests()
+            .iter()
+            .any(|manifest| manifest.name == self.name() && manifest.is_outbound())
+    }
+}

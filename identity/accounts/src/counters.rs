@@ -1,0 +1,80 @@
+//! Counters that make a series of tokens single-use without an event for each use.
+//!
+//! Every member keeps each counter in a file. A use counts once a majority has stored it, so a second use meets at least one
+//! member that knows of the first.
+
+use crate::Accounts;
+use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+use stead_event::Timestamp;
+use stead_module::files::write_private;
+use stead_module::{Host, MemberError};
+
+const DIRECTORY: &str = "token-counters";
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+stead_module::requests! {
+    /// Records the use of a series' number until a time. Returns false if it or a later one was used before.
+    TokenUse(String, u64, Timestamp) -> bool;
+}
+
+/// The last number, and its expiry.
+fn read(path: &Path) -> Option<(u64, Timestamp)> {
+    serde_json::from_slice(&fs::read(path).ok()?).ok()
+}
+
+fn record(host: &Host, TokenUse(series, number, expires): TokenUse) -> io::Result<bool> {
+    let directory = host.data().join(DIRECTORY);
+    let path = directory.join(hex::encode(Sha256::digest(series)));
+    match read(&path) {
+        Some((last, _)) if last >= number => return Ok(false),
+        Some(_) => {}
+        None => fs::create_dir_all(&directory)?,
+    }
+    write_private(&path, &serde_json::to_vec(&(number, expires))?)?;
+    // One use in 256 removes the expired counters.
+    if host.context().rng.bytes() == [0] {
+        for path in fs::read_dir(&directory)?.flatten().map(|file| file.path()) {
+            if read(&path).is_none_or(|(_, expires)| expires < host.context().retention_now()) {
+                fs::remove_file(path)?;
+            }
+        }
+    }
+    Ok(true)
+}
+
+pub fn start(host: &Host) {
+    host.handle(
+        &Arc::new(Mutex::new(host.clone())),
+        |host, request: TokenUse| async move {
+            tokio::task::block_in_place(|| record(&host.lock(), request)).map_err(|error| error.to_string())
+        },
+    );
+}
+
+impl Accounts {
+    /// Whether this is the first use of a series' number. `None` if the members cannot tell, because too few stored it or
+    /// one runs an older release; the caller must then record the use in the log.
+    pub async fn is_first_use(&self, series: &str, number: u64, expires: Timestamp) -> Option<bool> {
+        let (mut members, mut stored, mut is_supported) = (0, 0, true);
+        for (_, response) in self
+            .host
+            .request_members(&TokenUse(series.to_owned(), number, expires), TIMEOUT)
+            .await
+        {
+            match response {
+                Ok(false) => return Some(false),
+                Ok(true) => stored += 1,
+                Err(MemberError::Witness) => continue,
+                Err(MemberError::Unsupported) => is_supported = false,
+                Err(_) => {}
+            }
+            members += 1;
+        }
+        (is_supported && 2 * stored > members).then_some(true)
+    }
+}

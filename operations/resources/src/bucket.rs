@@ -1,0 +1,306 @@
+//! Buckets as resources.
+//!
+//! A deleted bucket needs no entry of its own: the views keep its record and its files' history, and the log has its documents.
+
+use crate::history::search;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use stead_event::Body;
+use stead_event::body::{BucketConfigured, BucketCreated, Versioning};
+use stead_log::Precondition;
+use stead_module::Manifest;
+use stead_module::api::ApiError;
+use stead_module::auth::access::Action;
+use stead_module::resources::trash::{self, SUBJECT};
+use stead_module::resources::{
+    BucketDocument, Change, Item, Kind, Plan, Resource, Result, Scope, Stage, Value, View, conflict, decode,
+    json, normalize,
+};
+use stead_module::state::Schema;
+use stead_objects::{Keep, Objects, Quorum, Quota, Usage};
+use stead_view::names::deleted_bucket_body;
+
+#[rustfmt::skip]
+pub fn declare(manifest: Manifest) -> Manifest {
+    manifest
+        .state(Schema::new(1).on::<Restored>(|_, _| Ok(())).on::<Purged>(|_, _| Ok(())))
+        .resource(Kind::new("bucket", Stage::Data, Buckets).for_tenants().reversible())
+        .resource(Kind::new("bucket.copies", Stage::Data, BucketDocument::new("copies", copies)))
+        .resource(Kind::new("bucket.writes", Stage::Data, BucketDocument::new("writes", writes)))
+        .resource(Kind::new("bucket.quota", Stage::Data, BucketDocument::new("stead-quota", quota)).for_tenants())
+        .sentences("bucket/{name}", &[
+            ("bucket-restored", "restored bucket/{name} from the trash"),
+            ("bucket-purged", "purged bucket/{name} from the trash"),
+        ])
+}
+
+// Each accompanies an event of the core, and keeps out the releases that would ignore it.
+stead_module::events! {
+    "bucket-restored" Restored { name: String }
+    "bucket-purged" Purged { name: String }
+}
+
+fn copies(definition: Value) -> Result<Value> {
+    let text = definition
+        .as_str()
+        .map_or_else(|| definition.to_string(), str::to_owned);
+    Ok(text
+        .parse::<Keep>()
+        .map_err(|error| ApiError::invalid(error.to_string()))?
+        .to_string()
+        .into())
+}
+
+fn writes(definition: Value) -> Result<Value> {
+    let quorum = decode::<String>(&definition)?
+        .parse::<Quorum>()
+        .map_err(|error| ApiError::invalid(error.to_string()))?;
+    Ok(json!((quorum != Quorum::default()).then(|| quorum.to_string())))
+}
+
+fn quota(mut definition: Value) -> Result<Value> {
+    if let Some(bytes) = definition.get_mut("bytes").filter(|bytes| bytes.is_string()) {
+        *bytes = decode::<stead_units::Size>(bytes)?.0.into();
+    }
+    normalize::<Quota>(definition)
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Definition {
+    owner: Option<String>,
+    versioning: Versioning,
+}
+
+fn check_new(scope: &Scope, name: &str) -> Result {
+    stead_objects::rules::bucket(name)?;
+    scope
+        .host
+        .context()
+        .authorize_bucket(&scope.caller.identity, Action::CreateBucket, name)?;
+    Ok(scope.host.context().check_tenant_quota(Usage {
+        buckets: 1,
+        ..Usage::default()
+    })?)
+}
+
+/// Starts a change that fails if another has taken the bucket out of the trash. Also returns the bucket's id.
+fn take(scope: &Scope, entry: &trash::Entry) -> Result<(stead_module::state::Transaction, u64)> {
+    let mut transaction = scope.transaction();
+    transaction.expect(SUBJECT, scope.view().tables()?.revision(SUBJECT)?);
+    let mut deleted = scope.host.context().views.names()?.deleted_buckets()?.into_iter();
+    let (_, record) = deleted
+        .find(|(_, record)| record.deleted.is_some_and(|(at, _)| at == entry.id))
+        .ok_or_else(|| entry.gone())?;
+    Ok((transaction, record.id))
+}
+
+/// The documents that a bucket had when it was deleted. Blocking.
+fn documents(scope: &Scope, entry: &trash::Entry, id: u64, name: &str) -> Result<BTreeMap<String, String>> {
+    let mut documents = BTreeMap::new();
+    search(
+        scope.host.context(),
+        scope.tenant(),
+        id,
+        &["\"kind\":\"bucket."],
+        |line| {
+            let event = stead_event::Event::from_line(line).map_err(ApiError::log_damaged)?;
+            let is_own = |bucket: &str| bucket == entry.name && event.seq < entry.id;
+            match event.body {
+                // An owner may read every event of its bucket's name from the bucket's id on.
+                Body::BucketCreated(other)
+                    if other.bucket == name && entry.owner.is_some() && other.owner != entry.owner =>
+                {
+                    return Err(conflict(
+                        format!("another owner has used the name {name} since"),
+                        "choose another name with --as",
+                    ));
+                }
+                Body::BucketCreated(created) if is_own(&created.bucket) => documents.clear(),
+                Body::BucketConfigured(set) if is_own(&set.bucket) => {
+                    drop(documents.insert(set.name, set.document))
+                }
+                _ => {}
+            }
+            Ok(())
+        },
+    )?;
+    let documents = documents
+        .into_iter()
+        .filter(|(document, _)| !document.starts_with(stead_view::names::SNAPSHOT_DOCUMENT));
+    let rename = |text: String| {
+        ["\"", "/"].iter().fold(text, |text, end| {
+            text.replace(&format!(":::{}{end}", entry.name), &format!(":::{name}{end}"))
+        })
+    };
+    Ok(documents
+        .filter_map(|(document, text)| {
+            Some((
+                document.clone(),
+                if document == "policy" {
+                    rename(text?)
+                } else {
+                    text?
+                },
+            ))
+        })
+        .collect())
+}
+
+struct Buckets;
+
+#[stead_module::async_trait]
+impl Resource for Buckets {
+    fn list(&self, view: &View) -> Result<Vec<Item>> {
+        let names = view.context.views.names()?;
+        let items = names.buckets()?.into_iter().map(|(name, record)| {
+            let owner = record
+                .owner_id
+                .as_deref()
+                .map(|id| view.user_name(id))
+                .transpose()?
+                .flatten();
+            let mut item = Item::defined(
+                &name,
+                Definition {
+                    owner,
+                    versioning: record.versioning,
+                },
+            );
+            (item.bytes, item.created, item.owner) = (
+                names.counts(&name)?.bytes,
+                Some((record.id, record.created)),
+                record.owner_id,
+            );
+            Ok(item)
+        });
+        items.collect()
+    }
+
+    fn normalize(&self, definition: Value) -> Result<Value> {
+        normalize::<Definition>(definition)
+    }
+
+    async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
+        let wanted: Definition = change.wanted()?;
+        change.require_unchanged(&["owner"])?;
+        if change.is_new() {
+            wanted
+                .owner
+                .map(|owner| plan.require("user", &owner))
+                .transpose()?;
+            return check_new(scope, &change.name);
+        }
+        match wanted.versioning {
+            Versioning::Off => Err(ApiError::invalid("versioning can be suspended but not disabled")),
+            Versioning::Suspended if plan.find("bucket.object_lock", &change.name)?.is_some() => {
+                Err(ApiError::invalid("object lock needs versioning"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn apply(&self, scope: &Scope, change: &Change) -> Result {
+        let (Definition { owner, versioning }, bucket) = (change.wanted()?, change.name.clone());
+        if change.is_new() {
+            check_new(scope, &bucket)?;
+            let owner = owner.map(|owner| scope.view().user_id(&owner)).transpose()?;
+            let created = scope.draft(BucketCreated {
+                bucket: bucket.clone(),
+                owner,
+                via: scope.caller.via.clone(),
+            });
+            scope
+                .commit(vec![Precondition::BucketAbsent(bucket.clone())], vec![created])
+                .await?;
+        }
+        if versioning != Versioning::Off {
+            Objects::new(scope.host.context().clone())
+                .set_versioning(&bucket, versioning, scope.caller.clone())
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn check_delete(&self, scope: &Scope, name: &str, _: &Plan) -> Result {
+        let names = scope.host.context().views.names()?;
+        let counts = names.counts(name)?;
+        match counts.objects + counts.versions == 0 && names.snapshots(name)?.is_empty() {
+            true => Ok(()),
+            false => Err(conflict(
+                "it still has objects or snapshots",
+                format!("declare it, or empty it with `stead rm -r --versions {name}/`"),
+            )),
+        }
+    }
+
+    async fn delete(&self, scope: &Scope, name: &str) -> Result {
+        Ok(Objects::new(scope.host.context().clone())
+            .delete_bucket(name, scope.caller.clone())
+            .await?)
+    }
+
+    fn trashed(&self, view: &View) -> Result<Vec<trash::Entry>> {
+        let entries = view
+            .context
+            .views
+            .names()?
+            .deleted_buckets()?
+            .into_iter()
+            .map(|(name, record)| {
+                let mut entry = trash::Entry::new("bucket", &name, 0);
+                ((entry.id, entry.deleted), entry.owner) =
+                    (record.deleted.unwrap_or_default(), record.owner_id);
+                entry
+            });
+        Ok(entries.collect())
+    }
+
+    async fn untrash(&self, scope: &Scope, entry: &trash::Entry, name: &str) -> Result {
+        check_new(scope, name)?;
+        let ((mut transaction, id), via) = (take(scope, entry)?, &scope.caller.via);
+        let documents = tokio::task::block_in_place(|| documents(scope, entry, id, name))?;
+        transaction.require(Precondition::BucketAbsent(name.to_owned()));
+        transaction.attach([
+            scope.draft(deleted_bucket_body(&entry.name, id, Some(name))),
+            // Readers of the log need it. The views ignore it, because the bucket exists by then.
+            scope.draft(BucketCreated {
+                bucket: name.to_owned(),
+                owner: entry.owner.clone(),
+                via: via.clone(),
+            }),
+        ]);
+        transaction.attach(documents.into_iter().map(|(document, text)| {
+            scope.draft(BucketConfigured {
+                bucket: name.to_owned(),
+                name: document,
+                document: Some(text),
+                via: via.clone(),
+            })
+        }));
+        transaction.append(
+            SUBJECT,
+            &Restored {
+                name: name.to_owned(),
+            },
+        )?;
+        Ok(transaction.commit().await.map(drop)?)
+    }
+
+    async fn purge(&self, scope: &Scope, entry: &trash::Entry) -> Result {
+        let (mut transaction, id) = take(scope, entry)?;
+        transaction.attach([scope.draft(deleted_bucket_body(&entry.name, id, None))]);
+        transaction.append(
+            SUBJECT,
+            &Purged {
+                name: entry.name.clone(),
+            },
+        )?;
+        Ok(transaction.commit().await.map(drop)?)
+    }
+
+    /// The `backups` module copies the objects.
+    fn restores_in_steps(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,115 @@
+//! Reads all resources of a tenant, and prints their definitions.
+
+use crate::document;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use stead_module::resources::{Item, Kind, Result, Scope, Value, json};
+
+/// The kinds and parts in the order of creation, each with its resources by name.
+pub struct Inventory(pub Vec<(Kind, BTreeMap<String, Item>)>);
+
+impl Inventory {
+    pub async fn read(scope: &Scope) -> Result<Self> {
+        let mut all = Vec::new();
+        for kind in scope.kinds() {
+            let items = scope.view().list(&kind).await?;
+            all.push((
+                kind,
+                items.into_iter().map(|item| (item.name.clone(), item)).collect(),
+            ));
+        }
+        Ok(Self(all))
+    }
+
+    /// All resources, without parts.
+    pub fn resources(&self) -> impl Iterator<Item = (&Kind, &Item)> {
+        let kinds = self.0.iter().filter(|(kind, _)| kind.part().is_none());
+        kinds.flat_map(|(kind, items)| items.values().map(move |item| (kind, item)))
+    }
+
+    /// The kind and name of the manager of each `KIND/NAME` that has one.
+    pub fn managers(&self) -> BTreeMap<&str, (&str, &str)> {
+        self.resources()
+            .flat_map(|(kind, item)| {
+                item.manages
+                    .iter()
+                    .map(|managed| (managed.as_str(), (kind.name, item.name.as_str())))
+            })
+            .collect()
+    }
+}
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub struct Dump {
+    /// The TOML text.
+    pub document: String,
+    /// The `KIND/NAME` of the resources that a file cannot declare.
+    pub omitted: Vec<String>,
+    /// The values of the variables, if they were requested.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: BTreeMap<String, String>,
+}
+
+impl Dump {
+    /// Replaces a definition's secrets with variables.
+    fn hide(&mut self, kind: &Kind, name: &str, definition: &Value) -> Value {
+        let mut hidden = definition.clone();
+        for (path, value) in document::leaves(definition, &[])
+            .into_iter()
+            .filter(|(path, _)| path.matches(kind.secrets))
+        {
+            let Some(text) = value.as_str().filter(|text| !text.is_empty()) else {
+                continue;
+            };
+            let keys = path
+                .0
+                .iter()
+                .map(String::as_str)
+                .filter(|key| !["services", "task", "environment", "location"].contains(key));
+            let words = Vec::from_iter([kind.name, name].into_iter().chain(keys)).join("_");
+            let mut variable = words
+                .replace(|c: char| !c.is_ascii_alphanumeric(), "_")
+                .to_ascii_uppercase();
+            while self.secrets.contains_key(&variable) {
+                variable.push('_');
+            }
+            path.set(&mut hidden, json!({ "env": variable }));
+            self.secrets.insert(variable, text.to_owned());
+        }
+        hidden
+    }
+}
+
+pub async fn run(scope: &Scope, with_secrets: bool) -> Result<Dump> {
+    let (inventory, mut dump, mut tables) = (Inventory::read(scope).await?, Dump::default(), Vec::new());
+    let managers = inventory.managers();
+    for (kind, item) in inventory.resources() {
+        let resource = format!("{}/{}", kind.name, item.name);
+        if managers.contains_key(resource.as_str()) {
+            continue;
+        }
+        let Some(Value::Object(mut table)) = item
+            .definition
+            .as_ref()
+            .map(|definition| dump.hide(kind, &item.name, definition))
+        else {
+            dump.omitted.push(resource);
+            continue;
+        };
+        for (part, items) in inventory.0.iter().filter(|(part, _)| part.is_part_of(kind.name)) {
+            let definition = items.get(&item.name).and_then(|own| own.definition.as_ref());
+            table.extend(
+                part.part()
+                    .zip(definition)
+                    .map(|((_, key), definition)| (key.to_owned(), dump.hide(part, &item.name, definition))),
+            );
+        }
+        tables.push(document::render(kind.name, &item.name, &table));
+    }
+    dump.secrets.retain(|_, _| with_secrets);
+    Ok(Dump {
+        document: tables.join("\n"),
+        ..dump
+    })
+}

@@ -1,0 +1,193 @@
+//! Finds the events of one resource by searching the logs.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use stead_event::{Position, Tenant, Timestamp};
+use stead_module::api::ApiError;
+use stead_module::resources::{Result, Scope, Value, json, not_found};
+use stead_objects::ReadContext;
+
+const BATCH_LINES: usize = 1024;
+const MAX_EVENTS: usize = 1000;
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct ResourceEvent {
+    /// The tenant whose log has it, or `system`.
+    pub log: String,
+    pub position: Position,
+    /// The hash of its line.
+    pub cid: String,
+    pub at: String,
+    pub actor: String,
+    /// The words that follow the actor.
+    pub sentence: String,
+    pub protocol: String,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct ResourceHistory {
+    pub resource: String,
+    /// The last 1,000, oldest first.
+    pub events: VecDeque<ResourceEvent>,
+    /// False if there are earlier ones.
+    pub complete: bool,
+}
+
+/// Passes on the lines that contain all of `needles`. Blocking.
+pub fn search(
+    context: &ReadContext,
+    log: &Tenant,
+    mut from: Position,
+    needles: &[&str],
+    mut each: impl FnMut(&[u8]) -> Result,
+) -> Result {
+    let (finders, head) = (
+        Vec::from_iter(needles.iter().map(memchr::memmem::Finder::new)),
+        context.tail.head(log).seq,
+    );
+    while from <= head {
+        let lines = context
+            .tail
+            .read(log, from, BATCH_LINES)
+            .map_err(ApiError::log_damaged)?;
+        from = lines
+            .last()
+            .ok_or_else(|| ApiError::log_damaged(format!("the log of {log} has no position {from}")))?
+            .seq
+            + 1;
+        let mut found = lines
+            .iter()
+            .filter(|line| finders.iter().all(|finder| finder.find(&line.bytes).is_some()));
+        found.try_for_each(|line| each(&line.bytes))?;
+    }
+    Ok(())
+}
+
+/// The first position that the caller may read. An owner sees nothing of earlier resources with the same name.
+async fn authorize(scope: &Scope, kind: &str, name: &str) -> Result<Position> {
+    let (kind, who) = (scope.kind(kind), &scope.caller.identity);
+    let Err(denied) = who.check_oversee() else {
+        return Ok(1);
+    };
+    let kind = kind?;
+    if kind.actions.is_none() || !who.key_scope().buckets.is_empty() {
+        return Err(denied.into());
+    }
+    let item = scope.view().find(&kind, name).await?.unwrap_or_default();
+    match crate::trash::allows(&scope.caller, &kind, name, item.owner.as_ref(), false) {
+        true => Ok(item
+            .created
+            .filter(|_| who.rights().is_none())
+            .map_or(1, |(position, _)| position)),
+        false => Err(denied.into()),
+    }
+}
+
+/// Recognizes the events of one resource, given in log order.
+struct Selection<'a> {
+    scope: &'a Scope,
+    kind: &'a str,
+    name: &'a str,
+    /// The last values of a section of the settings, whose events hold the whole document.
+    section: Option<toml::Value>,
+}
+
+impl Selection<'_> {
+    /// Text that each of its lines contains.
+    fn needle(&self) -> String {
+        match self.kind {
+            "settings" => "\"kind\":\"config.set\"".to_owned(),
+            _ => json!(self.name).to_string().trim_matches('"').to_owned(),
+        }
+    }
+
+    /// `resource` is the one that the event's sentence names.
+    fn includes(&mut self, log: &Tenant, body: &Value, resource: &str) -> bool {
+        let (tenant, is_main) = (self.scope.tenant(), self.scope.host.context().is_main());
+        if self.kind == "settings" {
+            let section = text(&body["document"])
+                .parse::<toml::Table>()
+                .ok()
+                .and_then(|mut all| all.remove(self.name));
+            return is_main && std::mem::replace(&mut self.section, section) != self.section;
+        }
+        let is_own = log == tenant
+            || body["data"]["audit"]["tenant"] == tenant.as_str()
+            || self.kind == "tenant" && is_main;
+        // An OIDC application of a tenant has the id NAME~TENANT.
+        is_own
+            && resource.trim_end_matches(&format!("~{tenant}")).split_once('/')
+                == Some((self.kind, self.name))
+    }
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+pub async fn read(
+    scope: &Scope,
+    kind: &str,
+    name: &str,
+    with_routine: bool,
+    at: Option<&str>,
+) -> Result<ResourceHistory> {
+    let last = at.and_then(|at| at.parse::<Position>().ok());
+    let until = at.and_then(|at| at.parse::<Timestamp>().ok());
+    if at.is_some() && last.is_none() && until.is_none() {
+        return Err(ApiError::invalid(
+            "`at` must be a log position or an RFC 3339 time",
+        ));
+    }
+    let from = authorize(scope, kind, name).await?;
+    let mut selection = Selection {
+        scope,
+        kind,
+        name,
+        section: None,
+    };
+    let (sentences, needle) = (scope.host.registry().sentences(), selection.needle());
+    let (mut events, mut complete) = (VecDeque::new(), true);
+    for (log, from) in [(scope.tenant().clone(), from), (Tenant::system(), 1)] {
+        let visit = |bytes: &[u8]| {
+            if memchr::memmem::find(bytes, b"\"kind\":\"object.").is_some() {
+                return Ok(());
+            }
+            let line: Value = serde_json::from_slice(bytes).map_err(ApiError::log_damaged)?;
+            let description = sentences.describe(&line);
+            let body = line["body"].get("body").unwrap_or(&line["body"]);
+            let is_later = last.is_some() && line["seq"].as_u64() > last
+                || until.is_some() && text(&line["at"]).parse().ok() > until;
+            if selection.includes(&log, body, &description.resource)
+                && !is_later
+                && (with_routine || !description.routine)
+            {
+                events.push_back(ResourceEvent {
+                    log: log.to_string(),
+                    position: line["seq"].as_u64().unwrap_or(0),
+                    cid: stead_event::event::line_cid(bytes).to_string(),
+                    at: text(&line["at"]),
+                    actor: text(&line["actor"]),
+                    sentence: description.text,
+                    protocol: text(&body["via"]["protocol"]),
+                });
+            }
+            if events.len() > MAX_EVENTS {
+                events.pop_front();
+                complete = false;
+            }
+            Ok(())
+        };
+        tokio::task::block_in_place(|| search(scope.host.context(), &log, from, &[&needle], visit))?;
+    }
+    let resource = format!("{kind}/{name}");
+    match events.is_empty() {
+        true => Err(not_found(format!("the log has no event of {resource:.200}"))),
+        false => Ok(ResourceHistory {
+            resource,
+            events,
+            complete,
+        }),
+    }
+}

@@ -1,0 +1,348 @@
+//! Lists, restores and purges deleted resources for callers, and expires them.
+
+use parking_lot::Mutex;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use stead_event::Timestamp;
+use stead_metrics::prometheus_client::metrics::gauge::Gauge;
+use stead_module::auth::{Caller, Identity};
+use stead_module::resources::trash::{self, Entry, Trash};
+use stead_module::resources::{Kind, NOT_FOUND, Result, Scope, conflict, name_taken, not_found};
+use stead_module::state::EventKind;
+use stead_module::{Failure, Host, codes, health};
+
+const INTERVAL: Duration = Duration::from_secs(60);
+
+stead_module::settings! {
+    /// The trash.
+    pub(crate) struct Settings in "trash" {
+        /// Time for which deleted resources can be restored ([resources.md](resources.md#trash)). 0 empties and disables the trash.
+        live keep_days: u64 = 7, range(0, 3650);
+    }
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct TrashEntry {
+    /// `KIND/NAME`.
+    pub resource: String,
+    /// Tells entries of one name apart.
+    pub id: u64,
+    #[schemars(with = "String")]
+    pub deleted: Timestamp,
+    pub deleted_by: String,
+    #[schemars(with = "String")]
+    pub expires: Timestamp,
+    /// Zero for a bucket, whose files `stead du` measures.
+    pub size_bytes: u64,
+    /// Whether it lacks the writes since its last checkpoint, because their journal was lost or did not fit on the disk.
+    pub incomplete: bool,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct TrashList {
+    /// Zero if deletions are permanent.
+    pub keep_days: u64,
+    /// Oldest first.
+    pub items: Vec<TrashEntry>,
+}
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub struct TrashChanged {
+    /// The `KIND/NAME` of each restored or purged resource.
+    pub resources: Vec<String>,
+    pub notes: Vec<String>,
+}
+
+fn keep_days(host: &Host) -> Result<u64> {
+    Ok(host.watch_settings::<Settings>()?.current().keep_days)
+}
+
+/// Entries that were deleted by this time have expired.
+pub fn cutoff(host: &Host) -> Result<Timestamp> {
+    Ok(host
+        .context()
+        .retention_now()
+        .plus_secs(-86_400 * keep_days(host)? as i64))
+}
+
+/// Whether the caller has a right on a resource: as the administrator, by a role, or as its owner.
+pub fn allows(caller: &Caller, kind: &Kind, name: &str, owner: Option<&String>, write: bool) -> bool {
+    let who = &caller.identity;
+    let is_granted = match (kind.actions, who.rights()) {
+        (Some(prefix), Some(_)) => who.role_allows(
+            &format!("{prefix}:{}", if write { "Write" } else { "Read" }),
+            name,
+        ),
+        _ => owner == Some(&who.canonical_id),
+    };
+    match write {
+        true => who.is_administrator() || is_granted && who.may_administer(),
+        false => who.may_oversee() || is_granted && who.may_read(name),
+    }
+}
+
+fn authorize(scope: &Scope, kind: &Kind, entry: &Entry, name: &str, write: bool) -> Result {
+    match !entry.privileged && allows(&scope.caller, kind, name, entry.owner.as_ref(), write) {
+        true => Ok(()),
+        false => Ok(scope.caller.identity.check_administrator()?),
+    }
+}
+
+/// A bucket leaves the trash by time alone, and its history then expires like any other.
+fn entries(scope: &Scope) -> Result<Vec<(Kind, Entry)>> {
+    let (mut all, cutoff) = (trash::list(scope)?, cutoff(&scope.host)?);
+    all.retain(|(kind, entry)| {
+        kind.name != "bucket" || scope.host.context().corrected(entry.deleted) > cutoff
+    });
+    Ok(all)
+}
+
+/// The entries that the caller may see.
+pub fn visible(scope: &Scope) -> Result<Vec<(Kind, Entry)>> {
+    let mut all = entries(scope)?;
+    all.retain(|(kind, entry)| {
+        [false, true]
+            .iter()
+            .any(|write| allows(&scope.caller, kind, &entry.name, entry.owner.as_ref(), *write))
+    });
+    Ok(all)
+}
+
+fn select(scope: &Scope, resource: &str, id: Option<u64>) -> Result<Vec<(Kind, Entry)>> {
+    let mut all = visible(scope)?;
+    all.retain(|(_, entry)| entry.resource() == resource && id.is_none_or(|id| id == entry.id));
+    all.sort_by_key(|(_, entry)| entry.id);
+    match all.is_empty() {
+        true => Err(not_found(format!("the trash has no {resource:.200}"))
+            .next("run `stead trash list`; a backup may still have it")),
+        false => Ok(all),
+    }
+}
+
+pub async fn list(scope: &Scope) -> Result<TrashList> {
+    let (context, days) = (scope.host.context(), keep_days(&scope.host)?);
+    let actor = |position| {
+        Some(
+            context
+                .tail
+                .read(scope.tenant(), position, 1)
+                .ok()?
+                .pop()?
+                .event()
+                .ok()?
+                .actor
+                .0,
+        )
+    };
+    let describe = |(_, entry): (Kind, Entry)| TrashEntry {
+        resource: entry.resource(),
+        id: entry.id,
+        deleted: entry.deleted,
+        expires: context.corrected(entry.deleted).plus_secs(86_400 * days as i64),
+        size_bytes: entry.bytes,
+        incomplete: entry.incomplete,
+        deleted_by: if entry.actor.is_empty() {
+            actor(entry.id).unwrap_or_default()
+        } else {
+            entry.actor
+        },
+    };
+    let items =
+        tokio::task::block_in_place(|| visible(scope).map(|all| all.into_iter().map(describe).collect()))?;
+    Ok(TrashList {
+        items,
+        keep_days: if trash::is_available(&scope.host).await {
+            days
+        } else {
+            0
+        },
+    })
+}
+
+/// Restores the newest matching entry, after those that it needs.
+pub async fn restore(
+    scope: &Scope,
+    resource: &str,
+    id: Option<u64>,
+    new_name: Option<String>,
+) -> Result<TrashChanged> {
+    let (mut steps, mut report) = (Vec::new(), TrashChanged::default());
+    if let Some((kind, entry)) = select(scope, resource, id)?.pop() {
+        for needed in &entry.needs {
+            // The first deletion after the entry's own has the data that it used.
+            let later = entries(scope)?
+                .into_iter()
+                .filter(|(_, other)| other.resource() == *needed && other.id > entry.id);
+            let (needed_kind, name) = needed.split_once('/').unwrap_or_default();
+            match later.min_by_key(|(_, other)| other.id) {
+                Some((kind, other)) => steps.push((kind, other, name.to_owned())),
+                None if scope
+                    .view()
+                    .find(&scope.kind(needed_kind)?, name)
+                    .await?
+                    .is_some() => {}
+                None => {
+                    return Err(conflict(
+                        format!("{resource} needs {needed}, which no longer exists"),
+                        "restore that from a backup first, or deploy anew",
+                    ));
+                }
+            }
+        }
+        steps.push((kind, entry.clone(), new_name.unwrap_or(entry.name)));
+    }
+    for (kind, entry, name) in &steps {
+        authorize(scope, kind, entry, &entry.name, true)?;
+        if *name != entry.name {
+            // The new name must not grant reading what the old one did not.
+            authorize(scope, kind, entry, &entry.name, false)
+                .and(authorize(scope, kind, entry, name, true))?;
+        }
+        if scope.view().find(kind, name).await?.is_some() {
+            return Err(name_taken(kind.name, name));
+        }
+        kind.resource.check_untrash(&scope.of(kind), entry, name).await?;
+    }
+    for (kind, entry, name) in &steps {
+        for own in scope
+            .kinds()
+            .iter()
+            .filter(|own| own.name == kind.name || own.is_part_of(kind.name))
+        {
+            own.resource.untrash(&scope.of(own), entry, name).await?;
+        }
+        report.resources.push(format!("{}/{name}", kind.name));
+        report.notes.extend(
+            entry
+                .incomplete
+                .then(|| format!("{}/{name} lacks the writes since its last checkpoint", kind.name)),
+        );
+        report.notes.extend(
+            (kind.name == "bucket")
+                .then(|| format!("`stead undelete {name}/` brings its deleted files back")),
+        );
+    }
+    Ok(report)
+}
+
+/// Without a resource, it purges all that the caller sees.
+pub async fn purge(scope: &Scope, resource: Option<&str>, id: Option<u64>) -> Result<TrashChanged> {
+    let (selected, mut report) = (
+        resource.map_or_else(|| visible(scope), |resource| select(scope, resource, id))?,
+        TrashChanged::default(),
+    );
+    for (kind, entry) in &selected {
+        // Only an administrator may cut object history short, here as in GC.
+        let mut entry = entry.clone();
+        entry.privileged |= kind.name == "bucket";
+        authorize(scope, kind, &entry, &entry.name, true)?;
+    }
+    for (kind, entry) in selected {
+        kind.resource.purge(&scope.of(&kind), &entry).await?;
+        report.resources.push(entry.resource());
+    }
+    Ok(report)
+}
+
+struct Expiry {
+    host: Host,
+    problem: Mutex<Option<String>>,
+    entries: Gauge,
+    bytes: Gauge,
+}
+
+pub fn start(host: &Host) -> std::result::Result<(), Failure> {
+    let expiry = Arc::new(Expiry {
+        host: host.clone(),
+        problem: Mutex::default(),
+        entries: Gauge::default(),
+        bytes: Gauge::default(),
+    });
+    host.context().metrics.register(host.name(), |registry| {
+        registry.register(
+            "trash_entries",
+            "Deleted resources that can be restored",
+            expiry.entries.clone(),
+        );
+        registry.register(
+            "trash_bytes",
+            "The size of the databases and volumes in the trash",
+            expiry.bytes.clone(),
+        );
+    });
+    host.provide::<Arc<dyn Trash>>(Arc::new(expiry.clone()));
+    let (checked, mut settings) = (expiry.clone(), host.watch_settings::<Settings>()?);
+    host.health_check(move || {
+        let warn = |problem| {
+            (
+                codes::MODULE_STATE,
+                health::warn(
+                    "trash",
+                    format!("cannot purge the trash: {problem}"),
+                    "fix the cause, then run `stead trash purge`",
+                ),
+            )
+        };
+        Vec::from_iter(checked.problem.lock().clone().map(warn))
+    });
+    host.spawn("trash", async move {
+        loop {
+            let _ = tokio::time::timeout(stead_runtime::scaled(INTERVAL), settings.changed()).await;
+            // Every member tries, because the leader may be a witness, which does not run this module.
+            let is_responsible = !expiry.host.registry().is_drill();
+            let result = expiry
+                .sweep(cutoff(&expiry.host).ok().filter(|_| is_responsible))
+                .await;
+            *expiry.problem.lock() = result
+                .err()
+                .filter(|_| is_responsible)
+                .map(|error| error.body.detail);
+        }
+    });
+    Ok(())
+}
+
+impl Expiry {
+    /// Purges what was deleted by a time, and counts the rest. One failure does not stop the others.
+    async fn sweep(&self, before: Option<Timestamp>) -> Result {
+        let main = Scope::new(
+            &self.host,
+            &Caller::new(Identity::local("trash"), Default::default()),
+        );
+        let (mut result, mut count, mut bytes) = (Ok(()), 0, 0);
+        for scope in crate::usage::with_tenants(&main).await? {
+            for (kind, entry) in entries(&scope)? {
+                let is_due = before.is_some_and(|before| {
+                    entry.purging || self.host.context().corrected(entry.deleted) <= before
+                });
+                if !is_due || kind.name == "bucket" {
+                    (count, bytes) = (count + 1, bytes + entry.bytes);
+                } else if let Err(error) = kind.resource.purge(&scope.of(&kind), &entry).await
+                    && error.body.code != NOT_FOUND.to_string()
+                {
+                    result = Err(error);
+                }
+            }
+        }
+        self.entries.set(count);
+        self.bytes.set(bytes as i64);
+        result
+    }
+}
+
+#[stead_module::async_trait]
+impl Trash for Expiry {
+    async fn is_available(&self) -> bool {
+        keep_days(&self.host).is_ok_and(|days| days > 0)
+            && self.host.state().is_supported(crate::bucket::Purged::KIND).await
+    }
+
+    async fn expire(&self, before: Timestamp) -> std::result::Result<(), Failure> {
+        self.host.context().caught_up().await?;
+        let result = self.sweep(Some(before)).await.map_err(Failure::from);
+        *self.problem.lock() = result.as_ref().err().map(|failure| failure.message.clone());
+        result
+    }
+}

@@ -1,0 +1,148 @@
+//! `ls --deleted` and `undelete`.
+
+use super::path::{Place, place};
+use super::progress;
+use crate::args::{Global, Undelete};
+use crate::client::{Client, Needs, Url, find};
+use crate::failure::{self, Failure};
+use crate::output::{self, Align, Table};
+use crate::{codes, when};
+use futures::{StreamExt, stream};
+use serde_json::json;
+use stead_client::wire;
+use stead_event::Timestamp;
+
+const CONCURRENCY: usize = 16;
+
+async fn for_each_page(
+    client: &Client,
+    place: &Place,
+    mut each: impl AsyncFnMut(Vec<wire::Object>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let (url, mut cursor) = (
+        Url::new("/api/v1/deleted")
+            .segment(&place.bucket)
+            .with("prefix", &place.key),
+        None::<String>,
+    );
+    loop {
+        let page: wire::Page<wire::Object> =
+            client.get(url.clone().maybe("cursor", cursor.as_deref())).await?;
+        each(page.items).await?;
+        cursor = page.next;
+        if cursor.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+pub(super) async fn list(global: &Global, client: &Client, place: &Place) -> Result<u8, Failure> {
+    let mut table = Table::new(&[
+        ("DELETED", Align::Left),
+        ("SIZE", Align::Right),
+        ("KEY", Align::Left),
+    ])
+    .or("no deleted objects");
+    let print = async |objects: Vec<wire::Object>| {
+        output::report(global, json!({ "deleted": objects }), |_| {
+            objects.into_iter().for_each(|object| {
+                table.row([output::moment(object.at), output::size(object.size), object.key])
+            });
+            table.page();
+        });
+        Ok(())
+    };
+    for_each_page(client, place, print).await?;
+    if !global.json {
+        table.print();
+    }
+    Ok(failure::OK)
+}
+
+/// Returns false if the key has an object again. Each request removes one of several delete markers.
+async fn restore(client: &Client, wire::Object { bucket, key, .. }: wire::Object) -> Result<bool, Failure> {
+    let (request, mut changed) = (wire::Undelete { bucket, key }, false);
+    loop {
+        match client
+            .post::<wire::Undeleted>(Url::new("/api/v1/undelete"), &request)
+            .await
+        {
+            Ok(done) if done.marker_removed => changed = true,
+            Ok(_) => return Ok(true),
+            Err(failure) if failure.is(codes::PRECONDITION) => return Ok(changed),
+            Err(failure) => {
+                return Err(Failure {
+                    message: format!("{}/{}: {}", request.bucket, request.key, failure.message),
+                    ..failure
+                });
+            }
+        }
+    }
+}
+
+/// Unlike in `--at`, a date means the start of that day.
+fn parse_since(text: &str) -> Result<Timestamp, Failure> {
+    let time = format!("{text}T00:00:00Z")
+        .parse()
+        .ok()
+        .or(when::at(Some(text))?.and_then(|time| time.parse().ok()));
+    time.ok_or_else(|| Failure::usage("--since takes an age such as 1h, or a time"))
+}
+
+pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Failure> {
+    let since = args.since.as_deref().map(parse_since).transpose()?;
+    let (client, bar) = (
+        find(global, Needs::Node).await?,
+        progress::spinner("restoring", global.json),
+    );
+    let (mut restored, mut failures) = (0, (0, None));
+    for path in &args.paths {
+        let (place, mut found, mut is_file) = (place(path)?, false, false);
+        let is_folder = place.key.is_empty() || place.key.ends_with('/');
+        let restore_page = async |mut objects: Vec<wire::Object>| {
+            is_file |= !args.recursive && objects.iter().any(|object| object.key == place.key);
+            let is_named = |rest: &str| is_folder || rest.is_empty() || rest.starts_with('/') && !is_file;
+            objects.retain(|object| {
+                Some(object.at) >= since && object.key.strip_prefix(&place.key).is_some_and(is_named)
+            });
+            found |= !objects.is_empty();
+            let mut results = stream::iter(objects)
+                .map(|object| restore(&client, object))
+                .buffer_unordered(CONCURRENCY);
+            while let Some(result) = results.next().await {
+                match result {
+                    Ok(changed) => restored += u64::from(changed),
+                    Err(failure) => failures = (failures.0 + 1, Some(failure)),
+                }
+                bar.set_message(output::count(restored, "object"));
+            }
+            Ok(())
+        };
+        for_each_page(&client, &place, restore_page).await?;
+        if !found {
+            let missing = Failure::new(codes::NO_SUCH_KEY, format!("no deleted object matches {place}"));
+            failures = (
+                failures.0 + 1,
+                Some(missing.next(format!("run `stead ls --deleted {}`", place.bucket))),
+            );
+        }
+    }
+    bar.finish_and_clear();
+    match failures {
+        (1, Some(failure)) if restored == 0 => return Err(failure),
+        (failed, Some(last)) => {
+            return Err(Failure::new(
+                codes::PARTIAL,
+                format!(
+                    "restored {restored}, but {failed} failed, including {}",
+                    last.message
+                ),
+            )
+            .next(last.next));
+        }
+        _ => output::report(global, json!({ "restored": restored }), |_| {
+            output::line(format_args!("restored {}", output::count(restored, "object")))
+        }),
+    }
+    Ok(failure::OK)
+}

@@ -1,0 +1,141 @@
+//! Backup targets as resources. A new target gets a new key, and so needs its own recovery kit.
+
+use crate::kit::{Destination, Kit};
+use crate::service::Backups;
+use crate::state::{Job, Schedule, TARGETS};
+use serde::{Deserialize, Serialize};
+use stead_cli::Confirmation;
+use stead_location::Location;
+use stead_module::Manifest;
+use stead_module::backup::LastBackup;
+use stead_module::resources::{
+    Change, Item, Kind, Plan, Resource, Result, ScheduleDefinition, Scope, Stage, Value, View, normalize,
+};
+use stead_units::Period;
+
+#[rustfmt::skip]
+pub fn declare(manifest: Manifest) -> Manifest {
+    manifest
+        .resource(Kind::new("backup-target", Stage::Consumer, Targets).secrets(stead_location::SECRETS))
+        .declare(LastBackup(last_backup))
+        .declare(Confirmation::destroys("friend remove",
+            "This permanently deletes the backups that {name} stores here."))
+        .sentences("backup-target/{subject:name}", &[
+            ("target-set?paused", "paused backup target {subject:name}"),
+            ("target-set", "configured backup target {subject:name}"),
+            ("kit-printed", "printed the recovery kit of target {subject:name}"),
+            ("job?outcome.error", "failed the {job} job of target {subject:name}"),
+            ("job?outcome", "finished the {job} job of target {subject:name}"),
+            ("job", "~started the {job} job of target {subject:name}"),
+            ("removed?subject=target/*", "removed backup target {subject:name}"),
+            ("removed?subject=job/*", "~stopped the jobs of target {subject:name}"),
+        ])
+        .sentences("", &[
+            ("friend-set", "set the backup space of friend {subject:name}"),
+            ("removed", "removed friend {subject:name}"),
+        ])
+}
+
+fn last_backup(context: &stead_objects::ReadContext) -> Option<stead_event::Timestamp> {
+    let targets = context
+        .views
+        .module(crate::NAME, &context.tenant)
+        .ok()?
+        .scan(&TARGETS, b"", None, usize::MAX)
+        .ok()?;
+    targets
+        .iter()
+        .filter_map(|(_, target)| target.jobs.get(&Job::Backup)?.succeeded)
+        .max()
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Definition {
+    location: Location,
+    schedule: ScheduleDefinition,
+    test_every: Option<Period>,
+}
+
+fn wanted(change: &Change) -> Result<(Location, Schedule)> {
+    let Definition {
+        location,
+        schedule,
+        test_every,
+    } = change.wanted()?;
+    let (every_secs, keep, calendar) = schedule.request();
+    Ok((
+        location,
+        Schedule {
+            every_secs: Some(every_secs).filter(|secs| *secs > 0),
+            test_every_secs: test_every.map(|period| period.0),
+            keep,
+            calendar,
+        },
+    ))
+}
+
+struct Targets;
+
+#[stead_module::async_trait]
+impl Resource for Targets {
+    /// A friend's target needs an invitation, so it has no definition.
+    fn list(&self, view: &View) -> Result<Vec<Item>> {
+        let items = view.rows(&TARGETS)?.into_iter().map(|(name, target)| {
+            let kit = crate::kit::unwrap(
+                &hex::decode(view.unseal(crate::NAME, &target.sealed)?).unwrap_or_default(),
+            );
+            let Ok(Kit(_, Destination::Storage(location))) = kit else {
+                return Ok(Item::named(name));
+            };
+            let Schedule {
+                every_secs,
+                test_every_secs,
+                keep,
+                calendar,
+            } = target.schedule;
+            let schedule = ScheduleDefinition::new(every_secs.unwrap_or(0), keep, calendar);
+            Ok(Item::defined(
+                name,
+                Definition {
+                    location,
+                    schedule,
+                    test_every: test_every_secs.map(Period),
+                },
+            ))
+        });
+        items.collect()
+    }
+
+    fn normalize(&self, mut definition: Value) -> Result<Value> {
+        if let Some(schedule) = definition.get_mut("schedule") {
+            *schedule = ScheduleDefinition::normalize(schedule.take())?;
+        }
+        normalize::<Definition>(definition)
+    }
+
+    async fn check(&self, scope: &Scope, change: &Change, _: &Plan) -> Result {
+        stead_location::require_local(&scope.caller)?;
+        let (backups, (location, schedule)) = (scope.host.require::<Backups>()?, wanted(change)?);
+        if change.is_new() {
+            backups.check_new_target(&change.name)?;
+        }
+        backups.resolve(&change.name, schedule)?;
+        location.check_directory()
+    }
+
+    async fn apply(&self, scope: &Scope, change: &Change) -> Result {
+        let (backups, (location, schedule), name) =
+            (scope.host.require::<Backups>()?, wanted(change)?, &change.name);
+        let destination = Destination::Storage(location);
+        if change.is_new() {
+            return Ok(backups
+                .add_target(&scope.caller, name, destination, schedule)
+                .await?);
+        }
+        let kit = Kit(backups.target(name)?.1.0, destination);
+        Ok(backups
+            .save_target(&scope.caller, name, &kit, schedule, false)
+            .await?)
+    }
+}

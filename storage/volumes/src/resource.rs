@@ -1,0 +1,223 @@
+//! Volumes as resources.
+
+use crate::Volumes;
+use crate::admin::check_size;
+use crate::state::{Created, Schedule, Trashed, VOLUMES};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use stead_cli::Confirmation;
+use stead_module::Manifest;
+use stead_module::api::ApiError;
+use stead_module::resources::trash;
+use stead_module::resources::{
+    Change, Item, Kind, Plan, Resource, Restore, Result, Retained, ScheduleDefinition, Scope, Stage, Value,
+    View, conflict, normalize,
+};
+use stead_units::Size;
+
+#[rustfmt::skip]
+pub fn declare(manifest: Manifest) -> Manifest {
+    manifest
+        .resource(Kind::new("volume", Stage::Data, VolumeKind).reversible().actions("volumes")
+            .tables(&[("volumes", Retained::Live), ("snapshots", Retained::Snapshot)]))
+        .declare(Confirmation::trashes("volume delete", "volume"))
+        .declare(Confirmation::destroys("volume resize --shrink",
+            "This discards the data of volume {name} beyond {size}."))
+        .declare(Confirmation::destroys("volume detach --force",
+            "This discards the writes to volume {name} whose journal is lost."))
+        .declare(Confirmation::destroys("volume snapshot delete", "This permanently deletes snapshot {snapshot}."))
+        .declare(Confirmation::destroys("volume snapshot restore",
+            "This discards everything that was written since {snapshot}, unless a later snapshot has it."))
+        .sentences("volume/{subject}", &[
+            ("created", "created volume {subject} ({image.size:size})"),
+            ("configured", "changed the settings of volume {subject}"),
+            ("replaced", "resized or rolled back volume {subject} (now {image.size:size})"),
+            ("attached", "attached volume {subject}"),
+            ("checkpointed", "~saved a checkpoint of volume {subject}"),
+            ("detached", "detached volume {subject}"),
+            ("snapshot-created", "created snapshot {name} of volume {subject}"),
+            ("snapshot-deleted", "deleted snapshot {name} of volume {subject}"),
+            ("deleted", "deleted volume {subject}"),
+        ])
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Definition {
+    size: Size,
+    #[serde(default)]
+    write_back: bool,
+    store: Option<String>,
+    snapshots: Option<ScheduleDefinition>,
+}
+
+fn schedule(definition: ScheduleDefinition) -> Schedule {
+    let (every_secs, keep, calendar) = definition.request();
+    Schedule {
+        every_secs,
+        keep,
+        calendar,
+    }
+}
+
+fn service(scope: &Scope) -> Result<Arc<Volumes>> {
+    Ok(scope.host.require()?)
+}
+
+struct VolumeKind;
+
+#[stead_module::async_trait]
+impl Resource for VolumeKind {
+    fn list(&self, view: &View) -> Result<Vec<Item>> {
+        let items = view.rows(&VOLUMES)?.into_iter().map(|(name, volume)| {
+            let definition = Definition {
+                size: Size(volume.image.size),
+                write_back: volume.write_back,
+                store: volume.rbd.map(|rbd| rbd.store),
+                snapshots: volume
+                    .schedule
+                    .map(|own| ScheduleDefinition::new(own.every_secs, own.keep, own.calendar)),
+            };
+            let mut item = Item::defined(name, definition);
+            (item.bytes, item.created) = (volume.image.allocated(), Some((volume.id, volume.created)));
+            item
+        });
+        Ok(items.collect())
+    }
+
+    fn normalize(&self, mut definition: Value) -> Result<Value> {
+        if let Some(snapshots) = definition.get_mut("snapshots") {
+            *snapshots = ScheduleDefinition::normalize(snapshots.take())?;
+        }
+        normalize::<Definition>(definition)
+    }
+
+    async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
+        let wanted: Definition = change.wanted()?;
+        check_size(wanted.size.0)?;
+        if let Some(store) = &wanted.store
+            && (plan.require("store", store)?["location"]["type"] != "ceph"
+                || wanted.write_back
+                || wanted.snapshots.is_some())
+        {
+            return Err(ApiError::invalid(
+                "`store` must name a Ceph store, and rules out `write_back` and `snapshots`",
+            ));
+        }
+        wanted
+            .snapshots
+            .map(|own| schedule(own).resolve(None, scope.host.context().now()))
+            .transpose()?;
+        match change.current::<Definition>()? {
+            Some(current) if current.size.0 > wanted.size.0 => Err(conflict(
+                format!("shrinking it from {} would discard data", current.size),
+                "use `stead volume resize --shrink`",
+            )),
+            Some(_) => change.require_unchanged(&["store"]),
+            None => Ok(service(scope)?.check_new(&change.name).await?),
+        }
+    }
+
+    async fn apply(&self, scope: &Scope, change: &Change) -> Result {
+        let (wanted, volumes, caller, name) = (
+            change.wanted::<Definition>()?,
+            service(scope)?,
+            &scope.caller,
+            &change.name,
+        );
+        match change.current::<Definition>()? {
+            None => {
+                volumes
+                    .create(caller, name, wanted.size.0, wanted.write_back, wanted.store)
+                    .await?
+            }
+            Some(current) if current.size != wanted.size => {
+                volumes.resize(caller, name, wanted.size.0, false).await?
+            }
+            Some(_) => {}
+        }
+        if !change.is_new() || wanted.snapshots.is_some() {
+            volumes
+                .configure(
+                    caller,
+                    name,
+                    Some(wanted.write_back),
+                    Some(wanted.snapshots.map(schedule)),
+                )
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn check_delete(&self, scope: &Scope, name: &str, plan: &Plan) -> Result {
+        let reservations = scope.host.registry().service::<crate::Reservations>();
+        let user = reservations
+            .map(|reservations| reservations.0(name))
+            .transpose()?
+            .flatten();
+        let is_used = match user.as_deref().and_then(|user| user.split_once(' ')) {
+            Some((kind, workload)) => !plan.changes(kind).any(|change| change == (workload, None)),
+            None => scope.view().row(&VOLUMES, name)?.attachment.is_some(),
+        };
+        match is_used {
+            true => Err(conflict(
+                format!("it is in use by {}", user.as_deref().unwrap_or("a client")),
+                "stop its user, or declare the volume",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    async fn delete(&self, scope: &Scope, name: &str) -> Result {
+        Ok(service(scope)?.delete(&scope.caller, name, true).await?)
+    }
+
+    async fn untrash(&self, scope: &Scope, entry: &trash::Entry, name: &str) -> Result {
+        loop {
+            service(scope)?.check_new(name).await?;
+            if trash::restore(scope, entry, name, (name, 0)).await? {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn purge(&self, scope: &Scope, entry: &trash::Entry) -> Result {
+        let trashed: Trashed = trash::contents(&scope.view().tables()?, entry)?;
+        if let Some(rbd) = trashed.volume.rbd {
+            if !entry.purging {
+                trash::purge(scope, entry, false).await?;
+            }
+            service(scope)?.remove_rbd(rbd).await?;
+        }
+        trash::purge(scope, entry, true).await
+    }
+
+    async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
+        let (volumes, old) = (service(scope)?, backup.view(scope).row(&VOLUMES, &item.name)?);
+        old.require_blocks("backups")?;
+        volumes.check_new(name).await?;
+        let (root, mut transaction) = (old.image.root.map(|root| root.cid), scope.transaction());
+        backup.copy(scope, Vec::from_iter(root)).await?;
+        transaction.reuse(name, 0, root);
+        transaction.append(
+            name,
+            &Created {
+                image: old.image,
+                write_back: old.write_back,
+                rbd: None,
+            },
+        )?;
+        if old.snapshots > 0 {
+            backup.note(format!("the snapshots of volume/{} were not restored", item.name));
+        }
+        if old.schedule.is_some() {
+            let (caller, name) = (scope.caller.clone(), name.to_owned());
+            backup.after_commit(Box::pin(async move {
+                Ok(volumes
+                    .configure(&caller, &name, None, Some(old.schedule))
+                    .await?)
+            }));
+        }
+        backup.stage(transaction).await
+    }
+}
