@@ -98,7 +98,8 @@ def test_triggers_continue_on_another_node(cluster, probe):
     elected.kill()
     cluster.settle(voters=3)
     node.s3().put_object(Bucket="watched", Key="later", Body=b"x")
-    wait_for(lambda: keys()[-1:] == ["later"] and len(lines("timer")) >= 2)
+    wait_for(lambda: keys()[-1:] == ["later"] and len(lines("timer")) >= 4)
+    assert node.run("history", "fn/timer", "--full").stdout.count("on its schedule") == 1
 
 
 def test_a_cron_trigger_fires_at_the_start_of_its_minute(node, probe):

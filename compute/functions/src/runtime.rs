@@ -53,6 +53,7 @@ pub struct Functions {
     pub activity: Mutex<HashMap<String, FunctionActivity>>,
     /// The triggers that are failing, by function.
     pub problems: Mutex<BTreeMap<String, String>>,
+    pub claims: Mutex<HashMap<String, crate::schedule::Claim>>,
     linker: OnceLock<Result<Linker<Call>, String>>,
     loaded: Mutex<HashMap<Cid, (ProxyPre<Call>, Instant)>>,
     /// One compilation at a time, because it takes much memory.
@@ -142,6 +143,7 @@ impl Functions {
             system: Caller::new(Identity::local(host.name()), Default::default()),
             activity: Mutex::default(),
             problems: Mutex::default(),
+            claims: Mutex::default(),
             linker: OnceLock::new(),
             loaded: Mutex::default(),
             compiler: Semaphore::new(1),

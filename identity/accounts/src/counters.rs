@@ -1,4 +1,4 @@
-//! Counters that make a series of tokens single-use without an event for each use.
+//! Counters that make refresh tokens and scheduled calls single-use without an event for each use.
 //!
 //! Every member keeps each counter in a file. A use counts once a majority has stored it, so a second use meets at least one
 //! member that knows of the first.
@@ -14,7 +14,7 @@ use stead_event::Timestamp;
 use stead_module::files::write_private;
 use stead_module::{Host, MemberError};
 
-const DIRECTORY: &str = "token-counters";
+const DIRECTORY: &str = "counters";
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 stead_module::requests! {
