@@ -60,6 +60,8 @@ def test_only_prune_deletes_and_only_into_the_trash(cluster, tmp_path):
     assert "empty" in piped(node, "", "apply", "-", "--prune", check=False).stderr
     assert apply(node, text, "--prune") == {"db/shop": "delete"}
     assert names(node) == {"db/blog", "user/ana"} and trash(node) == ["db/shop"]
+    shown = piped(node, "[db.shop]\n[settings.trash]\nkeep_days = 0", "apply", "-", "--dry-run").stdout
+    assert "stead trash restore db/shop" in shown and "+ keep_days = 0" in shown and "destroyed" in shown
     node.run("trash", "restore", "db/shop")
     assert values(node, "shop") == ["row"]
     node.run("config", "set", "trash.keep_days", "0")
@@ -105,6 +107,14 @@ def test_every_setting_of_a_bucket_reaches_another_cluster(cluster, tmp_path):
     cluster.nodes.append(other := cluster.new().start())
     apply(other, text)
     assert other.run("dump").stdout == text and read(other.s3()) == read(s3)
+
+
+def test_a_variable_does_not_depend_on_other_secrets(node):
+    for name in ("db-pass", "db.pass"):
+        piped(node, name, "secret", "set", name)
+    before = dump(node)["secret"]
+    node.run("secret", "delete", "db-pass")
+    assert before["db-pass"] != before["db.pass"] == dump(node)["secret"]["db.pass"]
 
 
 def test_a_tenant_declares_only_its_own_resources(node):

@@ -128,6 +128,7 @@ def test_an_app_returns_with_its_volumes_and_its_image(workers, backup, tmp_path
     shell(node, "wiki", "web", "echo later > /pages/home")
     assert node.json("backup", "restore", backup, "--only", "app/wiki", "--as", "copy")["restored"] == ["volume/copy.pages", "app/copy"]
     assert [page(node, app) for app in ("wiki", "copy")] == ["later", "saved"]
+    assert node.json("du")["files"]["compute"] < 50 * MIB, "mounted volumes are counted as blocks"
     node.run("app", "down", "wiki", "--volumes")
     assert node.json("trash", "restore", "app/wiki")["resources"] == ["volume/wiki.pages", "app/wiki"]
     assert page(node, "wiki") == "later"
@@ -154,6 +155,7 @@ def test_a_drill_runs_and_sends_nothing_until_it_is_promoted(workers, backup, tm
         assert answer(copy, "drill", "backup", "restore", backup)[0] == 0
         copy.start().run("stream", "append", "orders", "Placed", "1")
         assert check(copy, "drill").startswith("warn") and "drill" in refused(copy, "ticket")
+        assert "drill" in refused(copy, "backup", "create", backup)
         copy.stop()
         assert "app/wiki" in names(copy.start())
         with pytest.raises(AssertionError):

@@ -108,6 +108,7 @@ def test_roles_owners_and_tenants(node):
         for action in ("restore", "purge"):
             assert call(node, key, "POST", f"trash/{action}", {"resource": resource}).status == status
     assert call(node, owner, "GET", "resource-history/db/shop").status == 403
+    ok(node, person(node, "operator", "--role", "operator"), "GET", "usage")
     assert trash(node, "--tenant", "acme") == ["db/theirs"]
     ok(node, other, "POST", "trash/purge", {"resource": "*"})
     for key, resource in [(owner, "db/own"), (writer, "db/shop")]:
@@ -128,6 +129,20 @@ def test_undelete_restores_a_folder_and_replaces_nothing(node, options):
     assert node.json("undelete", "box/anna/d") == {"restored": 1}
 
 
+@pytest.mark.parametrize("options", [(), ("--versioned",)])
+def test_undelete_and_copy_keep_encryption_and_fit_the_quota(node, options):
+    node.run("bucket", "create", "box", *options)
+    node.run("bucket", "create", "other")
+    node.run("quota", "set", "box", "--size", "1KiB")
+    (s3 := node.s3()).put_object(Bucket="box", Key="key", Body="PRIVATE" * 100, ServerSideEncryption="AES256")
+    for _ in range(2):
+        s3.delete_object(Bucket="box", Key="key")
+    node.run("undelete", "box/key")
+    node.run("cp", "box/key", "other/key")
+    assert {s3.head_object(Bucket=bucket, Key="key")["ServerSideEncryption"] for bucket in ("box", "other")} == {"AES256"}
+    assert not holding(node, b"PRIVATE" * 2)
+
+
 def test_a_database_is_rewound_through_another_node_and_back(three):
     first, second, third = three.nodes
     database(first, "shop", "before")
@@ -145,13 +160,18 @@ def test_a_terminal_is_asked_before_data_is_destroyed(node):
     node.run("bucket", "create", "box")
     objects = put(node, {"ann/a": b"a", "anna/b": b"b"})
     database(node, "shop", "row")
+    node.run("db", "create", "kept")
+    piped(node, "value", "secret", "set", "mail")
     node.run("user", "create", "ben")
     node.run("tenant", "create", "acme")
     assert "stead trash restore db/shop" in answer(node, "", "db", "delete", "shop")[1]
     for command, named in [
         ("rm -r box/ann", "anna/"),
         ("trash purge", "db/shop"),
-        ("gc --free-now", "1 resource"),
+        ("gc --free-now", "db/shop"),
+        ("config set trash.keep_days 0", "trash"),
+        ("db set kept --history 1h", "history"),
+        ("secret set mail", "current value"),
         ("user delete ben", "ben"),
         ("tenant delete acme", "acme"),
     ]:
@@ -159,7 +179,7 @@ def test_a_terminal_is_asked_before_data_is_destroyed(node):
         assert code and named in shown and "[y/N]" in shown, shown
     verify(node, objects)
     assert trash(node) == ["db/shop"] and {"user/ben", "tenant/acme"} <= names(node)
-    for reply, command in [("n", "rm -r box/ann/"), ("y", "trash purge"), ("n", "user delete ben --yes")]:
+    for reply, command in [("n", "rm -r box/ann/"), ("n", "db set kept --history 7d"), ("y", "trash purge"), ("n", "user delete ben --yes")]:
         assert answer(node, reply, *command.split())[0] == 0
     assert not trash(node) and "user/ben" not in names(node)
 

@@ -102,7 +102,7 @@ pub enum Action {
     Down {
         /// The app
         name: String,
-        /// Also delete its volumes, which are those named APP.VOLUME, permanently
+        /// Also delete its volumes, which are those named APP.VOLUME
         #[arg(long)]
         volumes: bool,
     },
@@ -197,7 +197,7 @@ async fn down(remote: &Remote<'_>, name: &str, with_volumes: bool) -> Result<(),
         let deleted = remote.client.call(Method::DELETE, url().segment(volume)).await;
         deleted.map_err(|failure| match failure.is(codes::CONFLICT) {
             true => failure.next(format!(
-                "to delete them too, run `stead volume delete {volume} --snapshots`"
+                "the app is removed; to delete this volume with its snapshots, run `stead volume delete {volume} --snapshots`"
             )),
             false => failure,
         })?;

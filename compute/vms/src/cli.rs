@@ -122,7 +122,7 @@ pub enum Action {
     Rm {
         /// The machine
         name: String,
-        /// Also delete its disk and snapshots, permanently
+        /// Also delete its disk and snapshots
         #[arg(long)]
         disk: bool,
     },

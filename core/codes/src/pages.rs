@@ -122,7 +122,7 @@ pages! {
     DISK_FULL = 50: "The disk is full",
         "The write would use the node's reserved disk space. Nothing was stored. Reads still work.",
         "Delete objects, tables, volumes or snapshots. Then run `stead gc --free-now`, which permanently discards \
-         deleted and overwritten data. If that fails too, free 16 MiB on the data directory's disk first. \
+         the trash and all history. If that fails too, free 16 MiB on the data directory's disk first. \
          Writes resume automatically.";
     BUSY = 51: "Too many pending writes",
         "The write queue is full. Nothing was stored.",

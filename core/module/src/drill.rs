@@ -55,6 +55,17 @@ impl Registry {
             .is_some_and(|drill| *drill.active.borrow())
     }
 
+    /// Refuses an action during a drill.
+    pub fn require_promoted(&self, action: &str) -> crate::resources::Result {
+        match self.is_drill() {
+            true => Err(crate::resources::conflict(
+                format!("a restore drill cannot {action}"),
+                "if it replaces the original cluster, run `stead backup promote`",
+            )),
+            false => Ok(()),
+        }
+    }
+
     /// Returns once the cluster is not a drill.
     pub async fn promoted(&self) {
         if let Some(drill) = self.service::<Drill>() {

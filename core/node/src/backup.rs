@@ -60,6 +60,7 @@ impl Backups {
         progress: stead_backup::Progress,
     ) -> Result<Created, Failure> {
         let node = &self.0;
+        node.registry.require_promoted("make backups")?;
         let running = node
             .running
             .as_ref()

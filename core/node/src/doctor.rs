@@ -119,7 +119,7 @@ pub(super) fn settings(node: &NodeState) -> Check {
 pub(super) fn space(node: &NodeState) -> Check {
     const BLOCK_BYTES: u64 = 1 << 20;
     let reserve = super::opening::reserve(&node.data, node.live.begun());
-    let next = "free space on the disk; `stead gc --free-now` permanently drops deleted and overwritten data, and database history";
+    let next = "free space on the disk; `stead gc --free-now` permanently drops the trash and all history";
     match free_bytes(&node.data) {
         Ok(free) => {
             let [shown, limit] = [free, reserve].map(stead_module::text::size);

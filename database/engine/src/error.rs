@@ -19,7 +19,7 @@ pub(crate) const PAGES: [Page; 5] = [
         code: NOT_FOUND,
         title: "Database not found",
         meaning: "No database has this name.",
-        next: "run `stead db list`, or create it with `stead db create NAME`",
+        next: "run `stead db list` or `stead trash list`, or create it with `stead db create NAME`",
     },
     Page {
         code: STATEMENT,

@@ -3,6 +3,7 @@
 use crate::Models;
 use crate::attachments::{Catalog, PAGE};
 use crate::state::{CONTENTS, ContentStored, RETENTION, retention_subject};
+use stead_cli::Confirmation;
 use stead_module::Manifest;
 use stead_module::resources::trash;
 use stead_module::resources::{Item, Kind, Resource, Restore, Result, Scope, Stage, View};
@@ -11,6 +12,7 @@ use stead_module::resources::{Item, Kind, Resource, Restore, Result, Scope, Stag
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new("db.models", Stage::Data, ModelState).for_tenants())
+        .declare(Confirmation::destroys("series retention --keep", "This permanently deletes the points that are older than {keep}."))
         .sentences("", &[
             ("content-stored", "stored attachment {subject} ({blob.size:size})"),
             ("content-marked?unused", "~found attachment {subject} unused"),

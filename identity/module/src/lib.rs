@@ -139,6 +139,10 @@ impl Module for SecretsModule {
         let manifest = Manifest::new("secrets", "Encrypted values for modules and programs")
             .routes(api::secrets::routes())
             .declare(Confirmation::trashes("secret delete", "secret"))
+            .declare(Confirmation::computed(
+                "secret set",
+                cli::secrets::describe_replacement,
+            ))
             .declare(Commands::new(cli::secrets::run).group(Group::Access));
         with_page(
             manifest,

@@ -79,6 +79,7 @@ async fn state(
     Extension(caller): Extension<Caller>,
 ) -> Result<Response, ApiError> {
     authorize(&caller)?;
+    shared.api.registry().require_promoted("make backups")?;
     shared.node().check_backup_keys()?;
     let missing = stead_module::backup::prepare(shared.api.registry())
         .await

@@ -311,9 +311,9 @@ pub(crate) async fn copy(
 ) -> Result<Json<wire::Stored>, ApiError> {
     let wanted: wire::Copy = body::json(&headers, body).await?;
     let source_at = position(&shared, wanted.source_at.as_deref())?;
-    may_copy(&shared, &caller, &may, &wanted, source_at)?;
+    let source = may_copy(&shared, &caller, &may, &wanted, source_at)?;
     let request = CopyRequest {
-        protect: stead_objects::Protect::AsBucket,
+        protect: protection_of(&source),
         source_customer_key: None,
         as_one: false,
         source_bucket: wanted.source_bucket,
@@ -332,14 +332,22 @@ pub(crate) async fn copy(
     Ok(Json(stored(shared.objects()?.copy(request).await?)))
 }
 
-/// Reading the source, with its tags, and putting the copy.
+/// A copy of an encrypted object stays encrypted, whatever its bucket's default.
+pub(crate) fn protection_of(source: &ObjectRecord) -> stead_objects::Protect {
+    match source.encryption {
+        Some(_) => stead_objects::Protect::Node,
+        None => stead_objects::Protect::AsBucket,
+    }
+}
+
+/// Authorizes reading the source with its tags, and writing the copy. Returns the source.
 fn may_copy(
     shared: &Shared,
     caller: &Caller,
     may: &Authorizer,
     wanted: &wire::Copy,
     at: Option<Position>,
-) -> Result<(), ApiError> {
+) -> Result<ObjectRecord, ApiError> {
     let (bucket, key) = (wanted.source_bucket.as_str(), wanted.source_key.as_str());
     let version = wanted.source_version.as_deref();
     match at {
@@ -369,7 +377,7 @@ fn may_copy(
         }
         may.not_denied(Action::PutObjectTagging, &wanted.bucket, &wanted.key)?;
     }
-    Ok(())
+    Ok(source)
 }
 
 /// The object service, fenced by the lock and token in the `x-stead-lock` header.

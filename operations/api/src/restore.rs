@@ -35,7 +35,8 @@ pub(crate) async fn undelete(
         states.retain(|state| state.seq >= since);
         states
     };
-    let newest = states.first();
+    // A delete marker that was removed hides nothing.
+    let newest = states.iter().find(|state| state.listed || !state.marker);
     if newest.is_some_and(|state| state.listed && !state.marker) {
         return Err(ObjectError::Precondition(format!("{bucket}/{key} is not deleted")).into());
     }
@@ -53,7 +54,7 @@ pub(crate) async fn undelete(
     }
     may.read_past(&bucket, &key, last)?;
     let request = CopyRequest {
-        protect: stead_objects::Protect::AsBucket,
+        protect: crate::objects::protection_of(last),
         source_customer_key: None,
         as_one: false,
         source_bucket: bucket.clone(),

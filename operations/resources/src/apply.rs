@@ -1,6 +1,6 @@
 //! Compares a file with a tenant's resources, validates every change, and only then makes them in order.
 
-use crate::document::{self, Document, leaves, variable};
+use crate::document::{self, Document, is_empty, leaves, variable};
 use crate::dump::Inventory;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -49,6 +49,8 @@ pub struct ApplyResult {
     pub changes: Vec<ResourceChange>,
     /// The resources that the file omits, and that stay.
     pub kept: Vec<String>,
+    /// Consequences that the diff does not show.
+    pub warnings: Vec<String>,
     pub digest: String,
     pub applied: bool,
 }
@@ -100,7 +102,11 @@ impl Step<'_> {
                 } else {
                     value.to_string()
                 };
-                if !(keys.is_empty() || change.is_new() && kind.part().is_none() && is_empty(value)) {
+                let is_default = is_empty(value)
+                    && !value.is_number()
+                    && kind.part().is_none()
+                    && kind.stage != Stage::Settings;
+                if !(keys.is_empty() || change.is_new() && is_default) {
                     lines.insert(
                         (path, is_added),
                         format!("{} {} = {text}", if is_added { '+' } else { '-' }, keys.join(".")),
@@ -110,10 +116,6 @@ impl Step<'_> {
         }
         lines.into_values().collect()
     }
-}
-
-fn is_empty(value: &Value) -> bool {
-    [json!(false), json!(0), json!(""), json!([]), json!({})].contains(value)
 }
 
 /// Turns a file's definition into the stored form: with its secrets, and with current or default values for omitted keys.
@@ -300,6 +302,31 @@ fn describe(steps: &[Step<'_>]) -> Vec<ResourceChange> {
     changes
 }
 
+/// The entries in the trash that the steps would purge, or replace with an empty resource.
+fn warnings(scope: &Scope, steps: &[Step<'_>]) -> Result<Vec<String>> {
+    let (trashed, mut warnings) = (crate::trash::visible(scope)?, Vec::new());
+    for Step(kind, change) in steps {
+        let name = format!("{}/{}", kind.name, change.name);
+        if change.is_new()
+            && !change.wanted.is_null()
+            && trashed.iter().any(|(_, entry)| entry.resource() == name)
+        {
+            warnings.push(format!(
+                "{name} is created anew; `stead trash restore {name}` brings the deleted one back instead"
+            ));
+        }
+        if name == "settings/trash"
+            && let Some(days) = change.wanted["keep_days"].as_u64()
+        {
+            warnings.push(format!(
+                "every entry in the trash that is older than {} is destroyed",
+                stead_module::text::count(days, "day")
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
 pub async fn run(scope: &Scope, request: &ApplyRequest, progress: Progress) -> Result<ApplyResult> {
     let document = document::parse(&request.document)?;
     document.keys().try_for_each(|kind| scope.kind(kind).map(drop))?;
@@ -316,7 +343,7 @@ pub async fn run(scope: &Scope, request: &ApplyRequest, progress: Progress) -> R
     );
     steps.extend(deleted);
     validate(scope, &steps).await?;
-    let changes = describe(&steps);
+    let (changes, warnings) = (describe(&steps), warnings(scope, &steps)?);
     let digest = stead_event::cids::raw(json!(changes).to_string().as_bytes()).to_string();
     if request
         .expect
@@ -353,6 +380,7 @@ pub async fn run(scope: &Scope, request: &ApplyRequest, progress: Progress) -> R
     Ok(ApplyResult {
         changes,
         kept,
+        warnings,
         digest,
         applied: !request.dry_run,
     })

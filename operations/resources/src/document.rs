@@ -5,7 +5,7 @@
 use serde_json::Map;
 use std::collections::BTreeMap;
 use stead_module::api::ApiError;
-use stead_module::resources::{Result, Value};
+use stead_module::resources::{Result, Value, json};
 
 /// Leaves room for escapes within the limit on a request.
 pub const MAX_BYTES: usize = 768 << 10;
@@ -60,6 +60,10 @@ pub fn variable(value: &Value) -> Option<&str> {
         .as_str()
 }
 
+pub fn is_empty(value: &Value) -> bool {
+    [json!(false), json!(0), json!(""), json!([]), json!({})].contains(value)
+}
+
 fn children(value: &Value) -> Vec<(String, &Value)> {
     match value {
         Value::Object(table) => table.iter().map(|(key, value)| (key.clone(), value)).collect(),
@@ -88,6 +92,15 @@ impl Path {
     pub fn set(&self, root: &mut Value, value: Value) {
         if let Some(own) = root.pointer_mut(&self.pointer()) {
             *own = value;
+        }
+    }
+
+    /// Removes the key at this path from its table.
+    pub fn remove(&self, root: &mut Value) {
+        if let Some((key, parent)) = self.0.split_last()
+            && let Some(Value::Object(table)) = root.pointer_mut(&Self(parent.to_vec()).pointer())
+        {
+            table.retain(|other, _| other != key);
         }
     }
 

@@ -4,7 +4,7 @@ use crate::document;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use stead_module::resources::{Item, Kind, Result, Scope, Value, json};
+use stead_module::resources::{Item, Kind, Result, Scope, Value, json, without_nulls};
 
 /// The kinds and parts in the order of creation, each with its resources by name.
 pub struct Inventory(pub Vec<(Kind, BTreeMap<String, Item>)>);
@@ -44,17 +44,56 @@ impl Inventory {
 pub struct Dump {
     /// The TOML text.
     pub document: String,
-    /// The `KIND/NAME` of the resources that a file cannot declare.
+    /// The `KIND/NAME` of the resources that a file cannot declare, followed by the omitted part if it is not all.
     pub omitted: Vec<String>,
     /// The values of the variables, if they were requested.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, String>,
 }
 
+/// The hash keeps names such as `db-pass` and `db.pass` apart, whichever other resources exist.
+fn variable_name(kind: &Kind, name: &str, path: &document::Path) -> String {
+    let keys = path
+        .0
+        .iter()
+        .map(String::as_str)
+        .filter(|key| !["services", "task", "environment", "location", "value"].contains(key));
+    let words = Vec::from_iter([kind.name, name].into_iter().chain(keys)).join("_");
+    let cid = stead_event::cids::raw(format!("{name}{}", path.pointer()).as_bytes());
+    let hash = cid
+        .hash()
+        .digest()
+        .first_chunk()
+        .copied()
+        .map_or(0, u32::from_be_bytes);
+    format!("{words}_{hash:08x}")
+        .replace(|c: char| !c.is_ascii_alphanumeric(), "_")
+        .to_ascii_uppercase()
+}
+
+/// Drops the nested keys that have an empty default. A top-level key stays, because omitting it keeps its current value.
+fn without_defaults(kind: &Kind, definition: &Value) -> Value {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (path, value) in document::leaves(definition, &[]) {
+        if path.0.len() > 1 && document::is_empty(value) {
+            groups.entry(path.0.last().cloned()).or_default().push(path);
+        }
+    }
+    groups.into_values().fold(definition.clone(), |kept, paths| {
+        let mut shorter = kept.clone();
+        paths.iter().for_each(|path| path.remove(&mut shorter));
+        let is_same = kind
+            .resource
+            .normalize(shorter.clone())
+            .is_ok_and(|full| without_nulls(full) == *definition);
+        if is_same { shorter } else { kept }
+    })
+}
+
 impl Dump {
     /// Replaces a definition's secrets with variables.
     fn hide(&mut self, kind: &Kind, name: &str, definition: &Value) -> Value {
-        let mut hidden = definition.clone();
+        let mut hidden = without_defaults(kind, definition);
         for (path, value) in document::leaves(definition, &[])
             .into_iter()
             .filter(|(path, _)| path.matches(kind.secrets))
@@ -62,18 +101,7 @@ impl Dump {
             let Some(text) = value.as_str().filter(|text| !text.is_empty()) else {
                 continue;
             };
-            let keys = path
-                .0
-                .iter()
-                .map(String::as_str)
-                .filter(|key| !["services", "task", "environment", "location"].contains(key));
-            let words = Vec::from_iter([kind.name, name].into_iter().chain(keys)).join("_");
-            let mut variable = words
-                .replace(|c: char| !c.is_ascii_alphanumeric(), "_")
-                .to_ascii_uppercase();
-            while self.secrets.contains_key(&variable) {
-                variable.push('_');
-            }
+            let variable = variable_name(kind, name, &path);
             path.set(&mut hidden, json!({ "env": variable }));
             self.secrets.insert(variable, text.to_owned());
         }
@@ -87,6 +115,14 @@ pub async fn run(scope: &Scope, with_secrets: bool) -> Result<Dump> {
     for (kind, item) in inventory.resources() {
         let resource = format!("{}/{}", kind.name, item.name);
         if managers.contains_key(resource.as_str()) {
+            // Its manager creates it without a schedule.
+            if item
+                .definition
+                .as_ref()
+                .is_some_and(|own| own.get("snapshots").is_some())
+            {
+                dump.omitted.push(format!("{resource} (its snapshot schedule)"));
+            }
             continue;
         }
         let Some(Value::Object(mut table)) = item

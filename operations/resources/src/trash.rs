@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::Timestamp;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
+use stead_module::api::ApiError;
 use stead_module::auth::{Caller, Identity};
 use stead_module::resources::trash::{self, Entry, Trash};
 use stead_module::resources::{Kind, NOT_FOUND, Result, Scope, conflict, name_taken, not_found};
@@ -86,7 +87,13 @@ pub fn allows(caller: &Caller, kind: &Kind, name: &str, owner: Option<&String>, 
 fn authorize(scope: &Scope, kind: &Kind, entry: &Entry, name: &str, write: bool) -> Result {
     match !entry.privileged && allows(&scope.caller, kind, name, entry.owner.as_ref(), write) {
         true => Ok(()),
-        false => Ok(scope.caller.identity.check_administrator()?),
+        false => scope.caller.identity.check_administrator().map_err(|denied| {
+            match kind.actions.filter(|_| !entry.privileged) {
+                Some(prefix) => ApiError::from(denied)
+                    .next(format!("ask for a role with {prefix}:Read and {prefix}:Write")),
+                None => denied.into(),
+            }
+        }),
     }
 }
 
@@ -116,7 +123,7 @@ fn select(scope: &Scope, resource: &str, id: Option<u64>) -> Result<Vec<(Kind, E
     all.sort_by_key(|(_, entry)| entry.id);
     match all.is_empty() {
         true => Err(not_found(format!("the trash has no {resource:.200}"))
-            .next("run `stead trash list`; a backup may still have it")),
+            .next("name it as KIND/NAME, as `stead trash list` does; a backup may also have it")),
         false => Ok(all),
     }
 }
@@ -159,6 +166,16 @@ pub async fn list(scope: &Scope) -> Result<TrashList> {
             0
         },
     })
+}
+
+/// The usual advice for a full disk would destroy the entry.
+fn without_gc_advice(error: ApiError) -> ApiError {
+    match error.body.code == codes::DISK_FULL.to_string() {
+        true => {
+            error.next("raise the quota or add disk space; `stead gc --free-now` would destroy this entry")
+        }
+        false => error,
+    }
 }
 
 /// Restores the newest matching entry, after those that it needs.
@@ -211,7 +228,10 @@ pub async fn restore(
             .iter()
             .filter(|own| own.name == kind.name || own.is_part_of(kind.name))
         {
-            own.resource.untrash(&scope.of(own), entry, name).await?;
+            own.resource
+                .untrash(&scope.of(own), entry, name)
+                .await
+                .map_err(without_gc_advice)?;
         }
         report.resources.push(format!("{}/{name}", kind.name));
         report.notes.extend(

@@ -5,45 +5,62 @@ use super::path::place;
 use crate::args::{Global, Rm};
 use crate::client::{Needs, Url, find};
 use crate::failure::Failure;
-use crate::output::{count, escape_line, size};
+use crate::output::{escape_line, size};
 use clap::{ArgMatches, FromArgMatches};
 use serde_json::Value;
-use stead_cli::confirm::{Confirmation, Description};
+use stead_cli::confirm::{Confirmation, Description, argument};
 
 #[rustfmt::skip]
-pub static COMMANDS: [Confirmation; 10] = [
+pub static COMMANDS: [Confirmation; 12] = [
     Confirmation::trashes("bucket delete", "bucket"),
     Confirmation::computed("rm", removal),
     Confirmation::computed("gc --free_now", free_now),
     Confirmation::destroys("gc --retention", "This permanently discards the history and trash older than {retention}."),
     Confirmation::destroys("backup prune",
-        "This permanently deletes the snapshots in {dir} beyond the newest {keep} and those that a rule keeps."),
+        "This permanently deletes the snapshots in {dir}. Only the newest {keep} stay, and those that a rule keeps."),
     Confirmation::destroys("backup promote",
         "This starts the cluster's apps, webhooks and alerts. The original cluster must not be running."),
     Confirmation::destroys("key revoke", "This permanently revokes access key {revoked_key}."),
     Confirmation::destroys("key rotate --abandon_lost_keys", "This gives up the data that the lost keys encrypt."),
+    Confirmation::destroys("key rotate", "This permanently replaces the root access key."),
+    Confirmation::computed("config set", retention),
     Confirmation::destroys("node remove --force", "This removes node {node}; data that only it holds is lost."),
     Confirmation::destroys("leave --force", "This removes this node; data that only it holds is lost."),
 ];
+
+fn retention<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Description<'a> {
+    let data = match argument(arguments, "name").as_str() {
+        "trash.keep_days" => Some("entries in the trash"),
+        "gc.retention_days" => Some("object history"),
+        _ => None,
+    };
+    let days = argument(arguments, "value");
+    Box::pin(async move {
+        Ok(data.map(|data| format!("This permanently discards any {data} older than {days} days.")))
+    })
+}
 
 fn free_now<'a>(global: &'a Global, _: &'a ArgMatches) -> Description<'a> {
     Box::pin(async move {
         let client = find(global, Needs::Node).await?;
         // A full disk must not keep the command from running.
-        let get = async |path| client.get::<Value>(Url::new(path)).await.unwrap_or_default();
-        let bytes = |value: &Value| value["history_bytes"].as_u64().unwrap_or(0);
-        let (status, databases, trash) = (
-            get("/api/v1/status").await,
-            get("/api/v1/databases").await,
-            get("/api/v1/trash").await,
-        );
-        Ok(Some(format!(
-            "This permanently discards, here and in every other tenant:\n  deleted and overwritten objects ({})\n  \
-             the history of databases ({})\n  the trash ({})",
-            size(bytes(&status)),
-            size(databases.as_array().into_iter().flatten().map(bytes).sum()),
-            count(trash["items"].as_array().map_or(0, Vec::len) as u64, "resource"),
-        )))
+        let usage: Value = client.get(Url::new("/api/v1/usage")).await.unwrap_or_default();
+        let mut text = "This permanently discards the trash and all history, in every tenant.".to_owned();
+        for row in usage["resources"].as_array().into_iter().flatten() {
+            let [tenant, resource] = ["tenant", "resource"].map(|key| row[key].as_str().unwrap_or_default());
+            for part in ["history", "trash"]
+                .into_iter()
+                .filter(|_| !resource.starts_with("log/"))
+            {
+                if let Some(bytes @ 1..) = row[format!("{part}_bytes")].as_u64() {
+                    text += &format!(
+                        "\n  {tenant}:{resource}: up to {} of {part} on this node",
+                        size(bytes)
+                    );
+                }
+            }
+        }
+        Ok(Some(text))
     })
 }
 

@@ -70,6 +70,10 @@ async fn restore(client: &Client, wire::Object { bucket, key, .. }: wire::Object
             Ok(done) if done.marker_removed => changed = true,
             Ok(_) => return Ok(true),
             Err(failure) if failure.is(codes::PRECONDITION) => return Ok(changed),
+            Err(failure) if failure.is(codes::DISK_FULL) => {
+                return Err(Failure::new(codes::DISK_FULL, "the disk is full")
+                    .next("add disk space; `stead gc --free-now` would destroy the deleted objects"));
+            }
             Err(failure) => {
                 return Err(Failure {
                     message: format!("{}/{}: {}", request.bucket, request.key, failure.message),

@@ -225,7 +225,10 @@ mod tests {
             ..Losses::default()
         };
         let lines = told(&losses);
-        assert_eq!(lines[0], "the local log ends at event 1842 (2026-11-20 13:00:07)");
+        assert_eq!(
+            lines[0],
+            "the local log ends at event 1842 (2026-11-20 13:00:07 UTC)"
+        );
         assert!(
             lines[1].contains("(attic, 2166110bd10a) at 2026-11-20 13:00:07 or later"),
             "{lines:?}"

@@ -36,6 +36,9 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     } else {
         screen(&node);
     }
+    if node.service::<stead_module::drill::Drill>().is_some() {
+        tracing::warn!("this is a restore drill; it runs and sends nothing until `stead backup promote`");
+    }
     service::notify(&[NotifyState::Ready, NotifyState::Status("Running")]);
     let signal = tokio::select! {
         signal = signals.next() => signal,

@@ -18,6 +18,8 @@ pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new("backup-target", Stage::Consumer, Targets).secrets(stead_location::SECRETS))
         .declare(LastBackup(last_backup))
+        .declare(Confirmation::destroys("backup target remove",
+            "Afterwards, only the kit that `stead backup kit {name}` prints can read the backups in {name}."))
         .declare(Confirmation::destroys("friend remove",
             "This permanently deletes the backups that {name} stores here."))
         .sentences("backup-target/{subject:name}", &[

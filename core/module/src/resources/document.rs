@@ -76,8 +76,24 @@ impl Resource for BucketDocument {
         self.set(scope, name, None).await
     }
 
-    /// The bucket is created with its documents.
-    async fn restore(&self, _: &Scope, _: &Restore, _: &Item, _: &str) -> Result {
+    /// The bucket is created with its documents, so this only reports problems.
+    async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
+        let (subject, change) = (
+            format!("the {} configuration of bucket/{}", self.name, item.name),
+            Change::new(name, None, item.definition.clone().unwrap_or_default()),
+        );
+        if scope
+            .host
+            .context()
+            .views
+            .names()?
+            .config(name, self.name)?
+            .is_none()
+        {
+            backup.note(format!("{subject} was not restored"));
+        } else if let Err(error) = (self.check)(scope, &change, &Plan::new(scope)) {
+            backup.note(format!("{subject} needs a correction: {}", error.body.detail));
+        }
         Ok(())
     }
 }

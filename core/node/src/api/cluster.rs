@@ -103,21 +103,10 @@ pub(super) fn member_routes() -> Vec<Route> {
 }
 
 impl NodeState {
-    /// A new member would not know that the cluster is a drill.
-    fn require_promoted(&self) -> Result<(), ApiError> {
-        match self.registry.is_drill() {
-            true => Err(stead_module::resources::conflict(
-                "no node can join a restore drill",
-                "run `stead backup promote` first",
-            )),
-            false => Ok(()),
-        }
-    }
-
     /// Creates a join ticket.
     pub(crate) async fn ticket(&self) -> Result<String, ApiError> {
         let running = self.running()?;
-        self.require_promoted()?;
+        self.registry.require_promoted("add nodes")?;
         let ticket = running.raft.ticket().await.map_err(members::api_error)?;
         self.remember_mesh(running)?;
         Ok(ticket.to_string())
@@ -126,7 +115,7 @@ impl NodeState {
     /// Approves a join request, and returns the new member's id.
     pub(crate) async fn approve(&self, code: &str) -> Result<String, ApiError> {
         let running = self.running()?;
-        self.require_promoted()?;
+        self.registry.require_promoted("add nodes")?;
         let node = running.raft.approve(code).await.map_err(members::api_error)?;
         self.remember_mesh(running)?;
         Ok(node.to_string())

@@ -9,6 +9,7 @@ use args::{Action, At, Command};
 use http::Method;
 use serde::Serialize;
 use stead_cli::client::{self, Needs, Url, find};
+use stead_cli::confirm::{Description, argument};
 use stead_cli::output::{self, Align, Table, duration, moment, size};
 use stead_cli::{Global, when};
 use stead_database::Details;
@@ -16,6 +17,27 @@ use stead_module::failure::{self, Failure};
 
 fn url(name: &str) -> Url {
     Url::new("/api/v1/databases").segment(name)
+}
+
+/// Asks before `db set` lowers a limit on the history.
+pub fn describe_limit<'a>(global: &'a Global, arguments: &'a clap::ArgMatches) -> Description<'a> {
+    Box::pin(async move {
+        let name = argument(arguments, "name");
+        let current: serde_json::Value = find(global, Needs::Node).await?.get(url(&name)).await?;
+        let secs = stead_units::parse_duration(&argument(arguments, "history"))
+            .ok()
+            .map(|history| history.as_secs());
+        let bytes = arguments
+            .get_one::<u64>("history_size")
+            .copied()
+            .filter(|bytes| *bytes > 0);
+        let is_lower = |limit: Option<u64>, key: &str| limit.is_some() && limit < current[key].as_u64();
+        Ok(
+            (is_lower(secs, "history_secs") || is_lower(bytes, "history_bytes")).then(|| {
+                format!("This permanently discards the history of database {name} beyond the new limit.")
+            }),
+        )
+    })
 }
 
 impl At {

@@ -6,6 +6,8 @@ use clap::Subcommand;
 use http::Method;
 use std::io::IsTerminal;
 use std::path::PathBuf;
+use stead_cli::client::{Needs, Url, find};
+use stead_cli::confirm::{Description, argument};
 use stead_cli::output::{self, Align, Table};
 use stead_cli::{Global, Secret};
 use stead_module::Failure;
@@ -97,4 +99,18 @@ pub async fn run(global: &Global, Command::Secret { tenant, action }: Command) -
             changed(global, "secret", &name, "deleted")
         }
     }
+}
+
+/// Asks before `secret set` replaces a value.
+pub fn describe_replacement<'a>(global: &'a Global, arguments: &'a clap::ArgMatches) -> Description<'a> {
+    Box::pin(async move {
+        let (name, tenant) = (argument(arguments, "name"), argument(arguments, "tenant"));
+        let url = Url::new("/api/v1/secrets").maybe(
+            "tenant",
+            Some(tenant.as_str()).filter(|tenant| !tenant.is_empty()),
+        );
+        let list = find(global, Needs::Node).await?.get::<SecretList>(url).await;
+        let exists = list.is_ok_and(|list| list.secrets.iter().any(|secret| secret.name == name));
+        Ok(exists.then(|| format!("This destroys the current value of secret {name}.")))
+    })
 }

@@ -127,6 +127,7 @@ fn diff(result: &ApplyResult) -> String {
             .into_iter()
             .chain(change.diff.iter().map(|line| format!("  {line}")))
     });
+    let lines = lines.chain(result.warnings.iter().map(|text| format!("warning: {text}")));
     Vec::from_iter(lines.map(|line| output::escape_line(&line))).join("\n")
 }
 

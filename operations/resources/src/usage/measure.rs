@@ -137,7 +137,7 @@ impl Pass<'_> {
     }
 }
 
-/// The allocated size of each directory in the data directory, and of its files together. Mounts are not entered.
+/// The allocated size of each directory in the data directory, and of its files together. Mounts below those are skipped.
 fn files(data: &Path) -> BTreeMap<String, u64> {
     let mut sizes = BTreeMap::new();
     for top in std::fs::read_dir(data)
@@ -151,10 +151,12 @@ fn files(data: &Path) -> BTreeMap<String, u64> {
         } else {
             "other".to_owned()
         };
+        let device = top.path().metadata().ok().map(|own| own.dev());
         let entries = walkdir::WalkDir::new(top.path())
             .same_file_system(true)
             .into_iter()
-            .filter_map(|entry| entry.ok()?.metadata().ok());
+            .filter_map(|entry| entry.ok()?.metadata().ok())
+            .filter(|file| Some(file.dev()) == device);
         *sizes.entry(name).or_default() += entries
             .map(|file| file.blocks() * 512 / if file.is_dir() { 1 } else { file.nlink().max(1) })
             .sum::<u64>();

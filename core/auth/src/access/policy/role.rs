@@ -28,6 +28,7 @@ pub const BUILT_IN_ROLES: [(&str, &str, &[&str]); 4] = [
             "compute:Read",
             "backup:Read",
             "stores:Read",
+            "resources:Read",
         ],
     ),
     (
