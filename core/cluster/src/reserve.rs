@@ -30,6 +30,8 @@ fn module_event(ext: &stead_event::body::Ext) -> Option<u64> {
         | ("backups", "kit-printed" | "target-set")
         | ("snapshots", "scheduled")
         | ("volumes", "snapshot-deleted")
+        // A restore from the trash.
+        | ("models", "retention-enabled")
         | (_, "untrashed") => Some(DELETE_BYTES),
         (ACCOUNT_OWNER, _) | ("backups", "job") => Some(ACCOUNT_BYTES),
         _ => None,
