@@ -16,7 +16,7 @@ OPEN = {
     ("GET", "/api/v1/quotas"),
     ("GET", "/api/v1/databases"),
     ("GET", "/api/v1/images"),
-    *(("GET", f"/api/v1/{name}") for name in ("bindings", "schemas", "streams", "subscriptions")),
+    *(("GET", f"/api/v1/{name}") for name in ("bindings", "schemas", "sentences", "streams", "subscriptions", "trash")),
     ("POST", "/api/v1/pipelines/{name}/webhook"),
     ("GET", "/healthz"),
     ("GET", "/readyz"),
@@ -39,8 +39,8 @@ OPEN = {
     ("DELETE", "/api/v1/locks/{name}"),
 }
 
-# Access denied, no such bucket, key, version or upload. Not: a signature that is wrong.
-REFUSED = {"STEAD-0100", "STEAD-0101", "STEAD-0102", "STEAD-0104", "STEAD-0200"}
+# Access denied, no such bucket, key, version, upload or resource. Not: a signature that is wrong.
+REFUSED = {"STEAD-0100", "STEAD-0101", "STEAD-0102", "STEAD-0104", "STEAD-0200", "STEAD-0880"}
 
 
 def is_refused(answer):
@@ -121,6 +121,9 @@ def asked(home, upload):
         ("POST", "/api/v1/ipfs/publish"): ("", {"bucket": home, "prefix": ""}),
         ("POST", "/api/v1/ipfs/unpublish"): ("", {"bucket": home, "prefix": ""}),
         ("PUT", "/api/v1/databases/{name}"): ("", {"history_secs": 0}),
+        ("POST", "/api/v1/databases/{name}/rewind"): ("", {"at": "2026-01-01T00:00:00Z"}),
+        ("POST", "/api/v1/trash/restore"): ("", {"resource": "db/deleted"}),
+        ("POST", "/api/v1/trash/purge"): ("", {"resource": "db/deleted"}),
         ("POST", "/api/v1/databases/{name}/sql"): ("", {"sql": "select 1"}),
         ("GET", "/api/v1/databases/{name}/tables/{table}"): ("?format=csv", None),
         ("POST", "/api/v1/databases/{name}/tables/{table}"): ("?format=csv", b"a\n1\n"),
@@ -147,9 +150,11 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home, local):
     position = ana.get("/api/v1/log", stream=f"bucket/{home}")["items"][-1]["position"]
     names = {"bucket": home, "key": "k", "*key": "k", "upload": upload, "number": "1", "id": "none",
              "position": str(position), "access_key": KEY[0], "code": "STEAD-0101", "node": "nobody", "revision": "1"}
-    names |= {"name": "none", "project": "none", "job": "check"}
+    names |= {"name": "none", "project": "none", "job": "check", "kind": "db"}
     names |= dict.fromkeys(["snapshot", "table", "cid", "user", "group", "role", "tenant", "provider", "session", "stream"], "none")
     ana.post("/api/v1/databases/none", {})
+    ana.post("/api/v1/databases/deleted", {})
+    ana.ok("DELETE", "/api/v1/databases/deleted")
     wrong, seen = [], 0
     for method, path in table(nobody):
         # tests/cluster/test_identity_matrix.py covers sign-ins, accounts and the provider.
@@ -170,6 +175,7 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home, local):
         connection.close()
         seen += 1
     assert not wrong and seen > 25, wrong
+    assert ["db/deleted" in str(user.get("/api/v1/trash")) for user in (ana, ben)] == [True, False]
     assert ana.ok("GET", f"/api/v1/objects/{home}/k").body == b"mine"
     assert ana.get(f"/api/v1/uploads/{upload}", bucket=home, key="k")["parts"] == []
 

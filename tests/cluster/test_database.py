@@ -149,6 +149,7 @@ def test_every_commit_can_be_read_and_branched(node, db):
     node.run("db", "set", db, "--history", "0s")
     refused(node, "db", "sql", db, "select 1", "--at", times[0])
     node.run("db", "delete", db)
+    node.run("trash", "purge", f"db/{db}")
     node.run("gc", "--grace", "0s")
     assert sql(node, f"{db}-past", "select v from t") == [[20]]
 
@@ -228,6 +229,7 @@ def test_random_transactions_match_sqlite_across_kills_and_gc(cluster, tmp_path)
         assert exported.execute("pragma integrity_check").fetchall() == [("ok",)]
         assert exported.execute("select * from t").fetchall() == model.execute("select * from t").fetchall()
     node.run("db", "delete", "db")
+    node.run("trash", "purge", "db/db")
     wait_for(lambda: node.run("gc", "--grace", "0s") and local_bytes(node) < MIB, otherwise="GC freed too little")
 
 

@@ -138,7 +138,7 @@ def test_undelete_and_copy_keep_encryption_and_fit_the_quota(node, options):
     for _ in range(2):
         s3.delete_object(Bucket="box", Key="key")
     node.run("undelete", "box/key")
-    node.run("cp", "box/key", "other/key")
+    ok(node, node.ready, "POST", "copy", {"source_bucket": "box", "source_key": "key", "bucket": "other", "key": "key"})
     assert {s3.head_object(Bucket=bucket, Key="key")["ServerSideEncryption"] for bucket in ("box", "other")} == {"AES256"}
     assert not holding(node, b"PRIVATE" * 2)
 

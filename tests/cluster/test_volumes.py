@@ -231,6 +231,7 @@ def test_snapshots_diff_clone_restore_and_schedule(node, tmp_path):
 
     assert "--snapshots" in refused(node, "volume", "delete", "disk")
     node.run("volume", "delete", "disk", "--snapshots")
+    node.run("trash", "purge", "volume/disk")
     node.run("gc", "--grace", "0s")
     assert content(node, "copy") == b"copy" + second[4:]
     node.run("volume", "create", "disk", "--size", "1M")

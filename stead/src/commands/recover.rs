@@ -230,7 +230,7 @@ mod tests {
             "the local log ends at event 1842 (2026-11-20 13:00:07 UTC)"
         );
         assert!(
-            lines[1].contains("(attic, 2166110bd10a) at 2026-11-20 13:00:07 or later"),
+            lines[1].contains("(attic, 2166110bd10a) at 2026-11-20 13:00:07 UTC or later"),
             "{lines:?}"
         );
         assert_eq!(lines[2], "all objects are readable from this node");
