@@ -450,3 +450,28 @@ proptest::proptest! {
         }
     }
 }
+
+#[test]
+fn an_early_rotation_keeps_the_segment_size_and_all_entries() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut entries = written(dir.path(), &[&[0, 100]]);
+    let wal = Wal::open(WalOptions {
+        segment_bytes: 4 * SEGMENT,
+        ..options(dir.path(), None)
+    })
+    .expect("opens");
+    wal.rotate(Box::new(|result| result.expect("rotates")));
+    entries.extend((2..40).map(|index| entry(index, 1000)));
+    put(&wal, entries[2..].to_vec());
+    close(wal);
+    let size = |number| {
+        segment::path(dir.path(), number)
+            .metadata()
+            .expect("exists")
+            .len()
+    };
+    assert_eq!([1, 2, 3].map(size), [SEGMENT, SEGMENT, 4 * SEGMENT]);
+    let wal = open(dir.path(), None).expect("opens");
+    assert_eq!(all(&wal), entries);
+    close(wal);
+}

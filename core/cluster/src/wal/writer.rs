@@ -375,9 +375,17 @@ impl Writer {
         if self.offset <= record::span(0) as u64 {
             return Ok(());
         }
-        if self.spare.is_none() {
-            self.spare = Some(self.preparer.take(self.active.number + 1, self.segment_bytes)?);
+        let mut next = match self.spare.take() {
+            Some(spare) => spare,
+            None => self.preparer.take(self.active.number + 1, self.segment_bytes)?,
+        };
+        // The first segment is small, and replacing it must not use up the space that GC has just freed.
+        if next.size > self.active.size {
+            next.size = self.active.size;
+            next.file.set_len(next.size)?;
+            next.file.sync_all()?;
         }
+        self.spare = Some(next);
         self.rotate(record::HEADER as u64)?;
         let committed = self.state.lock().committed.map_or(0, |id| id.index + 1);
         self.start_segment(committed);
