@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+from pathlib import Path
 
 import pytest
 from accounts import ok, person, s3, send, sign_in
@@ -54,6 +55,7 @@ def test_a_deleted_tenant_returns_with_its_users_and_encrypted_data(cluster, nod
     assert "db/copy" in names(node, "--tenant", "acme") - names(node)
     node.run("tenant", "delete", "acme", "--with-data")
     node.run("gc", "--free-now")
+    assert not Path(node.data, "tenants/acme").exists()
     assert "--as" in refused(node, "backup", "restore", backup, "--only", "tenant/acme")
     if is_foreign:
         cluster.nodes.append(node := cluster.new().start())

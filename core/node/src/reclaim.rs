@@ -1,6 +1,7 @@
 //! Reclaiming disk space on demand: garbage collection on a full disk, and on all members at once.
 
 use super::state::NodeState;
+use super::tenants::Tenants;
 use super::{ballast, collect};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,6 +79,9 @@ pub(super) async fn on_all_nodes(
     let mut discard_error = None;
     if options.retention_secs == Some(0) && !options.dry_run {
         ballast::give_up(&node.data, &node.read.space);
+        if let Some(tenants) = node.registry.service::<Tenants>() {
+            tenants.remove_deleted().await;
+        }
         // The collection runs regardless, and may free the space that a second attempt needs.
         discard_error = discard(node, Discard::Requested).await.err();
     }

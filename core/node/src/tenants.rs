@@ -31,6 +31,8 @@ struct Inner {
     running: RwLock<HashMap<Tenant, Running>>,
     /// Serializes starts and stops.
     changing: Mutex<()>,
+    /// Serializes the removal of deleted tenants.
+    removing: Mutex<()>,
     leads: watch::Sender<bool>,
     problems: RwLock<Vec<String>>,
 }
@@ -51,6 +53,7 @@ impl Tenants {
                 .collect(),
             running: RwLock::default(),
             changing: Mutex::default(),
+            removing: Mutex::default(),
             leads: watch::Sender::new(false),
             problems: RwLock::default(),
         }));
@@ -153,7 +156,16 @@ impl Tenants {
         is_done
     }
 
+    /// Removes deleted tenants now, so that GC can free their data. The background pass retries and reports failures.
+    pub async fn remove_deleted(&self) {
+        let rows = Directory::open(&self.0.main.context.views).and_then(|rows| rows.list::<TenantRow>(""));
+        for row in rows.iter().flatten().filter(|row| row.number > 0 && row.deleted) {
+            let _ = self.remove(&row.name).await;
+        }
+    }
+
     async fn remove(&self, tenant: &Tenant) -> Result<(), Failure> {
+        let _removing = self.0.removing.lock().await;
         let (context, path) = (&self.0.main.context, directory(&self.0.main.data, tenant));
         self.stop(tenant).await;
         if path.exists() {

@@ -9,4 +9,5 @@ mod node;
 mod offline;
 mod plan;
 mod provenance;
+mod tenants;
 mod versions;

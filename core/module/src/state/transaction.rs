@@ -169,7 +169,14 @@ impl Transaction {
                 });
             let appended = task
                 .await
-                .map_err(|error| LogError::Unavailable(error.to_string()))??;
+                .map_err(|error| LogError::Unavailable(error.to_string()))?;
+            // Callers retry a conflict, and a closed log would reject them forever.
+            let tenant = self.state.tenant(&self.caller);
+            let is_closed = || context.views.of(tenant).names()?.is_closed();
+            if matches!(appended, Err(LogError::Rejected(_))) && is_closed().unwrap_or(false) {
+                return Err(StateError::Unavailable(format!("tenant {tenant} was deleted")));
+            }
+            let appended = appended?;
             context.metrics.appended(appended.last + 1 - appended.first);
             // Reports a fold that failed on these events.
             Ok((appended.last, self.state.read_local(&self.caller)?))
