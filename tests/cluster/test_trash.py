@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import os
 import subprocess
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import nbd
@@ -29,6 +30,10 @@ def test_a_name_is_reused_and_each_entry_keeps_its_history(node):
         node.run("db", "delete", "shop")
         database(node, "shop", value)
     assert "--as" in refused(node, "trash", "restore", "db/shop")
+    # A change of the setting refreshes the metrics.
+    node.run("config", "set", "trash.keep_days", "8")
+    metrics = f"{node.ready['endpoints']['api']}/metrics"
+    wait_for(lambda: b"\nstead_resources_trash_entries 2\n" in urllib.request.urlopen(metrics).read())
     oldest = node.json("trash", "list")["items"][0]["id"]
     node.run("trash", "restore", "db/shop", "--id", str(oldest), "--as", "one")
     node.run("trash", "restore", "db/shop", "--as", "two")
