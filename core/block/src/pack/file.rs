@@ -187,10 +187,21 @@ impl Pack {
     /// Appends into `buffer` up to `len` bytes from `offset`, fewer only at the end of the file.
     pub fn read_into(&self, buffer: &mut Vec<u8>, offset: u64, len: usize) -> Result<(), BlockError> {
         let from = buffer.len();
-        buffer.reserve(len);
+        buffer.reserve_exact(len);
+        // A read into spare capacity needs no zeroing, but fills all of it, and a reused buffer can be far too large.
+        let is_oversized = buffer.capacity() - from > len + len / 16;
         while buffer.len() - from < len {
-            let at = offset + (buffer.len() - from) as u64;
-            match pread(&self.file, spare_capacity(buffer), at) {
+            let filled = buffer.len();
+            let at = offset + (filled - from) as u64;
+            let read = if is_oversized {
+                buffer.resize(from + len, 0);
+                let read = pread(&self.file, &mut buffer[filled..], at);
+                buffer.truncate(filled + read.unwrap_or(0));
+                read
+            } else {
+                pread(&self.file, spare_capacity(buffer), at)
+            };
+            match read {
                 Ok(0) => break,
                 Ok(_) | Err(Errno::INTR) => {}
                 Err(e) => return Err(self.failed("reading", e)),

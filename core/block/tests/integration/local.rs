@@ -34,6 +34,21 @@ async fn a_writer_streams_and_its_blocks_survive_a_kill() {
 }
 
 #[test]
+fn a_reused_buffer_reads_only_the_requested_block() {
+    let read_bytes = || -> usize {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.split_whitespace().nth(1).unwrap().parse().unwrap()
+    };
+    let dirs = Dirs::new(1 << 30);
+    let (store, small, large) = (dirs.open(), block(1, 256 << 10), block(2, 1 << 20));
+    put(&store, &[small.clone(), large.clone()]);
+    assert_eq!(store.read(&large.cid).unwrap(), large.bytes);
+    let before = read_bytes();
+    assert_eq!(store.read(&small.cid).unwrap(), small.bytes);
+    assert!((256 << 10..300 << 10).contains(&(read_bytes() - before)));
+}
+
+#[test]
 fn threads_put_and_read_the_same_blocks_at_once() {
     let dirs = Dirs::new(300_000);
     let store = dirs.open();
