@@ -4,7 +4,6 @@ import contextlib
 import itertools
 import os
 import subprocess
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import nbd
@@ -14,6 +13,7 @@ from databases import Refused, now, request, sql
 from nodes import start_all, wait_for
 from resources import answer, database, holding, names, trash, values
 from storage import MIB, put, refused, verify
+from test_health import metric
 from test_wrong_clocks import DAY, set_offset
 
 
@@ -32,8 +32,7 @@ def test_a_name_is_reused_and_each_entry_keeps_its_history(node):
     assert "--as" in refused(node, "trash", "restore", "db/shop")
     # A change of the setting refreshes the metrics.
     node.run("config", "set", "trash.keep_days", "8")
-    metrics = f"{node.ready['endpoints']['api']}/metrics"
-    wait_for(lambda: b"\nstead_resources_trash_entries 2\n" in urllib.request.urlopen(metrics).read())
+    wait_for(lambda: metric(node, "stead_resources_trash_entries") == 2)
     oldest = node.json("trash", "list")["items"][0]["id"]
     node.run("trash", "restore", "db/shop", "--id", str(oldest), "--as", "one")
     node.run("trash", "restore", "db/shop", "--as", "two")
