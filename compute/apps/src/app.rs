@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use stead_cli::client::Url;
 use stead_cli::{Global, output, read_text};
-use stead_compose::{MAX_FILE_BYTES, Project, Source};
+use stead_compose::{Application, MAX_FILE_BYTES, Project, Source};
 use stead_module::codes;
 use stead_module::failure::{self, Failure};
 use stead_scheduler::NOT_FOUND;
@@ -115,7 +115,7 @@ fn load(
         name,
         strict,
     }: &FileOptions,
-) -> Result<(Project, PathBuf), Failure> {
+) -> Result<(Application, PathBuf), Failure> {
     let read = |path: &Path| {
         (path.is_file())
             .then(|| read_text(path, MAX_FILE_BYTES).map_err(|failure| failure.message))
@@ -157,7 +157,8 @@ fn load(
     };
     let names = Vec::from_iter(files.iter().map(|file| file.to_string_lossy())).join(" + ");
     let invalid = |problem: String| invalid(format!("{names}: {problem}"));
-    let mut project = stead_compose::load(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
+    let mut project =
+        stead_compose::load_application(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
     warnings.retain(|warning| !project.warnings.contains(warning));
     project.warnings.extend(warnings);
     project
@@ -210,8 +211,17 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
     let connect = || Remote::connect(global, Kind::App);
     match action {
         Action::Config(options) => {
-            let (Project { name, spec, warnings }, _) = load(&options)?;
-            let result = json!({ "name": name, "spec": spec, "warnings": warnings });
+            let (
+                Application {
+                    name,
+                    deployment,
+                    builds,
+                    warnings,
+                    ..
+                },
+                _,
+            ) = load(&options)?;
+            let result = json!({ "name": name, "spec": deployment, "builds": builds, "warnings": warnings });
             output::report(global, result, |result| {
                 format!("{result:#}").lines().for_each(output::line)
             });
@@ -225,7 +235,7 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
             let request = stead_cli::client::json_request(
                 Method::PUT,
                 remote.url(&project.name).with("dry_run", "true"),
-                &project.spec,
+                &project.deployment,
             )?;
             let mut plan: Value = stead_cli::client::read(remote.client.send(request).await?).await?;
             plan["name"] = project.name.as_str().into();
@@ -245,6 +255,7 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
             let ((project, directory), remote) = (load(&options)?, connect().await?);
             // Like Docker, create missing directories, but only within the project.
             let binds = project
+                .deployment
                 .spec
                 .services
                 .values()
@@ -256,7 +267,9 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
             {
                 std::fs::create_dir_all(path).map_err(|error| Failure::io(path.display(), &error))?;
             }
-            deploy(&remote, &project, detach).await?;
+            remote
+                .finish(remote.put(&project.name, &project.deployment).await?, detach)
+                .await?;
         }
         Action::Ls => connect().await?.list().await?,
         Action::Show { name } => connect().await?.show(&name).await?,

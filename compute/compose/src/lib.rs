@@ -1,6 +1,7 @@
 //! Parses Compose files and pipeline files. The caller supplies all other files and variables.
 
 mod assemble;
+mod build;
 mod document;
 mod environment;
 mod files;
@@ -9,6 +10,7 @@ mod mounts;
 mod network;
 pub mod pipeline;
 mod project;
+mod runtime;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -16,7 +18,7 @@ mod verbatim;
 
 pub use files::Source;
 pub use network::parse_ports;
-pub use project::{Project, load};
+pub use project::{Application, Project, load, load_application};
 
 /// The size limit of each file.
 pub const MAX_FILE_BYTES: usize = 512 << 10;

@@ -1,8 +1,8 @@
-//! Volumes, devices, secrets and configs of a service.
+//! Volumes, secrets and configs of a service.
 
 use crate::document::{Item, Result};
 use crate::project::Context;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use stead_workload::units::parse_bytes;
 use stead_workload::{File, Mount, MountKind};
@@ -198,31 +198,4 @@ pub fn files(context: &Context<'_>, service: &Item<'_>) -> Result<Vec<File>> {
         }
     }
     Ok(files)
-}
-
-pub fn devices(list: &Item<'_>) -> Result<BTreeMap<String, String>> {
-    let device = |item: Item<'_>| {
-        let text = match item.value.is_object() {
-            true => format!(
-                "{}:{}",
-                item.get("source").required()?,
-                item.get("target").text()?.unwrap_or_default()
-            ),
-            false => item.required()?,
-        };
-        let (paths, permissions): (Vec<_>, Vec<_>) =
-            text.split_terminator(':').partition(|part| part.starts_with('/'));
-        if permissions
-            .iter()
-            .any(|permissions| !permissions.starts_with("rw"))
-        {
-            item.warn("device permissions are not supported, so it is writable");
-        }
-        match paths[..] {
-            [source] => Ok((source.to_owned(), source.to_owned())),
-            [source, target] => Ok((target.to_owned(), source.to_owned())),
-            _ => item.error("expected HOST_PATH[:CONTAINER_PATH]"),
-        }
-    };
-    list.items().into_iter().map(device).collect()
 }

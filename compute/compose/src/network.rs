@@ -4,7 +4,27 @@ use crate::document::{Item, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
-use stead_workload::{Port, Protocol, Route};
+use stead_workload::{Definition, Options, Port, Protocol, Route};
+
+/// Reads all network settings of a service.
+pub fn configure(
+    _: &crate::project::Context<'_>,
+    item: &Item<'_>,
+    Definition { service, task }: &mut Definition,
+    _: &mut Options,
+) -> Result<()> {
+    service.ports = ports(&item.get("ports"))?;
+    service.routes = routes(&item.section("x-stead")?.get("ingress"))?;
+    service.aliases = aliases(item)?;
+    let mode = item
+        .get("network_mode")
+        .choice(&[("host", true), ("bridge", false)])?;
+    task.host_network = mode.unwrap_or(false);
+    task.extra_hosts = extra_hosts(&item.get("extra_hosts"))?;
+    // Every port is reachable within the app.
+    item.get("expose");
+    Ok(())
+}
 
 fn range(text: &str) -> Option<RangeInclusive<u16>> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));

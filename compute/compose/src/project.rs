@@ -6,8 +6,9 @@ use crate::environment::interpolate;
 use crate::files::{Scope, Source};
 use crate::service;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use stead_workload::units::parse_millis;
-use stead_workload::{Spec, check_name};
+use stead_workload::{Build, Deployment, Spec, check_name};
 
 /// A parsed Compose file.
 #[derive(Debug)]
@@ -16,6 +17,20 @@ pub struct Project {
     pub name: String,
     /// Its services.
     pub spec: Spec,
+    /// Every key that has no effect, and every variable that is not set.
+    pub warnings: Vec<String>,
+}
+
+/// A parsed Compose file, with the settings that [`Project`] cannot hold.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Application {
+    /// The app's name.
+    pub name: String,
+    /// Its services.
+    pub deployment: Deployment,
+    /// The images to build, by service. A service without `image` is given `APP/SERVICE`.
+    pub builds: BTreeMap<String, Build>,
     /// Every key that has no effect, and every variable that is not set.
     pub warnings: Vec<String>,
 }
@@ -63,8 +78,23 @@ fn name(files: &[Value], source: &Source<'_>, Scope { variables, .. }: &Scope) -
     Ok(name)
 }
 
-/// Parses and validates a Compose file, with its overrides and the files that it refers to.
+/// Like [`load_application`], for a file that needs no [options](stead_workload::Options) or builds.
 pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
+    let Application {
+        name,
+        deployment,
+        warnings,
+        ..
+    } = load_application(text, source)?;
+    Ok(Project {
+        name,
+        spec: deployment.spec,
+        warnings,
+    })
+}
+
+/// Parses and validates a Compose file, with its overrides and the files that it refers to.
+pub fn load_application(text: &str, source: &Source<'_>) -> Result<Application> {
     let mut assembler = Assembler::new(source);
     let mut scope = assembler.root_scope()?;
     let mut document = Document::parse(text)?;
@@ -83,8 +113,8 @@ pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
         name,
         scope,
     };
-    let mut spec = spec(&context)?;
-    spec.normalize()?;
+    let mut application = application(&context)?;
+    application.deployment.normalize()?;
     let mut warnings = document.warnings();
     for path in document.unread() {
         // A misspelled key could drop a volume or a sign-in, so it is an error.
@@ -96,14 +126,14 @@ pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
         }
     }
     warnings.extend(assembler.unset);
-    Ok(Project {
+    Ok(Application {
         name: context.name,
-        spec,
         warnings,
+        ..application
     })
 }
 
-fn spec(context: &Context<'_>) -> Result<Spec> {
+fn application(context: &Context<'_>) -> Result<Application> {
     let root = &context.root;
     for key in ["name", "version", "volumes", "secrets", "configs", "include"] {
         root.get(key);
@@ -114,20 +144,27 @@ fn spec(context: &Context<'_>) -> Result<Spec> {
         .get("timeout")
         .parse(parse_millis)?
         .map(|millis| millis / 1000);
-    let mut spec = Spec {
-        timeout_secs,
-        ..Spec::default()
-    };
+    let mut application = Application::default();
+    application.deployment.spec.timeout_secs = timeout_secs;
     for (name, item) in root.get("services").entries()? {
         item.entries()?;
-        let (definition, own) = (service::parse(context, &item), item.get("profiles").texts()?);
+        let (service, build) = (
+            service::parse(context, &name, &item),
+            crate::build::parse(context, &item),
+        );
+        let own = item.get("profiles").texts()?;
         if own.is_empty()
             || profiles
                 .split(',')
                 .any(|active| active == "*" || own.iter().any(|profile| profile == active))
         {
-            spec.services.insert(name, definition?);
+            let (definition, options) = service?;
+            application
+                .builds
+                .extend(build?.map(|build| (name.clone(), build)));
+            application.deployment.options.insert(name.clone(), options);
+            application.deployment.spec.services.insert(name, definition);
         }
     }
-    Ok(spec)
+    Ok(application)
 }

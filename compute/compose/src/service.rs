@@ -6,12 +6,17 @@ use crate::project::Context;
 use crate::{mounts, network};
 use std::collections::BTreeMap;
 use stead_workload::units::{parse_bytes, parse_cores, parse_millis};
-use stead_workload::{Condition, Constraint, Definition, HealthCheck, Needs, Restart, Service, Task};
+use stead_workload::{
+    Condition, Constraint, Definition, HealthCheck, Needs, Options, Restart, Service, Task,
+};
 
-pub fn parse(context: &Context<'_>, item: &Item<'_>) -> Result<Definition> {
+/// The kernel's highest limit.
+const MAX_PIDS: u64 = 1 << 22;
+
+pub fn parse(context: &Context<'_>, name: &str, item: &Item<'_>) -> Result<(Definition, Options)> {
     let (deploy, extension) = (item.section("deploy")?, item.section("x-stead")?);
     let (task, resources) = (
-        task(context, item, &deploy),
+        task(context, name, item, &deploy),
         deploy.section("resources")?.section("reservations")?,
     );
     let platform = item.get("platform").text()?;
@@ -49,27 +54,26 @@ pub fn parse(context: &Context<'_>, item: &Item<'_>) -> Result<Definition> {
             .unwrap_or(1),
         needs,
         depends_on: dependencies(context, &item.get("depends_on"))?,
-        ports: network::ports(&item.get("ports"))?,
-        routes: network::routes(&extension.get("ingress"))?,
-        aliases: network::aliases(item)?,
         stop_first: order.unwrap_or(false),
         ..Service::default()
     };
-    // Every port is reachable within the app.
-    item.get("expose");
-    Ok(Definition { service, task: task? })
+    let (mut definition, mut options) = (Definition { service, task: task? }, Options::default());
+    network::configure(context, item, &mut definition, &mut options)?;
+    crate::runtime::configure(item, &mut options)?;
+    Ok((definition, options))
 }
 
-fn task(context: &Context<'_>, item: &Item<'_>, deploy: &Item<'_>) -> Result<Task> {
+fn task(context: &Context<'_>, name: &str, item: &Item<'_>, deploy: &Item<'_>) -> Result<Task> {
     // It is already resolved. Reading it makes a misspelling an error.
     item.get("extends");
     let volumes_from = item.get("volumes_from");
     if volumes_from.exists() {
         return volumes_from.error("not supported, and the service would be incomplete without it");
     }
-    if item.value.get("build").is_some() && !item.get("image").exists() {
-        return item.error("Stead does not run Dockerfiles; push the image to its registry, and set `image`");
-    }
+    let image = match item.get("image").text()? {
+        None if item.get("build").exists() => format!("{}/{}", context.name, name.to_lowercase()),
+        _ => item.get("image").required()?,
+    };
     let limits = deploy.section("resources")?.section("limits")?;
     let (restart, max_restarts) = restart(item, &deploy.section("restart_policy")?)?;
     let capabilities = |key| {
@@ -82,7 +86,7 @@ fn task(context: &Context<'_>, item: &Item<'_>, deploy: &Item<'_>) -> Result<Tas
         )
     };
     Ok(Task {
-        image: item.get("image").required()?,
+        image,
         entrypoint: item.get("entrypoint").command()?,
         command: item.get("command").command()?,
         environment: environment(context, item)?,
@@ -91,7 +95,7 @@ fn task(context: &Context<'_>, item: &Item<'_>, deploy: &Item<'_>) -> Result<Tas
         hostname: item.get("hostname").text()?,
         mounts: mounts::mounts(context, item)?,
         files: mounts::files(context, item)?,
-        devices: mounts::devices(&item.get("devices"))?,
+        devices: crate::runtime::devices(item)?,
         cpu_millis: limits
             .get("cpus")
             .or(item.get("cpus"))
@@ -102,7 +106,12 @@ fn task(context: &Context<'_>, item: &Item<'_>, deploy: &Item<'_>) -> Result<Tas
             .or(item.get("mem_limit"))
             .parse(parse_bytes)?
             .filter(|limit| *limit > 0),
-        pids: limits.get("pids").or(item.get("pids_limit")).number()?,
+        // Zero and -1 mean no limit, for which the runtime needs a number.
+        pids: limits
+            .get("pids")
+            .or(item.get("pids_limit"))
+            .number::<i64>()?
+            .map(|limit| if limit > 0 { limit as u64 } else { MAX_PIDS }),
         shm_bytes: item.get("shm_size").parse(parse_bytes)?,
         ulimits: item
             .get("ulimits")
@@ -117,13 +126,8 @@ fn task(context: &Context<'_>, item: &Item<'_>, deploy: &Item<'_>) -> Result<Tas
         stop_millis: item.get("stop_grace_period").parse(parse_millis)?,
         read_only: item.get("read_only").flag()?,
         privileged: item.get("privileged").flag()?,
-        host_network: item
-            .get("network_mode")
-            .choice(&[("host", true), ("bridge", false)])?
-            .unwrap_or(false),
         cap_add: capabilities("cap_add")?,
         cap_drop: capabilities("cap_drop")?,
-        extra_hosts: network::extra_hosts(&item.get("extra_hosts"))?,
         sysctls: item
             .get("sysctls")
             .pairs()?

@@ -10,9 +10,10 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 use stead_runtime::blocking;
-use stead_workload::{Image, Task};
+use stead_workload::{Image, Options, Task};
 use tokio::process::Command;
 
 /// A directory with unpacked layers and containers.
@@ -28,6 +29,7 @@ pub struct Container {
     pub directory: PathBuf,
     id: String,
     root: PathBuf,
+    options: Arc<Options>,
 }
 
 /// Whether `path` exists and is on another device than its parent directory.
@@ -66,6 +68,7 @@ impl Engine {
             directory: self.root.join("containers").join(id),
             id: format!("stead-{engine:.8}-{id}"),
             root: self.root.clone(),
+            options: Arc::default(),
         }
     }
 
@@ -76,6 +79,20 @@ impl Engine {
 }
 
 impl Container {
+    /// The same container, with the options that [`Self::mount`] and [`Self::prepare`] apply.
+    #[must_use]
+    pub fn with_options(&self, options: Options) -> Self {
+        Self {
+            options: Arc::new(options),
+            ..self.clone()
+        }
+    }
+
+    /// Its options.
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
     /// Its root file system, once it is mounted.
     pub fn rootfs(&self) -> PathBuf {
         self.directory.join("rootfs")

@@ -5,6 +5,7 @@
 
 pub mod archive;
 mod container;
+mod devices;
 mod layers;
 pub mod logs;
 mod oci;
@@ -14,6 +15,7 @@ pub mod shim;
 mod tests;
 
 pub use container::{Container, Engine, Setup, is_mount_point};
+pub use devices::is_present;
 
 use std::io;
 

@@ -3,7 +3,10 @@
 //! A *workload* is an app, a job, a virtual machine or a pipeline run. Each deployment adds a *revision* of its
 //! services, and each replica of a service is an *instance* on one node. [`plan`] decides the next [`Change`].
 
+mod build;
+mod machine;
 mod node;
+mod options;
 mod place;
 mod plan;
 mod spec;
@@ -13,7 +16,10 @@ mod tests;
 pub mod units;
 mod workload;
 
+pub use build::*;
+pub use machine::*;
 pub use node::{Capacity, Node, Observed, State};
+pub use options::*;
 pub use place::{Placement, Usage, place};
 pub use plan::plan;
 pub use spec::*;
@@ -47,4 +53,23 @@ macro_rules! choice {
     )*};
 }
 
-pub(crate) use {choice, record};
+/// Declares a struct that later releases can extend without breaking Rust programs. Fields that have their default are
+/// not serialized, so a new field changes no hash.
+macro_rules! extensible {
+    ($($(#[$meta:meta])* pub struct $name:ident { $($(#[$doc:meta])* $field:ident: $type:ty,)* })*) => {$(
+        #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+        #[serde(default)]
+        #[non_exhaustive]
+        $(#[$meta])*
+        pub struct $name {
+            $($(#[$doc])* #[serde(skip_serializing_if = "crate::is_default")] pub $field: $type,)*
+        }
+    )*};
+}
+
+pub(crate) use {choice, extensible, record};
+
+/// Whether a value is its type's default.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

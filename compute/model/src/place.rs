@@ -67,6 +67,7 @@ fn load(kind: Kind, needs: &Needs, node: &Node, usage: &Usage) -> Result<(u64, u
     if let Some(rule) = needs
         .constraints
         .iter()
+        .filter(|rule| rule.label != crate::options::NETWORK_LABEL)
         .find(|rule| (node.labels.get(&rule.label) == Some(&rule.value)) == rule.negated)
     {
         return Err(format!(

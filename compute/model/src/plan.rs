@@ -133,9 +133,10 @@ impl<'a> Planner<'a> {
         let others = self.select(|instance| instance.is_live() && !without(instance));
         let mut usage = self.others.clone();
         usage.add(&self.after, &others);
-        let holders = others
-            .iter()
-            .filter(|other| other.leases.keys().any(|volume| service.volumes.contains(volume)));
+        let holders = others.iter().filter(|other| {
+            other.leases.keys().any(|volume| service.volumes.contains(volume))
+                || (service.network_owner() == Some(&other.service) && !other.stopping)
+        });
         let pinned = self
             .after
             .status

@@ -19,7 +19,7 @@ use stead_module::api::{
     State, StatusCode, delete, get, post, put,
 };
 use stead_module::auth::Caller;
-use stead_workload::{Instance, Kind, Node, Phase, Spec, Usage, Workload};
+use stead_workload::{Deployment, Instance, Kind, Node, Phase, Usage, Workload};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -183,7 +183,7 @@ pub fn routes(kind: Kind) -> Vec<Endpoint> {
         delete(path(""), tag, "Stops and deletes a workload in the background; its volumes stay", remove).status(202),
     ];
     if kind.module() == "apps" {
-        routes.push(put(path(""), tag, "Creates a workload, or starts an app's update", submit).query::<SubmitQuery>().takes::<Spec>().json::<WorkloadInfo>());
+        routes.push(put(path(""), tag, "Creates a workload, or starts an app's update", submit).query::<SubmitQuery>().takes::<Deployment>().json::<WorkloadInfo>());
     }
     if !kind.is_batch() {
         routes.extend([
@@ -337,7 +337,7 @@ async fn submit(
     Extension(caller): Extension<Caller>,
     Path(name): Name,
     Query(SubmitQuery { dry_run }): Query<SubmitQuery>,
-    JsonBody(spec): JsonBody<Spec>,
+    JsonBody(Deployment { spec, options, .. }): JsonBody<Deployment>,
 ) -> Result<Response, ApiError> {
     let (scheduler, submission) = (
         scope.scheduler()?,
@@ -349,7 +349,10 @@ async fn submit(
             ..Submission::default()
         },
     );
-    let changed = scheduler.submit(&caller, submission).await.map_err(refusal)?;
+    let changed = scheduler
+        .submit_with(&caller, submission, options)
+        .await
+        .map_err(refusal)?;
     match dry_run {
         true => Ok(Json(serde_json::json!({ "changed": changed })).into_response()),
         false => Ok(scheduler.info(scope.1, &name).await.into_response()),

@@ -45,6 +45,11 @@ pub trait Driver: Send + Sync {
     async fn console(&self, _container: &Container) -> io::Result<tokio::net::UnixStream> {
         Err(io::Error::other("a command is required"))
     }
+
+    /// Connects to the instance's screen, with the RFB protocol of VNC.
+    async fn screen(&self, _container: &Container) -> io::Result<tokio::net::UnixStream> {
+        Err(io::Error::other("only a virtual machine has a screen"))
+    }
 }
 
 const NETWORK: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];

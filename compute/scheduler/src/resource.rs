@@ -4,7 +4,6 @@ use crate::service::SEAL;
 use crate::state::{PAYLOADS, Payload, SUBJECT, Trashed, WORKLOADS, key};
 use crate::submit::{DEFAULT_TIMEOUT_SECS, admit};
 use crate::{NO_NODE, Scheduler, Submission};
-use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Retained, Scope, Stage, Value, View, conflict,
     decode, json, name_taken,
 };
-use stead_workload::{self as workload, Definition, MountKind, Phase, Revision, Spec, Task, Workload};
+use stead_workload::{self as workload, Definition, Deployment, MountKind, Phase, Revision, Spec, Workload};
 use tokio::time::Instant;
 
 #[rustfmt::skip]
@@ -28,6 +27,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
         ])
         .sentences("{key}", &[
             ("rolled", "rolled out revision {revision} of {key}"),
+            ("options-used", "~set the options of {key}"),
             ("scaled", "scaled service {service} of {key} to {replicas}"),
             ("planned?change.status.rollback", "rolled {key} back: {change.status.rollback}"),
             ("planned?change.status.phase=failed", "marked {key} as failed: {change.status.message}"),
@@ -51,6 +51,7 @@ const SECRETS: &[&str] = &[
     "services.*.task.command.*",
     "services.*.task.entrypoint.*",
     "services.*.task.health.command.*",
+    "options.*.seeds.*.archive",
 ];
 
 fn kind(name: &'static str, kind: workload::Kind) -> Kind {
@@ -66,7 +67,7 @@ fn service(scope: &Scope) -> Result<Arc<Scheduler>> {
 }
 
 /// The current revision with its decrypted tasks. Blocking.
-fn deployed(view: &View, workload: &Workload) -> Result<(Revision, Payload, Spec)> {
+fn deployed(view: &View, workload: &Workload) -> Result<(Revision, Payload, Deployment)> {
     let unreadable = || {
         ApiError::internal(format!(
             "cannot read the tasks of {} {}",
@@ -79,16 +80,9 @@ fn deployed(view: &View, workload: &Workload) -> Result<(Revision, Payload, Spec
         &format!("{}@{}", key(workload.kind, &workload.name), revision.number),
     )?;
     let text = view.unseal(SEAL, &String::from_utf8_lossy(&view.read_blob(payload.tasks)?))?;
-    let mut tasks: BTreeMap<String, Task> = serde_json::from_str(&text).map_err(|_| unreadable())?;
-    let services = revision.services.clone().into_iter().map(|(name, service)| {
-        let task = tasks.remove(&name).ok_or_else(unreadable)?;
-        Ok((name, Definition { service, task }))
-    });
-    let spec = Spec {
-        services: services.collect::<Result<_>>()?,
-        timeout_secs: Some(revision.timeout_secs),
-    };
-    Ok((revision, payload, spec))
+    let tasks = serde_json::from_str(&text).ok();
+    let deployment = tasks.and_then(|tasks| crate::state::deployment(&revision, tasks));
+    Ok((revision, payload, deployment.ok_or_else(unreadable)?))
 }
 
 fn volumes(spec: &Spec) -> impl Iterator<Item = &workload::Mount> {
@@ -98,7 +92,8 @@ fn volumes(spec: &Spec) -> impl Iterator<Item = &workload::Mount> {
 }
 
 /// Removes what a submission resolves: images, hashes and the values of secrets.
-fn declared(mut spec: Spec) -> Spec {
+fn declared(mut deployment: Deployment) -> Deployment {
+    let spec = &mut deployment.spec;
     spec.timeout_secs.get_or_insert(DEFAULT_TIMEOUT_SECS);
     for Definition { service, task } in spec.services.values_mut() {
         service.hash.clear();
@@ -113,20 +108,28 @@ fn declared(mut spec: Spec) -> Spec {
             .filter(|file| file.secret.is_some())
             .for_each(|file| file.content.clear());
     }
-    spec
+    deployment
 }
 
 struct Workloads(workload::Kind);
 
 impl Workloads {
-    fn submission(&self, name: &str, spec: Spec, dry_run: bool) -> Submission {
-        Submission {
+    async fn submit(
+        &self,
+        scope: &Scope,
+        name: &str,
+        Deployment { spec, options, .. }: Deployment,
+        dry_run: bool,
+    ) -> std::result::Result<bool, stead_module::Failure> {
+        let submission = Submission {
             kind: self.0,
             name: name.to_owned(),
             spec,
             dry_run,
             ..Submission::default()
-        }
+        };
+        let scheduler = scope.host.require::<Scheduler>()?;
+        scheduler.submit_with(&scope.caller, submission, options).await
     }
 
     /// The name of a volume in a copy of its workload.
@@ -142,8 +145,8 @@ impl Workloads {
     }
 
     /// Keeps a copy from sharing data, ports or host names with the original.
-    fn separate(&self, spec: &mut Spec, original: &str, copy: &str, backup: &Restore) -> Result {
-        for (name, Definition { service, task }) in &mut spec.services {
+    fn separate(&self, deployment: &mut Deployment, original: &str, copy: &str, backup: &Restore) -> Result {
+        for (name, Definition { service, task }) in &mut deployment.spec.services {
             if service.pinned {
                 return Err(conflict(
                     format!("service {name} writes to a host directory, which a copy would share"),
@@ -163,7 +166,7 @@ impl Workloads {
             }
         }
         workload::check_name(copy)
-            .and(spec.normalize())
+            .and(deployment.normalize())
             .map_err(ApiError::invalid)
     }
 }
@@ -176,9 +179,9 @@ impl Resource for Workloads {
             .into_iter()
             .filter(|(_, workload)| workload.kind == self.0 && workload.status.phase != Phase::Removing);
         let items = own.map(|(_, workload)| {
-            let spec = declared(deployed(view, &workload)?.2);
-            let mut item = Item::defined(workload.name, &spec);
-            item.manages = volumes(&spec)
+            let deployment = deployed(view, &workload)?.2;
+            let mut item = Item::defined(workload.name, &declared(deployment.clone()));
+            item.manages = volumes(&deployment.spec)
                 .filter(|mount| !mount.external)
                 .map(|mount| format!("volume/{}", mount.source))
                 .collect();
@@ -188,9 +191,9 @@ impl Resource for Workloads {
     }
 
     fn normalize(&self, definition: Value) -> Result<Value> {
-        let mut spec: Spec = decode(&definition)?;
-        spec.normalize().map_err(ApiError::invalid)?;
-        Ok(json!(declared(spec)))
+        let mut deployment: Deployment = decode(&definition)?;
+        deployment.normalize().map_err(ApiError::invalid)?;
+        Ok(json!(declared(deployment)))
     }
 
     async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
@@ -202,8 +205,8 @@ impl Resource for Workloads {
             ));
         }
         // The dry run must not look for secrets and volumes that the plan has yet to create.
-        let mut spec: Spec = change.wanted()?;
-        for Definition { task, .. } in spec.services.values_mut() {
+        let mut deployment: Deployment = change.wanted()?;
+        for Definition { task, .. } in deployment.spec.services.values_mut() {
             let files = task.files.iter_mut().filter_map(|file| file.secret.take());
             for secret in std::mem::take(&mut task.secret_environment)
                 .into_values()
@@ -221,10 +224,7 @@ impl Resource for Workloads {
             }
         }
         let enables_modules = plan.changes("settings").any(|(section, _)| section == "modules");
-        match service(scope)?
-            .submit(&scope.caller, self.submission(&change.name, spec, true))
-            .await
-        {
+        match self.submit(scope, &change.name, deployment, true).await {
             Err(failure) if failure.is(NO_NODE) && enables_modules => Ok(()),
             result => result.map(drop).map_err(crate::api::refusal),
         }
@@ -233,13 +233,7 @@ impl Resource for Workloads {
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
         let started = Instant::now();
         loop {
-            match service(scope)?
-                .submit(
-                    &scope.caller,
-                    self.submission(&change.name, change.wanted()?, false),
-                )
-                .await
-            {
+            match self.submit(scope, &change.name, change.wanted()?, false).await {
                 Err(failure) if failure.is(NO_NODE) && started.elapsed() < START_TIMEOUT => {
                     tokio::time::sleep(Duration::from_secs(1)).await
                 }
@@ -295,13 +289,14 @@ impl Resource for Workloads {
 
     async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
         let (scheduler, view, kind) = (service(scope)?, backup.view(scope), scope.kind("volume")?);
-        let (mut revision, payload, mut spec) = tokio::task::block_in_place(|| {
+        let (mut revision, payload, mut deployment) = tokio::task::block_in_place(|| {
             deployed(&view, &view.row(&WORKLOADS, &key(self.0, &item.name))?)
         })?;
-        let sources = BTreeSet::from_iter(volumes(&spec).map(|mount| mount.source.clone()));
+        let sources = BTreeSet::from_iter(volumes(&deployment.spec).map(|mount| mount.source.clone()));
         if name != item.name {
-            self.separate(&mut spec, &item.name, name, backup)?;
+            self.separate(&mut deployment, &item.name, name, backup)?;
         }
+        let spec = &deployment.spec;
         for mount in spec
             .services
             .values()
@@ -346,7 +341,14 @@ impl Resource for Workloads {
             ..revision
         };
         Ok(scheduler
-            .commit(&scope.caller, self.0, name, revision, spec, &backup.take_events())
+            .commit(
+                &scope.caller,
+                self.0,
+                name,
+                revision,
+                deployment,
+                &backup.take_events(),
+            )
             .await?)
     }
 }

@@ -1,7 +1,9 @@
 //! The scheduler service: its view of the state, and the changes that users request.
 
 use crate::agent::Agent;
-use crate::state::{PAYLOADS, PEERS, Peer, Removing, Rolled, SUBJECT, Scaled, WORKLOADS, key};
+use crate::state::{
+    Networks, PAYLOADS, PEERS, Peer, Removing, Rolled, SUBJECT, Scaled, StoredTask, WORKLOADS, key,
+};
 use crate::{Addresses, Driver, NOT_FOUND, Settings, coordinator, invalid, monitor, rpc};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -11,7 +13,7 @@ use stead_module::resources::trash;
 use stead_module::state::{Position, StateError, Transaction};
 use stead_module::{Failure, Host, codes};
 use stead_volumes::Reservations;
-use stead_workload::{Instance, Kind, MAX_RUNNING, Phase, Revision, Task, Workload};
+use stead_workload::{Instance, Kind, MAX_RUNNING, Phase, Revision, Workload};
 use tokio::sync::Notify;
 
 /// The label that a revision's tasks are sealed under.
@@ -38,6 +40,8 @@ pub struct Snapshot {
     /// All workloads, oldest first.
     pub workloads: Vec<Workload>,
     pub(crate) peers: Vec<Peer>,
+    /// The shared networks in the current revision of each workload, by its id.
+    pub(crate) networks: BTreeMap<u64, Networks>,
 }
 
 impl Snapshot {
@@ -200,8 +204,22 @@ impl Scheduler {
                 .map(|(_, workload)| workload)
                 .collect();
             workloads.sort_by_key(|workload| workload.id);
+            let mut networks = BTreeMap::new();
+            for workload in workloads.iter().filter(|workload| workload.kind == Kind::App) {
+                let row = format!(
+                    "{}@{}",
+                    key(workload.kind, &workload.name),
+                    workload.status.current
+                );
+                networks.extend(
+                    tables
+                        .get(&PAYLOADS, row)?
+                        .map(|payload| (workload.id, payload.networks)),
+                );
+            }
             *cached = Arc::new(Snapshot {
                 revision,
+                networks,
                 workloads,
                 peers: tables.get(&PEERS, SUBJECT)?.unwrap_or_default(),
             });
@@ -239,7 +257,7 @@ impl Scheduler {
     }
 
     /// Decrypts an instance's task.
-    pub(crate) async fn task(&self, workload: &Workload, instance: &Instance) -> Result<Task, Failure> {
+    pub(crate) async fn task(&self, workload: &Workload, instance: &Instance) -> Result<StoredTask, Failure> {
         let (state, missing) = (self.host.state(), || {
             Failure::new(NOT_FOUND, "the instance's revision no longer exists")
         });
@@ -255,7 +273,7 @@ impl Scheduler {
             .unseal(SEAL, &String::from_utf8_lossy(&sealed));
         let text = text.map_err(|error| Failure::new(codes::UNAVAILABLE, error.to_string()))?;
         // The parser's message could quote a secret.
-        let tasks = serde_json::from_str::<BTreeMap<String, Task>>(&text)
+        let tasks = serde_json::from_str::<BTreeMap<String, StoredTask>>(&text)
             .map_err(|_| Failure::new(codes::MODULE_STATE, "this release cannot read the task"));
         tasks?.remove(&instance.service).ok_or_else(missing)
     }

@@ -1,9 +1,10 @@
 //! Events and tables. All events have one subject, so every decision sees all reservations, ports and addresses.
 
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use stead_module::resources::trash;
 use stead_module::state::{Blob, Cid, Position, Schema, StateError, Table, Writer};
-use stead_workload::{Change, Kind, Phase, Revision, Workload};
+use stead_workload::{Change, Definition, Deployment, Kind, Options, Phase, Revision, Task, Workload};
 
 pub const SUBJECT: &str = "workloads";
 /// By [`key`].
@@ -24,6 +25,37 @@ pub struct Payload {
     pub tasks: Blob,
     /// Keeps its images, whatever happens to their tags.
     pub layers: Vec<Cid>,
+    /// The shared networks of each service, which every node needs for its firewall.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub networks: Networks,
+}
+
+pub type Networks = BTreeMap<String, BTreeSet<String>>;
+
+/// An entry of a payload's tasks.
+#[derive(Serialize, Deserialize)]
+pub struct StoredTask {
+    #[serde(flatten)]
+    pub task: Task,
+    #[serde(default, skip_serializing_if = "stead_workload::is_default")]
+    pub options: Options,
+}
+
+/// Joins a revision with its tasks. `None` if one is missing.
+pub fn deployment(revision: &Revision, mut tasks: BTreeMap<String, StoredTask>) -> Option<Deployment> {
+    let mut deployment = Deployment::default();
+    deployment.spec.timeout_secs = Some(revision.timeout_secs);
+    for (name, service) in revision.services.clone() {
+        let StoredTask { task, options } = tasks.remove(&name)?;
+        if !stead_workload::is_default(&options) {
+            deployment.options.insert(name.clone(), options);
+        }
+        deployment
+            .spec
+            .services
+            .insert(name, Definition { service, task });
+    }
+    Some(deployment)
 }
 
 /// A node's end of the overlay network.
@@ -37,6 +69,8 @@ pub struct Peer {
 
 stead_module::events! {
     "deployed" Deployed { kind: Kind, name: String, network: u8, revision: Revision, payload: Payload }
+    /// Accompanies a deployment with options, so that members which would ignore them refuse it.
+    "options-used" OptionsUsed { key: String }
     "rolled" Rolled { key: String, revision: u32 }
     "scaled" Scaled { key: String, service: String, replicas: u32 }
     "planned" Planned { key: String, change: Change }
@@ -146,6 +180,7 @@ pub fn schema() -> Schema {
             prune(tables, &key, &workload.revisions)?;
             tables.put(&WORKLOADS, key, &workload)
         })
+        .on::<OptionsUsed>(|_, _| Ok(()))
         .on::<Rolled>(|tables, event| {
             change(tables, &event.data.key, |workload| {
                 workload.roll_to(event.data.revision)

@@ -1,7 +1,7 @@
 //! Accepts a new revision: checks it, resolves its images and secrets, and commits it.
 
 use crate::service::{SEAL, Scheduler, Snapshot, check_access, check_not_removing, require_administrator};
-use crate::state::{Deployed, Payload, Rolled, SUBJECT, key};
+use crate::state::{Deployed, OptionsUsed, Payload, Rolled, SUBJECT, StoredTask, key};
 use crate::{NO_NODE, invalid};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,9 @@ use stead_module::auth::Caller;
 use stead_module::state::{Cid, StateError};
 use stead_module::{Failure, codes};
 use stead_volumes::Volumes;
-use stead_workload::{Definition, Kind, MountKind, Node, Restart, Revision, Spec, Usage, check_name, place};
+use stead_workload::{
+    Definition, Deployment, Kind, MountKind, Node, Options, Restart, Revision, Spec, Usage, check_name, place,
+};
 
 pub const DEFAULT_TIMEOUT_SECS: u64 = 300;
 /// The lower networks hold the nodes' addresses.
@@ -92,10 +94,13 @@ impl Scheduler {
     async fn resolve_images(
         &self,
         caller: &Caller,
-        spec: &mut Spec,
+        Deployment { spec, options, .. }: &mut Deployment,
         available: &BTreeSet<String>,
     ) -> Result<(), Failure> {
         for (name, Definition { service, task }) in &mut spec.services {
+            if options.get(name).is_some_and(|options| options.build.is_some()) {
+                continue;
+            }
             let wanted = if service.needs.architectures.is_empty() {
                 available
             } else {
@@ -127,9 +132,13 @@ impl Scheduler {
     }
 
     /// Fills in the secrets and hashes, and checks that external volumes exist.
-    async fn complete(&self, caller: &Caller, spec: &mut Spec) -> Result<(), Failure> {
+    async fn complete(
+        &self,
+        caller: &Caller,
+        Deployment { spec, options, .. }: &mut Deployment,
+    ) -> Result<(), Failure> {
         let secret = |name: &str| self.secret(caller, name);
-        for Definition { service, task } in spec.services.values_mut() {
+        for (name, Definition { service, task }) in &mut spec.services {
             for (variable, name) in &task.secret_environment {
                 task.environment.insert(variable.clone(), secret(name)?);
             }
@@ -152,7 +161,12 @@ impl Scheduler {
             }
             let ports: BTreeSet<_> = service.routes.iter().map(|route| route.port).collect();
             // Keyed, because the log is plain text and a task may hold a weak password.
-            let text = serde_json::json!([task, service.needs, ports]).to_string();
+            let mut text = serde_json::json!([task, service.needs, ports]).to_string();
+            text.extend(
+                options
+                    .get(name)
+                    .map(|options| serde_json::json!(options).to_string()),
+            );
             service.hash =
                 hex::encode(&self.host.context().secrets.sign("service hash", text.as_bytes())[..16]);
         }
@@ -163,27 +177,32 @@ impl Scheduler {
     ///
     /// Returns whether it differs from the current revision.
     pub async fn submit(self: &Arc<Self>, caller: &Caller, submission: Submission) -> Result<bool, Failure> {
-        self.submit_boxed(caller, submission).await
+        self.submit_with(caller, submission, BTreeMap::new()).await
     }
 
-    fn submit_boxed<'a>(
+    /// Like [`Self::submit`], with the options of the services that have any.
+    pub fn submit_with<'a>(
         self: &'a Arc<Self>,
         caller: &'a Caller,
         submission: Submission,
+        options: BTreeMap<String, Options>,
     ) -> BoxFuture<'a, Result<bool, Failure>> {
         Box::pin(async move {
             let (
                 Submission {
                     kind,
                     name,
-                    mut spec,
+                    spec,
                     queue,
                     summary,
                     dry_run,
                 },
                 own,
             ) = (submission, caller.undelegated());
-            check_name(&name).and(spec.normalize()).map_err(invalid)?;
+            let mut deployment = Deployment::from(spec);
+            deployment.options = options;
+            check_name(&name).and(deployment.normalize()).map_err(invalid)?;
+            let spec = &deployment.spec;
             if spec.services.values().any(|one| {
                 (kind.is_batch() && one.task.restart == Restart::Always)
                     || one.task.machine.is_some() != (kind == Kind::Vm)
@@ -193,7 +212,7 @@ impl Scheduler {
                 ));
             }
             // A job owns no volumes.
-            let privilege = spec
+            let privilege = deployment
                 .privilege(if kind == Kind::App { &name } else { "" })
                 .filter(|_| kind != Kind::Vm);
             privilege
@@ -205,16 +224,17 @@ impl Scheduler {
                 .flat_map(|one| one.service.needs.paths.clone())
                 .collect();
             let nodes = self.survey(paths).await.nodes;
-            check_fit(kind, &spec, &nodes)?;
+            check_fit(kind, &deployment.spec, &nodes)?;
             if kind.module() == "apps" {
                 let available = nodes
                     .iter()
                     .filter_map(|node| Some(node.offer(kind).ok()?.architecture.clone()))
                     .collect();
-                self.resolve_images(&own, &mut spec, &available).await?;
-                check_fit(kind, &spec, &nodes)?;
+                self.resolve_images(&own, &mut deployment, &available).await?;
+                check_fit(kind, &deployment.spec, &nodes)?;
             }
-            self.complete(&own, &mut spec).await?;
+            self.complete(&own, &mut deployment).await?;
+            let spec = &deployment.spec;
             let images: BTreeSet<_> = spec.services.values().map(|one| one.task.image.clone()).collect();
             let revision = Revision {
                 services: spec
@@ -235,7 +255,8 @@ impl Scheduler {
             admit(&snapshot, caller, kind, &name, &revision)?;
             let is_new = same_revision(&snapshot, kind, &name, &revision).is_none();
             if !dry_run {
-                self.commit(caller, kind, &name, revision, spec, &[]).await?;
+                self.commit(caller, kind, &name, revision, deployment, &[])
+                    .await?;
             }
             Ok(is_new)
         })
@@ -248,16 +269,22 @@ impl Scheduler {
         kind: Kind,
         name: &str,
         revision: Revision,
-        spec: Spec,
+        Deployment {
+            spec, mut options, ..
+        }: Deployment,
         preceding: &[stead_log::Draft],
     ) -> Result<(), Failure> {
-        let (context, tasks) = (
-            self.host.context(),
-            BTreeMap::from_iter(spec.services.into_iter().map(|(name, one)| (name, one.task))),
-        );
+        let (context, has_options) = (self.host.context(), !options.is_empty());
+        let networks = options.iter().filter(|(_, options)| !options.networks.is_empty());
+        let networks =
+            BTreeMap::from_iter(networks.map(|(name, options)| (name.clone(), options.networks.clone())));
+        let tasks = BTreeMap::from_iter(spec.services.into_iter().map(|(name, Definition { task, .. })| {
+            let options = options.remove(&name).unwrap_or_default();
+            (name, StoredTask { task, options })
+        }));
         let layers = tasks
             .values()
-            .flat_map(|task| task.images.values())
+            .flat_map(|stored| stored.task.images.values())
             .flat_map(|image| &image.layers);
         let layers = Vec::from_iter(
             layers
@@ -285,7 +312,11 @@ impl Scheduler {
                     let payload = Payload {
                         tasks: transaction.put_blob(sealed.as_bytes()).await?,
                         layers: layers.clone(),
+                        networks: networks.clone(),
                     };
+                    if has_options {
+                        transaction.append(SUBJECT, &OptionsUsed { key: key(kind, name) })?;
+                    }
                     transaction.append(
                         SUBJECT,
                         &Deployed {

@@ -1,11 +1,13 @@
 //! Makes this node's containers, volumes and network match the log.
 
 pub mod addresses;
+mod disks;
 mod dns;
 mod firewall;
 mod freeze;
 mod health;
 pub mod logs;
+mod network;
 mod overlay;
 pub mod sessions;
 mod supervisor;
@@ -16,7 +18,7 @@ use crate::rpc::{ComputeWake, Report};
 use crate::{Driver, Scheduler, Settings, Snapshot, missing_programs};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_engine::{Engine, programs};
@@ -144,7 +146,7 @@ impl Agent {
             watts_per_cpu: settings.watts_per_cpu,
             paths: paths
                 .into_iter()
-                .filter(|path| Path::new(path).exists())
+                .filter(|path| stead_engine::is_present(path))
                 .collect(),
             engines: self.engines(),
         };

@@ -33,7 +33,7 @@ const QUEUED_CHUNKS: usize = 8;
 pub struct SessionRequest {
     /// A service, or one replica as `SERVICE.N`. Empty selects any instance.
     pub target: String,
-    /// The command. Empty connects to a machine's console.
+    /// The command. For a machine, an empty one connects to its serial console, and `screen` to its VNC server.
     pub command: Vec<String>,
     /// The rows and columns of a terminal for the command.
     pub terminal: Option<[u16; 2]>,
@@ -181,17 +181,20 @@ impl Agent {
                 "the instance is not running, or its node has {MAX_SESSIONS} sessions"
             )));
         }
+        let is_screen = kind == Kind::Vm && request.command == ["screen"];
+        let prefix = format!("{instance}-{}", if is_screen { "screen-" } else { "text-" });
         let streams = match self
             .driver(kind)
             .filter(|_| request.command.is_empty() || kind == Kind::Vm)
         {
             Some(driver) => {
-                let (reader, writer) = driver.console(&container).await?.into_split();
+                let stream = match is_screen {
+                    true => driver.screen(&container).await?,
+                    false => driver.console(&container).await?,
+                };
+                let (reader, writer) = stream.into_split();
                 // A console has one client, so a new session replaces the last one.
-                self.sessions
-                    .0
-                    .lock()
-                    .retain(|id, _| !id.starts_with(&format!("{instance}-")));
+                self.sessions.0.lock().retain(|id, _| !id.starts_with(&prefix));
                 Streams(Box::new(writer), vec![Box::new(reader)], async { 0 }.boxed())
             }
             None => spawn(&container, &request)?,
@@ -203,10 +206,7 @@ impl Agent {
             "session",
             pump(streams, receiver, sender),
         ));
-        let id = format!(
-            "{instance}-{}",
-            hex::encode(self.host().context().rng.bytes::<16>())
-        );
+        let id = format!("{prefix}{}", hex::encode(self.host().context().rng.bytes::<16>()));
         let session = Session {
             owner,
             input,

@@ -2,6 +2,7 @@
 
 use super::Agent;
 use crate::Launch;
+use crate::state::StoredTask;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -12,7 +13,7 @@ use stead_images::Images;
 use stead_module::Failure;
 use stead_module::state::Blob;
 use stead_runtime::Backoff;
-use stead_workload::{Image, Instance, MountKind, Restart, State, Task, Workload};
+use stead_workload::{Image, Instance, MountKind, Options, Restart, State, Task, Workload};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -34,7 +35,7 @@ pub enum Wanted {
     Gone,
 }
 
-enum StartError {
+pub(super) enum StartError {
     /// Something that is not the instance's fault, such as a volume that another node still has.
     Waiting(String),
     Failed(io::Error),
@@ -64,6 +65,7 @@ pub struct Assignment {
     pub instance: Instance,
     pub task: Task,
     pub image: Image,
+    pub options: Options,
 }
 
 impl Supervisor {
@@ -157,7 +159,7 @@ impl Supervisor {
     async fn load(&self, workload: Workload, instance: Instance) -> Assignment {
         loop {
             match self.agent.scheduler.task(&workload, &instance).await {
-                Ok(mut task) => {
+                Ok(StoredTask { mut task, options }) => {
                     let image = task
                         .images
                         .remove(stead_engine::architecture())
@@ -180,6 +182,7 @@ impl Supervisor {
                         instance,
                         task,
                         image,
+                        options,
                     };
                 }
                 Err(failure) => self
@@ -260,15 +263,16 @@ impl Supervisor {
 
     /// Returns the exit code, or why the instance was interrupted.
     async fn watch(&self, assignment: &Assignment) -> Result<i32, &'static str> {
-        tokio::select! {
+        let problem = tokio::select! {
             biased;
             () = self.container.wait() => return self.container.exit_code().ok_or("its shim was killed"),
-            () = self.check_health(assignment) => {}
-            () = self.agent.volume_failure(&self.id) => {}
-        }
+            () = self.check_health(assignment) => "its health check has ended",
+            () = self.agent.volume_failure(&self.id) => "its volume has failed; check the free disk space",
+            problem = self.agent.network_failure(assignment, &self.container) => problem,
+        };
         self.container.signal("KILL").await;
         self.container.wait().await;
-        Err("its volume has failed; check the free disk space")
+        Err(problem)
     }
 
     async fn pull(&self, image: &Image) -> Result<(), StartError> {
@@ -294,8 +298,10 @@ impl Supervisor {
                 instance,
                 task,
                 image,
+                options,
             },
         ) = (&self.agent, assignment);
+        let container = self.container.with_options(options.clone());
         let driver = agent.driver(workload.kind).ok_or_else(|| {
             StartError::Waiting(format!("its node does not run `{}`", workload.kind.module()))
         })?;
@@ -304,54 +310,23 @@ impl Supervisor {
         })?;
         self.remove_children().await?;
         self.pull(image).await?;
-        self.container.mount(image).await?;
+        container.mount(image).await?;
         let (mut volumes, mut disk) = (BTreeMap::new(), None);
-        for mount in task
-            .mounts
-            .iter()
-            .filter(|mount| mount.kind == MountKind::Volume)
-            .cloned()
-            .collect::<Vec<_>>()
-        {
-            let lease = agent.lease(workload, instance, &mount.source);
-            match task.machine {
-                Some(_) => disk = Some(agent.export(&lease, &self.id)?),
-                None => drop(
-                    volumes.insert(
+        match task.machine {
+            Some(_) => disk = agent.export_disks(assignment, &container)?,
+            None => {
+                for mount in task.mounts_of(MountKind::Volume).cloned().collect::<Vec<_>>() {
+                    let (source, lease) = (
                         mount.source.clone(),
-                        agent
-                            .mount_volume(lease, self.id.clone(), mount, self.container.rootfs())
-                            .await?,
-                    ),
-                ),
+                        agent.lease(workload, instance, &mount.source),
+                    );
+                    let mounted = agent.mount_volume(lease, self.id.clone(), mount, container.rootfs());
+                    volumes.insert(source, mounted.await?);
+                }
             }
         }
-        let addresses = agent.scheduler.addresses;
-        let (network, resolver) = match task.host_network {
-            true => (
-                None,
-                std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default(),
-            ),
-            false => (
-                Some(
-                    agent
-                        .connect(&self.container, addresses.instance(workload, instance))
-                        .await?,
-                ),
-                format!("nameserver {}\noptions ndots:0\n", addresses.gateway()),
-            ),
-        };
         let mut task = task.clone();
-        task.extra_hosts.extend(task.hostname.clone().map(|name| {
-            (
-                name,
-                if task.host_network {
-                    "127.0.0.1".into()
-                } else {
-                    addresses.instance(workload, instance).to_string()
-                },
-            )
-        }));
+        let (network, resolver) = agent.join_network(assignment, &container, &mut task).await?;
         let setup = Setup {
             task: &task,
             image,
@@ -361,7 +336,7 @@ impl Supervisor {
         };
         let command = driver
             .command(Launch {
-                container: &self.container,
+                container: &container,
                 engine: &agent.root,
                 id: &self.id,
                 setup,

@@ -1,0 +1,140 @@
+//! Settings of a service that [`Task`](crate::Task) and [`Service`] cannot hold, because their fields are frozen by a
+//! release.
+
+use crate::{BuildJob, Constraint, Hardware, Service, Spec, extensible};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The label of the constraint that ties a service to the one whose network namespace it joins.
+pub(crate) const NETWORK_LABEL: &str = "network";
+
+extensible! {
+    /// Further settings of a service. Like its task, they are stored encrypted.
+    #[schemars(rename = "ServiceOptions")]
+    pub struct Options {
+        /// Runs an init process that forwards signals and reaps zombies.
+        init: bool,
+        /// Additional groups, by name or number.
+        group_add: Vec<String>,
+        /// CDI devices, as `VENDOR/CLASS=NAME`. `gpu=all` means the GPUs of any vendor.
+        cdi_devices: BTreeSet<String>,
+        /// The cores that it may use, such as `0-2,5`.
+        cpuset: Option<String>,
+        /// Disables setuid programs and file capabilities.
+        no_new_privileges: bool,
+        /// The size limit of the writable layer.
+        layer_bytes: Option<u64>,
+        /// Gives it only a loopback interface.
+        no_network: bool,
+        /// Networks that it shares with the services of other apps.
+        networks: BTreeSet<String>,
+        /// For a volume's mount, by its target: the file or directory in the volume that is mounted.
+        subpaths: BTreeMap<String, String>,
+        /// Files from the project's directory, by their mount's target.
+        seeds: BTreeMap<String, Seed>,
+        /// Buckets, by their mount's target.
+        buckets: BTreeMap<String, BucketMount>,
+        /// Builds an image instead of running one.
+        build: Option<BuildJob>,
+        /// For a virtual machine.
+        hardware: Hardware,
+    }
+
+    /// A small file or directory from the project. It is the initial content of the volume at its target, or else a
+    /// read-only mount.
+    #[schemars(rename = "MountSeed")]
+    pub struct Seed {
+        /// A compressed tar archive, in base64.
+        archive: String,
+    }
+
+    /// A bucket as a file system.
+    pub struct BucketMount {
+        /// The bucket.
+        bucket: String,
+        /// Refuses writes.
+        read_only: bool,
+    }
+}
+
+/// A workload's services with their options.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
+#[schemars(rename = "WorkloadDeployment")]
+#[non_exhaustive]
+pub struct Deployment {
+    /// The services.
+    #[serde(flatten)]
+    pub spec: Spec,
+    /// The options of the services that have any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub options: BTreeMap<String, Options>,
+}
+
+impl From<Spec> for Deployment {
+    fn from(spec: Spec) -> Self {
+        Self {
+            spec,
+            options: BTreeMap::new(),
+        }
+    }
+}
+
+impl Service {
+    /// The service whose network namespace it joins.
+    pub fn network_owner(&self) -> Option<&str> {
+        let mut rules = self.needs.constraints.iter();
+        rules.find_map(|rule| (rule.label == NETWORK_LABEL).then_some(rule.value.as_str()))
+    }
+
+    /// Makes it run on the node of `owner`, in that service's network namespace.
+    pub fn join_network_of(&mut self, owner: &str) {
+        self.needs.constraints.push(Constraint {
+            label: NETWORK_LABEL.into(),
+            value: owner.into(),
+            negated: false,
+        });
+        self.depends_on.entry(owner.into()).or_default();
+    }
+}
+
+impl Options {
+    /// The first option that reaches beyond its workload, and therefore needs an administrator.
+    fn privilege(&self) -> Option<&'static str> {
+        let settings = [
+            (!self.cdi_devices.is_empty(), "CDI devices"),
+            (!self.networks.is_empty(), "a shared network"),
+            (!self.buckets.is_empty(), "a bucket"),
+        ];
+        settings
+            .into_iter()
+            .find_map(|(is_set, name)| is_set.then_some(name))
+    }
+}
+
+impl Deployment {
+    /// Like [`Spec::normalize`], and checks the options.
+    pub fn normalize(&mut self) -> Result<(), String> {
+        self.spec.normalize()?;
+        self.options.retain(|_, options| !crate::is_default(options));
+        for (name, options) in &self.options {
+            let definition = self.spec.services.get_mut(name);
+            let definition = definition.ok_or_else(|| format!("options for the unknown service {name:?}"))?;
+            definition
+                .service
+                .needs
+                .paths
+                .extend(options.cdi_devices.iter().cloned());
+        }
+        Ok(())
+    }
+
+    /// Like [`Spec::privilege`], and considers the options.
+    pub fn privilege(&self, name: &str) -> Option<String> {
+        self.spec.privilege(name).or_else(|| {
+            let mut all = self.options.iter();
+            all.find_map(|(service, options)| {
+                Some(format!("service {service} uses {}", options.privilege()?))
+            })
+        })
+    }
+}
