@@ -1,5 +1,6 @@
 //! Packs and unpacks tar archives whose contents are untrusted, without leaving their directory.
 
+use crate::ignore::Rules;
 use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, XattrFlags, mknodat, openat2, setxattr};
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write};
@@ -110,6 +111,11 @@ fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, root: &Path, is_layer: bo
     match kind {
         EntryType::Link => fs::hard_link(destination(root, &entry.link_name()?.unwrap_or_default())?, &path),
         EntryType::Char | EntryType::Block | EntryType::Fifo => Ok(()),
+        EntryType::Regular if is_layer => {
+            // Changing the owner clears the capabilities, so they come last.
+            entry.unpack(&path)?;
+            crate::capabilities::unpack(entry, root, &path)
+        }
         _ => entry.unpack(&path).map(drop),
     }
 }
@@ -139,7 +145,13 @@ pub fn unpack(input: impl Read, root: &Path, is_layer: bool) -> io::Result<()> {
     Ok(())
 }
 
-fn append(builder: &mut tar::Builder<impl Write>, file: &File, name: &Path, times: bool) -> io::Result<()> {
+fn append(
+    builder: &mut tar::Builder<impl Write>,
+    file: &File,
+    name: &Path,
+    times: bool,
+    rules: Option<&Rules>,
+) -> io::Result<()> {
     let (metadata, mut header) = (file.metadata()?, Header::new_gnu());
     header.set_mode(metadata.mode() & 0o777);
     header.set_mtime(if times { metadata.mtime().max(0) as u64 } else { 0 });
@@ -169,11 +181,19 @@ fn append(builder: &mut tar::Builder<impl Write>, file: &File, name: &Path, time
         children.iter().try_for_each(|child| {
             let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             let opened = File::from(rustix::fs::openat(file, child, flags, Mode::empty())?);
-            if let Some(metadata) = Some(opened.metadata()?).filter(|metadata| metadata.is_dir()) {
-                header.set_mode(metadata.mode() & 0o777);
-                builder.append_data(&mut header.clone(), name.join(child), io::empty())?;
+            let (metadata, name) = (opened.metadata()?, name.join(child));
+            let (text, kind) = (name.to_string_lossy(), metadata.file_type());
+            let is_special = !kind.is_dir() && !kind.is_file() && !kind.is_symlink();
+            match rules.filter(|rules| is_special || rules.excludes(&text)) {
+                Some(rules) if kind.is_dir() && rules.may_include_below(&text) => {}
+                Some(_) => return Ok(()),
+                None if kind.is_dir() => {
+                    header.set_mode(metadata.mode() & 0o777);
+                    builder.append_data(&mut header.clone(), &name, io::empty())?;
+                }
+                None => {}
             }
-            append(builder, &opened, &name.join(child), times)
+            append(builder, &opened, &name, times, rules)
         })
     } else {
         Err(io::Error::other(format!(
@@ -190,8 +210,15 @@ pub fn pack(root: &Path, paths: &[(PathBuf, PathBuf)], output: impl Write, times
     for (source, name) in paths {
         let name = name.strip_prefix("/").unwrap_or(name);
         locate(root, source)
-            .and_then(|file| append(&mut builder, &file, name, times))
+            .and_then(|file| append(&mut builder, &file, name, times, None))
             .map_err(crate::context(source.display()))?;
     }
+    builder.into_inner()?.flush()
+}
+
+/// Packs a build context like [`pack`], without times, special files and excluded paths. See [`locate`] for `directory`.
+pub fn pack_context(directory: &File, rules: &Rules, output: impl Write) -> io::Result<()> {
+    let mut builder = tar::Builder::new(io::BufWriter::new(output));
+    append(&mut builder, directory, Path::new(""), false, Some(rules))?;
     builder.into_inner()?.flush()
 }

@@ -1,7 +1,7 @@
 //! Container lifecycle: directory, root file system and process.
 
 use crate::programs::{self, command, output};
-use crate::{archive, context, ignore_missing, layers, list, oci, shim};
+use crate::{archive, capabilities, context, disk, ignore_missing, layers, list, oci, shim};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -30,6 +30,7 @@ pub struct Container {
     id: String,
     root: PathBuf,
     options: Arc<Options>,
+    pub(crate) allows_user_namespaces: bool,
 }
 
 /// Whether `path` exists and is on another device than its parent directory.
@@ -48,7 +49,7 @@ pub struct Setup<'a> {
     pub network: Option<PathBuf>,
     /// The content of `/etc/resolv.conf`.
     pub resolver: String,
-    /// The directory of each of its volumes.
+    /// The directory of each of its volumes, by name. An entry for a mount's target takes precedence.
     pub volumes: BTreeMap<String, PathBuf>,
 }
 
@@ -69,6 +70,7 @@ impl Engine {
             id: format!("stead-{engine:.8}-{id}"),
             root: self.root.clone(),
             options: Arc::default(),
+            allows_user_namespaces: false,
         }
     }
 
@@ -84,6 +86,15 @@ impl Container {
     pub fn with_options(&self, options: Options) -> Self {
         Self {
             options: Arc::new(options),
+            ..self.clone()
+        }
+    }
+
+    /// The same container, whose processes may create user namespaces, as an image builder does.
+    #[must_use]
+    pub fn with_user_namespaces(&self) -> Self {
+        Self {
+            allows_user_namespaces: true,
             ..self.clone()
         }
     }
@@ -105,26 +116,46 @@ impl Container {
 
     fn runtime(&self, arguments: &[&str]) -> Command {
         // The runtime passes its umask on to mount points and to `exec`, and the service's is 077.
-        let mut runtime = command("sh", ["-c", r#"umask 022 && exec "$0" --root "$@""#]);
+        let script = r#"printf %s "$WARNINGS" >&2; umask 022 && exec "$0" --root "$@""#;
+        let mut runtime = command("sh", ["-c", script]);
         runtime.arg(programs::find(programs::runtime()).unwrap_or_else(|| programs::runtime().into()));
         runtime.arg(self.root.join("runtime")).args(arguments);
         runtime
     }
 
-    fn is_mounted(&self) -> bool {
-        is_mount_point(&self.rootfs())
+    pub(crate) fn has_limited_layer(&self) -> bool {
+        self.directory.join("layer.img").exists()
+    }
+
+    /// Mounts a file system with a size limit in its directory. If the machine cannot, only an explicit limit is an error.
+    async fn mount_limited(&self, name: &str, bytes: Option<u64>) -> io::Result<bool> {
+        match disk::mount(&self.directory.join(name), bytes).await? {
+            Err(error) if bytes.is_some() => Err(context("cannot limit the disk space")(error)),
+            mounted => Ok(mounted.is_ok()),
+        }
+    }
+
+    /// Returns a directory for temporary files, which is limited like a writable layer and lasts until [`Self::remove`].
+    /// Call [`Self::mount`] first.
+    pub async fn mount_scratch(&self, bytes: Option<u64>) -> io::Result<PathBuf> {
+        self.mount_limited("scratch", bytes).await?;
+        Ok(self.directory.join("scratch"))
     }
 
     /// Mounts the image with a writable layer, which lasts until [`Self::remove`].
     pub async fn mount(&self, image: &Image) -> io::Result<()> {
         fs::create_dir_all(&self.directory)?;
         fs::set_permissions(&self.root, Permissions::from_mode(0o700))?;
-        if self.is_mounted() {
-            return Ok(());
+        let (rootfs, limited) = (self.rootfs(), self.directory.join("layer"));
+        if is_mount_point(&rootfs) {
+            // A limited layer becomes read-only if the node's disk is full, until it is mounted again.
+            let touch = || fs::set_permissions(&rootfs, rootfs.metadata()?.permissions());
+            if !self.has_limited_layer() || touch().is_ok() {
+                return Ok(());
+            }
+            disk::unmount(&rootfs).await?;
         }
-        for name in ["rootfs", "upper", "work"] {
-            archive::create_public(&self.directory.join(name))?;
-        }
+        archive::create_public(&rootfs)?;
         let mut lower = Vec::new();
         for layer in image.layers.iter().rev() {
             // overlayfs refuses a directory twice.
@@ -133,21 +164,42 @@ impl Container {
         if lower.is_empty() {
             return Ok(());
         }
-        let (lower, own) = (
-            lower.join(":"),
-            self.directory
-                .strip_prefix(&self.root)
-                .unwrap_or(&self.directory)
-                .display(),
-        );
+        let lower = lower.join(":");
         fs::write(self.directory.join("layers"), &lower)?;
+        // A layer that was created without a limit keeps its content.
+        let is_limited = !self.directory.join("upper").exists()
+            && self.mount_limited("layer", self.options.layer_bytes).await?;
+        let parent = if is_limited { &limited } else { &self.directory };
+        for name in ["upper", "work"] {
+            archive::create_public(&parent.join(name))?;
+        }
+        let own = parent.strip_prefix(&self.root).unwrap_or(parent).display();
         let options = format!("lowerdir={lower},upperdir={own}/upper,workdir={own}/work");
         let mut mount = command("mount", ["-t", "overlay", "-o", &options, "overlay"]);
         // Since util-linux 2.39, the default system call limits each option to 255 bytes, or eight layers.
         mount.env("LIBMOUNT_FORCE_MOUNT2", "always");
-        output(mount.arg(self.rootfs()).current_dir(&self.root), "")
-            .await
-            .map(drop)
+        let mounted = output(mount.arg(rootfs).current_dir(&self.root), "").await;
+        // The overlay keeps the file system alive. With a single mount, earlier releases can remove the container too.
+        mounted.and(disk::unmount(&limited).await)
+    }
+
+    /// Lines for its log, about the settings that this machine cannot apply.
+    fn warnings(&self) -> String {
+        let lacks_init = self.options.init && oci::init_program(self).is_none();
+        let problems = [
+            (
+                lacks_init,
+                "`init` has no effect on this node; run `apt install tini`",
+            ),
+            (
+                self.directory.join("upper").exists(),
+                "the writable layer has no size limit; it needs e2fsprogs and loop devices",
+            ),
+        ];
+        let problems = problems.into_iter().filter(|(applies, _)| *applies);
+        problems
+            .map(|(_, text)| format!("stead: warning: {text}\n"))
+            .collect()
     }
 
     /// Writes the runtime's configuration, and returns the command that runs the container in the foreground.
@@ -157,9 +209,32 @@ impl Container {
             self.directory.join("config.json"),
             oci::configuration(self, setup)?.to_string(),
         )?;
+        let (granted, rootfs, mut lower) = (capabilities::Set::of(setup.task), self.rootfs(), Vec::new());
+        for layer in &setup.image.layers {
+            lower.push(self.root.join(layers::relative_path(layer)?));
+        }
+        blocking(move || {
+            lower
+                .iter()
+                .for_each(|layer| granted.restrict_files(layer, &rootfs))
+        })
+        .await;
         let mut run = self.runtime(&["run", "--bundle"]);
-        run.arg(&self.directory).arg(&self.id);
+        run.arg(&self.directory)
+            .arg(&self.id)
+            .env("WARNINGS", self.warnings());
         Ok(run)
+    }
+
+    /// The id of its first process, as the host sees it. Fails unless it runs.
+    pub async fn pid(&self) -> io::Result<u32> {
+        let state = output(&mut self.runtime(&["state", &self.id]), "").await?;
+        let state: serde_json::Value = serde_json::from_str(&state)?;
+        let pid = state["pid"]
+            .as_u64()
+            .filter(|pid| *pid > 0 && state["status"] != "stopped");
+        pid.and_then(|pid| pid.try_into().ok())
+            .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the container is not running"))
     }
 
     /// Runs a command under a [`shim`], which logs to the directory `log`.
@@ -267,8 +342,8 @@ impl Container {
     /// Kills it, and deletes everything in its directory.
     pub async fn remove(&self) -> io::Result<()> {
         self.delete().await;
-        if self.is_mounted() {
-            programs::run("umount", &[&"--lazy", &self.rootfs()]).await?;
+        for name in ["rootfs", "layer", "scratch"] {
+            disk::unmount(&self.directory.join(name)).await?;
         }
         let directory = self.directory.clone();
         blocking(move || ignore_missing(fs::remove_dir_all(directory))).await

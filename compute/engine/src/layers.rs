@@ -26,7 +26,23 @@ pub(crate) fn relative_path(layer: &Layer) -> io::Result<String> {
 }
 
 /// Reads a stream on a blocking thread.
-struct Blocking<S>(tokio::runtime::Handle, S, Bytes);
+pub(crate) struct Blocking<S>(tokio::runtime::Handle, S, Bytes);
+
+impl<S> Blocking<S> {
+    pub(crate) fn new(runtime: tokio::runtime::Handle, stream: S) -> Self {
+        Self(runtime, stream, Bytes::new())
+    }
+}
+
+/// Reads a layer that is plain, gzip or zstd.
+pub(crate) fn decompress<'a>(input: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+    let mut input = BufReader::with_capacity(64 << 10, input);
+    Ok(match input.fill_buf()? {
+        [0x1f, 0x8b, ..] => Box::new(flate2::bufread::MultiGzDecoder::new(input)),
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => Box::new(zstd::Decoder::with_buffer(input)?),
+        _ => Box::new(input),
+    })
+}
 
 impl<S: Stream<Item = io::Result<Bytes>> + Unpin> Read for Blocking<S> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
@@ -65,19 +81,8 @@ impl Engine {
             fs::create_dir_all(&directory)?;
             let (scratch, mut hash) = (tempfile::tempdir_in(&directory)?, Sha256::new());
             archive::create_public(scratch.path())?;
-            let mut input = BufReader::with_capacity(
-                64 << 10,
-                Blocking(
-                    runtime,
-                    content.inspect_ok(|bytes| hash.update(bytes)),
-                    Bytes::new(),
-                ),
-            );
-            let mut plain: Box<dyn Read> = match input.fill_buf()? {
-                [0x1f, 0x8b, ..] => Box::new(flate2::bufread::MultiGzDecoder::new(input)),
-                [0x28, 0xb5, 0x2f, 0xfd, ..] => Box::new(zstd::Decoder::with_buffer(input)?),
-                _ => Box::new(input),
-            };
+            let content = content.inspect_ok(|bytes| hash.update(bytes));
+            let mut plain = decompress(Blocking::new(runtime, content))?;
             archive::unpack(&mut plain, scratch.path(), true)?;
             io::copy(&mut plain.take(16 << 20), &mut io::sink())?;
             if digest != format!("sha256:{}", hex::encode(hash.finalize())) {

@@ -4,8 +4,12 @@
 //! take over a running container, which is how containers survive a restart of Stead.
 
 pub mod archive;
+mod capabilities;
 mod container;
 mod devices;
+mod disk;
+pub mod dockerfile;
+pub mod ignore;
 mod layers;
 pub mod logs;
 mod oci;
@@ -13,9 +17,13 @@ pub mod programs;
 pub mod shim;
 #[cfg(test)]
 mod tests;
+mod tree;
+mod usage;
 
 pub use container::{Container, Engine, Setup, is_mount_point};
 pub use devices::is_present;
+pub use tree::Tree;
+pub use usage::Usage;
 
 use std::io;
 
@@ -50,4 +58,13 @@ pub fn list(directory: &std::path::Path) -> Vec<String> {
     entries
         .filter_map(|entry| entry.file_name().into_string().ok())
         .collect()
+}
+
+/// Runs every parser on `input`. No input may panic.
+#[doc(hidden)]
+pub fn fuzz(input: &[u8]) {
+    let text = String::from_utf8_lossy(input);
+    let _ = dockerfile::replace_images(&text, &Default::default(), "", &mut str::to_owned);
+    let _ = ignore::Rules::parse(&text).map(|rules| rules.excludes(text.lines().last().unwrap_or_default()));
+    let _ = devices::parse(&text);
 }

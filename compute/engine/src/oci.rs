@@ -1,6 +1,7 @@
 //! Translates a task to the OCI runtime configuration.
 
-use crate::{Container, Setup, archive, context};
+use crate::devices::Edits;
+use crate::{Container, Setup, archive, capabilities, context, programs};
 use rustix::fs::{major, minor};
 use rustix::process::{Resource, getrlimit};
 use serde_json::{Value, json};
@@ -8,14 +9,9 @@ use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use stead_workload::{File, MountKind, Task};
 
-/// Docker's defaults without `MKNOD` and `NET_RAW`, so that a container cannot forge its address.
-const CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
-const OTHER_CAPABILITIES: &str = "AUDIT_CONTROL AUDIT_READ BLOCK_SUSPEND BPF CHECKPOINT_RESTORE DAC_READ_SEARCH IPC_LOCK IPC_OWNER LEASE \
-    LINUX_IMMUTABLE MAC_ADMIN MAC_OVERRIDE MKNOD NET_ADMIN NET_BROADCAST NET_RAW PERFMON SYS_ADMIN SYS_BOOT SYS_MODULE SYS_NICE SYS_PACCT \
-    SYS_PTRACE SYS_RAWIO SYS_RESOURCE SYS_TIME SYS_TTY_CONFIG SYSLOG WAKE_ALARM";
 /// System calls that need no capability, but are not namespaced or expose much of the kernel. Callers of `clone3`, whose
 /// flags a filter cannot see, fall back to `clone`.
 const BLOCKED_CALLS: &str = "add_key bpf clone3 io_uring_enter io_uring_register io_uring_setup keyctl perf_event_open request_key syslog userfaultfd";
@@ -23,6 +19,10 @@ const MASKED_PATHS: &str = "/proc/acpi /proc/asound /proc/kcore /proc/keys /proc
     /sys/devices/virtual/powercap /sys/firmware";
 const READ_ONLY_PATHS: &str = "/proc/bus /proc/fs /proc/irq /proc/sys /proc/sysrq-trigger";
 const CLONE_NEWUSER: u64 = 0x1000_0000;
+const CLONE_NEWCGROUP: u64 = 0x0200_0000;
+const CLONE_NEWNET: u64 = 0x4000_0000;
+/// The path of the init program in a container.
+const INIT: &str = "/dev/init";
 const ENOSYS: u32 = 38;
 const DEFAULT_PIDS: u64 = 4096;
 
@@ -35,7 +35,7 @@ fn mount(kind: &str, source: impl AsRef<Path>, target: &str, options: &str) -> V
 }
 
 /// The user's ids and home directory, from the image's own files.
-fn user(rootfs: &Path, text: &str) -> io::Result<(Value, String)> {
+fn user(rootfs: &Path, text: &str, added_groups: &[String]) -> io::Result<(Value, String)> {
     let [passwd, groups] = ["etc/passwd", "etc/group"]
         .map(|file| archive::read_text(rootfs, file.as_ref(), 1 << 20).unwrap_or_default());
     let rows = |file: &str| {
@@ -66,12 +66,15 @@ fn user(rootfs: &Path, text: &str) -> io::Result<(Value, String)> {
                 .as_ref()
                 .is_some_and(|account| row[3].split(',').any(|member| member == account[0]))
     };
-    let others: Vec<u32> = groups
+    let mut others: Vec<u32> = groups
         .iter()
         .filter(is_member)
         .filter_map(|row| row[2].parse().ok())
         .chain([gid])
         .collect();
+    for group in added_groups {
+        others.push(id(find(&groups, group).as_ref(), 2, group)?);
+    }
     let ids = json!({ "uid": id(account.as_ref(), 2, name)?, "gid": gid, "additionalGids": others, "umask": 0o022 });
     Ok((
         ids,
@@ -79,17 +82,26 @@ fn user(rootfs: &Path, text: &str) -> io::Result<(Value, String)> {
     ))
 }
 
+/// A statically linked init program of this machine, if the container needs one.
+pub fn init_program(container: &Container) -> Option<PathBuf> {
+    let names = ["tini-static", "catatonit", "docker-init"].into_iter();
+    names
+        .filter(|_| container.options().init)
+        .find_map(programs::find)
+}
+
 fn process(
     container: &Container,
     Setup { task, image, .. }: &Setup<'_>,
     hostname: &str,
+    edits: &Edits,
 ) -> io::Result<Value> {
     let default_command = if task.entrypoint.is_some() {
         &Vec::new()
     } else {
         &image.command
     };
-    let arguments = [
+    let mut arguments = [
         task.entrypoint.as_ref().unwrap_or(&image.entrypoint).as_slice(),
         task.command.as_ref().unwrap_or(default_command),
     ]
@@ -97,7 +109,22 @@ fn process(
     if arguments.is_empty() {
         return Err(io::Error::other("the image has no command; set one"));
     }
-    let (user, home) = user(&container.rootfs(), task.user.as_ref().unwrap_or(&image.user))?;
+    if init_program(container).is_some() {
+        arguments = [vec![INIT.into(), "--".into()], arguments].concat();
+    }
+    let mut groups = container.options().group_add.clone();
+    groups.extend(
+        edits
+            .additional_gids
+            .iter()
+            .filter(|gid| **gid != 0)
+            .map(u32::to_string),
+    );
+    let (user, home) = user(
+        &container.rootfs(),
+        task.user.as_ref().unwrap_or(&image.user),
+        &groups,
+    )?;
     let mut variables = BTreeMap::from([
         (
             "PATH",
@@ -113,26 +140,8 @@ fn process(
             .chain(&task.environment)
             .map(|(name, value)| (name.as_str(), value.as_str())),
     );
-    let has = |list: &[String], name: &str| list.iter().any(|entry| entry == name || entry == "ALL");
-    let is_granted = |name: &&str| {
-        task.privileged
-            || has(&task.cap_add, name)
-            || (words(CAPABILITIES).contains(name) && !has(&task.cap_drop, name))
-    };
-    // A process cannot grant what the machine denies to Stead itself.
-    let available = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let available = available
-        .lines()
-        .find_map(|line| u64::from_str_radix(line.strip_prefix("CapBnd:")?.trim(), 16).ok())
-        .unwrap_or(u64::MAX);
-    let is_available = |name: &&str| *name != "SYS_RESOURCE" || available & (1 << 24) != 0;
-    let all = [words(CAPABILITIES), words(OTHER_CAPABILITIES)].concat();
-    let capabilities: Vec<_> = all
-        .into_iter()
-        .filter(is_granted)
-        .filter(is_available)
-        .map(|name| format!("CAP_{name}"))
-        .collect();
+    variables.extend(edits.env.iter().filter_map(|pair| pair.split_once('=')));
+    let capabilities = capabilities::Set::of(task).names();
     let (mut limits, open_files) = (
         task.ulimits.clone(),
         getrlimit(Resource::Nofile).maximum.unwrap_or(1 << 20),
@@ -146,14 +155,15 @@ fn process(
         "cwd": Path::new("/").join(task.working_dir.as_ref().unwrap_or(&image.working_dir)),
         "user": user,
         "capabilities": { "bounding": capabilities, "effective": capabilities, "permitted": capabilities },
-        "noNewPrivileges": !task.privileged,
+        // QEMU sees the node's setuid programs.
+        "noNewPrivileges": container.options().no_new_privileges || task.machine.is_some(),
         "rlimits": limits.into_iter().map(limit).collect::<Vec<_>>(),
         // Under memory pressure, the kernel must kill a container before the node.
         "oomScoreAdj": 500,
     }))
 }
 
-fn mounts(container: &Container, setup: &Setup<'_>, hostname: &str) -> io::Result<Vec<Value>> {
+fn mounts(container: &Container, setup: &Setup<'_>, hostname: &str, edits: &Edits) -> io::Result<Vec<Value>> {
     let (task, access) = (setup.task, if setup.task.privileged { "rw" } else { "ro" });
     let mut mounts = vec![
         mount("proc", "proc", "/proc", "nosuid noexec nodev"),
@@ -182,7 +192,8 @@ fn mounts(container: &Container, setup: &Setup<'_>, hostname: &str) -> io::Resul
             &format!("nosuid noexec nodev {access}"),
         ),
     ];
-    let mut own = Vec::new();
+    let mut own = Vec::from_iter(edits.mounts.iter().map(|mount| mount.to_oci()));
+    own.extend(init_program(container).map(|path| mount("bind", path, INIT, "bind ro")));
     for entry in &task.mounts {
         let access = if entry.read_only { "ro" } else { "rw" };
         own.extend(match entry.kind {
@@ -192,14 +203,18 @@ fn mounts(container: &Container, setup: &Setup<'_>, hostname: &str) -> io::Resul
                 &entry.target,
                 &format!("rbind rprivate {access}"),
             )),
-            MountKind::Volume => setup.volumes.get(&entry.source).map(|path| {
-                mount(
-                    "bind",
-                    path,
-                    &entry.target,
-                    &format!("bind nosuid nodev {access}"),
-                )
-            }),
+            MountKind::Volume => setup
+                .volumes
+                .get(&entry.target)
+                .or(setup.volumes.get(&entry.source))
+                .map(|path| {
+                    mount(
+                        "bind",
+                        path,
+                        &entry.target,
+                        &format!("bind nosuid nodev {access}"),
+                    )
+                }),
             MountKind::Tmpfs => Some(mount(
                 "tmpfs",
                 "tmpfs",
@@ -245,7 +260,7 @@ fn mounts(container: &Container, setup: &Setup<'_>, hostname: &str) -> io::Resul
 }
 
 /// Adds a device, or the devices in a directory.
-fn add_devices(source: &Path, target: &Path, found: &mut Vec<Value>) -> io::Result<()> {
+pub fn add_devices(source: &Path, target: &Path, found: &mut Vec<Value>) -> io::Result<()> {
     let metadata = source.metadata().map_err(context(source.display()))?;
     let (kind, number) = (metadata.file_type(), metadata.rdev());
     if kind.is_char_device() || kind.is_block_device() {
@@ -266,22 +281,36 @@ fn add_devices(source: &Path, target: &Path, found: &mut Vec<Value>) -> io::Resu
     Ok(())
 }
 
-fn resources(task: &Task, devices: &[Value]) -> Value {
-    let allow = |device: &Value| json!({ "allow": true, "type": device["type"], "major": device["major"], "minor": device["minor"], "access": "rwm" });
+fn resources(task: &Task, cpuset: Option<&str>, devices: &[(Value, &str)]) -> Value {
+    let allow = |(device, access): &(Value, &str)| json!({ "allow": true, "type": device["type"], "major": device["major"], "minor": device["minor"], "access": access });
     let rules: Vec<_> = [json!({ "allow": task.privileged, "access": "rwm" })]
         .into_iter()
         .chain(devices.iter().filter(|_| !task.privileged).map(allow))
         .collect();
+    let mut cpu = task
+        .cpu_millis
+        .map(|millis| json!({ "quota": millis * 100, "period": 100_000 }));
+    if let Some(cores) = cpuset {
+        cpu.get_or_insert_default()["cpus"] = cores.into();
+    }
     json!({
         "devices": rules,
         "pids": { "limit": task.pids.unwrap_or(DEFAULT_PIDS) },
         "memory": task.memory_bytes.map(|limit| json!({ "limit": limit })),
-        "cpu": task.cpu_millis.map(|millis| json!({ "quota": millis * 100, "period": 100_000 })),
+        "cpu": cpu,
     })
 }
 
-fn seccomp() -> Value {
-    let new_user = json!([{ "index": 0, "value": CLONE_NEWUSER, "valueTwo": CLONE_NEWUSER, "op": "SCMP_CMP_MASKED_EQ" }]);
+fn seccomp(allows_user_namespaces: bool) -> Value {
+    // With its own network or cgroup namespace, a user namespace could reach netfilter or change its limits.
+    let namespaces: &[u64] = match allows_user_namespaces {
+        true => &[CLONE_NEWNET, CLONE_NEWCGROUP],
+        false => &[CLONE_NEWUSER],
+    };
+    let deny = |flag| json!({ "names": ["clone", "unshare"], "action": "SCMP_ACT_ERRNO", "args": [{ "index": 0, "value": flag, "valueTwo": flag, "op": "SCMP_CMP_MASKED_EQ" }] });
+    let mut rules =
+        vec![json!({ "names": words(BLOCKED_CALLS), "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS })];
+    rules.extend(namespaces.iter().map(deny));
     let architectures = if cfg!(target_arch = "x86_64") {
         "SCMP_ARCH_X86_64 SCMP_ARCH_X86 SCMP_ARCH_X32"
     } else {
@@ -290,25 +319,38 @@ fn seccomp() -> Value {
     json!({
         "defaultAction": "SCMP_ACT_ALLOW",
         "architectures": words(architectures),
-        "syscalls": [
-            { "names": words(BLOCKED_CALLS), "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS },
-            { "names": ["clone", "unshare"], "action": "SCMP_ACT_ERRNO", "args": new_user },
-        ],
+        "syscalls": rules,
     })
 }
 
-pub fn configuration(container: &Container, setup: &Setup<'_>) -> io::Result<Value> {
-    let (task, mut devices, mut sysctls) = (setup.task, Vec::new(), BTreeMap::new());
-    let hostname = format!("{:.64}", task.hostname.as_deref().unwrap_or("container"));
-    let all = task.privileged.then_some(("/dev", "/dev"));
+/// Each device with its cgroup permissions.
+fn devices<'a>(task: &Task, edits: &'a Edits, user: &Value) -> io::Result<Vec<(Value, &'a str)>> {
+    let (mut found, all) = (Vec::new(), task.privileged.then_some(("/dev", "/dev")));
     for (target, source) in task
         .devices
         .iter()
         .map(|(target, source)| (target.as_str(), source.as_str()))
         .chain(all)
     {
-        add_devices(source.as_ref(), target.as_ref(), &mut devices)?;
+        add_devices(source.as_ref(), target.as_ref(), &mut found)?;
     }
+    let mut devices = Vec::from_iter(found.into_iter().map(|device| (device, "rwm")));
+    for node in &edits.device_nodes {
+        let (device, access) = node.to_oci(user)?;
+        devices.retain(|(other, _)| other["path"] != device["path"]);
+        devices.push((device, access));
+    }
+    Ok(devices)
+}
+
+pub fn configuration(container: &Container, setup: &Setup<'_>) -> io::Result<Value> {
+    let (task, options, mut sysctls) = (setup.task, container.options(), BTreeMap::new());
+    let hostname = format!("{:.64}", task.hostname.as_deref().unwrap_or("container"));
+    let edits = Edits::of(&options.cdi_devices)?;
+    let process = process(container, setup, &hostname, &edits)?;
+    let devices = devices(task, &edits, &process["user"])?;
+    let resources = resources(task, options.cpuset.as_deref(), &devices);
+    let devices = Vec::from_iter(devices.into_iter().map(|(device, _)| device));
     let mut namespaces =
         Vec::from(["pid", "ipc", "uts", "mount", "cgroup"].map(|kind| json!({ "type": kind })));
     if let Some(path) = &setup.network {
@@ -323,20 +365,21 @@ pub fn configuration(container: &Container, setup: &Setup<'_>) -> io::Result<Val
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str())),
     );
-    let mut linux = json!({ "namespaces": namespaces, "cgroupsPath": format!("/stead/{}", container.name()), "sysctl": sysctls, "resources": resources(task, &devices), "devices": devices });
+    let mut linux = json!({ "namespaces": namespaces, "cgroupsPath": format!("/stead/{}", container.name()), "sysctl": sysctls, "resources": resources, "devices": devices });
     if !task.privileged {
         (linux["maskedPaths"], linux["readonlyPaths"], linux["seccomp"]) = (
             json!(words(MASKED_PATHS)),
             json!(words(READ_ONLY_PATHS)),
-            seccomp(),
+            seccomp(container.allows_user_namespaces),
         );
     }
     Ok(json!({
         "ociVersion": "1.0.2",
         "root": { "path": "rootfs", "readonly": task.read_only },
         "hostname": hostname,
-        "process": process(container, setup, &hostname)?,
-        "mounts": mounts(container, setup, &hostname)?,
+        "process": process,
+        "hooks": edits.oci_hooks(),
+        "mounts": mounts(container, setup, &hostname, &edits)?,
         "linux": linux,
     }))
 }

@@ -1,6 +1,6 @@
 //! Tests that need no root. `tests/cluster/test_apps.py` runs containers.
 
-use crate::{archive, logs};
+use crate::{archive, dockerfile, ignore, logs};
 use std::fs;
 use std::path::Path;
 use tar::{EntryType, Header};
@@ -77,4 +77,78 @@ fn a_log_is_bounded_and_can_be_followed_across_files() {
         (numbers, crate::list(directory.path()).len()),
         (Vec::from_iter(0..1200), 2)
     );
+}
+
+#[test]
+fn dockerignore_follows_dockers_rules() {
+    let text = "\u{feff}# note\r\n/build/\r\n*.md\n!README*.md\n**/*.py[cod]\ndocs/**\n!docs/api/index\n./a/../t?p\n";
+    let rules = ignore::Rules::parse(text).unwrap();
+    for path in [
+        "build",
+        "build/a/b",
+        "a.md",
+        "a.pyc",
+        "x/y/a.pyo",
+        "docs/a/b",
+        "tmp/x",
+    ] {
+        assert!(rules.excludes(path), "{path}");
+    }
+    for path in [
+        "builder",
+        "x/build",
+        "x/a.md",
+        "README.md",
+        "a.py",
+        "docs",
+        "docs/api/index",
+        "t/p",
+        "# note",
+    ] {
+        assert!(!rules.excludes(path), "{path}");
+    }
+    assert!(rules.may_include_below("docs/api") && !rules.may_include_below("build"));
+    assert!(ignore::Rules::parse("a\n[b").is_err_and(|problem| problem.contains("line 2")));
+}
+
+fn images(text: &str, target: &str) -> Result<String, String> {
+    let arguments = [("VERSION".to_owned(), "2".to_owned())].into();
+    dockerfile::replace_images(text, &arguments, target, &mut |name| format!("<{name}>"))
+}
+
+#[test]
+fn a_dockerfile_names_only_the_images_that_its_target_needs() {
+    let text = "\u{feff}ARG VERSION=1 BASE=\"go:${VERSION}\"\r\nfrom --platform=$BUILDPLATFORM \\\r\n# note\r\n $BASE as Build\r\n\
+        RUN --mount=type=bind,from=${TOOL:-tool}:$VERSION make <<EOF\nFROM text\nEOF\n\
+        FROM unused AS test\nRUN false\nFROM scratch\nCOPY --link --from=BUILD /a /a\nCOPY --from=nginx:1 /b /b\n";
+    let build = "ARG VERSION=1 BASE=\"go:${VERSION}\"\nFROM <go:2> AS build\n\
+        RUN --mount=type=bind,from=<tool:2> make <<EOF\nFROM text\nEOF\n";
+    let rest = "FROM scratch\nFROM scratch\nCOPY --from=build /a /a\nCOPY --from=<nginx:1> /b /b\n";
+    assert_eq!(images(text, "build").unwrap(), build);
+    assert_eq!(images(text, "").unwrap(), format!("{build}{rest}"));
+    for (text, target) in [
+        (text, "other"),
+        ("", ""),
+        ("RUN true", ""),
+        ("FROM $UNSET", ""),
+        ("FROM ${A", ""),
+    ] {
+        assert!(images(text, target).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn no_text_makes_a_parser_panic() {
+    let parts = Vec::from_iter(
+        "FROM |ARG |COPY |RUN | AS |a|é|0|=|$|${|}|:-|:+|\"|'|\\|\n|\nFROM a\n| |\t|--from=|--mount=from=|<<a|#|*|**/|[|]|-|!|/|..".split('|'),
+    );
+    let mut state = 7u64;
+    for _ in 0..20_000 {
+        let pick = |_| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            parts[(state >> 33) as usize % parts.len()]
+        };
+        let text = String::from_iter((0..12).map(pick));
+        crate::fuzz(format!("FROM {text}").as_bytes());
+    }
 }
