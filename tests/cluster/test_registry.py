@@ -1,14 +1,27 @@
 """The OCI registry with skopeo and podman, its cache in front of docker-registry, and GC during a push."""
 
+import contextlib
 import gzip
 import json
 import os
 import socket
 import subprocess
+import threading
 import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qs, quote, urlsplit
 
 import pytest
-from compute import MANIFEST, Registry, busybox, compute_cluster, digest, layer
+from accounts import call, piped
+from compute import (
+    ARCHITECTURE,
+    MANIFEST,
+    Registry,
+    busybox,
+    compute_cluster,
+    digest,
+    layer,
+)
 from nodes import wait_for
 
 INDEX = "application/vnd.oci.image.index.v1+json"
@@ -129,3 +142,99 @@ def test_the_cache_serves_an_upstream_that_is_down(node, registry, tmp_path):
     copy(node, cached, f"dir:{tmp_path}/offline")
     assert (tmp_path / "offline" / digest(content)[7:]).read_bytes() == content
     assert code(registry.send("GET", "up.test/lib/other/manifests/1"))[0] == 502
+
+
+@contextlib.contextmanager
+def server(answer):
+    """Yields the URL of a server. `answer` returns a status, headers and a body, which may be shorter than its header says."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self):
+            status, headers, body = answer(self.path, self.headers)
+            self.send_response(status)
+            for name, value in {"content-length": len(body), **headers}.items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(body)
+
+        def log_message(self, *_):
+            pass
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as listener:
+        threading.Thread(target=listener.serve_forever, daemon=True).start()
+        try:
+            yield f"http://127.0.0.1:{listener.server_port}"
+        finally:
+            listener.shutdown()
+
+
+class Hub:
+    """A mock of a public registry: a token server, and blobs on a CDN that has the given `faults`, one for each request."""
+
+    def __init__(self, faults):
+        self.layer, self.faults, self.offsets, self.logins = os.urandom(400_000), list(faults), [], set()
+        configuration = json.dumps({"architecture": ARCHITECTURE, "os": "linux"}).encode()
+        self.blobs = {digest(blob): blob for blob in (configuration, self.layer)}
+        config, *layers = [{"digest": name, "size": len(blob)} for name, blob in self.blobs.items()]
+        self.manifest = json.dumps({"schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": layers}).encode()
+
+    def registry(self, path, headers):
+        if path.startswith("/token"):
+            self.logins.add(headers["authorization"])
+            query = parse_qs(urlsplit(path).query)
+            return 200, {}, json.dumps({"access_token": query["service"][0] + query["scope"][0]}).encode()
+        scope = f"repository:{path[4:].rsplit('/', 2)[0]}:pull"
+        if headers["authorization"] != f"Bearer hub{scope}":
+            return 401, {"www-authenticate": f'Bearer realm="{self.url}/token", service=hub,scope="{scope}"'}, b""
+        if "/manifests/" in path:
+            return 200, {}, self.manifest
+        return 307, {"location": f"{self.cdn_url}/{path.rpartition('/')[2]}?signature=a%2Fb"}, b""
+
+    def cdn(self, path, headers):
+        blob = self.blobs.get(path[1:].removesuffix("?signature=a%2Fb"))
+        if headers["authorization"] or not blob:
+            return 400, {}, b""
+        if blob != self.layer:
+            return 200, {}, blob
+        fault, start = self.faults.pop(0) if self.faults else "", int(headers.get("range", "bytes=0-")[6:-1])
+        self.offsets.append(start)
+        start = 0 if "no ranges" in fault else start
+        fields = {"content-length": len(blob) - start, "content-range": f"bytes {start}-{len(blob) - 1}/{len(blob)}"}
+        body = bytes(len(blob) - start) if "corrupt" in fault else blob[start : start + 100_000 if "cut" in fault else None]
+        return (503, {}, b"") if fault == "busy" else (206 if start else 200, fields, body)
+
+
+@contextlib.contextmanager
+def hub(node, *faults):
+    """Serves a Hub as docker.io, and behind front.test, which redirects to other repository names."""
+    mock = Hub(faults)
+    forward = lambda path, _: (302, {"location": f"{mock.url}/v2/vendor{path[3:]}"}, b"")
+    with server(mock.registry) as mock.url, server(mock.cdn) as mock.cdn_url, server(forward) as front:
+        node.run("config", "set", "images.upstreams", json.dumps([f"docker.io={mock.url}", f"front.test={front}", "up.test=http://127.0.0.1:5999"]))
+        yield mock
+
+
+def resolve(node, reference):
+    return call(node, node.ready, "GET", f"images/resolve?reference={quote(reference, safe='')}")
+
+
+def test_a_pull_resumes_after_interruptions(node, registry):
+    with hub(node, "cut", "busy", "cut", "cut, no ranges", "no ranges") as mock:
+        assert resolve(node, "resumed:1").status == 200
+        assert mock.offsets == [0, 100_000, 100_000, 200_000, 200_000]
+    assert registry.send("GET", f"docker.io/library/resumed/blobs/{digest(mock.layer)}").body == mock.layer
+    with hub(node, "cut", "corrupt"):
+        assert [resolve(node, "damaged:1").status for _ in range(2)] == [400, 200]
+
+
+def test_token_servers_redirects_and_the_names_of_docker_hub(node):
+    for host in ("docker.io", "front.test"):
+        piped(node, "user:password", "secret", "set", f"registry-{host}")
+    with hub(node) as mock:
+        assert resolve(node, "front.test/tool:1").status == 200 and mock.logins == {None}
+        pinned = digest(mock.manifest)
+        for name in ("tool", "index.docker.io/library/tool:1", f"docker.io/tool:1@{pinned}"):
+            assert [resolve(node, name).json[key] for key in ("repository", "digest")] == ["docker.io/library/tool", pinned]
+        assert mock.logins == {None, "Basic dXNlcjpwYXNzd29yZA=="}
+        assert resolve(node, f"tool:1@{digest(b'other')}").status == 400
+        assert "add unlisted.test to images.upstreams" in str(resolve(node, "unlisted.test/other").json)

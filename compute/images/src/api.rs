@@ -12,6 +12,7 @@ use stead_event::Timestamp;
 use stead_module::Failure;
 use stead_module::api::{
     Access, ApiError, Body, Endpoint, HeaderMap, Json, Query, Service, StatusCode, body, delete, get, post,
+    put,
 };
 use stead_module::auth::Caller;
 use stead_workload::Image;
@@ -34,6 +35,14 @@ struct ImageQuery {
     reference: String,
     /// Defaults to the node's.
     architecture: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct StoreQuery {
+    /// `REPOSITORY@DIGEST`, or for a manifest also `REPOSITORY:TAG`.
+    reference: String,
+    /// Links the blob of this repository, and ignores the body.
+    from: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -71,6 +80,8 @@ pub fn routes() -> Vec<Endpoint> {
         delete("/api/v1/images", tag, "Deletes a tag or a manifest", remove).access(Access::Authenticated).query::<ImageQuery>().status(204),
         get("/api/v1/images/resolve", tag, "Describes an image, and caches it if it is remote", resolve).access(Access::Authenticated).query::<ImageQuery>().json::<Image>(),
         get("/api/v1/images/blob", tag, "Reads the blob REPOSITORY@DIGEST", blob).access(Access::Authenticated).query::<ImageQuery>().bytes("application/octet-stream"),
+        put("/api/v1/images/blob", tag, "Stores the blob REPOSITORY@DIGEST", store_blob).access(Access::Authenticated).query::<StoreQuery>().takes_bytes().status(204),
+        put("/api/v1/images/manifest", tag, "Stores a manifest whose blobs exist, and returns its digest", store_manifest).access(Access::Authenticated).query::<StoreQuery>().takes_bytes().json::<String>(),
         post("/api/v1/images/build", tag, "Adds a tar archive to an image, and returns the new digest", build).access(Access::Authenticated).query::<BuildQuery>().takes_bytes().json::<String>(),
         post("/api/v1/images/gc", tag, "Removes unreferenced blobs", collect).reserved().query::<CollectQuery>().json::<ImageCollection>(),
     ]
@@ -143,6 +154,41 @@ async fn blob(
         [("content-type", "application/octet-stream")],
         Body::from_stream(images.stream(blob, None).await?),
     ))
+}
+
+async fn store_blob(
+    Service(images): Service<Images>,
+    caller: Caller,
+    Query(query): Query<StoreQuery>,
+    content: Body,
+) -> Result<StatusCode, ApiError> {
+    let mut content = Box::pin(body::stream(content));
+    let store = async {
+        let (repository, digest) = split(&query.reference)?;
+        crate::check_digest(digest)?;
+        if let Some(from) = &query.from {
+            return images.mount(&caller, repository, from, digest).await;
+        }
+        let mut upload = images.upload(&caller, repository)?;
+        upload.write(&mut content).await?;
+        upload.finish(Some(digest)).await.map(drop)
+    };
+    let stored = Box::pin(store).await;
+    body::drain(content).await;
+    stored.map(|()| StatusCode::NO_CONTENT).map_err(Images::to_api)
+}
+
+async fn store_manifest(
+    Service(images): Service<Images>,
+    caller: Caller,
+    Query(query): Query<StoreQuery>,
+    headers: HeaderMap,
+    content: Body,
+) -> Reply<String> {
+    let bytes = body::limited(&headers, content, crate::MAX_MANIFEST_BYTES).await?;
+    let (repository, version) = split(&query.reference)?;
+    let stored = images.put_manifest(&caller, repository, version, &bytes).await;
+    stored.map(|(digest, _)| Json(digest)).map_err(Images::to_api)
 }
 
 async fn build(

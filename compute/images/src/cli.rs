@@ -34,7 +34,7 @@ pub enum Action {
     },
     /// Create an image by adding files to another one
     #[command(
-        after_help = "Example:\n  stead image build blog:2 --from nginx:1 --copy public:/usr/share/nginx/html"
+        after_help = "Example:\n  stead image build blog:2 --from nginx:1 --copy public:/usr/share/nginx/html\n\n`stead job build` runs a Dockerfile."
     )]
     Build {
         /// The new image, as NAME:TAG

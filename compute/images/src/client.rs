@@ -1,6 +1,8 @@
 //! Image operations for commands, through the API.
 
-use futures::TryStreamExt;
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use http::Method;
 use http_body_util::BodyExt;
 use std::io::{self, Seek};
@@ -28,13 +30,59 @@ pub async fn pack(root: &Path, paths: Vec<(PathBuf, PathBuf)>, times: bool) -> R
     let (file, length) = blocking(pack)
         .await
         .map_err(|error| Failure::io("cannot pack the files", &error))?;
-    Ok((
-        client::streamed(ReaderStream::with_capacity(
-            tokio::fs::File::from_std(file),
-            1 << 20,
-        )),
-        length,
+    Ok((file_body(file), length))
+}
+
+fn file_body(file: std::fs::File) -> Body {
+    client::streamed(ReaderStream::with_capacity(
+        tokio::fs::File::from_std(file),
+        1 << 20,
     ))
+}
+
+fn blob_url(repository: &str, digest: &str) -> Url {
+    url("blob").with("reference", &format!("{repository}@{digest}"))
+}
+
+/// Downloads a blob.
+pub async fn read_blob(
+    client: &Client,
+    repository: &str,
+    digest: &str,
+) -> Result<BoxStream<'static, io::Result<Bytes>>, Failure> {
+    let request = client::request(Method::GET, blob_url(repository, digest), client::empty())?;
+    let content = client.send(request).await?.into_body().into_data_stream();
+    Ok(content
+        .map_err(|error| io::Error::other(error.to_string()))
+        .boxed())
+}
+
+/// Uploads the rest of a file as a blob. The node verifies the digest.
+pub async fn store_blob(
+    client: &Client,
+    repository: &str,
+    digest: &str,
+    file: std::fs::File,
+) -> Result<(), Failure> {
+    let request = client::request(Method::PUT, blob_url(repository, digest), file_body(file))?;
+    client.send(request).await.map(drop)
+}
+
+/// Adds a blob of the repository `from` to another one, without copying it.
+pub async fn link_blob(client: &Client, repository: &str, digest: &str, from: &str) -> Result<(), Failure> {
+    client
+        .call(Method::PUT, blob_url(repository, digest).with("from", from))
+        .await
+}
+
+/// Stores a manifest as `NAME:TAG`, and returns its digest.
+pub async fn store_manifest(
+    client: &Client,
+    tag: &str,
+    manifest: &serde_json::Value,
+) -> Result<String, Failure> {
+    let request = client::json_request(Method::PUT, url("manifest").with("reference", tag), manifest)?;
+    client::read(client.send(request).await?).await
 }
 
 /// Builds `tag` from a base image and `SOURCE:DESTINATION` copies below `root`. Returns the digest.
@@ -81,14 +129,7 @@ pub async fn pull(client: &Client, engine: &Engine, reference: &str) -> Result<I
         )
         .await?;
     for layer in image.layers.iter().filter(|layer| !engine.has_layer(layer)) {
-        let url = url("blob").with("reference", &format!("{}@{}", image.repository, layer.digest));
-        let response = client
-            .send(client::request(Method::GET, url, client::empty())?)
-            .await?;
-        let content = response
-            .into_body()
-            .into_data_stream()
-            .map_err(|error| io::Error::other(error.to_string()));
+        let content = read_blob(client, &image.repository, &layer.digest).await?;
         engine
             .add_layer(layer, content)
             .await

@@ -4,6 +4,7 @@
 
 mod api;
 mod build;
+mod built;
 mod cli;
 pub mod client;
 mod collect;
@@ -15,8 +16,10 @@ mod state;
 mod store;
 mod upstream;
 
+pub use built::{BUILD_KEY, BaseImage, local_name};
 pub use manifest::{Descriptor, INDEX, MAX_MANIFEST_BYTES};
 pub use reference::{check_digest, check_repository, oci_code};
+pub use resolve::Summary;
 pub use state::{Content, Manifest as ManifestInfo};
 pub use store::{Images, Upload};
 
@@ -56,7 +59,7 @@ stead_module::settings! {
     /// Container images.
     pub(crate) struct Settings in "images" {
         /// The registries that the cluster may pull from and cache ([registry.md](registry.md#pull-through-cache)).
-        live upstreams: Vec<String> = ["docker.io", "ghcr.io", "quay.io"].map(str::to_owned).into(), format("list of `HOST` or `HOST=URL`");
+        live upstreams: Vec<String> = upstream::DEFAULTS.map(str::to_owned).into(), format("list of `HOST` or `HOST=URL`");
         /// Image GC never harms a push that takes less than this.
         live gc_grace_seconds: u64 = 3600, range(1, 604_800);
     }

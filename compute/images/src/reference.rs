@@ -83,3 +83,10 @@ pub fn split(reference: &str) -> Result<(&str, &str), Failure> {
     let version = digest.unwrap_or(tag);
     check_version(version).map(|()| (name, version))
 }
+
+/// Splits a name into its registry, which may be empty, and its path.
+pub fn split_host(name: &str) -> (&str, &str) {
+    name.split_once('/')
+        .filter(|(host, _)| host.contains(['.', ':']) || *host == "localhost")
+        .unwrap_or(("", name))
+}

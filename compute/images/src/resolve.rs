@@ -2,7 +2,7 @@
 
 use crate::invalid;
 use crate::manifest::Document;
-use crate::reference::split;
+use crate::reference::{split, split_host};
 use crate::state::REPOSITORIES;
 use crate::store::{Images, not_found};
 use futures::future::BoxFuture;
@@ -24,6 +24,16 @@ pub struct Variant {
     pub configuration: Value,
 }
 
+/// What an image declares, for one architecture.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Summary {
+    /// The digest of its manifest.
+    pub digest: String,
+    /// The paths of its `VOLUME` instructions.
+    pub volumes: BTreeSet<String>,
+}
+
 fn texts(value: &Value) -> Vec<String> {
     value
         .as_array()
@@ -36,10 +46,7 @@ fn texts(value: &Value) -> Vec<String> {
 impl Images {
     /// A name means a cached upstream, else a repository of the cluster with or without its host, else Docker Hub.
     async fn repository_of(&self, name: &str) -> Result<String, Failure> {
-        let (host, path) = name
-            .split_once('/')
-            .filter(|(host, _)| host.contains(['.', ':']) || *host == "localhost")
-            .unwrap_or(("", name));
+        let (host, path) = split_host(name);
         let tables = self.tables().await?;
         let hub = format!(
             "docker.io/{}{path}",
@@ -47,7 +54,7 @@ impl Images {
         );
         let exists = |name: &str| tables.get(&REPOSITORIES, name).map(|row| row.is_some());
         Ok(match host {
-            "docker.io" => hub,
+            "docker.io" | "index.docker.io" | "registry-1.docker.io" | "registry.hub.docker.com" => hub,
             _ if self.upstream(name)?.is_some() || exists(name)? => name.to_owned(),
             _ if exists(path)? => path.to_owned(),
             "" if self.upstream(&hub)?.is_some() || exists(&hub)? => hub,
@@ -126,6 +133,32 @@ impl Images {
             ))),
             false => Ok(variants),
         }
+    }
+
+    /// Describes a reference for each architecture. It downloads no layers.
+    pub fn inspect<'a>(
+        &'a self,
+        caller: &'a Caller,
+        reference: &'a str,
+        architectures: &'a BTreeSet<String>,
+    ) -> BoxFuture<'a, Result<BTreeMap<String, Summary>, Failure>> {
+        let summarize = |Variant {
+                             digest,
+                             configuration,
+                             ..
+                         }| {
+            let volumes = configuration["config"]["Volumes"]
+                .as_object()
+                .into_iter()
+                .flatten();
+            let volumes = volumes.map(|(path, _)| path.clone()).collect();
+            let architecture = configuration["architecture"].as_str().unwrap_or_default();
+            (architecture.to_owned(), Summary { digest, volumes })
+        };
+        Box::pin(async move {
+            let variants = self.variants(caller, reference, architectures).await?;
+            Ok(variants.into_iter().map(summarize).collect())
+        })
     }
 
     /// Resolves a reference for each architecture, and caches its layers in the block store.

@@ -45,7 +45,7 @@ pub fn not_found(what: impl std::fmt::Display) -> Failure {
     Failure::new(NOT_FOUND, format!("{what} does not exist"))
 }
 
-fn check_content(expected: &str, actual: &str) -> Result<(), Failure> {
+pub fn check_content(expected: &str, actual: &str) -> Result<(), Failure> {
     (expected == actual).then_some(()).ok_or_else(|| {
         Failure::new(
             DIGEST_MISMATCH,
@@ -77,6 +77,11 @@ impl Upload {
             }
         }
         Ok(())
+    }
+
+    /// Whether the bytes so far have this digest.
+    pub(crate) fn matches(&self, digest: &str) -> bool {
+        digest == format!("sha256:{}", hex::encode(self.hash.clone().finalize()))
     }
 
     /// Stores the blob if it matches `digest`, and returns its link.

@@ -1,7 +1,7 @@
 //! Fetches manifests and blobs from other registries.
 
 use crate::manifest::{MAX_MANIFEST_BYTES, MEDIA_TYPES};
-use crate::store::{Images, not_found};
+use crate::store::{Images, Upload, not_found};
 use crate::{Settings, UPSTREAM};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures::StreamExt;
@@ -14,12 +14,24 @@ use std::time::Duration;
 use stead_accounts::Accounts;
 use stead_module::Failure;
 use stead_module::net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};
-use tokio::time::timeout;
+use stead_runtime::Backoff;
+use tokio::time::{sleep, timeout};
 use url::{Position, Url};
 
 /// The time limit for a response, and for each part of a blob.
 const TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_REDIRECTS: usize = 5;
+/// A blob's download ends after this many attempts in a row without progress.
+const MAX_ATTEMPTS: u32 = 6;
+const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(8));
+/// The default of `images.upstreams`.
+#[rustfmt::skip]
+pub const DEFAULTS: [&str; 21] = [
+    "docker.io", "ghcr.io", "quay.io", "lscr.io", "gcr.io", "mirror.gcr.io", "registry.k8s.io", "codeberg.org",
+    "code.forgejo.org", "data.forgejo.org", "docker.gitea.com", "docker.n8n.io", "docker.elastic.co", "public.ecr.aws",
+    "mcr.microsoft.com", "registry.gitlab.com", "nvcr.io", "cgr.dev", "registry.fedoraproject.org",
+    "registry.access.redhat.com", "registry.opensuse.org",
+];
 
 pub struct Upstream {
     /// The first segment of its repositories.
@@ -62,6 +74,51 @@ fn header<B>(response: &Response<B>, name: impl header::AsHeaderName) -> &str {
         .unwrap_or_default()
 }
 
+/// A parameter of a `WWW-Authenticate` challenge, with or without quotes.
+fn parameter<'a>(challenge: &'a str, name: &str) -> Option<&'a str> {
+    let (mut rest, separators) = (challenge.split_once(' ')?.1, [',', ' ']);
+    loop {
+        let (key, after) = rest.split_once('=')?;
+        let (value, after) = match after.strip_prefix('"') {
+            Some(quoted) => quoted.split_once('"')?,
+            None => after.split_once(separators).unwrap_or((after, "")),
+        };
+        if key.trim_matches(separators).eq_ignore_ascii_case(name) {
+            return Some(value);
+        }
+        rest = after;
+    }
+}
+
+/// Why a request has failed.
+struct Problem {
+    failure: Failure,
+    /// Another attempt can succeed.
+    is_temporary: bool,
+}
+
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Self {
+        Self {
+            failure,
+            is_temporary: true,
+        }
+    }
+}
+
+impl From<Problem> for Failure {
+    fn from(problem: Problem) -> Self {
+        problem.failure
+    }
+}
+
+fn permanent(failure: Failure) -> Problem {
+    Problem {
+        failure,
+        is_temporary: false,
+    }
+}
+
 impl Images {
     /// The upstream that a repository caches, if any.
     pub(crate) fn upstream(&self, repository: &str) -> Result<Option<Upstream>, Failure> {
@@ -74,14 +131,15 @@ impl Images {
         }))
     }
 
-    /// Follows redirects. Credentials go only to the first origin.
+    /// Follows redirects. Credentials go only to the first origin. Returns the last URL too.
     async fn send(
         &self,
         upstream: &Upstream,
         method: &Method,
         mut url: Url,
         authorization: Option<&str>,
-    ) -> Result<Response<Incoming>, Failure> {
+        offset: u64,
+    ) -> Result<(Url, Response<Incoming>), Failure> {
         let origin = url.origin();
         for _ in 0..=MAX_REDIRECTS {
             let mut endpoint =
@@ -96,6 +154,9 @@ impl Images {
             request = request
                 .header(header::ACCEPT, MEDIA_TYPES.join(", "))
                 .header(header::USER_AGENT, "stead");
+            if offset > 0 {
+                request = request.header(header::RANGE, format!("bytes={offset}-"));
+            }
             if let Some(value) = authorization.filter(|_| url.origin() == origin) {
                 request = request.header(header::AUTHORIZATION, value);
             }
@@ -108,7 +169,7 @@ impl Images {
                 .map_err(|_| upstream.failure("timeout"))?;
             let response = response.map_err(|error| upstream.failure(error))?;
             if !response.status().is_redirection() {
-                return Ok(response);
+                return Ok((url, response));
             }
             url = url
                 .join(header(&response, header::LOCATION))
@@ -124,63 +185,91 @@ impl Images {
         body.map_err(|error| upstream.failure(error))
     }
 
-    /// Answers a Basic or Bearer challenge, with the credentials in the secret `registry-HOST` if it exists.
+    /// Answers the Basic or Bearer challenge of the server at `url`. Only the upstream itself, and the token server that
+    /// it names, get the credentials in the secret `registry-HOST`.
     async fn authorization(
         &self,
         upstream: &Upstream,
+        url: &Url,
         challenge: &str,
         path: &str,
     ) -> Result<Option<String>, Failure> {
         let accounts = self.host.registry().service::<Accounts>();
-        let credentials = accounts.and_then(|accounts| {
-            accounts
-                .secret(&self.system, None, &format!("registry-{}", upstream.name))
-                .ok()
-        });
+        let credentials = accounts
+            .filter(|_| url.origin() == upstream.url.origin())
+            .and_then(|accounts| {
+                accounts
+                    .secret(&self.system, None, &format!("registry-{}", upstream.name))
+                    .ok()
+            });
         let basic = credentials.map(|text| format!("Basic {}", BASE64_STANDARD.encode(text.trim())));
-        let parameter = |name: &str| challenge.split_once(&format!("{name}=\""))?.1.split('"').next();
-        let Some(realm) = parameter("realm").filter(|_| challenge.to_ascii_lowercase().starts_with("bearer"))
+        let Some(realm) =
+            parameter(challenge, "realm").filter(|_| challenge.to_ascii_lowercase().starts_with("bearer"))
         else {
             return Ok(basic);
         };
-        let mut url = Url::parse(realm).map_err(|error| upstream.failure(error))?;
+        let mut url = url.join(realm).map_err(|error| upstream.failure(error))?;
+        // A registry that forwards to another one may have another name for the repository there.
+        let scope = parameter(challenge, "scope").filter(|scope| scope.ends_with(":pull"));
         url.query_pairs_mut()
-            .extend_pairs(parameter("service").map(|service| ("service", service)))
-            .append_pair("scope", &format!("repository:{path}:pull"));
-        let response = self.send(upstream, &Method::GET, url, basic.as_deref()).await?;
+            .extend_pairs(parameter(challenge, "service").map(|service| ("service", service)))
+            .append_pair("scope", scope.unwrap_or(&format!("repository:{path}:pull")));
+        let (_, response) = self
+            .send(upstream, &Method::GET, url, basic.as_deref(), 0)
+            .await?;
+        if response.status().is_server_error() {
+            return Err(upstream.failure(format_args!("its token server returned {}", response.status())));
+        }
         let answer: Value = serde_json::from_slice(&self.read(upstream, response).await?).unwrap_or_default();
-        Ok(answer["token"]
-            .as_str()
-            .or(answer["access_token"].as_str())
+        let mut tokens = ["token", "access_token"]
+            .into_iter()
+            .filter_map(|key| answer[key].as_str());
+        Ok(tokens
+            .find(|token| !token.is_empty())
             .map(|token| format!("Bearer {token}")))
     }
 
+    /// Requests `manifests/VERSION` or `blobs/DIGEST`, from `offset` if the server supports ranges.
     fn get<'a>(
         &'a self,
         upstream: &'a Upstream,
         method: Method,
         repository: &'a str,
-        kind: &'a str,
-        version: &'a str,
-    ) -> BoxFuture<'a, Result<Response<Incoming>, Failure>> {
+        (kind, version): (&'a str, &'a str),
+        offset: u64,
+    ) -> BoxFuture<'a, Result<Response<Incoming>, Problem>> {
         Box::pin(async move {
             let path = &repository[upstream.name.len() + 1..];
             let url = upstream
                 .url
                 .join(&format!("/v2/{path}/{kind}/{version}"))
                 .map_err(|error| upstream.failure(error))?;
-            let mut response = self.send(upstream, &method, url.clone(), None).await?;
-            if response.status() == StatusCode::UNAUTHORIZED {
+            let (mut url, mut response) = self.send(upstream, &method, url, None, offset).await?;
+            // The upstream may ask for a token, and then redirect to a registry that asks for its own.
+            let mut answered = Vec::new();
+            while response.status() == StatusCode::UNAUTHORIZED
+                && answered.len() < 2
+                && !answered.contains(&url.origin())
+            {
+                answered.push(url.origin());
                 let challenge = header(&response, header::WWW_AUTHENTICATE).to_owned();
-                let authorization = self.authorization(upstream, &challenge, path).await?;
-                response = self
-                    .send(upstream, &method, url, authorization.as_deref())
+                let authorization = self.authorization(upstream, &url, &challenge, path).await?;
+                (url, response) = self
+                    .send(upstream, &method, url, authorization.as_deref(), offset)
                     .await?;
             }
+            let failure = upstream.failure(format_args!("{path} returned {}", response.status()));
             match response.status() {
                 StatusCode::OK => Ok(response),
-                StatusCode::NOT_FOUND => Err(not_found(format_args!("{version} of {repository}"))),
-                status => Err(upstream.failure(format_args!("{path} returned {status}"))),
+                StatusCode::PARTIAL_CONTENT if header(&response, header::CONTENT_RANGE).starts_with(&format!("bytes {offset}-")) => Ok(response),
+                StatusCode::NOT_FOUND => Err(permanent(not_found(format_args!("{version} of {repository}")))),
+                StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(permanent(failure.next(format!(
+                    "check the image's name; for a private image, store USER:PASSWORD in the secret registry-{}",
+                    upstream.name
+                )))),
+                StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => Err(failure.into()),
+                status if status.is_server_error() => Err(failure.into()),
+                _ => Err(permanent(failure)),
             }
         })
     }
@@ -196,7 +285,7 @@ impl Images {
         if let Some(cached) = cached
             && header(
                 &self
-                    .get(upstream, Method::HEAD, repository, "manifests", version)
+                    .get(upstream, Method::HEAD, repository, ("manifests", version), 0)
                     .await?,
                 "docker-content-digest",
             ) == cached
@@ -206,7 +295,7 @@ impl Images {
         let bytes = self
             .read(
                 upstream,
-                self.get(upstream, Method::GET, repository, "manifests", version)
+                self.get(upstream, Method::GET, repository, ("manifests", version), 0)
                     .await?,
             )
             .await?;
@@ -215,23 +304,66 @@ impl Images {
             .map(drop)
     }
 
+    /// Appends the rest of a blob to `upload`.
+    async fn download(
+        &self,
+        upstream: &Upstream,
+        repository: &str,
+        digest: &str,
+        upload: &mut Upload,
+    ) -> Result<(), Problem> {
+        let response = self
+            .get(upstream, Method::GET, repository, ("blobs", digest), upload.size)
+            .await?;
+        // A server without ranges starts again.
+        let mut repeated = if response.status() == StatusCode::OK {
+            upload.size
+        } else {
+            0
+        };
+        let mut content = response.into_body().into_data_stream();
+        while let Some(part) = timeout(TIMEOUT, content.next())
+            .await
+            .map_err(|_| upstream.failure("timeout"))?
+        {
+            let mut part = part
+                .map_err(|error| upstream.failure(format_args!("the download was interrupted: {error}")))?;
+            repeated -= part.split_to(repeated.min(part.len() as u64) as usize).len() as u64;
+            let part = futures::stream::iter([Ok::<_, std::convert::Infallible>(part)]);
+            upload.write(part).await.map_err(permanent)?;
+        }
+        Ok(())
+    }
+
+    /// Downloads and verifies a blob. After an interruption, it continues where it stopped.
     pub(crate) async fn fetch_blob(
         &self,
         upstream: &Upstream,
         repository: &str,
         digest: &str,
     ) -> Result<(), Failure> {
-        let mut content = self
-            .get(upstream, Method::GET, repository, "blobs", digest)
-            .await?
-            .into_body()
-            .into_data_stream();
-        let mut upload = self.start_upload(&self.system, repository);
-        while let Some(part) = timeout(TIMEOUT, content.next())
-            .await
-            .map_err(|_| upstream.failure("timeout"))?
+        let (mut upload, mut attempts, mut received) = (self.start_upload(&self.system, repository), 0, 0);
+        while let Err(Problem {
+            failure,
+            is_temporary,
+        }) = Box::pin(self.download(upstream, repository, digest, &mut upload)).await
         {
-            upload.write(futures::stream::iter([part])).await?;
+            if upload.matches(digest) {
+                break;
+            }
+            attempts = if upload.size > received { 1 } else { attempts + 1 };
+            received = upload.size;
+            if !is_temporary || attempts >= MAX_ATTEMPTS {
+                return Err(failure);
+            }
+            tracing::info!(
+                repository,
+                digest,
+                received,
+                error = failure.message,
+                "retrying a download"
+            );
+            sleep(RETRY.delay(attempts, &self.host.context().rng)).await;
         }
         upload.finish(Some(digest)).await.map(drop)
     }
