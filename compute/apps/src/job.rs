@@ -53,6 +53,11 @@ pub enum Action {
         after_help = "Example:\n  stead job run --count 20 encoder:1 sh -c 'encode part-$STEAD_JOB_INDEX'"
     )]
     Run(RunOptions),
+    /// Build an image from a Dockerfile, in a job
+    #[command(
+        after_help = "Example:\n  stead job build blog:2 . --build-arg VERSION=2\n\nA node that runs apps needs the package buildah."
+    )]
+    Build(Box<stead_builds::cli::BuildOptions>),
     /// List the running and recent jobs
     #[command(visible_alias = "list", after_help = "Example:\n  stead job ls")]
     Ls,
@@ -116,6 +121,7 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
     let remote = Remote::connect(global, Kind::Job).await?;
     match action {
         Action::Run(options) => submit(&remote, options).await?,
+        Action::Build(options) => Box::pin(stead_builds::cli::run(global, *options)).await?,
         Action::Ls => remote.list().await?,
         Action::Show { name } => remote.show(&name).await?,
         Action::Logs { name, options } => remote.logs(&name, None, &options).await?,

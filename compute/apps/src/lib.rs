@@ -8,7 +8,7 @@ pub use app::deploy;
 use clap::Subcommand;
 use stead_cli::{Commands, Global};
 use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, Requirement, async_trait};
-use stead_scheduler::{CONSOLE_SCRIPT, Driver, Scheduler, api};
+use stead_scheduler::{CONSOLE_SCRIPT, Driver, Launch, Scheduler, api};
 use stead_workload::Kind;
 
 #[derive(Subcommand)]
@@ -31,20 +31,31 @@ async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     }
 }
 
-struct Containers;
+const PROGRAMS: [(&str, &str); 3] = [
+    // Debian 12 has it in the first package, and Debian 13 in the second.
+    ("qemu-storage-daemon", "qemu-system-common"),
+    ("qemu-storage-daemon", "qemu-utils"),
+    ("mkfs.ext4", "e2fsprogs"),
+];
 
+struct Containers(Host);
+
+#[async_trait]
 impl Driver for Containers {
     fn module(&self) -> &'static str {
         Kind::App.module()
     }
 
     fn programs(&self) -> Vec<(&'static str, &'static str)> {
-        vec![
-            // Debian 12 has it in the first package, and Debian 13 in the second.
-            ("qemu-storage-daemon", "qemu-system-common"),
-            ("qemu-storage-daemon", "qemu-utils"),
-            ("mkfs.ext4", "e2fsprogs"),
-        ]
+        PROGRAMS.into()
+    }
+
+    async fn command(&self, launch: Launch<'_>) -> std::io::Result<stead_builds::Command> {
+        let container = launch.container;
+        match &container.options().build {
+            Some(job) => stead_builds::command(&self.0, job, launch),
+            None => container.prepare(&launch.setup).await,
+        }
     }
 }
 
@@ -63,8 +74,9 @@ impl Module for AppsModule {
             ))
             .needs_keys()
             .declare(Requirement::Root)
-            .declare(stead_scheduler::required_programs(Some(Containers.programs())))
+            .declare(stead_scheduler::required_programs(Some(PROGRAMS.into())))
             .routes([Kind::App, Kind::Job].into_iter().flat_map(api::routes))
+            .routes(stead_builds::routes())
             .declare(Commands::new(run))
             .declare(ConsolePage {
                 title: "Apps",
@@ -75,6 +87,6 @@ impl Module for AppsModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        Scheduler::add_driver(host, Containers)
+        Scheduler::add_driver(host, Containers(host.clone()))
     }
 }
