@@ -32,6 +32,11 @@ pub fn is_builtin(step: &Step) -> bool {
     step.image.starts_with("stead/")
 }
 
+/// Whether it changes images or apps.
+pub fn publishes(step: &Step) -> bool {
+    ["stead/image", "stead/deploy"].contains(&step.image.as_str())
+}
+
 pub fn check(step: &Step) -> Result<(), String> {
     let known = || STEPS.map(|(name, ..)| name).join(", ");
     let (_, required, optional) = STEPS
@@ -104,7 +109,7 @@ fn merge(source: &Path, target: &std::fs::File) -> io::Result<()> {
 
 impl Runner<'_> {
     fn bucket(&self) -> String {
-        format!("ci-{}", self.assignment.pipeline.name)
+        format!("ci-{}", self.run.assignment.pipeline.name)
     }
 
     fn object(&self, key: &str) -> Url {
@@ -124,7 +129,7 @@ impl Runner<'_> {
             Err(failure) if !failure.is(codes::BUCKET_EXISTS) => return Err(failure),
             _ => {}
         }
-        let (body, length) = pack(&self.workspace, paths, true).await?;
+        let (body, length) = pack(&self.run.workspace, paths, true).await?;
         client
             .send(client::request(Method::PUT, self.object(key), body)?)
             .await?;
@@ -152,12 +157,13 @@ impl Runner<'_> {
         }
         // Beside the workspace, where no step can change it while it is unpacked.
         let parent = self
+            .run
             .workspace
             .parent()
-            .filter(|_| self.assignment.network.is_some())
-            .unwrap_or(&self.workspace)
+            .filter(|_| self.run.assignment.network.is_some())
+            .unwrap_or(&self.run.workspace)
             .to_owned();
-        let workspace = self.workspace.clone();
+        let workspace = self.run.workspace.clone();
         let unpack = move || {
             let scratch = tempfile::tempdir_in(parent)?;
             file.rewind()?;
@@ -174,7 +180,7 @@ impl Runner<'_> {
         let mut hash = ring::digest::Context::new(&ring::digest::SHA256);
         for file in files {
             hash.update(
-                archive::read_text(&self.workspace, file.as_ref(), 16 << 20)
+                archive::read_text(&self.run.workspace, file.as_ref(), 16 << 20)
                     .map_err(|error| Failure::io(file, &error))?
                     .as_bytes(),
             );
@@ -188,7 +194,7 @@ impl Runner<'_> {
     }
 
     fn require_app(&self, app: &str) -> Result<(), Failure> {
-        let pipeline = &self.assignment.pipeline;
+        let pipeline = &self.run.assignment.pipeline;
         let is_granted = pipeline.trusted || pipeline.apps.iter().any(|granted| granted == app);
         is_granted.then_some(()).ok_or_else(|| {
             failed(format!(
@@ -205,12 +211,15 @@ impl Runner<'_> {
         variables: &BTreeMap<String, String>,
     ) -> Result<String, Failure> {
         self.require_app(app)?;
-        let (pipeline, path) = (&self.assignment.pipeline, self.workspace.join(relative(file)?));
+        let (pipeline, path) = (
+            &self.run.assignment.pipeline,
+            self.run.workspace.join(relative(file)?),
+        );
         let read = |path: &Path| {
             let inside = path
-                .strip_prefix(&self.workspace)
+                .strip_prefix(&self.run.workspace)
                 .map_err(|_| format!("{} is outside the workspace", path.display()))?;
-            match archive::read_text(&self.workspace, inside, MAX_FILE_BYTES as u64) {
+            match archive::read_text(&self.run.workspace, inside, MAX_FILE_BYTES as u64) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
                 text => text
                     .map(Some)
@@ -218,7 +227,7 @@ impl Runner<'_> {
             }
         };
         let source = Source {
-            directory: path.parent().unwrap_or(&self.workspace),
+            directory: path.parent().unwrap_or(&self.run.workspace),
             overrides: &[],
             name: Some(app),
             variables: variables.clone(),
@@ -231,7 +240,7 @@ impl Runner<'_> {
         project
             .warnings
             .iter()
-            .for_each(|warning| self.printer.line(&step.name, &format!("warning: {warning}")));
+            .for_each(|warning| self.print(step, &format!("warning: {warning}")));
         let mut secrets = project.spec.services.values().flat_map(|one| one.task.secrets());
         let refused = project.spec.privilege(app).or_else(|| {
             secrets
@@ -243,9 +252,13 @@ impl Runner<'_> {
                 "the pipeline may not deploy {app}, because {reason}"
             )));
         }
-        stead_apps::deploy(&Remote::connect(self.global, Kind::App).await?, &project, false)
-            .await
-            .map(|()| format!("deployed {app}"))
+        stead_apps::deploy(
+            &Remote::connect(self.run.global, Kind::App).await?,
+            &project,
+            false,
+        )
+        .await
+        .map(|()| format!("deployed {app}"))
     }
 
     pub async fn run_builtin(
@@ -253,6 +266,14 @@ impl Runner<'_> {
         step: &Step,
         variables: &BTreeMap<String, String>,
     ) -> Result<(), Failure> {
+        // A fork must not change what later runs restore, nor read what they have stored.
+        if self.run.assignment.trigger.is_fork() {
+            self.print(
+                step,
+                "skipped, because a fork has no access to the pipeline's bucket",
+            );
+            return Ok(());
+        }
         let setting = |name: &str| {
             variables
                 .get(&format!("PLUGIN_{}", name.to_uppercase()))
@@ -270,7 +291,7 @@ impl Runner<'_> {
                 .map(|path| Ok((relative(path)?, relative(path)?)))
                 .collect::<Result<Vec<_>, Failure>>()
         };
-        let client = find(self.global, Needs::Node).await?;
+        let client = find(self.run.global, Needs::Node).await?;
         let outcome = match step.image.trim_start_matches("stead/") {
             "restore-cache" => {
                 self.restore(&client, &self.cache_key(setting("key"), &list("checksum"))?)
@@ -287,7 +308,11 @@ impl Runner<'_> {
             "artifacts" => {
                 self.upload(
                     &client,
-                    &format!("artifacts/{}/{}.tar", self.assignment.number, step.name),
+                    &format!(
+                        "artifacts/{}/{}.tar",
+                        self.run.assignment.number,
+                        self.label(step)
+                    ),
                     paths()?,
                 )
                 .await?
@@ -299,7 +324,7 @@ impl Runner<'_> {
                     setting("tag"),
                     build(
                         &client,
-                        &self.workspace,
+                        &self.run.workspace,
                         setting("from"),
                         &list("copy"),
                         setting("tag")
@@ -319,7 +344,7 @@ impl Runner<'_> {
                 .await?
             }
         };
-        self.printer.line(&step.name, &outcome);
+        self.print(step, &outcome);
         Ok(())
     }
 }

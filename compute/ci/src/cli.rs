@@ -1,35 +1,19 @@
 //! `stead ci`.
 
 use crate::api::PipelineWebhook;
-use crate::driver::Assignment;
-use crate::output::Printer;
-use crate::runner::{Runner, failed};
+use crate::run::run_here;
 use crate::state::Pipeline;
-use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::{Args, Subcommand};
 use http::Method;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
-use stead_cli::client::{self, Url};
+use std::path::PathBuf;
+use stead_cli::Global;
+use stead_cli::client::{self, Client, Url};
 use stead_cli::output::{self, report};
-use stead_cli::{Global, read_text};
-use stead_compose::{MAX_FILE_BYTES, pipeline};
-use stead_engine::{archive, programs};
-use stead_module::codes;
 use stead_module::failure::{self, Failure};
 use stead_scheduler::cli::{LogOptions, Remote, table};
 use stead_workload::Kind;
 use stead_workload::units::parse_millis;
-
-const DEFAULT_FILES: [&str; 5] = [
-    ".stead-ci.yml",
-    ".woodpecker.yml",
-    ".woodpecker.yaml",
-    ".drone.yml",
-    ".drone.yaml",
-];
-const LOCAL_TIMEOUT_SECS: u64 = 86_400;
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -44,26 +28,35 @@ pub enum Command {
 #[derive(Args)]
 pub struct RunOptions {
     /// Run this registered pipeline on the cluster, instead of the current directory's here
-    #[arg(long, conflicts_with_all = ["file", "direct", "secret", "event"])]
+    #[arg(long, conflicts_with_all = ["file", "direct", "secret", "event", "cron", "dry_run"])]
     pipeline: Option<String>,
     /// Do not wait for the run on the cluster
     #[arg(short, long, requires = "pipeline")]
     detach: bool,
-    /// The pipeline's file [default: .stead-ci.yml, .woodpecker.yml or .drone.yml]
+    /// The pipeline's file or folder [default: .stead-ci.yml, .woodpecker.yml, .drone.yml or .woodpecker/]
     #[arg(short, long)]
-    file: Option<PathBuf>,
+    pub file: Option<PathBuf>,
     /// Run the commands without containers, as the current user
     #[arg(long)]
-    direct: bool,
+    pub direct: bool,
     /// Provide a secret from the environment variable of this name in upper case
     #[arg(long, value_name = "NAME")]
-    secret: Vec<String>,
+    pub secret: Vec<String>,
     /// The event that `when` conditions see
-    #[arg(long, default_value = "manual", value_parser = ["manual", "push"])]
-    event: String,
+    #[arg(long, default_value = "manual", value_parser = ["manual", "push", "tag", "pull_request", "cron"])]
+    pub event: String,
+    /// The branch or tag, as refs/heads/BRANCH or refs/tags/TAG; here, only conditions and variables see it
+    #[arg(long = "ref", value_name = "REF")]
+    pub reference: Option<String>,
+    /// The schedule's name that `when` conditions see
+    #[arg(long, value_name = "NAME")]
+    pub cron: Option<String>,
+    /// Check the files, and list the steps that would run
+    #[arg(long)]
+    pub dry_run: bool,
     /// The file with which a node starts a run
     #[arg(long, hide = true)]
-    assignment: Option<PathBuf>,
+    pub assignment: Option<PathBuf>,
 }
 
 #[derive(Args)]
@@ -76,7 +69,7 @@ pub struct AddOptions {
     /// The branch whose pushes start runs
     #[arg(long, default_value = "main")]
     branch: String,
-    /// The pipeline's file in the repository [default: .stead-ci.yml, .woodpecker.yml or .drone.yml]
+    /// The pipeline's file or folder [default: .stead-ci.yml, .woodpecker.yml, .drone.yml or .woodpecker/]
     #[arg(long)]
     file: Option<String>,
     /// A secret of the cluster with USER:TOKEN, for cloning over HTTPS
@@ -94,6 +87,40 @@ pub struct AddOptions {
     /// The time limit of a run
     #[arg(long, default_value = "1h", value_parser = parse_millis)]
     timeout: u64,
+    /// Also build the branches that match, such as 'release/*'
+    #[arg(long, value_name = "PATTERN")]
+    branches: Vec<String>,
+    /// Build the tags that match, such as 'v*'
+    #[arg(long, value_name = "PATTERN")]
+    tags: Vec<String>,
+    /// Build pull requests from the repository's own branches
+    #[arg(long)]
+    pull_requests: bool,
+    /// Also build pull requests from forks, without any grants, in the images that match, such as 'node:*'
+    #[arg(long, value_name = "PATTERN")]
+    fork_image: Vec<String>,
+    /// Build the branch on a schedule, such as 'nightly=0 3 * * *'
+    #[arg(long, value_name = "NAME=EXPRESSION", value_parser = parse_schedule)]
+    cron: Vec<(String, String)>,
+    /// The time zone of the schedules, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE")]
+    time_zone: Option<String>,
+    /// Clone the repository's submodules
+    #[arg(long)]
+    submodules: bool,
+    /// A secret of the cluster with a token of the forge, for commit statuses
+    #[arg(long, value_name = "SECRET")]
+    status_token: Option<String>,
+    /// The forge's API, such as https://git.example.org/api/v1 [default: from --repo]
+    #[arg(long, value_name = "URL")]
+    forge_api: Option<String>,
+}
+
+fn parse_schedule(text: &str) -> Result<(String, String), &'static str> {
+    let (name, expression) = text
+        .split_once('=')
+        .ok_or("expected a name and an expression, such as 'nightly=0 3 * * *'")?;
+    Ok((name.trim().into(), expression.trim().into()))
 }
 
 #[derive(Subcommand)]
@@ -105,7 +132,7 @@ pub enum Action {
     #[command(
         after_help = "Example:\n  stead ci add blog --repo https://git.example.org/blog.git --app blog"
     )]
-    Add(AddOptions),
+    Add(Box<AddOptions>),
     /// List the registered pipelines
     #[command(after_help = "Example:\n  stead ci pipelines")]
     Pipelines,
@@ -134,282 +161,132 @@ pub enum Action {
     },
 }
 
-async fn git(workspace: &Path, arguments: &[&str]) -> String {
-    // A local directory need not be a repository.
-    programs::output(programs::command("git", arguments).current_dir(workspace), "")
-        .await
-        .unwrap_or_default()
+fn pipelines() -> Url {
+    Url::new("/api/v1/pipelines")
 }
 
-async fn clone(assignment: &Assignment, workspace: &Path) -> Result<(), Failure> {
-    let (pipeline, unusable) = (&assignment.pipeline, |error| {
-        Failure::io("cannot clone the repository", &error)
-    });
-    stead_engine::ignore_missing(std::fs::remove_dir_all(workspace)).map_err(unusable)?;
-    let mut command = tokio::process::Command::new("git");
-    command
-        .args([
-            "clone",
-            "--quiet",
-            "--single-branch",
-            "--branch",
-            &pipeline.branch,
-            "--",
-            &pipeline.repository,
-        ])
-        .arg(workspace);
-    if let Some(credentials) = pipeline
-        .credentials
-        .as_ref()
-        .and_then(|name| assignment.secrets.get(name))
-    {
-        let header = format!(
-            "Authorization: Basic {}",
-            BASE64_STANDARD.encode(credentials.trim())
-        );
-        command.envs([
-            ("GIT_CONFIG_COUNT", "1"),
-            ("GIT_CONFIG_KEY_0", "http.extraHeader"),
-            ("GIT_CONFIG_VALUE_0", &header),
-        ]);
-    }
-    let status = tokio::time::timeout(
-        Duration::from_secs(pipeline.timeout_secs),
-        command
-            .env("GIT_TERMINAL_PROMPT", "0")
-            .kill_on_drop(true)
-            .status(),
-    )
-    .await;
-    if !status
-        .map_err(|elapsed| unusable(elapsed.into()))?
-        .map_err(unusable)?
-        .success()
-    {
-        return Err(failed(format!(
-            "cannot clone branch {} of {}",
-            pipeline.branch, pipeline.repository
-        )));
-    }
-    // The node's umask is private, but images may run as any user.
-    programs::run("chmod", &[&"-R", &"a+rwX", &workspace])
-        .await
-        .map(drop)
-        .map_err(unusable)
-}
-
-fn local_assignment(options: &RunOptions, workspace: &Path) -> Result<Assignment, Failure> {
-    let secret = |name: &String| {
-        let variable = name.to_uppercase().replace(['-', '.'], "_");
-        Ok((
-            name.clone(),
-            std::env::var(&variable)
-                .map_err(|_| Failure::usage(format!("the variable {variable} is not set")))?,
-        ))
-    };
-    let directory = workspace
-        .file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .to_lowercase();
-    let name = format!(
-        "{:.40}",
-        directory.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
-    )
-    .trim_end_matches('-')
-    .to_owned();
-    Ok(Assignment {
-        pipeline: Pipeline {
-            name,
-            secrets: options.secret.clone(),
-            trusted: true,
-            timeout_secs: LOCAL_TIMEOUT_SECS,
-            ..Pipeline::default()
-        },
-        secrets: options
-            .secret
-            .iter()
-            .map(secret)
-            .collect::<Result<_, Failure>>()?,
-        event: options.event.clone(),
-        engine: std::env::home_dir()
-            .unwrap_or_default()
-            .join(".cache/stead/containers"),
-        id: format!("local-{}", std::process::id()),
-        resolver: std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default(),
-        ..Assignment::default()
-    })
-}
-
-async fn run_here(global: &Global, options: RunOptions) -> Result<(), Failure> {
-    let (assignment, workspace) = match &options.assignment {
-        Some(file) => {
-            let assignment = serde_json::from_str(&read_text(file, 8 << 20)?)
-                .map_err(|_| Failure::usage("invalid assignment"))?;
-            clone(&assignment, &file.with_file_name("workspace")).await?;
-            (assignment, file.with_file_name("workspace"))
+/// Refuses a node that would ignore newer settings. Such a node lacks the route that shows a pipeline.
+async fn require_options(client: &Client, name: &str) -> Result<(), Failure> {
+    match client.call(Method::GET, pipelines().segment(name)).await {
+        Err(failure) if !failure.is(stead_scheduler::NOT_FOUND) => {
+            Err(failure
+                .next("check that the node runs `ci`, and upgrade it if it is older than this program"))
         }
-        None => {
-            let workspace =
-                std::env::current_dir().map_err(|error| Failure::io("the current directory", &error))?;
-            (local_assignment(&options, &workspace)?, workspace)
-        }
-    };
-    let named = options
-        .file
-        .clone()
-        .or(assignment.pipeline.file.clone().map(PathBuf::from));
-    let file = named.or(DEFAULT_FILES
-        .iter()
-        .map(PathBuf::from)
-        .find(|file| workspace.join(file).exists()));
-    let file = file.ok_or_else(|| {
-        Failure::usage(format!(
-            "there is no pipeline file; tried {}",
-            DEFAULT_FILES.join(", ")
-        ))
-    })?;
-    let text = match options.assignment {
-        Some(_) => archive::read_text(&workspace, &file, MAX_FILE_BYTES as u64)
-            .map_err(|error| Failure::io(file.display(), &error))?,
-        None => read_text(&file, MAX_FILE_BYTES)?,
-    };
-    let (branch, commit) = (
-        git(&workspace, &["branch", "--show-current"]).await,
-        git(&workspace, &["rev-parse", "HEAD"]).await,
-    );
-    let (number, mut variables) = (
-        assignment.number.to_string(),
-        BTreeMap::from([("CI".to_owned(), "true".to_owned())]),
-    );
-    let facts = [
-        ("CI_COMMIT_SHA DRONE_COMMIT_SHA", &commit),
-        ("CI_COMMIT_BRANCH DRONE_BRANCH", &branch),
-        ("CI_PIPELINE_NUMBER DRONE_BUILD_NUMBER", &number),
-        ("CI_PIPELINE_EVENT DRONE_BUILD_EVENT", &assignment.event),
-        ("CI_REPO_NAME DRONE_REPO_NAME", &assignment.pipeline.name),
-    ];
-    variables.extend(
-        facts
-            .iter()
-            .flat_map(|(names, value)| names.split(' ').map(|name| (name.to_owned(), value.to_string()))),
-    );
-    let invalid = |problem| {
-        Failure::new(codes::INVALID, format!("{}: {problem}", file.display()))
-            .next("correct the file; no step has run")
-    };
-    let (pipeline, printer) = (
-        pipeline::parse(&text, &variables).map_err(invalid)?,
-        Printer::new(assignment.secrets.values(), global.json),
-    );
-    if !commit.is_empty() {
-        printer.line("pipeline", &format!("commit {commit:.12} on {branch}"));
+        _ => Ok(()),
     }
-    let deadline = Duration::from_secs(assignment.pipeline.timeout_secs);
-    let runner = Runner {
+}
+
+async fn add(global: &Global, options: AddOptions) -> Result<(), Failure> {
+    let (name, cron) = (options.name, BTreeMap::from_iter(options.cron.iter().cloned()));
+    if cron.len() < options.cron.len() {
+        return Err(Failure::usage("each --cron needs its own name"));
+    }
+    let pipeline = Pipeline {
+        name: name.clone(),
+        repository: options.repo,
+        branch: options.branch,
+        file: options.file,
+        credentials: options.credentials,
+        secrets: options.secret,
+        apps: options.app,
+        trusted: options.trusted,
+        timeout_secs: options.timeout / 1000,
+        branches: options.branches,
+        tags: options.tags,
+        pull_requests: options.pull_requests,
+        fork_images: options.fork_image,
+        cron,
+        time_zone: options.time_zone,
+        submodules: options.submodules,
+        status_token: options.status_token,
+        forge_api: options.forge_api,
+    };
+    let client = Remote::connect(global, Kind::Run).await?.client;
+    if pipeline.has_options() {
+        require_options(&client, &name).await?;
+    }
+    let response = client
+        .send(client::json_request(
+            Method::PUT,
+            pipelines().segment(&name),
+            &pipeline,
+        )?)
+        .await?;
+    let events = if pipeline.pull_requests {
+        "push and pull request"
+    } else {
+        "push"
+    };
+    report(
         global,
-        assignment,
-        workspace,
-        branch,
-        variables,
-        direct: options.direct,
-        printer,
-        containers: Default::default(),
+        client::read(response).await?,
+        |PipelineWebhook { path, secret }| {
+            output::line(format_args!(
+                "saved pipeline {name}; add this JSON {events} webhook to the repository"
+            ));
+            output::line(format_args!(
+                "  URL:    the address of a node's API, followed by {path}"
+            ));
+            output::line(format_args!("  Secret: {secret}"));
+        },
+    );
+    Ok(())
+}
+
+fn print_pipelines(all: Vec<Pipeline>) {
+    let row = |one: Pipeline| {
+        let mut others = one.branches;
+        others.extend(one.tags.iter().map(|pattern| format!("tags {pattern}")));
+        others.extend(one.pull_requests.then(|| "pull requests".into()));
+        others.extend(one.fork_images.first().map(|_| "forks".into()));
+        others.extend(one.cron.keys().map(|name| format!("cron {name}")));
+        let apps = if one.trusted {
+            "all (trusted)".into()
+        } else {
+            one.apps.join(" ")
+        };
+        vec![
+            one.name,
+            one.repository,
+            one.branch,
+            apps,
+            one.secrets.join(" "),
+            others.join(", "),
+        ]
     };
-    runner.run(&pipeline, deadline).await
+    let columns = [
+        "Pipeline",
+        "Repository",
+        "Branch",
+        "Apps",
+        "Secrets",
+        "Also builds",
+    ];
+    table(&columns, "no pipelines", all.into_iter().map(row));
 }
 
 pub async fn run(global: &Global, Command::Ci(action): Command) -> Result<u8, Failure> {
-    let (connect, pipelines) = (
-        || Remote::connect(global, Kind::Run),
-        || Url::new("/api/v1/pipelines"),
-    );
+    let connect = || Remote::connect(global, Kind::Run);
     match action {
         Action::Run(RunOptions {
             pipeline: Some(name),
             detach,
+            reference,
             ..
         }) => {
-            let remote = connect().await?;
-            remote
-                .finish(
-                    remote
-                        .client
-                        .post(pipelines().segment(&name).segment("runs"), &())
-                        .await?,
-                    detach,
-                )
-                .await?;
+            let (remote, mut url) = (connect().await?, pipelines().segment(&name).segment("runs"));
+            if let Some(reference) = reference {
+                require_options(&remote.client, &name).await?;
+                url = url.with("ref", &reference);
+            }
+            remote.finish(remote.client.post(url, &()).await?, detach).await?;
         }
         Action::Run(options) => Box::pin(run_here(global, options)).await?,
-        Action::Add(AddOptions {
-            name,
-            repo,
-            branch,
-            file,
-            credentials,
-            secret,
-            app,
-            trusted,
-            timeout,
-        }) => {
-            let pipeline = Pipeline {
-                name: name.clone(),
-                repository: repo,
-                branch,
-                file,
-                credentials,
-                secrets: secret,
-                apps: app,
-                trusted,
-                timeout_secs: timeout / 1000,
-            };
-            let response = connect()
-                .await?
-                .client
-                .send(client::json_request(
-                    Method::PUT,
-                    pipelines().segment(&name),
-                    &pipeline,
-                )?)
-                .await?;
-            report(
-                global,
-                client::read(response).await?,
-                |PipelineWebhook { path, secret }| {
-                    output::line(format_args!(
-                        "saved pipeline {name}; add this JSON push webhook to the repository"
-                    ));
-                    output::line(format_args!(
-                        "  URL:    the address of a node's API, followed by {path}"
-                    ));
-                    output::line(format_args!("  Secret: {secret}"));
-                },
-            );
-        }
+        Action::Add(options) => add(global, *options).await?,
         Action::Pipelines => report(
             global,
             connect().await?.client.get(pipelines()).await?,
-            |all: Vec<Pipeline>| {
-                let row = |one: Pipeline| {
-                    vec![
-                        one.name,
-                        one.repository,
-                        one.branch,
-                        if one.trusted {
-                            "all (trusted)".into()
-                        } else {
-                            one.apps.join(" ")
-                        },
-                        one.secrets.join(" "),
-                    ]
-                };
-                table(
-                    &["Pipeline", "Repository", "Branch", "Apps", "Secrets"],
-                    "no pipelines",
-                    all.into_iter().map(row),
-                );
-            },
+            print_pipelines,
         ),
         Action::Ls => connect().await?.list().await?,
         Action::Logs { name, options } => connect().await?.logs(&name, None, &options).await?,

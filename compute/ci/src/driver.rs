@@ -1,6 +1,7 @@
 //! Starts the runner for a run on the cluster.
 
 use crate::state::Pipeline;
+use crate::trigger::Trigger;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +22,9 @@ pub const SECRET_PREFIX: &str = "SECRET ";
 pub struct Assignment {
     pub pipeline: Pipeline,
     pub number: u64,
+    /// The trigger's event, for nodes that do not know `trigger`.
     pub event: String,
+    pub trigger: Trigger,
     pub secrets: BTreeMap<String, String>,
     /// The directory of the container engine.
     pub engine: PathBuf,
@@ -30,6 +33,13 @@ pub struct Assignment {
     /// The network namespace of the steps, and its `resolv.conf`.
     pub network: Option<PathBuf>,
     pub resolver: String,
+}
+
+impl Assignment {
+    /// The value of a secret that a setting names.
+    pub fn secret(&self, name: &Option<String>) -> Option<&String> {
+        self.secrets.get(name.as_ref()?)
+    }
 }
 
 pub struct Runs(pub Host);

@@ -5,12 +5,20 @@
 
 mod api;
 mod builtin;
+mod checkout;
 mod cli;
 mod driver;
+mod files;
+mod forge;
+mod local;
 mod output;
 mod resource;
+mod run;
 mod runner;
+mod schedule;
 mod state;
+mod trigger;
+mod variables;
 
 use std::sync::Arc;
 use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, Requirement, async_trait};
@@ -44,7 +52,9 @@ impl Module for CiModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        host.provide(Arc::new(state::Pipelines::new(host)?));
+        let pipelines = Arc::new(state::Pipelines::new(host)?);
+        host.run_jobs(pipelines.clone());
+        host.provide(pipelines);
         Scheduler::add_driver(host, driver::Runs(host.clone()))
     }
 }

@@ -13,6 +13,9 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .sentences("pipeline/{subject}", &[
             ("configured?row", "configured pipeline {subject}"),
             ("configured", "deleted pipeline {subject}"),
+            ("options-used", "set the triggers and options of pipeline {subject}"),
+            ("scheduled", "claimed a scheduled run of pipeline {subject}"),
+            ("delivered", "accepted a webhook for pipeline {subject}"),
             ("started", "started a run of pipeline {subject}"),
         ])
 }
@@ -50,9 +53,7 @@ impl Resource for PipelineKind {
         let pipeline = wanted(change)?;
         Pipelines::new(&scope.host)?.check(&pipeline)?;
         pipeline
-            .secrets
-            .iter()
-            .chain(&pipeline.credentials)
+            .secret_names()
             .try_for_each(|name| plan.require("secret", name).map(drop))
     }
 

@@ -1,44 +1,63 @@
-//! Runs the steps of a pipeline in a workspace, in containers or directly.
+//! Runs the steps of a workflow in a workspace, in containers or directly.
 
 use crate::builtin;
 use crate::driver::Assignment;
-use crate::output::Printer;
+use crate::run::Run;
+use crate::trigger::PULL_REQUEST;
 use futures::stream::{FuturesUnordered, StreamExt};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
-use stead_cli::Global;
 use stead_cli::client::{Needs, find};
 use stead_cli::signals::StopSignals;
-use stead_compose::pipeline::{Pipeline, Step, admits};
+use stead_compose::pipeline::{Facts, Step, Workflow, matches_pattern, names_event};
 use stead_engine::{Container, Engine, Setup, programs};
 use stead_module::{Failure, codes};
 use stead_workload::{Mount, MountKind, Task};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Command;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 /// Where containers see the workspace.
-const WORKSPACE: &str = "/workspace";
+pub const WORKSPACE: &str = "/workspace";
 const MAX_PARALLEL: usize = 8;
 const MAX_LINE_BYTES: u64 = 1 << 20;
 
 pub struct Runner<'a> {
-    pub global: &'a Global,
-    pub assignment: Assignment,
-    pub workspace: PathBuf,
-    pub branch: String,
-    /// The `CI_` variables.
-    pub variables: BTreeMap<String, String>,
-    /// Runs all commands without containers.
-    pub direct: bool,
-    pub printer: Printer,
-    pub containers: RefCell<Vec<Container>>,
+    pub run: &'a Run<'a>,
+    pub workflow: &'a Workflow,
+    /// The run has no other workflow, so the output need not name it.
+    is_alone: bool,
+    containers: RefCell<Vec<Container>>,
+}
+
+/// Ends a run at its time limit, or on a signal.
+pub struct Stop {
+    signals: StopSignals,
+    deadline: Instant,
+}
+
+impl Stop {
+    pub fn new(timeout_secs: u64) -> Result<Self, Failure> {
+        Ok(Self {
+            signals: StopSignals::listen()?,
+            deadline: Instant::now() + Duration::from_secs(timeout_secs),
+        })
+    }
+
+    /// Fails if the run must stop before `work` is done.
+    pub async fn unless<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Failure> {
+        tokio::select! {
+            result = work => Ok(result),
+            () = sleep_until(self.deadline) => Err(failed("the pipeline has exceeded its time limit")),
+            _ = self.signals.next() => Err(failed("the pipeline was cancelled")),
+        }
+    }
 }
 
 /// Kills a step's processes when dropped.
@@ -64,18 +83,102 @@ fn script(commands: &[String]) -> String {
     })
 }
 
-impl Runner<'_> {
-    fn is_direct(&self, step: &Step) -> bool {
-        self.direct || step.image.is_empty()
+impl<'a> Runner<'a> {
+    pub fn new(run: &'a Run<'a>, workflow: &'a Workflow, is_alone: bool) -> Self {
+        Self {
+            run,
+            workflow,
+            is_alone,
+            containers: RefCell::default(),
+        }
     }
 
-    /// Refuses the whole pipeline before any step runs.
-    fn check(&self, step: &Step) -> Result<(), String> {
-        if let Some(name) = step
+    /// A step's name within the run.
+    pub fn label(&self, step: &Step) -> String {
+        match self.is_alone {
+            true => step.name.clone(),
+            false => format!("{}/{}", self.workflow.label, step.name),
+        }
+    }
+
+    pub fn print(&self, step: &Step, text: &str) {
+        self.run.printer.line(&self.label(step), text);
+    }
+
+    /// Prints a line about the whole workflow.
+    pub fn note(&self, text: &str) {
+        self.run.printer.line(
+            if self.is_alone {
+                "pipeline"
+            } else {
+                &self.workflow.label
+            },
+            text,
+        );
+    }
+
+    fn facts<'b>(&'b self, variables: &'b BTreeMap<String, String>) -> Facts<'b> {
+        let mut facts = Facts::new(variables);
+        (facts.changed_files, facts.is_local) = (self.run.changed_files.as_deref(), self.run.is_local());
+        facts
+    }
+
+    pub fn is_admitted(&self, has_failed: bool) -> bool {
+        self.workflow
+            .is_admitted(&self.facts(&self.workflow.variables), has_failed)
+    }
+
+    fn admits(&self, step: &Step, has_failed: bool) -> bool {
+        // A pull request has its target's branch, so `when: {branch: main}` would deploy code before its review.
+        let is_unreviewed = self.run.assignment.trigger.event == PULL_REQUEST && builtin::publishes(step);
+        let mut variables = step.environment.clone();
+        variables.extend(self.workflow.variables.clone());
+        self.facts(&variables).admit(&step.when, has_failed)
+            && (!is_unreviewed || names_event(&step.when, PULL_REQUEST))
+    }
+
+    fn is_direct(&self, step: &Step) -> bool {
+        self.run.options.direct || step.image.is_empty()
+    }
+
+    /// The value of a granted secret. As in Woodpecker, the name's case need not match.
+    fn secret(&self, name: &str) -> Option<&String> {
+        let Assignment {
+            pipeline, secrets, ..
+        } = &self.run.assignment;
+        let granted = pipeline
             .secrets
-            .values()
-            .find(|name| !self.assignment.pipeline.secrets.contains(name))
+            .iter()
+            .filter(|granted| granted.eq_ignore_ascii_case(name));
+        secrets.get(granted.max_by_key(|granted| *granted == name)?)
+    }
+
+    /// The node has removed a fork's grants. This limits its images, and explains the refusals.
+    fn check_fork(&self, step: &Step) -> Result<(), String> {
+        let images = &self.run.assignment.pipeline.fork_images;
+        let refused = if !step.secrets.is_empty() {
+            "use secrets".to_owned()
+        } else if builtin::publishes(step) {
+            "publish images or deploy".into()
+        } else if step.privileged || self.is_direct(step) {
+            "run privileged steps or steps without an image".into()
+        } else if !builtin::is_builtin(step)
+            && !images.iter().any(|pattern| matches_pattern(pattern, &step.image))
         {
+            format!("run {}, which no --fork-image matches", step.image)
+        } else {
+            return Ok(());
+        };
+        Err(format!(
+            "a pull request from a fork may not {refused}; limit the step with `when`"
+        ))
+    }
+
+    fn check_step(&self, step: &Step) -> Result<(), String> {
+        if self.run.assignment.trigger.is_fork() {
+            self.check_fork(step)?;
+        }
+        if let Some(name) = step.secrets.values().find(|name| self.secret(name).is_none()) {
             return Err(format!(
                 "the secret {name} was not granted; add `--secret {name}`"
             ));
@@ -83,7 +186,7 @@ impl Runner<'_> {
         if builtin::is_builtin(step) {
             return builtin::check(step);
         }
-        match (self.is_direct(step), self.assignment.pipeline.trusted) {
+        match (self.is_direct(step), self.run.assignment.pipeline.trusted) {
             (true, _) if step.commands.is_empty() => {
                 Err("it has no commands, so it needs a container".into())
             }
@@ -97,20 +200,75 @@ impl Runner<'_> {
         }
     }
 
-    fn environment(&self, step: &Step) -> BTreeMap<String, String> {
-        let secrets = step.secrets.iter().filter_map(|(variable, name)| {
-            Some((variable.clone(), self.assignment.secrets.get(name)?.clone()))
-        });
+    /// Refuses the whole run before any step starts.
+    pub fn check(&self) -> Result<(), Failure> {
+        let steps = self.workflow.pipeline.steps.iter();
+        for step in steps.filter(|step| self.admits(step, false) || self.admits(step, true)) {
+            self.check_step(step).map_err(|problem| {
+                Failure::new(codes::INVALID, format!("step {}: {problem}", self.label(step)))
+                    .next("no step has run; see docs/ci.md")
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Prints the steps without running them.
+    pub fn describe(&self) {
+        self.note_matrix();
+        for step in &self.workflow.pipeline.steps {
+            let image = if self.is_direct(step) {
+                "without a container"
+            } else {
+                &step.image
+            };
+            match [false, true].map(|has_failed| self.is_admitted(has_failed) && self.admits(step, false)) {
+                [true, _] => self.print(step, &format!("would run {image}")),
+                [_, after_failure] if after_failure || self.admits(step, true) => {
+                    self.print(step, &format!("would run {image} after a failure"))
+                }
+                _ => self.print(step, "skipped"),
+            }
+        }
+    }
+
+    fn note_matrix(&self) {
+        let values = Vec::from_iter(
+            self.workflow
+                .matrix
+                .iter()
+                .map(|(name, value)| format!("{name}={value}")),
+        );
+        if !values.is_empty() {
+            self.note(&values.join(" "));
+        }
+    }
+
+    /// The step's working directory, if it has one.
+    fn directory(&self, step: &Step, workspace: &Path) -> Option<std::path::PathBuf> {
+        Some(workspace.join(self.workflow.options.get(&step.name)?.directory.as_ref()?))
+    }
+
+    fn environment(&self, step: &Step, has_failed: bool) -> BTreeMap<String, String> {
+        let secrets = step
+            .secrets
+            .iter()
+            .filter_map(|(variable, name)| Some((variable.clone(), self.secret(name)?.clone())));
+        let status = if has_failed { "failure" } else { "success" };
         let workspace = if self.is_direct(step) {
-            self.workspace.display().to_string()
+            self.run.workspace.display().to_string()
         } else {
             WORKSPACE.into()
         };
         let own = [
             ("CI_STEP_NAME".into(), step.name.clone()),
-            ("CI_WORKSPACE".into(), workspace),
+            ("DRONE_STEP_NAME".into(), step.name.clone()),
+            ("CI_WORKSPACE".into(), workspace.clone()),
+            ("DRONE_WORKSPACE".into(), workspace),
+            ("CI_PIPELINE_STATUS".into(), status.into()),
+            ("DRONE_BUILD_STATUS".into(), status.into()),
         ];
-        self.variables
+        self.workflow
+            .variables
             .clone()
             .into_iter()
             .chain(own)
@@ -119,35 +277,49 @@ impl Runner<'_> {
             .collect()
     }
 
-    async fn container_command(&self, pipeline: &Pipeline, step: &Step) -> Result<Command, Failure> {
+    async fn container_command(
+        &self,
+        step: &Step,
+        environment: BTreeMap<String, String>,
+    ) -> Result<Command, Failure> {
         let Assignment {
             engine,
             id,
             network,
             resolver,
             ..
-        } = &self.assignment;
-        let (engine, client) = (Engine::new(engine.clone()), find(self.global, Needs::Node).await?);
+        } = &self.run.assignment;
+        let (engine, client) = (
+            Engine::new(engine.clone()),
+            find(self.run.global, Needs::Node).await?,
+        );
         let image = stead_images::client::pull(&client, &engine, &step.image).await?;
         let container = engine.container(&format!("{id}.{}", self.containers.borrow().len()));
         self.containers.borrow_mut().push(container.clone());
         let has_script = !step.commands.is_empty();
+        let directory = self
+            .directory(step, WORKSPACE.as_ref())
+            .map(|path| path.display().to_string());
         let task = Task {
             entrypoint: step
                 .entrypoint
                 .clone()
                 .or(has_script.then(|| vec!["/bin/sh".into(), "-c".into()])),
-            command: has_script.then(|| vec![script(&step.commands)]),
-            environment: self.environment(step),
-            working_dir: (has_script || !step.detached).then(|| WORKSPACE.into()),
+            command: has_script
+                .then(|| vec![script(&step.commands)])
+                .or_else(|| self.workflow.options.get(&step.name)?.command.clone()),
+            environment,
+            working_dir: directory.or((has_script || !step.detached).then(|| WORKSPACE.into())),
             mounts: vec![Mount {
                 kind: MountKind::Bind,
-                source: self.workspace.display().to_string(),
+                source: self.run.workspace.display().to_string(),
                 target: WORKSPACE.into(),
                 ..Mount::default()
             }],
             // All steps share one network namespace.
-            extra_hosts: pipeline
+            extra_hosts: self
+                .workflow
+                .pipeline
                 .steps
                 .iter()
                 .filter(|other| other.detached)
@@ -196,8 +368,8 @@ impl Runner<'_> {
                 .await?
                 > 0
             {
-                self.printer.line(
-                    &step.name,
+                self.print(
+                    step,
                     String::from_utf8_lossy(&std::mem::take(&mut line)).trim_end_matches(['\r', '\n']),
                 );
             }
@@ -210,22 +382,26 @@ impl Runner<'_> {
 
     async fn run_step(
         &self,
-        pipeline: &Pipeline,
         step: &Step,
+        has_failed: bool,
         started: oneshot::Sender<()>,
     ) -> Result<(), Failure> {
+        let environment = self.environment(step, has_failed);
         if builtin::is_builtin(step) {
-            return Box::pin(self.run_builtin(step, &self.environment(step))).await;
+            return Box::pin(self.run_builtin(step, &environment)).await;
         }
         let mut command = Command::new("/bin/sh");
         match self.is_direct(step) {
             true => drop(
                 command
                     .args(["-c", &script(&step.commands)])
-                    .envs(self.environment(step))
-                    .current_dir(&self.workspace),
+                    .envs(environment)
+                    .current_dir(
+                        self.directory(step, &self.run.workspace)
+                            .unwrap_or(self.run.workspace.clone()),
+                    ),
             ),
-            false => command = self.container_command(pipeline, step).await?,
+            false => command = self.container_command(step, environment).await?,
         }
         match self
             .execute(step, command, started)
@@ -237,29 +413,32 @@ impl Runner<'_> {
         }
     }
 
-    /// Returns the names of the steps that have failed.
-    async fn run_steps(&self, pipeline: &Pipeline) -> Vec<String> {
-        let (mut pending, mut done, mut failures) =
-            (Vec::from_iter(&pipeline.steps), BTreeSet::new(), Vec::new());
+    /// Returns the labels of the steps that have failed.
+    async fn run_steps(&self) -> Vec<String> {
+        let (mut pending, mut done, mut failures) = (
+            Vec::from_iter(&self.workflow.pipeline.steps),
+            BTreeSet::new(),
+            Vec::new(),
+        );
         let (mut running, mut starting, mut active) = (FuturesUnordered::new(), FuturesUnordered::new(), 0);
         loop {
             while let Some(index) = pending.iter().position(|step| {
                 active < MAX_PARALLEL && step.depends_on.iter().all(|name| done.contains(name))
             }) {
-                let step = pending.remove(index);
-                if !admits(
-                    &step.when,
-                    &self.branch,
-                    &self.assignment.event,
-                    !failures.is_empty(),
-                ) {
-                    self.printer.line(&step.name, "skipped");
+                let (step, has_failed) = (pending.remove(index), !failures.is_empty());
+                if !self.admits(step, has_failed) {
+                    self.print(step, "skipped");
                     done.insert(&step.name);
                     continue;
                 }
                 let (sender, receiver) = oneshot::channel();
-                running
-                    .push(async move { (step, Instant::now(), self.run_step(pipeline, step, sender).await) });
+                running.push(async move {
+                    (
+                        step,
+                        Instant::now(),
+                        self.run_step(step, has_failed, sender).await,
+                    )
+                });
                 starting.extend(
                     step.detached
                         .then_some(async move { receiver.await.map(|()| step) }),
@@ -277,8 +456,8 @@ impl Runner<'_> {
                 },
                 Some((step, began, result)) = running.next() => {
                     let outcome = result.as_ref().map_or_else(|failure| format!("failed: {}", failure.message), |()| "succeeded".into());
-                    self.printer.line(&step.name, &format!("{outcome} ({:.1} s)", began.elapsed().as_secs_f64()));
-                    failures.extend((result.is_err() && !step.may_fail && !done.contains(&step.name)).then(|| step.name.clone()));
+                    self.print(step, &format!("{outcome} ({:.1} s)", began.elapsed().as_secs_f64()));
+                    failures.extend((result.is_err() && !step.may_fail && !done.contains(&step.name)).then(|| self.label(step)));
                     step
                 }
             };
@@ -286,32 +465,10 @@ impl Runner<'_> {
         }
     }
 
-    pub async fn run(&self, pipeline: &Pipeline, deadline: Duration) -> Result<(), Failure> {
-        pipeline
-            .warnings
-            .iter()
-            .for_each(|warning| self.printer.line("pipeline", &format!("warning: {warning}")));
-        if !admits(&pipeline.when, &self.branch, &self.assignment.event, false) {
-            self.printer
-                .line("pipeline", "skipped, because its conditions do not match");
-            return Ok(());
-        }
-        for step in pipeline.steps.iter().filter(|step| {
-            [false, true]
-                .iter()
-                .any(|has_failed| admits(&step.when, &self.branch, &self.assignment.event, *has_failed))
-        }) {
-            self.check(step).map_err(|problem| {
-                Failure::new(codes::INVALID, format!("step {}: {problem}", step.name))
-                    .next("no step has run; see docs/ci.md")
-            })?;
-        }
-        let mut signals = StopSignals::listen()?;
-        let result = tokio::select! {
-            failures = self.run_steps(pipeline) => if failures.is_empty() { Ok(()) } else { Err(failed(format!("the pipeline has failed at {}", failures.join(", ")))) },
-            () = sleep(deadline) => Err(failed("the pipeline has exceeded its time limit")),
-            _ = signals.next() => Err(failed("the pipeline was cancelled")),
-        };
+    /// Returns the labels of the steps that have failed. An error ends the whole run.
+    pub async fn run(&self, stop: &mut Stop) -> Result<Vec<String>, Failure> {
+        self.note_matrix();
+        let result = stop.unless(self.run_steps()).await;
         for container in self.containers.take() {
             container
                 .remove()
