@@ -104,6 +104,7 @@ impl Options {
             (!self.cdi_devices.is_empty(), "CDI devices"),
             (!self.networks.is_empty(), "a shared network"),
             (!self.buckets.is_empty(), "a bucket"),
+            (self.hardware.bridge.is_some(), "a bridge"),
         ];
         settings
             .into_iter()
@@ -124,17 +125,19 @@ impl Deployment {
                 .needs
                 .paths
                 .extend(options.cdi_devices.iter().cloned());
+            options.hardware.apply(definition)?;
         }
         Ok(())
     }
 
     /// Like [`Spec::privilege`], and considers the options.
     pub fn privilege(&self, name: &str) -> Option<String> {
-        self.spec.privilege(name).or_else(|| {
-            let mut all = self.options.iter();
-            all.find_map(|(service, options)| {
-                Some(format!("service {service} uses {}", options.privilege()?))
-            })
-        })
+        self.spec.privilege(name).or_else(|| self.privileged_option())
+    }
+
+    /// The first option that needs an administrator.
+    pub fn privileged_option(&self) -> Option<String> {
+        let mut all = self.options.iter();
+        all.find_map(|(service, options)| Some(format!("service {service} uses {}", options.privilege()?)))
     }
 }

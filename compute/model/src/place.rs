@@ -62,7 +62,7 @@ fn load(kind: Kind, needs: &Needs, node: &Node, usage: &Usage) -> Result<(u64, u
         return Err(format!("has the architecture {}", capacity.architecture));
     }
     if let Some(path) = needs.paths.difference(&capacity.paths).next() {
-        return Err(format!("has no {path}"));
+        return Err(format!("has no {}", crate::machine::describe_missing(path)));
     }
     if let Some(rule) = needs
         .constraints

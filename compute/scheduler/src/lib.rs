@@ -9,6 +9,7 @@ pub mod api;
 pub mod cli;
 mod coordinator;
 mod driver;
+mod machine;
 mod monitor;
 mod resource;
 mod rpc;

@@ -136,7 +136,11 @@ impl Workloads {
     fn volume_name(&self, volume: &str, original: &str, copy: &str) -> String {
         match self.0 {
             _ if original == copy => volume.to_owned(),
-            workload::Kind::Vm => format!("vm-{copy}"),
+            workload::Kind::Vm => {
+                let mut suffixes = workload::MachineVolume::ALL.iter().map(|one| one.suffix());
+                let suffix = suffixes.find(|suffix| volume.ends_with(suffix));
+                format!("vm-{copy}{}", suffix.unwrap_or_default())
+            }
             _ => format!(
                 "{copy}.{}",
                 volume.strip_prefix(&format!("{original}.")).unwrap_or(volume)
@@ -163,6 +167,13 @@ impl Workloads {
                 .filter(|mount| mount.kind == MountKind::Volume)
             {
                 mount.source = self.volume_name(&mount.source, original, copy);
+            }
+        }
+        for options in deployment.options.values_mut() {
+            if let Some(bridge) = options.hardware.bridge.take() {
+                backup.note(format!(
+                    "vm/{copy} is not on the bridge {bridge}, where it would duplicate an address"
+                ));
             }
         }
         workload::check_name(copy)
@@ -201,7 +212,7 @@ impl Resource for Workloads {
         if self.0 == workload::Kind::Vm && !change.is_new() {
             return Err(conflict(
                 "a virtual machine cannot be changed",
-                "start or stop it to match, or remove it with `stead vm rm`, which keeps its disk",
+                "start or stop it to match, change it with `stead vm set`, or remove it with `stead vm rm`, which keeps its disk",
             ));
         }
         // The dry run must not look for secrets and volumes that the plan has yet to create.

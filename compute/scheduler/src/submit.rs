@@ -67,6 +67,14 @@ pub fn admit(
         check_access(caller, workload).and(check_not_removing(workload))?;
         return match kind {
             Kind::App => Ok(workload.network),
+            // A new machine has one replica, so this changes a stopped one.
+            Kind::Vm if revision.services.values().all(|service| service.replicas == 0) => {
+                match workload.status.phase {
+                    stead_workload::Phase::Stopped => Ok(workload.network),
+                    _ => Err(Failure::new(codes::CONFLICT, format!("vm {name} is not stopped"))
+                        .next(format!("run `stead vm stop {name}`"))),
+                }
+            }
             _ => Err(
                 Failure::new(codes::CONFLICT, format!("{kind} {name} already exists"))
                     .next("choose another name, or remove it first"),
@@ -211,10 +219,12 @@ impl Scheduler {
                     "a job cannot always restart, and only a virtual machine has `machine`",
                 ));
             }
-            // A job owns no volumes.
-            let privilege = deployment
-                .privilege(if kind == Kind::App { &name } else { "" })
-                .filter(|_| kind != Kind::Vm);
+            let privilege = match kind {
+                Kind::App => deployment.privilege(&name),
+                Kind::Vm => deployment.privileged_option(),
+                // A job owns no volumes.
+                _ => deployment.privilege(""),
+            };
             privilege
                 .iter()
                 .try_for_each(|reason| require_administrator(caller, reason))?;

@@ -207,6 +207,11 @@ impl Web {
                 "use GET",
             );
         }
+        if self.0.assets.modules.is_running("vms")
+            && let Some(script) = crate::novnc::script(path).await
+        {
+            return answer(StatusCode::OK, crate::assets::SCRIPT, script);
+        }
         self.page(&parts)
     }
 

@@ -2,17 +2,30 @@
 
 use super::Agent;
 use super::supervisor::Assignment;
+use crate::Launch;
 use std::io;
 use std::path::PathBuf;
 use stead_engine::Container;
-use stead_workload::MountKind;
+use stead_workload::{MachineVolume, MountKind};
+
+/// The file with a volume's export name. The fields of [`Launch`] are frozen, and have room only for the disk.
+fn export_file(container: &Container, volume: MachineVolume) -> PathBuf {
+    container.directory.join(format!("export{}", volume.suffix()))
+}
+
+impl Launch<'_> {
+    /// The name under which the socket of the machine's disk exports another of its volumes.
+    pub fn export(&self, volume: MachineVolume) -> io::Result<String> {
+        std::fs::read_to_string(export_file(self.container, volume))
+    }
+}
 
 impl Agent {
-    /// Returns the NBD socket, and the export name of the machine's disk.
+    /// Exports all volumes of a machine. Returns the NBD socket, and the export name of the disk.
     pub(super) fn export_disks(
         &self,
         assignment: &Assignment,
-        _: &Container,
+        container: &Container,
     ) -> io::Result<Option<(PathBuf, String)>> {
         let Assignment {
             workload,
@@ -20,13 +33,22 @@ impl Agent {
             task,
             ..
         } = assignment;
-        let disk = task.mounts_of(MountKind::Volume).next();
-        disk.map(|disk| {
+        let export = |volume: &str| {
             self.export(
-                &self.lease(workload, instance, &disk.source),
+                &self.lease(workload, instance, volume),
                 &workload.instance_id(instance),
             )
-        })
-        .transpose()
+        };
+        let mut mounts = task.mounts_of(MountKind::Volume);
+        let disk = mounts.next().map(|disk| export(&disk.source)).transpose()?;
+        for mount in mounts {
+            if let Some(volume) = MachineVolume::ALL
+                .iter()
+                .find(|volume| volume.target() == mount.target)
+            {
+                std::fs::write(export_file(container, *volume), export(&mount.source)?.1)?;
+            }
+        }
+        Ok(disk)
     }
 }
