@@ -16,6 +16,7 @@ from compute import (
     stead,
     up,
 )
+from machines import painter_disk
 
 
 @pytest.fixture
@@ -29,6 +30,7 @@ def test_the_pages_show_and_change_workloads(cluster, tmp_path):
     up(node, tmp_path, "site", {"web": {"image": "web:1", "command": ["sh", "-c", "echo '<b>markup</b>'; sleep 999"]}}, "--detach")
     (tmp_path / "disk").write_bytes(ECHO_DISK)
     stead(node, "vm", "create", "tiny", "--image", tmp_path / "disk", "--memory", "32M")
+    stead(node, "vm", "create", "painter", "--image", painter_disk(tmp_path), "--memory", "32M")
     node.run("fn", "deploy", build_probe(tmp_path))
     repository.push({".drone.yml": "steps: [{name: greet, image: 'web:1', commands: [echo hello]}]"})
     node.run("ci", "add", "site", "--repo", str(repository.remote))

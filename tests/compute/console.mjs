@@ -36,6 +36,20 @@ try {
   await page.keyboard.press('Enter');
   await page.getByRole('log', { name: 'Console output' }).getByText('typed in a browser').waitFor();
 
+  await open('Virtual machines');
+  await open('painter');
+  await press('Show screen');
+  const hasColor = (color) => page.waitForFunction((wanted) => {
+    const pixel = document.querySelector('[aria-label=Screen] canvas')?.getContext('2d').getImageData(300, 200, 1, 1).data;
+    return pixel?.slice(0, 3).map((value) => value > 128).join('') === wanted;
+  }, color);
+  await hasColor('001');
+  await page.keyboard.press('4');
+  await hasColor('100');
+  await see('Connected.', 'screen');
+  await press('Send Ctrl-Alt-Del');
+  await hasColor('001');
+
   await open('Functions');
   await press('Call probe');
   await see('probe returned 200', 'functions');

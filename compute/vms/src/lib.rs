@@ -2,8 +2,12 @@
 
 mod api;
 mod cli;
+mod devices;
+mod lan;
 mod qemu;
+mod uefi;
 
+use stead_engine::Engine;
 use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, Requirement, async_trait};
 use stead_scheduler::{CONSOLE_SCRIPT, Scheduler};
 use stead_workload::Kind;
@@ -41,7 +45,7 @@ impl Module for VmsModule {
             .routes(
                 stead_scheduler::api::routes(Kind::Vm)
                     .into_iter()
-                    .chain([api::route()]),
+                    .chain(api::routes()),
             )
             .declare(stead_cli::Commands::new(cli::run))
             .declare(ConsolePage {
@@ -53,10 +57,19 @@ impl Module for VmsModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
+        host.provide(std::sync::Arc::new(api::Machines {
+            scheduler: host.require()?,
+            host: host.clone(),
+        }));
+        host.spawn(
+            "LAN leases",
+            lan::renew_leases(Engine::new(host.data().join("compute"))),
+        );
         Scheduler::add_driver(
             host,
             qemu::Qemu {
                 kvm: host.settings::<Settings>()?.kvm,
+                volumes: host.require()?,
             },
         )
     }

@@ -1,22 +1,22 @@
 //! Runs the node's QEMU in a container without capabilities, which gives a guest the same network and isolation as an app.
 
-use serde_json::json;
+use crate::devices::{self, Devices, IS_ARM};
+use crate::{lan, uefi};
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use stead_engine::{Container, Setup, archive, programs};
 use stead_module::async_trait;
 use stead_scheduler::{Driver, Launch};
-use stead_workload::{Kind, Machine, Mount, MountKind, Task};
+use stead_volumes::Volumes;
+use stead_workload::{Kind, MachineVolume, Mount, MountKind, Task};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-/// The directory that the guest sees as its cloud-init disk.
-pub const SEED: &str = "/seed";
-const ARM_FIRMWARE: &str = "/usr/share/qemu-efi-aarch64/QEMU_EFI.fd";
 /// Host paths that QEMU needs.
 const SHARED: [&str; 5] = ["/usr", "/lib", "/lib64", "/bin", "/etc/ld.so.cache"];
-const IS_ARM: bool = cfg!(target_arch = "aarch64");
+const KVM: &str = "/dev/kvm";
 const PROGRAM: &str = if IS_ARM {
     "qemu-system-aarch64"
 } else {
@@ -25,47 +25,7 @@ const PROGRAM: &str = if IS_ARM {
 
 pub struct Qemu {
     pub kvm: bool,
-}
-
-fn arguments(machine: &Machine, export: &str, has_kvm: bool) -> Vec<String> {
-    let forwards: String = machine
-        .ports
-        .iter()
-        .map(|(protocol, port)| format!(",hostfwd={protocol}::{port}-:{port}"))
-        .collect();
-    let board = if IS_ARM {
-        format!("virt -bios {ARM_FIRMWARE}")
-    } else {
-        "q35".into()
-    };
-    let accelerators = if has_kvm {
-        "-accel kvm -accel tcg"
-    } else {
-        "-accel tcg,tb-size=64"
-    };
-    let fixed = format!(
-        "-nodefaults -no-user-config -display none -machine {board} {accelerators} -cpu max -smp {} -m {}M \
-         -chardev socket,id=serial,path=/sockets/serial,server=on,wait=off,logfile=/dev/stdout,logappend=on -serial chardev:serial \
-         -qmp unix:/sockets/qmp,server=on,wait=off -netdev user,id=network,ipv6=off{forwards} -device virtio-net-pci,netdev=network,romfile= \
-         -device virtio-rng-pci -device virtio-blk-pci,drive=disk,bootindex=0 -device virtio-blk-pci,drive=seed \
-         -blockdev driver=vvfat,node-name=seed,dir={SEED},label=CIDATA,read-only=on -blockdev",
-        machine.cpus,
-        machine.memory_bytes >> 20,
-    );
-    let disk = json!({ "driver": "nbd", "node-name": "disk", "server": { "type": "unix", "path": "/nbd/socket" }, "export": export, "reconnect-delay": u32::MAX, "discard": "unmap" });
-    // Some boot loaders hang without a display adapter.
-    let display = if IS_ARM { "" } else { "-device VGA,romfile=" };
-    let program = programs::find(PROGRAM).map_or(PROGRAM.into(), |path| path.display().to_string());
-    [program]
-        .into_iter()
-        .chain(
-            display
-                .split_whitespace()
-                .chain(fixed.split_whitespace())
-                .map(str::to_owned),
-        )
-        .chain([disk.to_string()])
-        .collect()
+    pub volumes: Arc<Volumes>,
 }
 
 /// Follows no link that QEMU may have put there.
@@ -74,9 +34,34 @@ async fn connect(container: &Container, name: &str) -> io::Result<UnixStream> {
     UnixStream::connect(archive::proc_path(&socket)).await
 }
 
+fn mounts(container: &Container, nbd_socket: &Path) -> io::Result<Vec<Mount>> {
+    let sockets = container.directory.join("sockets");
+    std::fs::create_dir_all(&sockets)?;
+    let bind = |source: &Path, target: &str, read_only| Mount {
+        kind: MountKind::Bind,
+        source: source.display().to_string(),
+        target: target.into(),
+        read_only,
+        ..Mount::default()
+    };
+    let shared = SHARED
+        .iter()
+        .filter(|path| Path::new(path).exists())
+        .map(|path| bind(path.as_ref(), path, true));
+    let own = [
+        bind(&sockets, "/sockets", false),
+        // Mount the parent directory: a node restart recreates the socket.
+        bind(nbd_socket.parent().unwrap_or(nbd_socket), "/nbd", true),
+    ];
+    Ok(shared.chain(own).collect())
+}
+
 pub fn required_programs() -> Vec<(&'static str, &'static str)> {
     match IS_ARM {
-        true => vec![(PROGRAM, "qemu-system-arm"), (ARM_FIRMWARE, "qemu-efi-aarch64")],
+        true => vec![
+            (PROGRAM, "qemu-system-arm"),
+            (devices::ARM_FIRMWARE, "qemu-efi-aarch64"),
+        ],
         false => vec![(PROGRAM, "qemu-system-x86")],
     }
 }
@@ -91,60 +76,56 @@ impl Driver for Qemu {
         required_programs()
     }
 
-    async fn command(
-        &self,
-        Launch {
-            container,
-            setup,
-            disk,
-            ..
-        }: Launch<'_>,
-    ) -> io::Result<tokio::process::Command> {
-        let (machine, (socket, export)) = setup
-            .task
+    async fn command(&self, launch: Launch<'_>) -> io::Result<tokio::process::Command> {
+        let (container, task) = (launch.container, launch.setup.task);
+        let hardware = &container.options().hardware;
+        let (machine, (socket, disk)) = task
             .machine
             .as_ref()
-            .zip(disk)
+            .zip(launch.disk.as_ref())
             .ok_or_else(|| io::Error::other("the task is not a machine"))?;
-        let (sockets, has_kvm) = (
-            container.directory.join("sockets"),
-            self.kvm
-                && std::fs::File::options()
-                    .read(true)
-                    .write(true)
-                    .open("/dev/kvm")
-                    .is_ok(),
-        );
-        std::fs::create_dir_all(&sockets)?;
-        let bind = |source: &Path, target: &str, read_only| Mount {
-            kind: MountKind::Bind,
-            source: source.display().to_string(),
-            target: target.into(),
-            read_only,
-            ..Mount::default()
+        let devices = Devices {
+            machine,
+            hardware,
+            disk,
+            cdrom: hardware
+                .cdrom
+                .then(|| launch.export(MachineVolume::Cdrom))
+                .transpose()?,
+            has_kvm: self.kvm && std::fs::File::options().read(true).write(true).open(KVM).is_ok(),
         };
-        let shared = SHARED
-            .iter()
-            .filter(|path| Path::new(path).exists())
-            .map(|path| bind(path.as_ref(), path, true));
+        let program = programs::find(PROGRAM).map_or(PROGRAM.into(), |path| path.display().to_string());
+        let (mut command, mut mounts) = (
+            [vec![program], devices.arguments()].concat(),
+            mounts(container, socket)?,
+        );
+        if hardware.uefi {
+            uefi::create_variables(&self.volumes, task).await?;
+            command = uefi::wrap(command, &launch.export(MachineVolume::Variables)?);
+            mounts.push(uefi::scratch_mount());
+        }
+        let mut host_devices = Vec::from_iter(devices.has_kvm.then_some(KVM));
+        if let Some((bridge, mac)) = hardware.bridge.as_ref().zip(hardware.mac.as_ref()) {
+            lan::connect(container, launch.setup.network.as_deref(), bridge, mac).await?;
+            host_devices.push(lan::TUN);
+        }
         let task = Task {
-            command: Some(arguments(machine, &export, has_kvm)),
-            // Mount the parent directory: a node restart recreates the socket.
-            mounts: shared
-                .chain([
-                    bind(&sockets, "/sockets", false),
-                    bind(socket.parent().unwrap_or(&socket), "/nbd", true),
-                ])
-                .collect(),
-            devices: has_kvm
-                .then(|| ("/dev/kvm".into(), "/dev/kvm".into()))
+            command: Some(command),
+            mounts,
+            devices: host_devices
                 .into_iter()
+                .map(|path| (path.into(), path.into()))
                 .collect(),
             cap_drop: vec!["ALL".into()],
             read_only: true,
-            ..setup.task.clone()
+            ..task.clone()
         };
-        container.prepare(&Setup { task: &task, ..setup }).await
+        container
+            .prepare(&Setup {
+                task: &task,
+                ..launch.setup
+            })
+            .await
     }
 
     /// Presses the power button.
@@ -172,5 +153,13 @@ impl Driver for Qemu {
 
     async fn console(&self, container: &Container) -> io::Result<UnixStream> {
         connect(container, "serial").await
+    }
+
+    async fn screen(&self, container: &Container) -> io::Result<UnixStream> {
+        connect(container, "screen").await.map_err(|error| {
+            io::Error::other(format!(
+                "the machine has no screen yet ({error}); if an earlier release started it, stop and start it"
+            ))
+        })
     }
 }
