@@ -233,7 +233,7 @@ BOMB = "a0: &a0 [x, x]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for 
     [
         ("services:\n\tweb: 1", "line 2"),
         ("", "must be a YAML mapping"),
-        ("services: {web: {build: .}}", "does not run Dockerfiles"),
+        ("services: {web: {command: a}}", "services.web.image: a value is required"),
         ("services: {web: {image: a, ports: ['99999:1']}}", "services.web.ports.0: expected"),
         ("services: {web: {image: a, volumes: [data:/data]}}", "not declared"),
         ("services: {web: {image: '${TAG:?set it}'}}", "services.web.image: the variable TAG is required: set it"),

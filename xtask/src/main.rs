@@ -84,7 +84,9 @@ Benchmarks (complete runs update docs/benchmarks.md):
   bench https [--rounds N] [--smoke]
       S3 over TLS against MinIO
   bench compute [--smoke]
-      the registry, container starts, the ingress, functions and failover; needs root
+      the registry, container starts, the ingress and functions; needs root
+  bench apps [--smoke]
+      app installs, failover, and pgbench on an app volume; needs root
   bench streams [--smoke]
       appends against UmaDB, and typed against untyped PUTs
   bench identity [--rounds N] [--smoke]

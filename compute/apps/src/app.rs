@@ -1,48 +1,33 @@
 //! `stead app`.
 
-use clap::{Args, Subcommand};
+mod daily;
+mod import;
+pub mod install;
+mod load;
+mod pack;
+
+use clap::Subcommand;
 use http::Method;
+use load::FileOptions;
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use stead_cli::client::Url;
-use stead_cli::{Global, output, read_text};
-use stead_compose::{Application, MAX_FILE_BYTES, Project, Source};
+use stead_cli::{Global, output};
+use stead_compose::{Application, Project};
 use stead_module::codes;
 use stead_module::failure::{self, Failure};
 use stead_scheduler::NOT_FOUND;
 use stead_scheduler::cli::{LogOptions, Remote, pair};
-use stead_workload::{Kind, MountKind};
-
-#[derive(Args)]
-pub struct FileOptions {
-    /// The Compose file; repeat it to add overrides [default: compose.yaml and compose.override.yaml]
-    #[arg(short, long)]
-    file: Vec<PathBuf>,
-    /// Read variables from this file instead of .env; can be repeated
-    #[arg(long, value_name = "FILE")]
-    env_file: Vec<String>,
-    /// The app's name [default: `name` in the file, or its directory]
-    #[arg(short = 'p', long)]
-    name: Option<String>,
-    /// Fail if the file has unsupported keys or unset variables
-    #[arg(long)]
-    strict: bool,
-}
+use stead_workload::Kind;
 
 #[derive(Subcommand)]
 pub enum Action {
-    /// Create or update an app, and wait for its rollout
+    /// Install or update a project, and import its relative mounts into replicated volumes
+    #[command(after_help = "Examples:\n  stead app install ./immich\n  stead app install . --dry-run --json")]
+    Install(install::Install),
+    /// Create or update an app whose relative mounts stay on the host, and wait for its rollout
     #[command(after_help = "Example:\n  stead app up -f compose.yaml")]
-    Up {
-        #[command(flatten)]
-        options: FileOptions,
-        /// Do not wait for the rollout
-        #[arg(short, long)]
-        detach: bool,
-        /// Only report whether the app would change
-        #[arg(long)]
-        dry_run: bool,
-    },
+    Up(install::Up),
     /// Check a Compose file, and print what it would deploy; this needs no node
     #[command(after_help = "Example:\n  stead app config -f compose.yaml")]
     Config(FileOptions),
@@ -88,14 +73,22 @@ pub enum Action {
         #[arg(required = true, value_name = "SERVICE=COUNT", value_parser = pair)]
         replicas: Vec<(String, String)>,
     },
-    /// Return to an earlier revision; volumes keep their current data
-    #[command(after_help = "Example:\n  stead app rollback blog")]
+    #[command(flatten)]
+    Daily(daily::Action),
+    /// Return to an earlier revision, and optionally to its data
+    #[command(after_help = "Examples:\n  stead app rollback blog\n  stead app rollback blog --with-data")]
     Rollback {
         /// The app
         name: String,
         /// The revision [default: the previous one that worked]
         #[arg(long)]
         to: Option<u32>,
+        /// Also restore the volumes to their state before the update; their current data is kept as a snapshot
+        #[arg(long)]
+        with_data: bool,
+        /// Keep the current data, even after an update that never became ready
+        #[arg(long, conflicts_with = "with_data")]
+        keep_data: bool,
     },
     /// Stop and remove an app; its volumes stay
     #[command(after_help = "Example:\n  stead app down blog")]
@@ -106,69 +99,6 @@ pub enum Action {
         #[arg(long)]
         volumes: bool,
     },
-}
-
-fn load(
-    FileOptions {
-        file,
-        env_file,
-        name,
-        strict,
-    }: &FileOptions,
-) -> Result<(Application, PathBuf), Failure> {
-    let read = |path: &Path| {
-        (path.is_file())
-            .then(|| read_text(path, MAX_FILE_BYTES).map_err(|failure| failure.message))
-            .transpose()
-    };
-    let variables = std::env::vars_os()
-        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
-        .collect();
-    let invalid =
-        |problem: String| Failure::new(codes::INVALID, problem).next("correct the file; nothing was changed");
-    let mut here = Source {
-        directory: Path::new("."),
-        overrides: &[],
-        name: name.as_deref(),
-        variables,
-        read: &read,
-    };
-    if !env_file.is_empty() {
-        here.variables
-            .insert("COMPOSE_ENV_FILES".into(), env_file.join(","));
-    }
-    let mut warnings = Vec::new();
-    let files = match file.is_empty() {
-        true => here.default_files(&mut warnings).map_err(invalid)?,
-        false => file.clone(),
-    };
-    let (file, overrides) = files
-        .split_first()
-        .ok_or_else(|| Failure::usage("there is no compose.yaml here").next("name the file with -f"))?;
-    let absolute = std::path::absolute(file).map_err(|error| Failure::io(file.display(), &error))?;
-    let directory = absolute
-        .parent()
-        .and_then(|parent| parent.canonicalize().ok())
-        .unwrap_or_default();
-    let source = Source {
-        directory: &directory,
-        overrides,
-        ..here
-    };
-    let names = Vec::from_iter(files.iter().map(|file| file.to_string_lossy())).join(" + ");
-    let invalid = |problem: String| invalid(format!("{names}: {problem}"));
-    let mut project =
-        stead_compose::load_application(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
-    warnings.retain(|warning| !project.warnings.contains(warning));
-    project.warnings.extend(warnings);
-    project
-        .warnings
-        .iter()
-        .for_each(|warning| output::aside(format_args!("warning: {warning}")));
-    match *strict && !project.warnings.is_empty() {
-        true => Err(invalid("--strict allows no warnings".into())),
-        false => Ok((project, directory)),
-    }
 }
 
 /// Submits a parsed Compose file, and waits for its rollout unless `detach` is set.
@@ -220,57 +150,16 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
                     ..
                 },
                 _,
-            ) = load(&options)?;
+            ) = load::load(&options, Path::new("."))?;
+            load::warn(&warnings, options.strict)?;
             let result = json!({ "name": name, "spec": deployment, "builds": builds, "warnings": warnings });
             output::report(global, result, |result| {
                 format!("{result:#}").lines().for_each(output::line)
             });
         }
-        Action::Up {
-            options,
-            dry_run: true,
-            ..
-        } => {
-            let ((project, _), remote) = (load(&options)?, connect().await?);
-            let request = stead_cli::client::json_request(
-                Method::PUT,
-                remote.url(&project.name).with("dry_run", "true"),
-                &project.deployment,
-            )?;
-            let mut plan: Value = stead_cli::client::read(remote.client.send(request).await?).await?;
-            plan["name"] = project.name.as_str().into();
-            output::report(global, plan, |plan| {
-                output::line(format_args!(
-                    "app {} {}",
-                    project.name,
-                    if plan["changed"] == true {
-                        "would change"
-                    } else {
-                        "is unchanged"
-                    }
-                ))
-            });
-        }
-        Action::Up { options, detach, .. } => {
-            let ((project, directory), remote) = (load(&options)?, connect().await?);
-            // Like Docker, create missing directories, but only within the project.
-            let binds = project
-                .deployment
-                .spec
-                .services
-                .values()
-                .flat_map(|one| one.task.mounts_of(MountKind::Bind));
-            for path in binds
-                .filter(|mount| !mount.read_only)
-                .map(|mount| Path::new(&mount.source))
-                .filter(|path| path.starts_with(&directory) && !path.exists())
-            {
-                std::fs::create_dir_all(path).map_err(|error| Failure::io(path.display(), &error))?;
-            }
-            remote
-                .finish(remote.put(&project.name, &project.deployment).await?, detach)
-                .await?;
-        }
+        Action::Install(install) => return install.run(global).await,
+        Action::Up(up) => up.run(global).await?,
+        Action::Daily(action) => return daily::run(global, action).await,
         Action::Ls => connect().await?.list().await?,
         Action::Show { name } => connect().await?.show(&name).await?,
         Action::Logs {
@@ -297,12 +186,19 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
                 .finish(remote.scale(&name, &replicas).await?, false)
                 .await?;
         }
-        Action::Rollback { name, to } => {
+        Action::Rollback {
+            name,
+            to,
+            with_data,
+            keep_data,
+        } => {
             let remote = connect().await?;
             let url = remote
                 .url(&name)
                 .segment("rollback")
-                .maybe("to", to.map(|to| to.to_string()).as_deref());
+                .maybe("to", to.map(|to| to.to_string()).as_deref())
+                .maybe("with_data", with_data.then_some("true"))
+                .maybe("keep_data", keep_data.then_some("true"));
             remote
                 .finish(remote.client.post(url, &json!({})).await?, false)
                 .await?;

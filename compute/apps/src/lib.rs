@@ -4,6 +4,7 @@ mod app;
 mod job;
 
 pub use app::deploy;
+pub use app::install::up;
 
 use clap::Subcommand;
 use stead_cli::{Commands, Global};

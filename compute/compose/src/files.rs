@@ -116,6 +116,7 @@ impl Scope {
             definitions(file, section).for_each(|entry| resolve(entry.get_mut("file")));
         }
         for service in definitions(file, "services") {
+            crate::build::resolve_context(self, service);
             for entry in elements(service, "env_file") {
                 resolve(entry.get_mut("path"));
                 resolve(Some(entry));

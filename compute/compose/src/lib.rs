@@ -17,6 +17,7 @@ mod tests;
 mod verbatim;
 
 pub use files::Source;
+pub use mounts::{NO_ENGINE_SOCKET, is_engine_socket};
 pub use network::parse_ports;
 pub use project::{Application, Project, load, load_application};
 
@@ -53,4 +54,5 @@ pub fn fuzz(input: &[u8]) {
         stead_workload::units::parse_millis(&text),
         stead_workload::units::parse_bytes(&text),
     );
+    pipeline::fuzz(&text);
 }

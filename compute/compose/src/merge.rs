@@ -38,6 +38,10 @@ pub fn service(base: &mut Value, top: Value) {
             *base = to_mapping(key, base.take());
             mappings(base, to_mapping(key, top), nested);
         }
+        "build" => {
+            *base = crate::build::to_mapping(base.take());
+            mappings(base, crate::build::to_mapping(top), nested);
+        }
         "env_file" | "tmpfs" => lists(key, base, top),
         _ => nested(key, base, top),
     });

@@ -5,9 +5,14 @@ use crate::project::Context;
 use std::collections::BTreeSet;
 use std::path::Path;
 use stead_workload::units::parse_bytes;
-use stead_workload::{File, Mount, MountKind};
+use stead_workload::{File, Mount, MountKind, Options, VolumeOrigin};
 
-pub fn mounts(context: &Context<'_>, service: &Item<'_>) -> Result<Vec<Mount>> {
+pub fn mounts(
+    context: &Context<'_>,
+    name: &str,
+    service: &Item<'_>,
+    options: &mut Options,
+) -> Result<Vec<Mount>> {
     let mut mounts = Vec::new();
     for item in service.get("volumes").items() {
         let mut mount = if item.value.is_object() {
@@ -15,19 +20,37 @@ pub fn mounts(context: &Context<'_>, service: &Item<'_>) -> Result<Vec<Mount>> {
         } else {
             short_form(&item)?
         };
+        // Docker resolves a relative target from the root.
+        if !mount.target.starts_with('/') {
+            mount.target.insert(0, '/');
+        }
         match mount.kind {
             MountKind::Volume if mount.source.is_empty() => {
-                item.warn("anonymous volumes are not supported, so this data ends with the container");
-                continue;
+                mount.source = VolumeOrigin::Anonymous.name(
+                    &context.name,
+                    &format!("{name}{}", mount.target.trim_end_matches('/')),
+                );
             }
-            MountKind::Volume => name_volume(context, &item, &mut mount)?,
-            MountKind::Bind => {
-                mount.source = context
-                    .scope
-                    .resolve(&mount.source)
-                    .to_string_lossy()
-                    .into_owned()
+            MountKind::Volume => {
+                let volume = declaration(context, &item, "volumes", &mount.source)?;
+                let subpath = item.section("volume")?.get("subpath").text()?;
+                if let Some(bucket) = volume.section("x-stead")?.get("bucket").text()? {
+                    let entry = options.buckets.entry(mount.target).or_default();
+                    (entry.bucket, entry.read_only) = (bucket, mount.read_only);
+                    subpath.map_or(Ok(()), |_| {
+                        item.error("a bucket is mounted whole, without a subpath")
+                    })?;
+                    continue;
+                }
+                options.subpaths.extend(subpath.map(|path| {
+                    (
+                        mount.target.clone(),
+                        path.trim_start_matches("./").trim_matches('/').to_owned(),
+                    )
+                }));
+                name_volume(context, &volume, &mut mount)?;
             }
+            MountKind::Bind => bind(context, &item, &mut mount),
             MountKind::Tmpfs => {}
         }
         mounts.push(mount);
@@ -51,13 +74,41 @@ pub fn mounts(context: &Context<'_>, service: &Item<'_>) -> Result<Vec<Mount>> {
         mounts.push(mount);
     }
     let mut targets = BTreeSet::new();
-    match mounts
+    let mut all = mounts
         .iter()
-        .find(|mount| !targets.insert(Path::new(&mount.target)))
-    {
-        Some(mount) => service.error(format!("two mounts have the target {}", mount.target)),
+        .map(|mount| &mount.target)
+        .chain(options.buckets.keys());
+    match all.find(|target| !targets.insert(Path::new(*target))) {
+        Some(target) => service.error(format!("two mounts have the target {target}")),
         None => Ok(mounts),
     }
+}
+
+fn bind(context: &Context<'_>, item: &Item<'_>, mount: &mut Mount) {
+    let is_relative = !mount.source.starts_with(['/', '~']);
+    mount.source = context
+        .scope
+        .resolve(&mount.source)
+        .to_string_lossy()
+        .into_owned();
+    context
+        .relative_paths
+        .borrow_mut()
+        .extend(is_relative.then(|| mount.source.clone()));
+    if is_engine_socket(&mount.source) {
+        item.warn(NO_ENGINE_SOCKET);
+    }
+}
+
+/// The alternatives to a container engine's socket.
+pub const NO_ENGINE_SOCKET: &str = "Stead has no Docker socket. Remove this mount; use `x-stead.ingress` instead of Traefik's labels, \
+    `stead app update` instead of Watchtower, the web console instead of Portainer, and `stead ci` instead of a runner";
+
+/// Whether a host path is the socket of Docker or Podman.
+pub fn is_engine_socket(path: &str) -> bool {
+    ["docker.sock", "podman.sock"]
+        .iter()
+        .any(|name| Path::new(path).ends_with(name))
 }
 
 fn short_form(item: &Item<'_>) -> Result<Mount> {
@@ -70,7 +121,7 @@ fn short_form(item: &Item<'_>) -> Result<Mount> {
     };
     for option in options
         .split_terminator(',')
-        .filter(|option| !["ro", "rw"].contains(option))
+        .filter(|option| !["ro", "rw", "cached", "consistent", "delegated"].contains(option))
     {
         item.warn(&format!("the option {option} is not supported"));
     }
@@ -94,9 +145,6 @@ fn long_form(item: &Item<'_>) -> Result<Mount> {
         ("bind", MountKind::Bind),
         ("tmpfs", MountKind::Tmpfs),
     ];
-    if item.section("volume")?.get("subpath").exists() {
-        return item.error("volume.subpath is not supported");
-    }
     Ok(Mount {
         kind: item.get("type").choice(&kinds)?.unwrap_or_default(),
         source: item.get("source").text()?.unwrap_or_default(),
@@ -121,8 +169,26 @@ fn declaration<'a>(context: &Context<'a>, user: &Item<'_>, section: &str, name: 
     }
 }
 
-fn name_volume(context: &Context<'_>, user: &Item<'_>, mount: &mut Mount) -> Result<()> {
-    let volume = declaration(context, user, "volumes", &mount.source)?;
+fn name_volume(context: &Context<'_>, volume: &Item<'_>, mount: &mut Mount) -> Result<()> {
+    let driver = &volume.value["driver_opts"];
+    // This is how Compose names a host directory.
+    if driver["o"]
+        .as_str()
+        .is_some_and(|options| options.split(',').any(|option| option == "bind"))
+    {
+        let driver = volume.get("driver_opts");
+        (mount.kind, mount.source) = (MountKind::Bind, driver.get("device").required()?);
+        [
+            volume.get("driver"),
+            volume.get("name"),
+            driver.get("o"),
+            driver.get("type"),
+        ]
+        .iter()
+        .try_for_each(|item| item.text().map(drop))?;
+        bind(context, volume, mount);
+        return Ok(());
+    }
     // These would put the data somewhere else, such as on an NFS server.
     if volume
         .get("driver")

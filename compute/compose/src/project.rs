@@ -6,7 +6,8 @@ use crate::environment::interpolate;
 use crate::files::{Scope, Source};
 use crate::service;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use stead_workload::units::parse_millis;
 use stead_workload::{Build, Deployment, Spec, check_name};
 
@@ -31,6 +32,8 @@ pub struct Application {
     pub deployment: Deployment,
     /// The images to build, by service. A service without `image` is given `APP/SERVICE`.
     pub builds: BTreeMap<String, Build>,
+    /// The absolute form of the mounted host paths that were written as relative ones.
+    pub relative_paths: BTreeSet<String>,
     /// Every key that has no effect, and every variable that is not set.
     pub warnings: Vec<String>,
 }
@@ -40,9 +43,31 @@ pub struct Context<'a> {
     pub root: Item<'a>,
     pub name: String,
     pub scope: Scope,
+    /// See [`Application::relative_paths`].
+    pub relative_paths: RefCell<BTreeSet<String>>,
 }
 
 impl Context<'_> {
+    /// Whether a service exists, and has no profiles or an enabled one.
+    pub fn is_active(&self, service: &str) -> bool {
+        let Some(service) = self.root.value["services"].get(service) else {
+            return false;
+        };
+        let own = crate::merge::to_list(service["profiles"].clone());
+        let mut enabled = self
+            .scope
+            .setting("COMPOSE_PROFILES")
+            .unwrap_or_default()
+            .split(',');
+        own.is_empty()
+            || enabled.any(|name| {
+                name == "*"
+                    || own
+                        .iter()
+                        .any(|profile| profile == name || profile.to_string() == name)
+            })
+    }
+
     /// Reads the file that an item names.
     pub fn read(&self, item: &Item<'_>, is_required: bool) -> Result<String> {
         let path = item.required()?;
@@ -83,9 +108,28 @@ pub fn load(text: &str, source: &Source<'_>) -> Result<Project> {
     let Application {
         name,
         deployment,
-        warnings,
+        builds,
+        mut warnings,
         ..
     } = load_application(text, source)?;
+    for (service, options) in &deployment.options {
+        // Without these, the service would store its data elsewhere, or leave its network.
+        if options.no_network
+            || options.internal
+            || !options.subpaths.is_empty()
+            || !options.buckets.is_empty()
+        {
+            return Err(format!("services.{service}: its options need `load_application`"));
+        }
+        warnings.push(format!(
+            "services.{service}: some options have no effect without `load_application`"
+        ));
+    }
+    warnings.extend(
+        builds
+            .keys()
+            .map(|service| format!("services.{service}.build: not supported")),
+    );
     Ok(Project {
         name,
         spec: deployment.spec,
@@ -112,6 +156,7 @@ pub fn load_application(text: &str, source: &Source<'_>) -> Result<Application> 
         root: document.root(),
         name,
         scope,
+        relative_paths: RefCell::default(),
     };
     let mut application = application(&context)?;
     application.deployment.normalize()?;
@@ -128,6 +173,7 @@ pub fn load_application(text: &str, source: &Source<'_>) -> Result<Application> 
     warnings.extend(assembler.unset);
     Ok(Application {
         name: context.name,
+        relative_paths: context.relative_paths.take(),
         warnings,
         ..application
     })
@@ -138,7 +184,6 @@ fn application(context: &Context<'_>) -> Result<Application> {
     for key in ["name", "version", "volumes", "secrets", "configs", "include"] {
         root.get(key);
     }
-    let profiles = context.scope.setting("COMPOSE_PROFILES").unwrap_or_default();
     let timeout_secs = root
         .section("x-stead")?
         .get("timeout")
@@ -152,12 +197,8 @@ fn application(context: &Context<'_>) -> Result<Application> {
             service::parse(context, &name, &item),
             crate::build::parse(context, &item),
         );
-        let own = item.get("profiles").texts()?;
-        if own.is_empty()
-            || profiles
-                .split(',')
-                .any(|active| active == "*" || own.iter().any(|profile| profile == active))
-        {
+        item.get("profiles").texts()?;
+        if context.is_active(&name) {
             let (definition, options) = service?;
             application
                 .builds

@@ -15,8 +15,9 @@ const MAX_PIDS: u64 = 1 << 22;
 
 pub fn parse(context: &Context<'_>, name: &str, item: &Item<'_>) -> Result<(Definition, Options)> {
     let (deploy, extension) = (item.section("deploy")?, item.section("x-stead")?);
+    let mut options = Options::default();
     let (task, resources) = (
-        task(context, name, item, &deploy),
+        task(context, name, item, &deploy, &mut options),
         deploy.section("resources")?.section("reservations")?,
     );
     let platform = item.get("platform").text()?;
@@ -57,13 +58,19 @@ pub fn parse(context: &Context<'_>, name: &str, item: &Item<'_>) -> Result<(Defi
         stop_first: order.unwrap_or(false),
         ..Service::default()
     };
-    let (mut definition, mut options) = (Definition { service, task: task? }, Options::default());
+    let mut definition = Definition { service, task: task? };
     network::configure(context, item, &mut definition, &mut options)?;
     crate::runtime::configure(item, &mut options)?;
     Ok((definition, options))
 }
 
-fn task(context: &Context<'_>, name: &str, item: &Item<'_>, deploy: &Item<'_>) -> Result<Task> {
+fn task(
+    context: &Context<'_>,
+    name: &str,
+    item: &Item<'_>,
+    deploy: &Item<'_>,
+    options: &mut Options,
+) -> Result<Task> {
     // It is already resolved. Reading it makes a misspelling an error.
     item.get("extends");
     let volumes_from = item.get("volumes_from");
@@ -90,10 +97,17 @@ fn task(context: &Context<'_>, name: &str, item: &Item<'_>, deploy: &Item<'_>) -
         entrypoint: item.get("entrypoint").command()?,
         command: item.get("command").command()?,
         environment: environment(context, item)?,
+        secret_environment: item
+            .section("x-stead")?
+            .get("secret_environment")
+            .entries()?
+            .into_iter()
+            .map(|(variable, secret)| Ok((variable, secret.required()?)))
+            .collect::<Result<_>>()?,
         user: item.get("user").text()?,
         working_dir: item.get("working_dir").text()?,
         hostname: item.get("hostname").text()?,
-        mounts: mounts::mounts(context, item)?,
+        mounts: mounts::mounts(context, name, item, options)?,
         files: mounts::files(context, item)?,
         devices: crate::runtime::devices(item)?,
         cpu_millis: limits
@@ -245,7 +259,7 @@ fn dependencies(context: &Context<'_>, item: &Item<'_>) -> Result<BTreeMap<Strin
     let mut found = BTreeMap::new();
     for (name, entry) in item.entries()? {
         let (condition, required) = (entry.get("condition").choice(&conditions)?, entry.get("required"));
-        if !required.exists() || required.flag()? || context.root.value["services"].get(&name).is_some() {
+        if !required.exists() || required.flag()? || context.is_active(&name) {
             found.insert(name, condition.unwrap_or_default());
         }
     }

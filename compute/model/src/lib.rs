@@ -9,11 +9,14 @@ mod node;
 mod options;
 mod place;
 mod plan;
+mod sharing;
 mod spec;
 mod task;
 #[cfg(test)]
 mod tests;
 pub mod units;
+mod update;
+mod volumes;
 mod workload;
 
 pub use build::*;
@@ -21,9 +24,12 @@ pub use machine::*;
 pub use node::{Capacity, Node, Observed, State};
 pub use options::*;
 pub use place::{Placement, Usage, place};
-pub use plan::plan;
+pub use plan::{Decision, obstacle_to_move, plan, plan_one_off, plan_with_data};
+pub use sharing::{immovable, is_on_every_node};
 pub use spec::*;
 pub use task::*;
+pub use update::*;
+pub use volumes::VolumeOrigin;
 pub use workload::*;
 
 /// Declares a struct whose fields all have defaults, so that later releases can add some.

@@ -1,9 +1,11 @@
 //! Settings of a service that [`Task`](crate::Task) and [`Service`] cannot hold, because their fields are frozen by a
 //! release.
 
-use crate::{BuildJob, Constraint, Hardware, Service, Spec, extensible};
+use crate::spec::{MAX_LIST, check_target, is_word, require};
+use crate::{BuildJob, Constraint, Hardware, Service, Spec, Task, extensible};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 /// The label of the constraint that ties a service to the one whose network namespace it joins.
 pub(crate) const NETWORK_LABEL: &str = "network";
@@ -28,6 +30,16 @@ extensible! {
         no_network: bool,
         /// Networks that it shares with the services of other apps.
         networks: BTreeSet<String>,
+        /// The app's own networks that it is on. They are set only if they separate some services.
+        app_networks: BTreeSet<String>,
+        /// It can reach only the overlay network.
+        internal: bool,
+        /// The name servers for names outside the cluster. The default is the node's.
+        dns: Vec<IpAddr>,
+        /// Search domains.
+        dns_search: Vec<String>,
+        /// Further names for services, or for `host.internal`.
+        links: BTreeMap<String, String>,
         /// For a volume's mount, by its target: the file or directory in the volume that is mounted.
         subpaths: BTreeMap<String, String>,
         /// Files from the project's directory, by their mount's target.
@@ -40,11 +52,11 @@ extensible! {
         hardware: Hardware,
     }
 
-    /// A small file or directory from the project. It is the initial content of the volume at its target, or else a
-    /// read-only mount.
+    /// A small file or directory from the project. It is the whole initial content of the volume that is mounted at its
+    /// target, or else a read-only mount.
     #[schemars(rename = "MountSeed")]
     pub struct Seed {
-        /// A compressed tar archive, in base64.
+        /// A tar archive with one top-level entry, compressed with gzip, in base64.
         archive: String,
     }
 
@@ -98,6 +110,52 @@ impl Service {
 }
 
 impl Options {
+    /// The devices, programs and cores that its node must have.
+    fn required_paths(&self) -> impl Iterator<Item = String> {
+        let cores = self.cpuset.iter().flat_map(|list| list.split([',', '-']));
+        let highest = cores.filter_map(|core| core.parse::<u32>().ok()).max();
+        let core = highest.map(|core| format!("/sys/devices/system/cpu/cpu{core}"));
+        let builder = self.build.as_ref().map(|_| BuildJob::PROGRAM.to_owned());
+        self.cdi_devices.iter().cloned().chain(core).chain(builder)
+    }
+
+    fn check(&self, task: &Task) -> Result<(), String> {
+        let lists = [
+            self.group_add.len(),
+            self.cdi_devices.len(),
+            self.networks.len() + self.app_networks.len(),
+            self.dns.len(),
+            self.dns_search.len(),
+            self.links.len(),
+            self.subpaths.len(),
+            self.seeds.len(),
+            self.buckets.len(),
+        ];
+        require(lists.iter().all(|length| *length <= MAX_LIST), || {
+            format!("the limit is {MAX_LIST} entries in a list")
+        })?;
+        let names = self
+            .networks
+            .iter()
+            .chain(&self.app_networks)
+            .chain(&self.dns_search);
+        names
+            .chain(self.links.keys())
+            .chain(self.links.values())
+            .try_for_each(|name| require(is_word(name, 253, "._-"), || format!("invalid name {name:?}")))?;
+        self.seeds
+            .keys()
+            .chain(self.buckets.keys())
+            .try_for_each(|target| check_target(target, task))?;
+        self.subpaths.values().try_for_each(|path| {
+            let is_plain =
+                !path.contains('\0') && path.split('/').all(|part| !["", ".", ".."].contains(&part));
+            require(is_plain && path.len() <= 1024, || {
+                format!("the subpath {path:?} must be a plain relative path")
+            })
+        })
+    }
+
     /// The first option that reaches beyond its workload, and therefore needs an administrator.
     fn privilege(&self) -> Option<&'static str> {
         let settings = [
@@ -120,11 +178,11 @@ impl Deployment {
         for (name, options) in &self.options {
             let definition = self.spec.services.get_mut(name);
             let definition = definition.ok_or_else(|| format!("options for the unknown service {name:?}"))?;
-            definition
-                .service
-                .needs
-                .paths
-                .extend(options.cdi_devices.iter().cloned());
+            options
+                .check(&definition.task)
+                .map_err(|problem| format!("service {name}: {problem}"))?;
+            definition.service.needs.paths.extend(options.required_paths());
+            definition.service.stop_first |= !options.cdi_devices.is_empty();
             options.hardware.apply(definition)?;
         }
         Ok(())

@@ -1,47 +1,122 @@
 //! One step of reconciliation: failover, draining, rolling updates and rollback.
 
-use crate::{
-    Change, Condition, FIRST_INSTANCE_ADDRESS, Instance, Node, Observed, Phase, Placement, Service, State,
-    Usage, Workload, place,
-};
+mod placement;
+mod status;
 
-/// A rollout fails when a new instance has restarted this often.
-const MAX_ROLLOUT_RESTARTS: u32 = 2;
+use crate::workload::ONE_OFF_INDEX;
+use crate::{
+    AppData, Change, Condition, DataSnapshot, FIRST_INSTANCE_ADDRESS, Instance, Node, Observed, Phase,
+    Placement, Service, State, Usage, Workload,
+};
+use std::collections::BTreeSet;
 
 struct Planner<'a> {
     before: &'a Workload,
     after: Workload,
     nodes: &'a [Node],
     others: &'a Usage,
+    /// `None` if the cluster cannot take snapshots for this workload.
+    data: Option<&'a AppData>,
+    /// The services that clients reach without a published port.
+    exposed: &'a BTreeSet<String>,
     /// The first thing that the workload is waiting for.
     waiting: Option<String>,
+    decision: Decision,
+}
+
+/// The next step for a workload.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Decision {
+    /// The change to its instances and status.
+    pub change: Option<Change>,
+    /// The rollout has failed, and the stable revision needs this data. It must be committed with the change.
+    pub restore: Option<DataSnapshot>,
+    /// All that had to stop for a snapshot or a restore has stopped.
+    pub is_data_step_due: bool,
 }
 
 /// Decides the next change, if any. `others` has the reservations of all other workloads, and `overdue` says that the
 /// rollout has exceeded its time limit.
 pub fn plan(workload: &Workload, nodes: &[Node], others: &Usage, overdue: bool) -> Option<Change> {
+    plan_with_data(workload, nodes, others, overdue, None, &BTreeSet::new()).change
+}
+
+/// Like [`plan`], and protects an app's data during updates. `exposed` names the services that clients reach without
+/// a published port.
+pub fn plan_with_data(
+    workload: &Workload,
+    nodes: &[Node],
+    others: &Usage,
+    overdue: bool,
+    data: Option<&AppData>,
+    exposed: &BTreeSet<String>,
+) -> Decision {
     if workload.is_finished() {
-        return None;
+        return Decision::default();
     }
     let mut planner = Planner {
-        before: workload,
-        after: workload.clone(),
-        nodes,
-        others,
-        waiting: None,
+        data,
+        exposed,
+        ..Planner::new(workload, nodes, others)
     };
     planner.observe();
     planner.evict();
     planner.stop_surplus();
-    if workload.status.phase != Phase::Removing {
-        for (name, service) in workload.services() {
-            (0..service.replicas).for_each(|index| planner.converge(name, service, index));
+    match workload.status.phase {
+        Phase::Removing => {}
+        _ if data.is_some_and(|data| data.restore.is_some()) => planner.stop_for_restore(),
+        _ => {
+            let needs_snapshot = data.is_some_and(|data| data.needs_snapshot(workload));
+            if needs_snapshot {
+                planner.stop_for_snapshot();
+            }
+            for (name, service) in workload.services() {
+                if !needs_snapshot || !workload.changes(name, service) {
+                    (0..service.replicas).for_each(|index| planner.converge(name, service, index));
+                }
+            }
+            planner.update_status(overdue);
         }
-        planner.update_status(overdue);
     }
+    planner.finish()
+}
+
+/// Adds an instance that runs one command with a service's settings.
+pub fn plan_one_off(
+    workload: &Workload,
+    nodes: &[Node],
+    others: &Usage,
+    name: &str,
+    service: &Service,
+) -> Result<Change, String> {
+    let mut planner = Planner::new(workload, nodes, others);
+    let placement = planner.place(name, service, |_| false)?;
+    planner.add_instance(name, service, ONE_OFF_INDEX, placement)?;
+    Ok(planner.finish().change.unwrap_or_default())
+}
+
+/// Why an instance could not start elsewhere if its node failed now.
+pub fn obstacle_to_move(
+    workload: &Workload,
+    nodes: &[Node],
+    others: &Usage,
+    instance: &Instance,
+) -> Option<String> {
+    let mut nodes = nodes.to_vec();
+    nodes
+        .iter_mut()
+        .filter(|node| node.id == instance.node)
+        .for_each(|node| node.capacity = None);
+    Planner::new(workload, &nodes, others)
+        .place_elsewhere(instance)
+        .err()
+}
+
+fn difference(workload: &Workload, after: Workload) -> Option<Change> {
     let Workload {
         instances, status, ..
-    } = planner.after;
+    } = after;
     let is_gone = |old: &&Instance| !instances.iter().any(|new| new.serial == old.serial);
     let remove: Vec<_> = workload
         .instances
@@ -61,6 +136,27 @@ pub fn plan(workload: &Workload, nodes: &[Node], others: &Usage, overdue: bool) 
 }
 
 impl<'a> Planner<'a> {
+    fn new(workload: &'a Workload, nodes: &'a [Node], others: &'a Usage) -> Self {
+        static NONE: BTreeSet<String> = BTreeSet::new();
+        Self {
+            before: workload,
+            after: workload.clone(),
+            nodes,
+            others,
+            data: None,
+            exposed: &NONE,
+            waiting: None,
+            decision: Decision::default(),
+        }
+    }
+
+    fn finish(self) -> Decision {
+        Decision {
+            change: difference(self.before, self.after),
+            ..self.decision
+        }
+    }
+
     fn node(&self, instance: &Instance) -> Option<&'a Node> {
         self.nodes.iter().find(|node| node.id == instance.node)
     }
@@ -118,68 +214,16 @@ impl<'a> Planner<'a> {
                 State::Starting | State::Ready | State::Unhealthy | State::Exited
             );
             instance.exit = observed.exit.filter(|_| observed.state == State::Exited);
-            true
+            instance.is_live() || !instance.is_one_off()
         });
         self.after.instances = instances;
-    }
-
-    /// Chooses a node as if the instances that match `without` did not exist.
-    fn place(
-        &self,
-        name: &str,
-        service: &Service,
-        without: impl Fn(&Instance) -> bool,
-    ) -> Result<Placement, String> {
-        let others = self.select(|instance| instance.is_live() && !without(instance));
-        let mut usage = self.others.clone();
-        usage.add(&self.after, &others);
-        let holders = others.iter().filter(|other| {
-            other.leases.keys().any(|volume| service.volumes.contains(volume))
-                || (service.network_owner() == Some(&other.service) && !other.stopping)
-        });
-        let pinned = self
-            .after
-            .status
-            .homes
-            .get(name)
-            .filter(|home| service.pinned && self.nodes.iter().any(|node| node.id == **home));
-        let mut homes = holders.map(|holder| &holder.node).chain(pinned);
-        let home = homes.next();
-        if homes.any(|other| Some(other) != home) {
-            return Err("its volumes are in use on different nodes; run `down`, then `up`".into());
-        }
-        let replicas = others
-            .iter()
-            .filter(|other| other.service == name && !other.stopping);
-        let replicas: Vec<_> = replicas.map(|other| other.node.as_str()).collect();
-        place(
-            self.after.kind,
-            &service.needs,
-            self.nodes,
-            &usage,
-            &replicas,
-            home.map(String::as_str),
-        )
-    }
-
-    /// Whether the instance's service could run elsewhere once its node is empty.
-    fn can_move(&self, instance: &Instance) -> bool {
-        let Some(service) = self
-            .before
-            .current()
-            .and_then(|revision| revision.services.get(&instance.service))
-        else {
-            return true;
-        };
-        self.place(&instance.service, service, |other| other.node == instance.node)
-            .is_ok()
     }
 
     /// Gives up the instances of a lost node together, so that none of its leases survives. If none can run elsewhere,
     /// they stay, and continue when the node returns.
     fn evict(&mut self) {
         for instance in self.select(|instance| self.is_lost(instance)) {
-            if self.node(&instance).is_none() || self.can_move(&instance) {
+            if self.node(&instance).is_none() || self.place_elsewhere(&instance).is_ok() {
                 self.after
                     .instances
                     .retain(|other| other.node != instance.node || !other.is_live());
@@ -199,34 +243,61 @@ impl<'a> Planner<'a> {
     /// Jobs finish on a draining node.
     fn should_move(&self, instance: &Instance) -> bool {
         let is_draining = self.node(instance).is_some_and(|node| node.draining);
-        is_draining && instance.is_live() && !self.before.kind.is_batch() && self.can_move(instance)
+        is_draining
+            && instance.is_live()
+            && !self.before.kind.is_batch()
+            && !instance.is_one_off()
+            && self.place_elsewhere(instance).is_ok()
     }
 
-    /// Stops the instances that are no longer wanted. A removal stops dependent services first.
-    fn stop_surplus(&mut self) {
-        let (workload, is_removing) = (self.before, self.before.status.phase == Phase::Removing);
-        let is_wanted = |instance: &Instance| {
-            workload
-                .services()
-                .any(|(name, service)| *name == instance.service && instance.index < service.replicas)
-        };
+    /// Stops the matching instances, each after those of them that depend on it. Returns whether none is left.
+    fn stop_in_order(&mut self, matches: impl Fn(&Instance) -> bool) -> bool {
+        let (workload, all) = (self.before, self.select(matches));
         let is_needed = |name: &String| {
-            let mut services = workload
-                .instances
-                .iter()
-                .filter(|other| other.is_live())
-                .filter_map(|other| workload.current()?.services.get(&other.service));
+            let live = all.iter().filter(|other| other.is_live());
+            let mut services = live.filter_map(|other| workload.current()?.services.get(&other.service));
             services.any(|service| service.depends_on.contains_key(name))
         };
-        for instance in self.select(|instance| {
-            if is_removing {
-                !is_needed(&instance.service)
-            } else {
-                !is_wanted(instance)
-            }
-        }) {
+        for instance in all.iter().filter(|instance| !is_needed(&instance.service)) {
             self.stop(instance.serial);
         }
+        all.is_empty()
+    }
+
+    /// Stops the instances that are no longer wanted.
+    fn stop_surplus(&mut self) {
+        let workload = self.before;
+        let is_wanted = |instance: &Instance| {
+            instance.is_one_off()
+                || workload
+                    .services()
+                    .any(|(name, service)| *name == instance.service && instance.index < service.replicas)
+        };
+        self.stop_in_order(|instance| workload.status.phase == Phase::Removing || !is_wanted(instance));
+    }
+
+    /// Stops the services that the update would stop anyway, so that the snapshot has their last writes.
+    fn stop_for_snapshot(&mut self) {
+        let workload = self.before;
+        let is_replaced = |(name, service): &(&String, &Service)| {
+            workload.changes(name, service)
+                && service.stop_first
+                && service.replicas <= 1
+                && self.place(name, service, |other| other.service == **name).is_ok()
+        };
+        let names: Vec<_> = workload
+            .services()
+            .filter(is_replaced)
+            .map(|(name, _)| name)
+            .collect();
+        self.decision.is_data_step_due = self.stop_in_order(|instance| names.contains(&&instance.service));
+        self.waiting = Some("waiting for a snapshot of its volumes".into());
+    }
+
+    fn stop_for_restore(&mut self) {
+        self.decision.is_data_step_due = self.stop_in_order(|_| true);
+        let status = &mut self.after.status;
+        (status.phase, status.message) = (Phase::Pending, "restoring its volumes".into());
     }
 
     fn is_current(&self, instance: &Instance, service: &Service) -> bool {
@@ -237,7 +308,7 @@ impl<'a> Planner<'a> {
         // A rollback runs a failed one-time service again.
         let has_failed_before =
             instance.exit.is_some_and(|code| code != 0) && instance.revision > self.before.status.current;
-        is_same && !instance.stopping && !has_failed_before
+        is_same && !instance.stopping && !has_failed_before && !instance.is_one_off()
     }
 
     /// Whether every replica of a service has an up-to-date instance that passes `test`.
@@ -290,7 +361,8 @@ impl<'a> Planner<'a> {
         index: u32,
         serving: Option<&Instance>,
     ) -> Result<(), String> {
-        let siblings = self.select(|instance| instance.service == name && instance.is_live());
+        let siblings =
+            self.select(|instance| instance.service == name && instance.is_live() && !instance.is_one_off());
         let is_updating = siblings.iter().any(|other| !other.ready);
         let is_blocked = service.stop_first
             && siblings
@@ -311,7 +383,16 @@ impl<'a> Planner<'a> {
             self.stop(old.serial);
             return Ok(());
         }
-        let Placement { node, reason } = placement?;
+        self.add_instance(name, service, index, placement?)
+    }
+
+    fn add_instance(
+        &mut self,
+        name: &str,
+        service: &Service,
+        index: u32,
+        Placement { node, reason }: Placement,
+    ) -> Result<(), String> {
         let (live, serial) = (self.select(Instance::is_live), self.after.last_serial + 1);
         // At the address of a lost instance, the replacement resets its clients' connections, which would otherwise hang.
         let previous = self
@@ -358,91 +439,6 @@ impl<'a> Planner<'a> {
             ..Instance::default()
         });
         Ok(())
-    }
-
-    /// The problem of an instance that will probably not become ready.
-    fn problem(&self, instance: &Instance) -> Option<String> {
-        let problem = match (instance.exit, self.observed(instance)) {
-            (Some(0), _) => return None,
-            (Some(_), Some(observed)) if !observed.message.is_empty() => observed.message.clone(),
-            (Some(code), _) => format!("exited with code {code}"),
-            _ if instance.ready || instance.stopping => return None,
-            _ if self.is_lost(instance) => {
-                let reason = self
-                    .node(instance)
-                    .and_then(|node| node.offer(self.before.kind).err());
-                format!(
-                    "its node {}, and no other node fits",
-                    reason.as_deref().unwrap_or("is unavailable")
-                )
-            }
-            (_, Some(observed))
-                if observed.state == State::Unhealthy || observed.restarts >= MAX_ROLLOUT_RESTARTS =>
-            {
-                observed.message.clone()
-            }
-            _ => return None,
-        };
-        Some(format!("{}: {problem}", instance.label()))
-    }
-
-    fn update_status(&mut self, overdue: bool) {
-        let (workload, instances) = (self.before, &self.after.instances);
-        let all = |test: fn(&Instance) -> bool| {
-            workload
-                .services()
-                .all(|(name, service)| self.all_replicas(name, service, test))
-        };
-        let (is_complete, has_ended) = (all(is_done), all(|instance| !instance.is_live()));
-        let is_settled = is_complete && !instances.iter().any(|instance| instance.stopping);
-        let is_current = |instance: &&Instance| {
-            workload
-                .services()
-                .any(|(name, service)| *name == instance.service && self.is_current(instance, service))
-        };
-        let problem = instances
-            .iter()
-            .filter(is_current)
-            .find_map(|instance| self.problem(instance));
-        let (has_started, status) = (
-            instances.iter().any(|instance| instance.started),
-            &mut self.after.status,
-        );
-        let has_failed = problem.is_some() || (overdue && !is_complete);
-        status.message = problem.or(self.waiting.take()).unwrap_or_default();
-        status.phase = match status.phase {
-            _ if workload.kind.is_batch() => match (has_ended, is_complete) {
-                (true, true) => Phase::Succeeded,
-                (true, false) => Phase::Failed,
-                _ if has_started => Phase::Running,
-                _ => Phase::Pending,
-            },
-            _ if is_settled => {
-                status.stable = Some(status.current);
-                if has_ended { Phase::Stopped } else { Phase::Running }
-            }
-            Phase::Pending if has_failed => {
-                if status.message.is_empty() {
-                    status.message = "the instances were not ready within the time limit".into();
-                }
-                match status.stable.filter(|stable| *stable != status.current) {
-                    Some(stable) => {
-                        status.rollback =
-                            Some(format!("revision {} failed: {}", status.current, status.message));
-                        status.current = stable;
-                        Phase::Pending
-                    }
-                    None => Phase::Failed,
-                }
-            }
-            // A crash loop has no problem to report while its process runs.
-            Phase::Failed if status.message.is_empty() => {
-                status.message.clone_from(&workload.status.message);
-                Phase::Failed
-            }
-            Phase::Running | Phase::Stopped if !is_complete => Phase::Degraded,
-            phase => phase,
-        };
     }
 }
 

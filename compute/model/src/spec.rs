@@ -11,7 +11,7 @@ pub const MAX_RUNNING: u32 = 90;
 /// The limit on the tasks of a job.
 pub const MAX_TASKS: u32 = 500;
 const MAX_PORTS: usize = 200;
-const MAX_LIST: usize = 50;
+pub(crate) const MAX_LIST: usize = 50;
 
 choice! {
     /// The kind of a workload.
@@ -107,7 +107,7 @@ record! {
         stop_first: bool,
         /// Derived: the volumes that it mounts.
         volumes: BTreeSet<String>,
-        /// Derived: it writes to a directory of its node, and so must never move.
+        /// Derived: it uses data that the app stores in a directory of its node, and so must never move.
         pinned: bool,
         /// Derived: a change of this value replaces the instances.
         hash: String,
@@ -164,7 +164,7 @@ record! {
     }
 }
 
-fn is_word(text: &str, max: usize, punctuation: &str) -> bool {
+pub(crate) fn is_word(text: &str, max: usize, punctuation: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || punctuation.contains(c);
     text.len() <= max && text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(is_allowed)
 }
@@ -177,7 +177,16 @@ pub fn check_name(name: &str) -> Result<(), String> {
     )
 }
 
-fn require(condition: bool, problem: impl FnOnce() -> String) -> Result<(), String> {
+pub(crate) fn check_target(path: &str, task: &Task) -> Result<(), String> {
+    let first = path.split('/').find(|part| !["", "."].contains(part));
+    let is_plain = path.starts_with('/') && !path.split('/').any(|part| part == "..") && !path.contains('\0');
+    require(
+        is_plain && first.is_some_and(|first| first != "proc" || task.privileged),
+        || format!("cannot mount at {path:?}"),
+    )
+}
+
+pub(crate) fn require(condition: bool, problem: impl FnOnce() -> String) -> Result<(), String> {
     if condition { Ok(()) } else { Err(problem()) }
 }
 
@@ -222,6 +231,40 @@ impl Service {
     }
 }
 
+impl Service {
+    /// Each of its [claims](Self::claims), with the address that limits it.
+    fn addressed_claims(&self) -> Vec<(String, Option<Ipv4Addr>)> {
+        let addresses = self.ports.iter().map(|port| port.address);
+        self.claims()
+            .zip(addresses.chain(std::iter::repeat(None)))
+            .collect()
+    }
+
+    /// A port or host name that both services have. One port may be used on different addresses.
+    pub fn common_claim(&self, other: &Self) -> Option<String> {
+        let others = other.addressed_claims();
+        self.addressed_claims()
+            .iter()
+            .find_map(|claim| conflict(claim, &others))
+    }
+
+    fn repeated_claim(&self) -> Option<String> {
+        let claims = self.addressed_claims();
+        (0..claims.len()).find_map(|index| conflict(&claims[index], &claims[..index]))
+    }
+}
+
+fn conflict(
+    (claim, address): &(String, Option<Ipv4Addr>),
+    others: &[(String, Option<Ipv4Addr>)],
+) -> Option<String> {
+    let overlaps = |other: &Option<Ipv4Addr>| address.zip(*other).is_none_or(|(own, other)| own == other);
+    others
+        .iter()
+        .any(|(other, at)| other == claim && overlaps(at))
+        .then(|| claim.clone())
+}
+
 impl Definition {
     fn check(&self) -> Result<(), String> {
         let Self { service, task } = self;
@@ -249,8 +292,8 @@ impl Definition {
         require(ports.all(|port| port > 0), || {
             "a port must be from 1 to 65535".into()
         })?;
-        require(!task.host_network || service.claims().next().is_none(), || {
-            "network_mode: host cannot be combined with ports or ingress".into()
+        require(!task.host_network || service.ports.is_empty(), || {
+            "network_mode: host cannot be combined with ports".into()
         })?;
         for Route { host, sign_in, .. } in &service.routes {
             require(
@@ -286,15 +329,9 @@ impl Definition {
             .mounts_of(MountKind::Bind)
             .map(|mount| &mount.source)
             .chain(task.devices.values());
-        for path in targets.chain(task.devices.keys()) {
-            let first = path.split('/').find(|part| !["", "."].contains(part));
-            let is_plain =
-                path.starts_with('/') && !path.split('/').any(|part| part == "..") && !path.contains('\0');
-            require(
-                is_plain && first.is_some_and(|first| first != "proc" || task.privileged),
-                || format!("cannot mount at {path:?}"),
-            )?;
-        }
+        targets
+            .chain(task.devices.keys())
+            .try_for_each(|path| check_target(path, task))?;
         for path in sources.chain(&task.working_dir) {
             require(path.starts_with('/') && path.len() <= 1024, || {
                 format!("{path:?} must be an absolute path")
@@ -342,7 +379,7 @@ impl Definition {
             .collect();
         let binds = task.mounts_of(MountKind::Bind).map(|mount| &mount.source);
         service.needs.paths = binds.chain(task.devices.values()).cloned().collect();
-        service.pinned = task.mounts_of(MountKind::Bind).any(|mount| !mount.read_only);
+        service.pinned = task.host_data().next().is_some();
         service.stop_first |=
             service.pinned || task.host_network || !service.volumes.is_empty() || !task.devices.is_empty();
         if service.needs.memory_bytes == 0 {
@@ -357,7 +394,7 @@ impl Spec {
         require((1..=MAX_SERVICES).contains(&self.services.len()), || {
             format!("there must be 1 to {MAX_SERVICES} services")
         })?;
-        let mut claims = BTreeSet::new();
+        let mut earlier = Vec::new();
         for (name, definition) in &mut self.services {
             require(is_word(name, 63, "._-"), || {
                 format!("invalid service name {name:?}")
@@ -366,14 +403,17 @@ impl Spec {
                 .check()
                 .map_err(|problem| format!("service {name}: {problem}"))?;
             definition.derive();
-            if let Some(claim) = definition
-                .service
-                .claims()
-                .find(|claim| !claims.insert(claim.clone()))
+            let service = &definition.service;
+            if let Some(claim) = service
+                .repeated_claim()
+                .or_else(|| earlier.iter().find_map(|other| service.common_claim(other)))
             {
                 return Err(format!("{claim} is used twice"));
             }
+            earlier.push(service.clone());
         }
+        self.pin_readers();
+        self.check_network_owners()?;
         let running: u32 = self
             .services
             .values()

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 /// Revisions that are kept for rollbacks, besides those in use.
 const KEPT_REVISIONS: usize = 5;
+/// Higher than the index of any replica.
+pub(crate) const ONE_OFF_INDEX: u32 = 1000;
 /// In a workload's /24, the addresses below this belong to services, and the others to instances.
 pub const FIRST_INSTANCE_ADDRESS: u8 = 64;
 
@@ -138,7 +140,15 @@ impl Instance {
 
     /// `SERVICE.REPLICA`, for people.
     pub fn label(&self) -> String {
-        format!("{}.{}", self.service, self.index + 1)
+        match self.is_one_off() {
+            true => format!("{}.run-{}", self.service, self.serial),
+            false => format!("{}.{}", self.service, self.index + 1),
+        }
+    }
+
+    /// Whether it runs one command for a client. It is not a replica, and gets no traffic.
+    pub fn is_one_off(&self) -> bool {
+        self.index == ONE_OFF_INDEX
     }
 }
 

@@ -3,7 +3,7 @@
 pub use crate::agent::sessions::{SessionInput, SessionOutput, SessionRequest};
 
 use crate::agent::sessions::POLL_TIMEOUT;
-use crate::rpc::{ComputeExchange, ComputeLogs, ComputeOpen};
+use crate::rpc::{ComputeExchange, ComputeLogs, ComputeOpen, Warning};
 use crate::service::{check_access, no_such_service};
 use crate::{NO_NODE, NOT_FOUND, Scheduler, Submission, invalid};
 use futures::future::join_all;
@@ -19,9 +19,9 @@ use stead_module::api::{
     State, StatusCode, delete, get, post, put,
 };
 use stead_module::auth::Caller;
-use stead_workload::{Deployment, Instance, Kind, Node, Phase, Usage, Workload};
+use stead_workload::{DataSnapshot, Deployment, Instance, Kind, Node, Phase, Usage, Workload};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A workload and its instances.
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -44,6 +44,21 @@ pub struct WorkloadInfo {
     pub instances: Vec<InstanceInfo>,
     /// The retained revisions, oldest first.
     pub revisions: Vec<RevisionInfo>,
+}
+
+/// A workload, with the problems of its nodes and its snapshots.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct WorkloadDetails {
+    /// The workload.
+    #[serde(flatten)]
+    pub info: WorkloadInfo,
+    /// Problems that do not keep it from running, such as a full volume or a firewall.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    /// The data that a rollback can restore, oldest first.
+    #[serde(default)]
+    pub snapshots: Vec<DataSnapshot>,
 }
 
 /// An instance.
@@ -127,12 +142,6 @@ struct LogQuery {
     cursor: Option<String>,
 }
 
-#[derive(Deserialize, JsonSchema)]
-struct RollbackQuery {
-    /// Defaults to the previous revision that was rolled out completely.
-    to: Option<u32>,
-}
-
 /// Gives a failure its HTTP status.
 pub fn refusal(failure: Failure) -> ApiError {
     let statuses = [
@@ -164,13 +173,16 @@ struct SubmitQuery {
     /// Change nothing, and return only `{"changed": BOOL}`.
     #[serde(default)]
     dry_run: bool,
+    /// The volumes to create from earlier imports on this node, separated by commas.
+    #[serde(default)]
+    imports: String,
 }
 
 #[derive(Clone)]
-struct Scope(ApiContext, Kind);
+pub(crate) struct Scope(ApiContext, Kind);
 
-type Reply<T> = Result<Json<T>, ApiError>;
-type Name = Path<String>;
+pub(crate) type Reply<T> = Result<Json<T>, ApiError>;
+pub(crate) type Name = Path<String>;
 
 /// The routes of one kind. Machines and pipeline runs are created by their own modules' routes.
 #[rustfmt::skip]
@@ -178,8 +190,9 @@ pub fn routes(kind: Kind) -> Vec<Endpoint> {
     let (tag, path) = (if kind == Kind::Run { "ci" } else { &base(kind)[8..] }, |rest: &str| &*format!("{}/{{name}}{rest}", base(kind)).leak());
     let mut routes = vec![
         get(base(kind), tag, "Lists the workloads, oldest first", list).json::<Vec<WorkloadInfo>>(),
-        get(path(""), tag, "Describes a workload", show).json::<WorkloadInfo>(),
+        get(path(""), tag, "Describes a workload", show).json::<WorkloadDetails>(),
         get(path("/logs"), tag, "Reads a workload's logs", logs).query::<LogQuery>().json::<WorkloadLogs>(),
+        get(path("/local-logs"), tag, "Reads the logs on this node, even without a quorum", local_logs).query::<LogQuery>().json::<WorkloadLogs>().allow_stale(),
         delete(path(""), tag, "Stops and deletes a workload in the background; its volumes stay", remove).status(202),
     ];
     if kind.module() == "apps" {
@@ -193,7 +206,7 @@ pub fn routes(kind: Kind) -> Vec<Endpoint> {
         ]);
     }
     if kind == Kind::App {
-        routes.push(post(path("/rollback"), tag, "Rolls out an earlier revision", roll_back).query::<RollbackQuery>().json::<WorkloadInfo>());
+        routes.extend(crate::app_api::routes());
     }
     routes.into_iter().map(|route| route.with_state_from(move |context| Scope(context, kind))).collect()
 }
@@ -209,7 +222,7 @@ pub(crate) fn nodes_route() -> Endpoint {
 }
 
 impl Scheduler {
-    fn describe(&self, workload: &Workload, nodes: &[Node]) -> WorkloadInfo {
+    pub(crate) fn describe(&self, workload: &Workload, nodes: &[Node]) -> WorkloadInfo {
         let describe = |instance: &Instance| {
             let node = nodes.iter().find(|node| node.id == instance.node);
             let observed = node.and_then(|node| node.instances.get(&workload.instance_id(instance)));
@@ -279,11 +292,11 @@ impl Scheduler {
 }
 
 impl Scope {
-    fn scheduler(&self) -> Result<Arc<Scheduler>, ApiError> {
+    pub(crate) fn scheduler(&self) -> Result<Arc<Scheduler>, ApiError> {
         self.0.service()
     }
 
-    fn workload(&self, name: &str) -> Result<Workload, ApiError> {
+    pub(crate) fn workload(&self, name: &str) -> Result<Workload, ApiError> {
         self.scheduler()?
             .snapshot()?
             .find(self.1, name)
@@ -328,15 +341,43 @@ async fn list(State(scope): State<Scope>) -> Reply<Vec<WorkloadInfo>> {
     ))
 }
 
-async fn show(State(scope): State<Scope>, Path(name): Name) -> Reply<WorkloadInfo> {
-    scope.scheduler()?.info(scope.1, &name).await
+async fn show(State(scope): State<Scope>, Path(name): Name) -> Reply<WorkloadDetails> {
+    let scheduler = scope.scheduler()?;
+    let (survey, snapshot) = (scheduler.survey(Default::default()).await, scheduler.snapshot()?);
+    let (workload, data) = (
+        snapshot.find(scope.1, &name).map_err(refusal)?,
+        snapshot.data_of(scope.1, &name),
+    );
+    let ports = Vec::from_iter(workload.services().flat_map(|(_, service)| service.claims()));
+    let is_about_port = |text: &str| ["/tcp", "/udp"].iter().any(|protocol| text.contains(protocol));
+    let is_relevant = |warning: &Warning| match warning.workload {
+        Some(id) => id == workload.id,
+        None => !is_about_port(&warning.text) || ports.iter().any(|port| warning.text.contains(port)),
+    };
+    let mut warnings = Vec::from_iter(
+        survey
+            .warnings
+            .into_iter()
+            .filter(is_relevant)
+            .map(|warning| warning.text),
+    );
+    if data.update.is_some() && workload.status.phase == Phase::Failed {
+        warnings.push(format!(
+            "the update may have changed data, so it was not rolled back; deploy a fix, or run `stead app rollback {name}` with --with-data or --keep-data"
+        ));
+    }
+    Ok(Json(WorkloadDetails {
+        info: scheduler.describe(workload, &survey.nodes),
+        warnings,
+        snapshots: data.snapshots,
+    }))
 }
 
 async fn submit(
     State(scope): State<Scope>,
     Extension(caller): Extension<Caller>,
     Path(name): Name,
-    Query(SubmitQuery { dry_run }): Query<SubmitQuery>,
+    Query(SubmitQuery { dry_run, imports }): Query<SubmitQuery>,
     JsonBody(Deployment { spec, options, .. }): JsonBody<Deployment>,
 ) -> Result<Response, ApiError> {
     let (scheduler, submission) = (
@@ -349,8 +390,15 @@ async fn submit(
             ..Submission::default()
         },
     );
+    let imports = Vec::from_iter(imports.split_terminator(',').map(str::to_owned));
+    if imports
+        .iter()
+        .any(|volume| !volume.starts_with(&format!("{name}.")))
+    {
+        return Err(invalid("an import belongs to another app").into());
+    }
     let changed = scheduler
-        .submit_with(&caller, submission, options)
+        .submit_importing(&caller, submission, options, &imports)
         .await
         .map_err(refusal)?;
     match dry_run {
@@ -368,20 +416,6 @@ async fn scale(
     scope
         .scheduler()?
         .scale(&caller, scope.1, &name, &replicas)
-        .await
-        .map_err(refusal)?;
-    scope.scheduler()?.info(scope.1, &name).await
-}
-
-async fn roll_back(
-    State(scope): State<Scope>,
-    Extension(caller): Extension<Caller>,
-    Path(name): Name,
-    Query(query): Query<RollbackQuery>,
-) -> Reply<WorkloadInfo> {
-    scope
-        .scheduler()?
-        .roll_back(&caller, scope.1, &name, query.to)
         .await
         .map_err(refusal)?;
     scope.scheduler()?.info(scope.1, &name).await
@@ -405,6 +439,18 @@ async fn logs(
     Path(name): Name,
     Query(query): Query<LogQuery>,
 ) -> Reply<WorkloadLogs> {
+    read_logs(scope, name, query, false).await
+}
+
+async fn local_logs(
+    State(scope): State<Scope>,
+    Path(name): Name,
+    Query(query): Query<LogQuery>,
+) -> Reply<WorkloadLogs> {
+    read_logs(scope, name, query, true).await
+}
+
+async fn read_logs(scope: Scope, name: String, query: LogQuery, is_local: bool) -> Reply<WorkloadLogs> {
     let (scheduler, workload) = (scope.scheduler()?, scope.workload(&name)?);
     if let Some(service) = query.service.as_ref().filter(|wanted| {
         !workload
@@ -421,7 +467,13 @@ async fn logs(
         .cursor
         .map(|cursor| cursor.split('.').filter_map(parse).collect());
     let (members, mut requests) = (scheduler.host.cluster().nodes().await, Vec::new());
-    for member in members.iter().filter(|member| member.up != Some(false)) {
+    for member in members.iter().filter(|member| {
+        if is_local {
+            member.node.0 == scheduler.node()
+        } else {
+            member.up != Some(false)
+        }
+    }) {
         let request = ComputeLogs {
             workload: workload.id,
             service: query.service.clone(),
@@ -468,9 +520,29 @@ async fn logs(
 }
 
 /// Binds a session to its caller and its workload.
-fn owner(caller: &Caller, workload: &Workload) -> Result<String, ApiError> {
+pub(crate) fn owner(caller: &Caller, workload: &Workload) -> Result<String, ApiError> {
     check_access(caller, workload)?;
     Ok(format!("{}/{}", workload.id, caller.identity.principal.0))
+}
+
+/// A running instance of a service, or the one with this label. An empty target selects any.
+pub(crate) fn find_instance<'a>(workload: &'a Workload, target: &str) -> Result<&'a Instance, ApiError> {
+    let is_target = |instance: &&Instance| {
+        let is_named = instance.label() == target
+            || (!instance.is_one_off() && ["", &instance.service].contains(&target));
+        instance.is_live() && !instance.stopping && is_named
+    };
+    let instance = workload
+        .instances
+        .iter()
+        .filter(is_target)
+        .min_by_key(|instance| !instance.ready);
+    instance.ok_or_else(|| {
+        refusal(Failure::new(
+            NOT_FOUND,
+            format!("{} {} has no such running instance", workload.kind, workload.name),
+        ))
+    })
 }
 
 async fn open(
@@ -480,22 +552,7 @@ async fn open(
     JsonBody(request): JsonBody<SessionRequest>,
 ) -> Reply<String> {
     let workload = scope.workload(&name)?;
-    let is_target = |instance: &&Instance| {
-        instance.is_live()
-            && !instance.stopping
-            && ["", &instance.service, &instance.label()].contains(&request.target.as_str())
-    };
-    let instance = workload
-        .instances
-        .iter()
-        .filter(is_target)
-        .min_by_key(|instance| !instance.ready);
-    let instance = instance.ok_or_else(|| {
-        refusal(Failure::new(
-            NOT_FOUND,
-            format!("{} {name} has no such running instance", scope.1),
-        ))
-    })?;
+    let instance = find_instance(&workload, &request.target)?;
     tracing::info!(
         user = caller.identity.principal.0,
         workload = name,

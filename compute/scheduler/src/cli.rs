@@ -1,6 +1,6 @@
 //! `stead compute`, and the parts that the commands of all kinds of workloads share.
 
-use crate::api::{NodeUsage, WorkloadInfo, WorkloadLogs, base};
+use crate::api::{NodeUsage, WorkloadDetails, WorkloadInfo, WorkloadLogs, base};
 use crate::{FAILED, NOT_FOUND};
 use clap::{Args, Subcommand};
 use http::Method;
@@ -22,6 +22,8 @@ use tokio::time::{Instant, sleep};
 const MAX_POLL: Duration = Duration::from_millis(500);
 /// A command that waits tolerates an election or a restart of its node for this long.
 const OUTAGE: Duration = Duration::from_secs(60);
+/// Without a response for this long, the node's own logs are printed.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
@@ -156,19 +158,10 @@ impl<'a> Remote<'a> {
         self.client.post(self.url(name).segment("scale"), replicas).await
     }
 
-    async fn poll<T: DeserializeOwned>(&self, url: impl Fn() -> Url) -> Result<T, Failure> {
+    /// Sends a request again during an election or a restart of the node.
+    pub async fn poll<T: DeserializeOwned>(&self, url: impl Fn() -> Url) -> Result<T, Failure> {
         let began = Instant::now();
         loop {
-            let is_outage = |failure: &Failure| {
-                [
-                    codes::NOT_RUNNING,
-                    codes::UNAVAILABLE,
-                    codes::NO_LEADER,
-                    codes::SHUTTING_DOWN,
-                ]
-                .into_iter()
-                .any(|code| failure.is(code))
-            };
             match self.client.get(url()).await {
                 Err(failure) if is_outage(&failure) && began.elapsed() < OUTAGE => sleep(MAX_POLL).await,
                 result => return result,
@@ -224,7 +217,11 @@ impl<'a> Remote<'a> {
         report(
             self.global,
             self.client.get(self.url(name)).await?,
-            |info: WorkloadInfo| {
+            |WorkloadDetails {
+                 info,
+                 warnings,
+                 snapshots,
+             }| {
                 output::line(format_args!(
                     "{} {name}: {}, revision {}",
                     self.kind, info.phase, info.revision
@@ -233,6 +230,7 @@ impl<'a> Remote<'a> {
                     .into_iter()
                     .flatten()
                     .filter(|note| !note.is_empty())
+                    .chain(warnings.iter().map(|warning| format!("warning: {warning}")))
                     .for_each(output::line);
                 let rows = info.instances.into_iter().map(|one| {
                     let state = one
@@ -267,6 +265,16 @@ impl<'a> Remote<'a> {
                     ]
                 });
                 table(&["Revision", "Submitted", "By", "Source"], "", rows);
+                if !snapshots.is_empty() {
+                    let rows = snapshots.into_iter().map(|one| {
+                        vec![
+                            one.name,
+                            one.revision.to_string(),
+                            Vec::from_iter(one.volumes).join(" "),
+                        ]
+                    });
+                    table(&["Snapshot", "Revision", "Volumes"], "", rows);
+                }
             },
         );
         Ok(())
@@ -280,14 +288,24 @@ impl<'a> Remote<'a> {
         cursor: &mut Option<String>,
         last: Option<usize>,
     ) -> Result<bool, Failure> {
-        let logs: WorkloadLogs = self
-            .poll(|| {
-                self.url(name)
-                    .segment("logs")
-                    .maybe("service", service)
-                    .maybe("cursor", cursor.as_deref())
-            })
-            .await?;
+        let url = |route| {
+            self.url(name)
+                .segment(route)
+                .maybe("service", service)
+                .maybe("cursor", cursor.as_deref())
+        };
+        let local = async {
+            sleep(QUORUM_TIMEOUT).await;
+            match self.client.get(url("local-logs")).await {
+                Ok(logs) => logs,
+                Err(_) => std::future::pending().await,
+            }
+        };
+        let logs: WorkloadLogs = tokio::select! {
+            logs = self.poll(|| url("logs")) => logs?,
+            // A job's log must be complete.
+            logs = local, if !self.kind.is_batch() => logs,
+        };
         if cursor.replace(logs.cursor).is_none_or(|old| old == "start") && !logs.offline.is_empty() {
             output::aside(format_args!(
                 "warning: the logs on {} are unavailable",
@@ -328,7 +346,7 @@ impl<'a> Remote<'a> {
             MAX_POLL / 50,
         );
         let info = loop {
-            let info: WorkloadInfo = self.poll(|| self.url(name)).await?;
+            let WorkloadDetails { info, warnings, .. } = self.poll(|| self.url(name)).await?;
             let is_over = if kind.is_batch() {
                 is_finished(&info)
             } else {
@@ -358,6 +376,9 @@ impl<'a> Remote<'a> {
                 && is_over
             {}
             if is_over {
+                if !kind.is_batch() {
+                    warn(&warnings);
+                }
                 break info;
             }
             pause = MAX_POLL.min(pause + pause / 6);
@@ -433,6 +454,23 @@ impl<'a> Remote<'a> {
             },
         );
     }
+}
+
+fn is_outage(failure: &Failure) -> bool {
+    [
+        codes::NOT_RUNNING,
+        codes::UNAVAILABLE,
+        codes::NO_LEADER,
+        codes::SHUTTING_DOWN,
+    ]
+    .into_iter()
+    .any(|code| failure.is(code))
+}
+
+fn warn(warnings: &[String]) {
+    warnings
+        .iter()
+        .for_each(|warning| output::aside(format_args!("warning: {warning}")));
 }
 
 fn is_finished(info: &WorkloadInfo) -> bool {

@@ -2,20 +2,23 @@
 //!
 //! Timeouts are measured in its own memory, so no clock matters and a new leader starts them afresh.
 
-use crate::rpc::Survey;
-use crate::state::{Deleted, PeersChanged, Planned, SUBJECT, key};
+use crate::rpc::{ComputeDataStep, Survey};
+use crate::state::{Deleted, PeersChanged, Planned, RestoreRequested, SUBJECT, key};
 use crate::{Scheduler, Settings, Snapshot};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::state::{EventKind, Position};
 use stead_module::{Failure, codes};
-use stead_workload::{Kind, Phase, Usage, Workload, plan};
+use stead_runtime::TaskKind;
+use stead_workload::{Decision, Kind, Node, Phase, Usage, Workload, plan_with_data};
 use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
 
 const POLL: Duration = Duration::from_secs(1);
 /// Finished jobs, and finished pipeline runs, that are kept with their logs.
 const HISTORY: usize = 100;
+const DATA_STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Coordinator {
     scheduler: Arc<Scheduler>,
@@ -23,6 +26,8 @@ struct Coordinator {
     absent: HashMap<(String, &'static str), Instant>,
     /// When the rollout of a workload's revision began.
     rollouts: HashMap<(u64, u32), Instant>,
+    /// The snapshots and restores in progress, by app. They run apart, so that they delay no failover.
+    data_steps: HashMap<u64, AbortOnDropHandle<()>>,
 }
 
 pub async fn run(scheduler: Arc<Scheduler>) {
@@ -30,6 +35,7 @@ pub async fn run(scheduler: Arc<Scheduler>) {
         scheduler: scheduler.clone(),
         absent: HashMap::new(),
         rollouts: HashMap::new(),
+        data_steps: HashMap::new(),
     };
     loop {
         let snapshot = scheduler.snapshot().unwrap_or_default();
@@ -104,13 +110,63 @@ impl Coordinator {
                 >= limit
     }
 
+    async fn decide(
+        &mut self,
+        snapshot: &Snapshot,
+        workload: &Workload,
+        nodes: &[Node],
+        others: &Usage,
+    ) -> Decision {
+        let data = snapshot.data_of(workload.kind, &workload.name);
+        // Until every member is upgraded, updates take no snapshots.
+        let is_protected = workload.kind == Kind::App
+            && (!data.needs_snapshot(workload) || self.scheduler.has_app_data().await);
+        let none = BTreeSet::new();
+        let exposed = snapshot.exposed.get(&workload.id).unwrap_or(&none);
+        plan_with_data(
+            workload,
+            nodes,
+            others,
+            self.is_overdue(workload),
+            is_protected.then_some(&data),
+            exposed,
+        )
+    }
+
+    /// The leader may be a witness, which has no volumes.
+    fn start_data_step(&mut self, workload: &Workload, nodes: &[Node]) {
+        self.data_steps.retain(|_, task| !task.is_finished());
+        let online = nodes.iter().filter(|node| node.capacity.is_some());
+        let node = online.max_by_key(|node| node.id == self.scheduler.node());
+        let Some(node) = node.filter(|_| !self.data_steps.contains_key(&workload.id)) else {
+            return;
+        };
+        let (scheduler, node, name) = (self.scheduler.clone(), node.id.clone(), workload.name.clone());
+        let task = self
+            .scheduler
+            .host
+            .tasks()
+            .spawn(TaskKind::Background, "app snapshot", async move {
+                if let Err(failure) = scheduler
+                    .request(&node, ComputeDataStep(name.clone()), DATA_STEP_TIMEOUT)
+                    .await
+                {
+                    tracing::warn!(
+                        app = name,
+                        error = failure.message,
+                        "cannot take or restore a snapshot"
+                    );
+                    sleep(POLL * 2).await;
+                }
+            });
+        self.data_steps.insert(workload.id, AbortOnDropHandle::new(task));
+    }
+
     async fn step(&mut self, snapshot: &Snapshot) -> Result<(), Failure> {
-        let paths = snapshot
-            .active()
-            .flat_map(|workload| workload.services())
-            .flat_map(|(_, service)| service.needs.paths.clone())
-            .collect();
-        let (mut survey, mut revision) = (self.scheduler.survey(paths).await, snapshot.revision);
+        let (mut survey, mut revision) = (
+            self.scheduler.survey(snapshot.needed_paths()).await,
+            snapshot.revision,
+        );
         self.mark_lost(&mut survey)?;
         let peer = |node: &stead_workload::Node| {
             survey
@@ -150,15 +206,36 @@ impl Coordinator {
                 .iter()
                 .filter(|other| other.id != workload.id)
                 .for_each(|other| others.add(other, &other.instances));
-            if let Some(change) = plan(workload, &survey.nodes, &others, self.is_overdue(workload)) {
-                self.commit(
-                    &mut revision,
+            let Decision {
+                change,
+                restore,
+                is_data_step_due,
+                ..
+            } = self.decide(snapshot, workload, &survey.nodes, &others).await;
+            if is_data_step_due {
+                self.start_data_step(workload, &survey.nodes);
+            }
+            if let Some(change) = change {
+                let mut transaction = self.scheduler.host.state().transaction(&self.scheduler.system);
+                transaction.expect(SUBJECT, revision);
+                transaction.append(
+                    SUBJECT,
                     &Planned {
-                        key,
+                        key: key.clone(),
                         change: change.clone(),
                     },
-                )
-                .await?;
+                )?;
+                if let Some(snapshot) = restore {
+                    transaction.append(
+                        SUBJECT,
+                        &RestoreRequested {
+                            key,
+                            snapshot,
+                            replaced: workload.status.current,
+                        },
+                    )?;
+                }
+                revision = transaction.commit().await?;
                 workloads[index].apply(change);
             }
         }

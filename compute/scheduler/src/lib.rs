@@ -6,12 +6,20 @@
 
 mod agent;
 pub mod api;
+pub mod app_api;
+mod assess;
 pub mod cli;
+mod control;
 mod coordinator;
+pub mod copy;
 mod driver;
+mod homes;
+mod image_volumes;
+mod imports;
 mod machine;
 mod monitor;
 mod resource;
+mod rollback;
 mod rpc;
 mod service;
 mod state;
@@ -19,6 +27,7 @@ mod submit;
 mod terminal;
 
 pub use agent::addresses::Addresses;
+pub use assess::{WorkloadRisk, workload_risks};
 pub use driver::{Driver, Launch, missing_programs, required_programs};
 pub use service::{Scheduler, Snapshot};
 pub use submit::Submission;
@@ -99,7 +108,7 @@ impl Module for ComputeModule {
         .always_on()
         .settings::<Settings>()
         .state(state::schema())
-        .routes([api::nodes_route()])
+        .routes([api::nodes_route(), assess::risks_route()])
         .declare(stead_cli::Commands::new(cli::run));
         PAGES.into_iter().fold(manifest, Manifest::error_page)
     }

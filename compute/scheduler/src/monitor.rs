@@ -83,11 +83,35 @@ fn checks(scheduler: &Scheduler, gauges: &[Gauge; 3]) -> Vec<(Code, Check)> {
             ),
         ));
     }
+    let pinned = snapshot
+        .active()
+        .filter(|workload| workload.services().any(|(_, service)| service.pinned));
+    let pinned = Vec::from_iter(pinned.map(|workload| format!("{} {}", workload.kind, workload.name)));
+    if !pinned.is_empty() {
+        let summary = format!(
+            "replicas and backups do not cover the host paths of {}",
+            count(pinned.len() as u64, "workload")
+        );
+        checks.push((
+            FAILED,
+            health::ok(
+                "host-paths",
+                health::with_names(summary, pinned.clone(), pinned.len() as u64),
+            ),
+        ));
+    }
     let problems = scheduler
         .agent
         .get()
         .into_iter()
         .flat_map(|agent| agent.problems());
+    let full = scheduler
+        .agent
+        .get()
+        .into_iter()
+        .flat_map(|agent| agent.full_volumes());
+    let next = "delete files in it, or raise its `x-stead.size` and deploy the app again";
+    checks.extend(full.map(|warning| (FAILED, health::warn("app-volumes", warning.text, next))));
     checks.extend(problems.map(|problem| (NO_NODE, health::warn("compute", problem, "see docs/apps.md"))));
     checks
 }

@@ -4,7 +4,7 @@ use crate::service::SEAL;
 use crate::state::{PAYLOADS, Payload, SUBJECT, Trashed, WORKLOADS, key};
 use crate::submit::{DEFAULT_TIMEOUT_SECS, admit};
 use crate::{NO_NODE, Scheduler, Submission};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::Manifest;
@@ -29,6 +29,10 @@ pub fn declare(manifest: Manifest) -> Manifest {
             ("rolled", "rolled out revision {revision} of {key}"),
             ("options-used", "~set the options of {key}"),
             ("scaled", "scaled service {service} of {key} to {replicas}"),
+            ("stopping", "stopped service {service} of {key}"),
+            ("update-begun", "took snapshot {snapshot.name} of the volumes of {key}"),
+            ("restore-requested", "~requested the data of revision {snapshot.revision} for {key}"),
+            ("restored", "restored the volumes of {key}, and kept their previous data as snapshot {saved.name}"),
             ("planned?change.status.rollback", "rolled {key} back: {change.status.rollback}"),
             ("planned?change.status.phase=failed", "marked {key} as failed: {change.status.message}"),
             ("planned", "~updated the instances of {key}, which is {change.status.phase}"),
@@ -92,7 +96,8 @@ fn volumes(spec: &Spec) -> impl Iterator<Item = &workload::Mount> {
 }
 
 /// Removes what a submission resolves: images, hashes and the values of secrets.
-fn declared(mut deployment: Deployment) -> Deployment {
+fn declared(name: &str, mut deployment: Deployment) -> Deployment {
+    crate::image_volumes::remove(name, &mut deployment);
     let spec = &mut deployment.spec;
     spec.timeout_secs.get_or_insert(DEFAULT_TIMEOUT_SECS);
     for Definition { service, task } in spec.services.values_mut() {
@@ -191,7 +196,10 @@ impl Resource for Workloads {
             .filter(|(_, workload)| workload.kind == self.0 && workload.status.phase != Phase::Removing);
         let items = own.map(|(_, workload)| {
             let deployment = deployed(view, &workload)?.2;
-            let mut item = Item::defined(workload.name, &declared(deployment.clone()));
+            let mut item = Item::defined(
+                workload.name.clone(),
+                &declared(&workload.name, deployment.clone()),
+            );
             item.manages = volumes(&deployment.spec)
                 .filter(|mount| !mount.external)
                 .map(|mount| format!("volume/{}", mount.source))
@@ -204,7 +212,7 @@ impl Resource for Workloads {
     fn normalize(&self, definition: Value) -> Result<Value> {
         let mut deployment: Deployment = decode(&definition)?;
         deployment.normalize().map_err(ApiError::invalid)?;
-        Ok(json!(declared(deployment)))
+        Ok(json!(declared("", deployment)))
     }
 
     async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
@@ -359,6 +367,7 @@ impl Resource for Workloads {
                 revision,
                 deployment,
                 &backup.take_events(),
+                &BTreeMap::new(),
             )
             .await?)
     }

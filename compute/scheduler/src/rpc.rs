@@ -2,6 +2,7 @@
 
 use crate::Scheduler;
 use crate::agent::logs::Excerpt;
+use crate::agent::operations::{InstanceStats, Operation};
 use crate::agent::sessions::{SessionInput, SessionOutput, SessionRequest};
 use crate::state::Peer;
 use futures::future::join_all;
@@ -24,6 +25,11 @@ stead_module::requests! {
     /// Asks for the lines after the given offsets. Without any, it asks for the last ones.
     pub ComputeLogs { workload: u64, service: Option<String>, offsets: Option<BTreeMap<u32, u64>> } -> Vec<Excerpt>;
     pub ComputeOpen { owner: String, kind: Kind, instance: String, request: SessionRequest } -> String;
+    pub ComputeOperate { owner: String, instance: String, operation: Operation } -> String;
+    /// Measures the instances of a workload.
+    pub ComputeStats(u64) -> Vec<InstanceStats>;
+    /// Takes the snapshot or performs the restore that an app is waiting for.
+    pub ComputeDataStep(String) -> ();
     pub ComputeExchange { owner: String, session: String, input: SessionInput } -> SessionOutput;
 }
 
@@ -32,6 +38,16 @@ pub struct Report {
     pub capacity: Capacity,
     pub peer: Option<Peer>,
     pub instances: BTreeMap<String, Observed>,
+    #[serde(default)]
+    pub warnings: Vec<Warning>,
+}
+
+/// A problem of a node that does not keep instances from running.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Warning {
+    /// The only workload that it concerns.
+    pub workload: Option<u64>,
+    pub text: String,
 }
 
 /// The members that store data, and what they have reported.
@@ -41,17 +57,33 @@ pub struct Survey {
     pub peers: Vec<Peer>,
     /// Nodes that take part in consensus, but did not report in time.
     pub slow: Vec<String>,
+    pub warnings: Vec<Warning>,
 }
 
 pub fn serve_peers(scheduler: &Arc<Scheduler>) {
     const NO_AGENT: &str = "this node runs no workloads";
     let host = &scheduler.host;
     host.handle(scheduler, |this, ComputeReport(paths)| async move {
-        Ok(this
+        let mut report = this
             .agent
             .get()
             .map(|agent| agent.report(paths))
-            .unwrap_or_default())
+            .unwrap_or_default();
+        report.warnings.extend(this.data_warnings());
+        Ok(report)
+    });
+    host.handle(scheduler, |this, ComputeDataStep(name)| async move {
+        Box::pin(this.run_data_step(&name))
+            .await
+            .map_err(|failure| failure.message)
+    });
+    host.handle(scheduler, |this, ComputeStats(workload)| async move {
+        Ok(this.agent.get().ok_or(NO_AGENT)?.stats(workload).await)
+    });
+    host.handle(scheduler, |this, request: ComputeOperate| async move {
+        let agent = this.agent.get().ok_or(NO_AGENT)?;
+        let session = agent.operate(request.owner, &request.instance, request.operation);
+        session.await.map_err(|error| error.to_string())
     });
     host.handle(scheduler, |this, ComputeWake| async move {
         this.wake.notify_one();
@@ -155,6 +187,14 @@ impl Scheduler {
                 Some(report) => {
                     (node.capacity, node.instances) = (Some(report.capacity), report.instances);
                     survey.peers.extend(report.peer);
+                    survey.warnings.extend(report.warnings.into_iter().map(|warning| {
+                        Warning {
+                            text: warning
+                                .text
+                                .replacen("this node", &format!("node {}", node.name()), 1),
+                            ..warning
+                        }
+                    }));
                 }
                 None => survey
                     .slow

@@ -2,18 +2,18 @@
 
 use crate::agent::Agent;
 use crate::state::{
-    Networks, PAYLOADS, PEERS, Peer, Removing, Rolled, SUBJECT, Scaled, StoredTask, WORKLOADS, key,
+    APP_DATA, Networks, PAYLOADS, PEERS, Peer, Removing, SUBJECT, Scaled, StoredTask, WORKLOADS, key,
 };
 use crate::{Addresses, Driver, NOT_FOUND, Settings, coordinator, invalid, monitor, rpc};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use stead_module::auth::{Caller, Identity};
 use stead_module::resources::trash;
 use stead_module::state::{Position, StateError, Transaction};
 use stead_module::{Failure, Host, codes};
 use stead_volumes::Reservations;
-use stead_workload::{Instance, Kind, MAX_RUNNING, Phase, Revision, Workload};
+use stead_workload::{AppData, Deployment, Instance, Kind, MAX_RUNNING, Phase, Revision, Usage, Workload};
 use tokio::sync::Notify;
 
 /// The label that a revision's tasks are sealed under.
@@ -28,6 +28,9 @@ pub struct Scheduler {
     /// Tells the coordinator that an instance has changed.
     pub(crate) wake: Notify,
     cached: Mutex<Arc<Snapshot>>,
+    pub(crate) imports: crate::imports::Imports,
+    /// By app, why this node's last snapshot or restore has failed.
+    pub(crate) data_errors: Mutex<BTreeMap<String, String>>,
     /// The overlay network.
     pub addresses: Addresses,
 }
@@ -42,6 +45,10 @@ pub struct Snapshot {
     pub(crate) peers: Vec<Peer>,
     /// The shared networks in the current revision of each workload, by its id.
     pub(crate) networks: BTreeMap<u64, Networks>,
+    /// Likewise, the services that clients reach without a published port.
+    pub(crate) exposed: BTreeMap<u64, BTreeSet<String>>,
+    /// By [`key`].
+    data: BTreeMap<String, AppData>,
 }
 
 impl Snapshot {
@@ -59,6 +66,28 @@ impl Snapshot {
         self.workloads.iter().filter(|workload| !workload.is_finished())
     }
 
+    /// The state of an app's data, also after its removal.
+    pub(crate) fn data_of(&self, kind: Kind, name: &str) -> AppData {
+        self.data.get(&key(kind, name)).cloned().unwrap_or_default()
+    }
+
+    /// The host paths and devices of all active services.
+    pub(crate) fn needed_paths(&self) -> BTreeSet<String> {
+        let services = self.active().flat_map(|workload| workload.services());
+        services
+            .flat_map(|(_, service)| service.needs.paths.clone())
+            .collect()
+    }
+
+    /// The reservations of all other workloads.
+    pub(crate) fn usage_besides(&self, workload: &Workload) -> Usage {
+        let mut usage = Usage::default();
+        self.active()
+            .filter(|other| other.id != workload.id)
+            .for_each(|other| usage.add(other, &other.instances));
+        usage
+    }
+
     pub(crate) fn instances_on(&self, node: &str) -> impl Iterator<Item = (&Workload, &Instance)> {
         let all = self.workloads.iter().flat_map(|workload| {
             workload
@@ -71,22 +100,18 @@ impl Snapshot {
 
     /// Fails if another workload has one of the revision's ports, host names or volumes.
     pub(crate) fn check_claims(&self, kind: Kind, name: &str, revision: &Revision) -> Result<(), Failure> {
-        let claims = |service: &stead_workload::Service| {
-            service
-                .claims()
-                .chain(service.volumes.iter().map(|volume| format!("volume {volume}")))
-                .collect::<Vec<_>>()
+        let common = |other: &stead_workload::Service| {
+            revision.services.values().find_map(|own| {
+                let volume = own.volumes.intersection(&other.volumes).next();
+                own.common_claim(other)
+                    .or(volume.map(|volume| format!("volume {volume}")))
+            })
         };
-        let wanted: Vec<_> = revision.services.values().flat_map(claims).collect();
         for other in self
             .active()
             .filter(|other| (other.kind, other.name.as_str()) != (kind, name))
         {
-            if let Some(claim) = other
-                .active_services()
-                .flat_map(claims)
-                .find(|claim| wanted.contains(claim))
-            {
+            if let Some(claim) = other.active_services().find_map(common) {
                 return Err(Failure::new(
                     codes::CONFLICT,
                     format!("{claim} belongs to {} {}", other.kind, other.name),
@@ -135,6 +160,10 @@ pub fn no_such_service(workload: &Workload, service: &str) -> Failure {
     .next(format!("use one of {}", known.join(", ")))
 }
 
+fn missing_revision() -> Failure {
+    Failure::new(NOT_FOUND, "the instance's revision no longer exists")
+}
+
 pub fn check_not_removing(workload: &Workload) -> Result<(), Failure> {
     let busy = || {
         Failure::new(
@@ -156,6 +185,8 @@ impl Scheduler {
             agent: OnceLock::new(),
             wake: Notify::new(),
             cached: Mutex::default(),
+            imports: Default::default(),
+            data_errors: Mutex::default(),
             addresses: Addresses(host.settings::<Settings>()?.network),
         });
         rpc::serve_peers(&scheduler);
@@ -204,22 +235,26 @@ impl Scheduler {
                 .map(|(_, workload)| workload)
                 .collect();
             workloads.sort_by_key(|workload| workload.id);
-            let mut networks = BTreeMap::new();
+            let (mut networks, mut exposed) = (BTreeMap::new(), BTreeMap::new());
             for workload in workloads.iter().filter(|workload| workload.kind == Kind::App) {
                 let row = format!(
                     "{}@{}",
                     key(workload.kind, &workload.name),
                     workload.status.current
                 );
-                networks.extend(
-                    tables
-                        .get(&PAYLOADS, row)?
-                        .map(|payload| (workload.id, payload.networks)),
-                );
+                if let Some(payload) = tables.get(&PAYLOADS, row)? {
+                    networks.insert(workload.id, payload.networks);
+                    exposed.insert(workload.id, payload.exposed);
+                }
             }
+            let data = tables.scan(&APP_DATA, b"", None, usize::MAX)?.into_iter();
             *cached = Arc::new(Snapshot {
                 revision,
                 networks,
+                exposed,
+                data: data
+                    .map(|(key, data)| (String::from_utf8_lossy(&key).into_owned(), data))
+                    .collect(),
                 workloads,
                 peers: tables.get(&PEERS, SUBJECT)?.unwrap_or_default(),
             });
@@ -258,14 +293,34 @@ impl Scheduler {
 
     /// Decrypts an instance's task.
     pub(crate) async fn task(&self, workload: &Workload, instance: &Instance) -> Result<StoredTask, Failure> {
-        let (state, missing) = (self.host.state(), || {
-            Failure::new(NOT_FOUND, "the instance's revision no longer exists")
-        });
+        self.tasks(workload, instance.revision)
+            .await?
+            .remove(&instance.service)
+            .ok_or_else(missing_revision)
+    }
+
+    /// The current revision, with its decrypted tasks.
+    pub(crate) async fn deployment(&self, workload: &Workload) -> Result<Deployment, Failure> {
+        let tasks = self.tasks(workload, workload.status.current).await?;
+        workload
+            .current()
+            .and_then(|revision| crate::state::deployment(revision, tasks))
+            .ok_or_else(missing_revision)
+    }
+
+    async fn tasks(
+        &self,
+        workload: &Workload,
+        revision: u32,
+    ) -> Result<BTreeMap<String, StoredTask>, Failure> {
+        let state = self.host.state();
         let payload = state.read_local(&self.system)?.get(
             &PAYLOADS,
-            format!("{}@{}", key(workload.kind, &workload.name), instance.revision),
+            format!("{}@{revision}", key(workload.kind, &workload.name)),
         )?;
-        let sealed = state.read_blob(payload.ok_or_else(missing)?.tasks, None).await?;
+        let sealed = state
+            .read_blob(payload.ok_or_else(missing_revision)?.tasks, None)
+            .await?;
         let text = self
             .host
             .context()
@@ -273,13 +328,12 @@ impl Scheduler {
             .unseal(SEAL, &String::from_utf8_lossy(&sealed));
         let text = text.map_err(|error| Failure::new(codes::UNAVAILABLE, error.to_string()))?;
         // The parser's message could quote a secret.
-        let tasks = serde_json::from_str::<BTreeMap<String, StoredTask>>(&text)
-            .map_err(|_| Failure::new(codes::MODULE_STATE, "this release cannot read the task"));
-        tasks?.remove(&instance.service).ok_or_else(missing)
+        serde_json::from_str(&text)
+            .map_err(|_| Failure::new(codes::MODULE_STATE, "this release cannot read the task"))
     }
 
     /// Commits the events that `decide` appends. If another change came first, it decides again.
-    async fn change(
+    pub(crate) async fn change(
         &self,
         caller: &Caller,
         kind: Kind,
@@ -336,51 +390,14 @@ impl Scheduler {
         change.await
     }
 
-    /// Rolls out a retained revision: by default, the latest earlier one that was rolled out completely.
-    pub(crate) async fn roll_back(
-        &self,
-        caller: &Caller,
-        kind: Kind,
-        name: &str,
-        to: Option<u32>,
-    ) -> Result<(), Failure> {
-        let change = self.change(caller, kind, name, |snapshot, workload, transaction| {
-            check_not_removing(workload)?;
-            let is_wanted = |revision: &&Revision| {
-                to.map_or(
-                    revision.completed && revision.number < workload.status.current,
-                    |to| revision.number == to,
-                )
-            };
-            let missing = || {
-                Failure::new(
-                    NOT_FOUND,
-                    format!("{kind} {name} has no such revision to roll back to"),
-                )
-                .next(format!("run `stead {kind} show {name}`"))
-            };
-            let revision = workload.revisions.iter().rfind(is_wanted).ok_or_else(missing)?;
-            snapshot.check_claims(kind, name, revision)?;
-            Ok(transaction.append(
-                SUBJECT,
-                &Rolled {
-                    key: key(kind, name),
-                    revision: revision.number,
-                },
-            )?)
-        });
-        change.await
-    }
-
     /// Stops and deletes a workload in the background. Its volumes stay.
     pub(crate) async fn remove(&self, caller: &Caller, kind: Kind, name: &str) -> Result<(), Failure> {
         let has_trash = !kind.is_batch() && trash::is_available(&self.host).await;
         self.change(caller, kind, name, |_, workload, transaction| {
             if has_trash && workload.status.phase != Phase::Removing {
                 let mut entry = trash::Entry::new(&kind.to_string(), name, 0);
-                let volumes = std::collections::BTreeSet::from_iter(
-                    workload.active_services().flat_map(|service| &service.volumes),
-                );
+                let volumes =
+                    BTreeSet::from_iter(workload.active_services().flat_map(|service| &service.volumes));
                 entry.needs = volumes
                     .into_iter()
                     .map(|volume| format!("volume/{volume}"))

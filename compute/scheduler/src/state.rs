@@ -4,13 +4,17 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use stead_module::resources::trash;
 use stead_module::state::{Blob, Cid, Position, Schema, StateError, Table, Writer};
-use stead_workload::{Change, Definition, Deployment, Kind, Options, Phase, Revision, Task, Workload};
+use stead_workload::{
+    AppData, Change, DataSnapshot, Definition, Deployment, Kind, Options, Phase, Revision, Task, Workload,
+};
 
 pub const SUBJECT: &str = "workloads";
 /// By [`key`].
 pub const WORKLOADS: Table<Workload> = Table::new("workloads");
 /// By `KEY@REVISION`.
 pub const PAYLOADS: Table<Payload> = Table::new("payloads");
+/// By [`key`], for the apps that have any.
+pub const APP_DATA: Table<AppData> = Table::new("app-data");
 /// One row, under [`SUBJECT`].
 pub const PEERS: Table<Vec<Peer>> = Table::new("peers");
 
@@ -25,9 +29,12 @@ pub struct Payload {
     pub tasks: Blob,
     /// Keeps its images, whatever happens to their tags.
     pub layers: Vec<Cid>,
-    /// The shared networks of each service, which every node needs for its firewall.
+    /// The networks of each service, which every node needs for its firewall. The app's own start with `/`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub networks: Networks,
+    /// The services that clients reach without a published port.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub exposed: BTreeSet<String>,
 }
 
 pub type Networks = BTreeMap<String, BTreeSet<String>>;
@@ -74,21 +81,47 @@ stead_module::events! {
     "rolled" Rolled { key: String, revision: u32 }
     "scaled" Scaled { key: String, service: String, replicas: u32 }
     "planned" Planned { key: String, change: Change }
+    /// Precedes the event that scales the service to zero.
+    "stopping" Stopping { key: String, service: String }
+    "update-begun" UpdateBegun { key: String, snapshot: DataSnapshot }
+    /// Follows the event that makes the snapshot's revision current.
+    "restore-requested" RestoreRequested { key: String, snapshot: DataSnapshot, replaced: u32 }
+    "restored" Restored { key: String, saved: DataSnapshot }
     "removing" Removing { key: String }
     "deleted" Deleted { key: String }
     "peers-changed" PeersChanged { peers: Vec<Peer> }
 }
 
+fn store(
+    tables: &mut Writer<'_, '_>,
+    key: &str,
+    workload: &Workload,
+    mut data: AppData,
+) -> Result<(), StateError> {
+    data.observe(workload);
+    match stead_workload::is_default(&data) {
+        true => tables.remove(&APP_DATA, key)?,
+        false => tables.put(&APP_DATA, key, &data)?,
+    }
+    tables.put(&WORKLOADS, key, workload)
+}
+
 fn change(
     tables: &mut Writer<'_, '_>,
     key: &str,
-    change: impl FnOnce(&mut Workload),
+    change: impl FnOnce(&mut Workload, &mut AppData),
 ) -> Result<(), StateError> {
     let mut workload = tables
         .get(&WORKLOADS, key)?
         .ok_or_else(|| StateError::invalid("the workload does not exist"))?;
-    change(&mut workload);
-    tables.put(&WORKLOADS, key, &workload)
+    let mut data = tables.get(&APP_DATA, key)?.unwrap_or_default();
+    change(&mut workload, &mut data);
+    store(tables, key, &workload, data)
+}
+
+/// The key of [`AppData::stopped`].
+pub fn stopped_key(workload: &Workload, service: &str) -> String {
+    format!("{}/{service}", workload.status.current)
 }
 
 /// Removes the payloads of all revisions but `kept`.
@@ -154,7 +187,7 @@ impl trash::Contents for Trashed {
 }
 
 pub fn schema() -> Schema {
-    trash::with_trash::<Trashed>(Schema::new(1))
+    trash::with_trash::<Trashed>(Schema::new(2))
         .on::<Deployed>(|tables, event| {
             let Deployed {
                 kind,
@@ -178,30 +211,55 @@ pub fn schema() -> Schema {
             });
             tables.put(&PAYLOADS, format!("{key}@{}", workload.status.current), &payload)?;
             prune(tables, &key, &workload.revisions)?;
-            tables.put(&WORKLOADS, key, &workload)
+            let data = tables.get(&APP_DATA, &key)?.unwrap_or_default();
+            store(tables, &key, &workload, data)
         })
         .on::<OptionsUsed>(|_, _| Ok(()))
         .on::<Rolled>(|tables, event| {
-            change(tables, &event.data.key, |workload| {
+            change(tables, &event.data.key, |workload, data| {
+                data.restore = None;
                 workload.roll_to(event.data.revision)
             })
         })
         .on::<Scaled>(|tables, event| {
-            change(tables, &event.data.key, |workload| {
+            change(tables, &event.data.key, |workload, _| {
                 workload.scale(&event.data.service, event.data.replicas)
             })
         })
         .on::<Planned>(|tables, event| {
-            change(tables, &event.data.key, |workload| {
+            change(tables, &event.data.key, |workload, _| {
                 workload.apply(event.data.change)
             })
         })
+        .on::<Stopping>(|tables, event| {
+            change(tables, &event.data.key, |workload, data| {
+                let service = workload.services().find(|(name, _)| **name == event.data.service);
+                data.stopped
+                    .extend(service.map(|(name, service)| (stopped_key(workload, name), service.replicas)));
+            })
+        })
+        .on::<UpdateBegun>(|tables, event| {
+            change(tables, &event.data.key, |workload, data| {
+                data.begin(workload, event.data.snapshot)
+            })
+        })
+        .on::<RestoreRequested>(|tables, event| {
+            change(tables, &event.data.key, |workload, data| {
+                // Later code must not return automatically to the restored data.
+                workload.status.stable = Some(event.data.snapshot.revision);
+                (data.restore, data.replaced) = (Some(event.data.snapshot), event.data.replaced);
+            })
+        })
+        .on::<Restored>(|tables, event| {
+            change(tables, &event.data.key, |_, data| data.restored(event.data.saved))
+        })
         .on::<Removing>(|tables, event| {
-            change(tables, &event.data.key, |workload| {
+            change(tables, &event.data.key, |workload, _| {
                 workload.status.phase = Phase::Removing
             })
         })
         .on::<Deleted>(|tables, event| {
+            change(tables, &event.data.key, |workload, data| data.uninstall(workload))?;
             prune(tables, &event.data.key, &[])?;
             tables.remove(&WORKLOADS, event.data.key)
         })

@@ -1,8 +1,8 @@
 //! Accepts a new revision: checks it, resolves its images and secrets, and commits it.
 
 use crate::service::{SEAL, Scheduler, Snapshot, check_access, check_not_removing, require_administrator};
-use crate::state::{Deployed, OptionsUsed, Payload, Rolled, SUBJECT, StoredTask, key};
-use crate::{NO_NODE, invalid};
+use crate::state::{Deployed, OptionsUsed, Payload, Planned, Rolled, SUBJECT, StoredTask, key};
+use crate::{NO_NODE, homes, image_volumes, invalid, rollback};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use stead_module::state::{Cid, StateError};
 use stead_module::{Failure, codes};
 use stead_volumes::Volumes;
 use stead_workload::{
-    Definition, Deployment, Kind, MountKind, Node, Options, Restart, Revision, Spec, Usage, check_name, place,
+    Change, Definition, Deployment, Kind, MountKind, Node, Options, Restart, Revision, Spec, Usage, Workload,
+    check_name, place,
 };
 
 pub const DEFAULT_TIMEOUT_SECS: u64 = 300;
@@ -39,7 +40,7 @@ pub struct Submission {
     pub dry_run: bool,
 }
 
-fn check_fit(kind: Kind, spec: &Spec, nodes: &[Node]) -> Result<(), Failure> {
+pub fn check_fit(kind: Kind, spec: &Spec, nodes: &[Node]) -> Result<(), Failure> {
     for (name, Definition { service, .. }) in &spec.services {
         let placement = place(kind, &service.needs, nodes, &Usage::default(), &[], None);
         placement.map_err(|reason| Failure::new(NO_NODE, format!("cannot run {name}: {reason}")))?;
@@ -66,7 +67,8 @@ pub fn admit(
     if let Ok(workload) = snapshot.find(kind, name) {
         check_access(caller, workload).and(check_not_removing(workload))?;
         return match kind {
-            Kind::App => Ok(workload.network),
+            Kind::App => rollback::check_data(&snapshot.data_of(kind, name), workload, revision)
+                .map(|()| workload.network),
             // A new machine has one replica, so this changes a stopped one.
             Kind::Vm if revision.services.values().all(|service| service.replicas == 0) => {
                 match workload.status.phase {
@@ -139,14 +141,14 @@ impl Scheduler {
         })
     }
 
-    /// Fills in the secrets and hashes, and checks that external volumes exist.
+    /// Fills in the secrets, and checks that external volumes and buckets exist.
     async fn complete(
         &self,
         caller: &Caller,
         Deployment { spec, options, .. }: &mut Deployment,
     ) -> Result<(), Failure> {
         let secret = |name: &str| self.secret(caller, name);
-        for (name, Definition { service, task }) in &mut spec.services {
+        for (name, Definition { task, .. }) in &mut spec.services {
             for (variable, name) in &task.secret_environment {
                 task.environment.insert(variable.clone(), secret(name)?);
             }
@@ -167,17 +169,94 @@ impl Scheduler {
                     ));
                 }
             }
+            for mount in options
+                .get(name)
+                .into_iter()
+                .flat_map(|options| options.buckets.values())
+            {
+                let context = self.host.context();
+                if !context
+                    .views
+                    .of(&context.tenant)
+                    .names()
+                    .and_then(|names| names.bucket(&mount.bucket))
+                    .is_ok_and(|found| found.is_some())
+                {
+                    return Err(invalid(format!("bucket {:?} does not exist", mount.bucket))
+                        .next("create it with `stead bucket create`"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Fills in the hashes. A service that joins another's network is replaced with it.
+    fn hash(&self, Deployment { spec, options, .. }: &mut Deployment) {
+        let describe = |name: &str| {
+            let Definition { service, task } = spec.services.get(name)?;
             let ports: BTreeSet<_> = service.routes.iter().map(|route| route.port).collect();
-            // Keyed, because the log is plain text and a task may hold a weak password.
             let mut text = serde_json::json!([task, service.needs, ports]).to_string();
             text.extend(
                 options
                     .get(name)
                     .map(|options| serde_json::json!(options).to_string()),
             );
-            service.hash =
-                hex::encode(&self.host.context().secrets.sign("service hash", text.as_bytes())[..16]);
+            Some(text)
+        };
+        let hash = |(name, one): (&String, &Definition)| {
+            let text = String::from_iter(
+                [name.as_str()]
+                    .into_iter()
+                    .chain(one.service.network_owner())
+                    .filter_map(describe),
+            );
+            // Keyed, because the log is plain text and a task may hold a weak password.
+            hex::encode(&self.host.context().secrets.sign("service hash", text.as_bytes())[..16])
+        };
+        let hashes = Vec::from_iter(spec.services.iter().map(hash));
+        spec.services
+            .values_mut()
+            .zip(hashes)
+            .for_each(|(one, hash)| one.service.hash = hash);
+    }
+
+    /// Adds volumes for the `VOLUME`s of an app's images. Replicas would have to share a node, so they get none.
+    async fn add_image_volumes(
+        &self,
+        caller: &Caller,
+        app: &str,
+        deployment: &mut Deployment,
+    ) -> Result<(), Failure> {
+        let (state, images) = (self.current().await?, self.host.require::<Images>()?);
+        let running = state
+            .find(Kind::App, app)
+            .ok()
+            .and_then(Workload::current)
+            .map(|revision| &revision.services);
+        for (name, one) in &mut deployment.spec.services {
+            let old = running.and_then(|services| services.get(name));
+            // An earlier release left this data in the container, which an unchanged service must keep.
+            let is_unchanged = old.is_some_and(|old| old.hash == one.service.hash);
+            let has_any = old.is_some_and(|old| {
+                old.volumes
+                    .iter()
+                    .any(|volume| stead_workload::VolumeOrigin::Image.matches(app, volume))
+            });
+            if is_unchanged || (one.service.replicas > 1 && !has_any) {
+                continue;
+            }
+            let mut paths = BTreeSet::new();
+            for (architecture, image) in &one.task.images {
+                let reference = format!("{}@{}", image.repository, image.digest);
+                let found = images
+                    .inspect(caller, &reference, &[architecture.clone()].into())
+                    .await?;
+                paths.extend(found.into_values().flat_map(|summary| summary.volumes));
+            }
+            image_volumes::add(app, name, one, deployment.options.get(name), paths);
         }
+        deployment.normalize().map_err(invalid)?;
+        self.hash(deployment);
         Ok(())
     }
 
@@ -195,7 +274,19 @@ impl Scheduler {
         submission: Submission,
         options: BTreeMap<String, Options>,
     ) -> BoxFuture<'a, Result<bool, Failure>> {
+        self.submit_importing(caller, submission, options, &[])
+    }
+
+    /// Also creates the volumes of these [imports](Self::import).
+    pub(crate) fn submit_importing<'a>(
+        self: &'a Arc<Self>,
+        caller: &'a Caller,
+        submission: Submission,
+        options: BTreeMap<String, Options>,
+        imports: &'a [String],
+    ) -> BoxFuture<'a, Result<bool, Failure>> {
         Box::pin(async move {
+            let (creations, _contents) = self.take_imports(caller, imports).await?;
             let (
                 Submission {
                     kind,
@@ -228,12 +319,7 @@ impl Scheduler {
             privilege
                 .iter()
                 .try_for_each(|reason| require_administrator(caller, reason))?;
-            let paths = spec
-                .services
-                .values()
-                .flat_map(|one| one.service.needs.paths.clone())
-                .collect();
-            let nodes = self.survey(paths).await.nodes;
+            let nodes = self.survey(homes::probes(spec)).await.nodes;
             check_fit(kind, &deployment.spec, &nodes)?;
             if kind.module() == "apps" {
                 let available = nodes
@@ -244,6 +330,10 @@ impl Scheduler {
                 check_fit(kind, &deployment.spec, &nodes)?;
             }
             self.complete(&own, &mut deployment).await?;
+            self.hash(&mut deployment);
+            if kind == Kind::App {
+                self.add_image_volumes(&own, &name, &mut deployment).await?;
+            }
             let spec = &deployment.spec;
             let images: BTreeSet<_> = spec.services.values().map(|one| one.task.image.clone()).collect();
             let revision = Revision {
@@ -265,14 +355,16 @@ impl Scheduler {
             admit(&snapshot, caller, kind, &name, &revision)?;
             let is_new = same_revision(&snapshot, kind, &name, &revision).is_none();
             if !dry_run {
-                self.commit(caller, kind, &name, revision, deployment, &[])
+                let homes = self.choose_homes(&snapshot, &name, spec, &nodes);
+                self.commit(caller, kind, &name, revision, deployment, &creations, &homes)
                     .await?;
             }
             Ok(is_new)
         })
     }
 
-    /// Also commits the `preceding` events.
+    /// Also commits the `preceding` events, and gives pinned services their `homes`.
+    #[allow(clippy::too_many_arguments)]
     pub(crate) async fn commit(
         &self,
         caller: &Caller,
@@ -283,11 +375,22 @@ impl Scheduler {
             spec, mut options, ..
         }: Deployment,
         preceding: &[stead_log::Draft],
+        homes: &BTreeMap<String, String>,
     ) -> Result<(), Failure> {
         let (context, has_options) = (self.host.context(), !options.is_empty());
-        let networks = options.iter().filter(|(_, options)| !options.networks.is_empty());
-        let networks =
-            BTreeMap::from_iter(networks.map(|(name, options)| (name.clone(), options.networks.clone())));
+        let networks = options.iter().map(|(name, options)| {
+            let own = options.app_networks.iter().map(|network| format!("/{network}"));
+            (
+                name.clone(),
+                BTreeSet::from_iter(own.chain(options.networks.clone())),
+            )
+        });
+        let networks = BTreeMap::from_iter(networks.filter(|(_, networks)| !networks.is_empty()));
+        let is_exposed = |name: &&String| {
+            spec.services[*name].task.host_network
+                || options.get(*name).is_some_and(|own| !own.networks.is_empty())
+        };
+        let exposed = BTreeSet::from_iter(spec.services.keys().filter(is_exposed).cloned());
         let tasks = BTreeMap::from_iter(spec.services.into_iter().map(|(name, Definition { task, .. })| {
             let options = options.remove(&name).unwrap_or_default();
             (name, StoredTask { task, options })
@@ -323,6 +426,7 @@ impl Scheduler {
                         tasks: transaction.put_blob(sealed.as_bytes()).await?,
                         layers: layers.clone(),
                         networks: networks.clone(),
+                        exposed: exposed.clone(),
                     };
                     if has_options {
                         transaction.append(SUBJECT, &OptionsUsed { key: key(kind, name) })?;
@@ -338,6 +442,25 @@ impl Scheduler {
                         },
                     )?;
                 }
+            }
+            if !homes.is_empty() && kind == Kind::App {
+                let mut workload = snapshot.find(kind, name).cloned().unwrap_or_default();
+                match same_revision(&snapshot, kind, name, &revision) {
+                    Some(number) => workload.roll_to(number),
+                    None => workload.deploy(revision.clone()),
+                }
+                workload.status.homes.extend(homes.clone());
+                let change = Change {
+                    status: workload.status,
+                    ..Change::default()
+                };
+                transaction.append(
+                    SUBJECT,
+                    &Planned {
+                        key: key(kind, name),
+                        change,
+                    },
+                )?;
             }
             match transaction.commit().await {
                 // The preceding events may be the cause, which another attempt would not fix.

@@ -13,6 +13,7 @@ use stead_cluster::Ticket;
 use stead_event::NodeId;
 use stead_node::selector::select;
 use stead_plan::votes::{odd, quorum};
+use stead_scheduler::WorkloadRisk;
 
 pub(super) async fn ticket(global: &Global) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
@@ -448,15 +449,29 @@ pub(super) fn label<'a>(name: &'a str, key: &'a str) -> &'a str {
 async fn can_lose(global: &Global) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
+    let risks = stead_scheduler::workload_risks(&client).await?;
     if global.json {
         output::json(&serde_json::json!({
             "can_lose": cluster.can_lose,
             "because": cluster.because,
             "losses": cluster.losses,
+            "workloads": risks,
         }));
-    } else {
-        output::line(format!("fault tolerance: {}", spare(&cluster)));
-        losses(&cluster.losses).print();
+        return Ok(failure::OK);
+    }
+    output::line(format!("fault tolerance: {}", spare(&cluster)));
+    losses(&cluster.losses, &risks).print();
+    for risk in &risks {
+        let (workload, service, node) = (&risk.workload, &risk.service, &risk.node);
+        output::line(match Vec::from_iter(risk.host_data.iter().cloned()).join(", ") {
+            paths if paths.is_empty() => format!(
+                "{workload}: service {service} cannot leave {node}: {}",
+                risk.reason
+            ),
+            paths => format!(
+                "{workload}: service {service} cannot leave {node}, which has the only copy of {paths}"
+            ),
+        });
     }
     Ok(failure::OK)
 }
@@ -467,7 +482,7 @@ pub(super) fn spare(cluster: &wire::Cluster) -> String {
 }
 
 /// What each single failure does.
-fn losses(losses: &[wire::NodeLoss]) -> Table {
+fn losses(losses: &[wire::NodeLoss], risks: &[WorkloadRisk]) -> Table {
     let mut table = Table::new(&[
         ("FAILURE", Align::Left),
         ("DATA", Align::Left),
@@ -487,10 +502,23 @@ fn losses(losses: &[wire::NodeLoss]) -> Table {
             _ if loss.unverified => "unverified".to_owned(),
             (false, false) => "some reads fail".to_owned(),
         };
+        let except = |text: String, is_fine: bool, needs_data: bool| {
+            let affected = risks.iter().filter(|risk| {
+                is_fine && loss.nodes.contains(&risk.node) && !(needs_data && risk.host_data.is_empty())
+            });
+            match Vec::from_iter(std::collections::BTreeSet::from_iter(
+                affected.map(|risk| risk.workload.as_str()),
+            ))
+            .join(", ")
+            {
+                names if names.is_empty() => text,
+                names => format!("{text}, except {names}"),
+            }
+        };
         table.row([
             format!("{} {}", loss.kind, loss.name),
-            data.to_owned(),
-            service,
+            except(data.to_owned(), loss.data_stays, true),
+            except(service, loss.service_goes_on, false),
             loss.nodes.join(", "),
         ]);
     }

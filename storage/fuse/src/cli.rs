@@ -37,6 +37,9 @@ pub enum Command {
         /// Let other users of this machine use the mount, within the files' permissions
         #[arg(long)]
         allow_other: bool,
+        /// Let every user change the objects that have no mode, such as S3 uploads
+        #[arg(long, requires = "allow_other")]
+        shared: bool,
     },
 }
 
@@ -61,13 +64,14 @@ async fn serve(
         at,
         read_only,
         allow_other,
+        shared,
     }: Command,
 ) -> Result<u8, Failure> {
     let at = when::at(at.as_deref())?;
     check_directory(&dir)?;
     stead_runtime::keep_large_buffers();
     let read_only = read_only || at.is_some();
-    let mount = Mount::connect(find(global, Needs::Node).await?, &bucket, at).await?;
+    let mount = Mount::connect(find(global, Needs::Node).await?, &bucket, at, shared).await?;
     let mut config = Config::default();
     config.acl = if allow_other {
         SessionACL::All

@@ -30,6 +30,8 @@ pub struct Mount {
     client: Client,
     url: Url,
     root: Node,
+    /// The permissions that objects without a mode lack.
+    umask: u32,
     /// The nodes of snapshots that the kernel knows, with their lookup counts. Other numbers are the inodes themselves.
     past: Mutex<HashMap<u64, (Node, u64)>>,
     last_error: Mutex<String>,
@@ -46,6 +48,7 @@ impl Mount {
         client: Client,
         bucket: &str,
         at: Option<String>,
+        is_shared: bool,
     ) -> std::result::Result<Arc<Self>, Failure> {
         let url = Url::new("/api/v1/files").segment(bucket);
         let root: Stat = send(&client, &url, &Request::Root(at)).await??;
@@ -53,6 +56,7 @@ impl Mount {
             client,
             url,
             root: root.node,
+            umask: if is_shared { 0 } else { 0o022 },
             past: Mutex::default(),
             last_error: Mutex::default(),
             runtime: Handle::current(),
@@ -157,7 +161,8 @@ impl Mount {
             kind: file_type(stat.kind),
             perm: stat
                 .mode
-                .unwrap_or(if stat.kind == Kind::File { 0o644 } else { 0o755 }) as u16,
+                .unwrap_or(if stat.kind == Kind::File { 0o666 } else { 0o777 } & !self.umask)
+                as u16,
             nlink: stat.links,
             uid: stat.uid.unwrap_or_else(|| rustix::process::geteuid().as_raw()),
             gid: stat.gid.unwrap_or_else(|| rustix::process::getegid().as_raw()),

@@ -193,14 +193,17 @@ impl Volumes {
         name: &str,
         with_snapshots: bool,
     ) -> Result<(), Failure> {
-        let check = |snapshots: u32| match snapshots == 0 || with_snapshots {
+        let is_automatic = |name: &String| name.starts_with(crate::ROLLBACK_SNAPSHOT_PREFIX);
+        let check = |current: &Current| match with_snapshots
+            || current.snapshots()?.iter().all(|(name, _)| is_automatic(name))
+        {
             true => Ok(()),
             false => Err(
                 Failure::new(codes::CONFLICT, format!("volume {name} has snapshots"))
                     .next("add --snapshots to delete them too"),
             ),
         };
-        check(self.current(name).await?.volume.snapshots)?;
+        check(&self.current(name).await?)?;
         self.require_unreserved(name)?;
         let claim = self.claim(name).await?;
         let has_trash = trash::is_available(&self.host).await;
@@ -216,7 +219,7 @@ impl Volumes {
             self.remove_rbd(rbd).await?;
         }
         let delete = self.change(caller, name, |current, transaction| {
-            check(current.volume.snapshots)?;
+            check(current)?;
             if current.volume.attachment != fenced {
                 require_detached(current)?;
             }

@@ -22,6 +22,7 @@ mod reserved;
 mod schedule;
 mod service;
 mod snapshots;
+mod staged;
 mod state;
 mod takeover;
 mod transfer;
@@ -33,6 +34,7 @@ pub use export::{Completion, Export, ExportInfo, ExportName};
 pub use overlay::fuzz_record;
 pub use reserved::{Freezer, Reservations};
 pub use service::Volumes;
+pub use staged::{ROLLBACK_SNAPSHOT_PREFIX, StagedVolume};
 
 use stead_image::{overlay, tree};
 use stead_module::codes::{Code, Page};

@@ -1,10 +1,8 @@
 //! Volumes that a workload owns. Its client reconnects transparently, so nobody else may change them in between.
 
-use crate::admin::check_size;
 use crate::disk::Disk;
-use crate::overlay::{Extent, Overlay};
-use crate::service::{Volumes, block_failure};
-use crate::state::{Created, Image};
+use crate::service::Volumes;
+use crate::state::Created;
 use crate::{IN_USE, NOT_FOUND};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -41,7 +39,7 @@ impl Volumes {
         };
         match (reservations.0)(name)? {
             Some(user) => Err(Failure::new(IN_USE, format!("volume {name} is in use by {user}"))
-                .next("stop it first, with `stead app down` or `stead vm stop`")),
+                .next("stop it first, with `stead app stop` or `stead vm stop`")),
             None => Ok(()),
         }
     }
@@ -69,23 +67,12 @@ impl Volumes {
         size: u64,
         parts: impl Iterator<Item = Result<(u64, Bytes), Failure>>,
     ) -> Result<(), Failure> {
-        check_size(size)?;
-        let (tree, mut writer, mut root) = (self.tree(), self.host.context().store.writer(), None);
-        for part in parts {
-            let ((offset, data), mut overlay) = (part?, Overlay::default());
-            overlay.insert(Extent::new(offset..offset + data.len() as u64, Some(data)));
-            (root, writer) = tree
-                .clone()
-                .merge(root, overlay, writer)
-                .await
-                .map_err(block_failure)?;
-        }
-        let _pins = writer.finish().await.map_err(block_failure)?;
+        let staged = self.stage_sparse(size, parts).await?;
         self.commit_new(
             &self.system,
             name,
             Created {
-                image: Image { size, root },
+                image: staged.image,
                 write_back: false,
                 rbd: None,
             },

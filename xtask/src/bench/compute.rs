@@ -11,27 +11,71 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 const ABOUT: &str = "`cargo xtask bench compute`. A container start is `stead job run` against `podman run --rm --network none`, \
-    both with runc. skopeo pushes and pulls a 256 MiB layer. wrk keeps 32 connections to the same nginx container, over HTTP. The \
-    failover kills PostgreSQL's node and cuts its cable, in a cluster of three.";
+    both with runc. skopeo pushes and pulls a 256 MiB layer. wrk keeps 32 connections to the same nginx container, over HTTP.";
+const ABOUT_APPS: &str = "`cargo xtask bench apps`. The installed app has a cached image, and imports 10 MiB. The failover kills \
+    PostgreSQL's node and cuts its cable, in a cluster of three. pgbench has scale 10 and 8 clients, on one node; its peer is the \
+    same container with a host directory.";
 
-/// `cargo xtask bench compute [--smoke]`
-pub fn run(mut args: Args) -> Outcome {
-    let smoke = args.flag("--smoke");
-    args.done()?;
+type Figures = BTreeMap<String, Vec<f64>>;
+
+fn measure(part: &str, smoke: bool) -> Outcome<Figures> {
     tools::install_all()?;
     tools::programs(&["caddy"])?;
     let mut command = Command::new(clients::python()?);
     command
         .arg("-B")
         .arg(paths::root().join("xtask/src/bench/compute_peers.py"))
-        .arg(if smoke { "1" } else { "5" });
+        .args([if smoke { "1" } else { "5" }, part]);
     command
         .env(
             "STEAD_BIN",
             binary(if smoke { Build::Test } else { Build::Release })?,
         )
         .env("STEAD_COMPUTE_JS", tools::wasm_tools()?);
-    let figures: BTreeMap<String, Vec<f64>> = serde_json::from_str(&process::output(&mut command)?)?;
+    Ok(serde_json::from_str(&process::output(&mut command)?)?)
+}
+
+fn add_limits(section: &mut Section, figures: &Figures, rows: &[(&str, &str, f64)]) {
+    for (name, what, limit) in rows {
+        let median = Figure::from_iter(figures[*name].clone()).median();
+        section.row(&Row {
+            what: (*what).into(),
+            bar: format!("≤ {limit}"),
+            figure: format!("**{}**", number(median)),
+            met: Some(median <= *limit),
+        });
+    }
+}
+
+/// `cargo xtask bench apps [--smoke]`
+pub fn run_apps(mut args: Args) -> Outcome {
+    let smoke = args.flag("--smoke");
+    args.done()?;
+    let (figures, mut section) = (measure("apps", smoke)?, Section::new("Apps", ABOUT_APPS));
+    let limits = [
+        ("install", "`app install` until the app serves, s", 15.0),
+        (
+            "failover",
+            "Node killed until its stateful app answers elsewhere, s",
+            15.0,
+        ),
+    ];
+    add_limits(&mut section, &figures, &limits);
+    compare(
+        &mut section,
+        "pgbench on an app volume, transactions/s",
+        ("the host's disk", Some(0.7)),
+        &figures["pgbench"],
+        &figures["peer pgbench"],
+    );
+    if smoke { Ok(()) } else { section.write() }
+}
+
+/// `cargo xtask bench compute [--smoke]`
+pub fn run(mut args: Args) -> Outcome {
+    let smoke = args.flag("--smoke");
+    args.done()?;
+    let figures = measure("compute", smoke)?;
     let mut section = Section::new("Compute", ABOUT);
     for (name, what, peer, target) in [
         (
@@ -52,27 +96,15 @@ pub fn run(mut args: Args) -> Outcome {
             &figures[&format!("peer {name}")],
         );
     }
-    for (name, what, limit) in [
+    let limits = [
         ("function", "First call of an idle, compiled function, ms", 10.0),
-        (
-            "failover",
-            "Node killed until its stateful app answers elsewhere, s",
-            30.0,
-        ),
         ("failed", "Failed requests during a stateless rolling update", 0.0),
         (
             "memory",
             "Idle resident memory with every service enabled, MiB",
             120.0,
         ),
-    ] {
-        let median = Figure::from_iter(figures[name].clone()).median();
-        section.row(&Row {
-            what: what.into(),
-            bar: format!("≤ {limit}"),
-            figure: format!("**{}**", number(median)),
-            met: Some(median <= limit),
-        });
-    }
+    ];
+    add_limits(&mut section, &figures, &limits);
     if smoke { Ok(()) } else { section.write() }
 }

@@ -133,15 +133,64 @@ def measure_failover(directory: Path) -> None:
     network.end()
 
 
+def install(node: Node, directory: Path, name: str, service: dict[str, object]) -> None:
+    (directory / name).mkdir(exist_ok=True)
+    (directory / name / "compose.yaml").write_text(json.dumps({"services": {"main": {"restart": "always"} | service}}))
+    compute.stead(node, "app", "install", directory / name)
+
+
+def measure_installs(node: Node, directory: Path) -> None:
+    compute.Registry(node).push("base:1", [compute.busybox()])
+    for number in range(ROUNDS):
+        name = f"site{number}"
+        (directory / name / "www").mkdir(parents=True)
+        (directory / name / "www/index.html").write_text(name)
+        (directory / name / "www/film").write_bytes(os.urandom(10 << 20))
+        start = time.monotonic()
+        install(node, directory, name, {"image": "base:1", "volumes": ["./www:/www"], "x-stead": {"ingress": {"host": name}}})
+        assert compute.request(node.ready["endpoints"]["ingress"], name) == (200, name)
+        FIGURES["install"].append(time.monotonic() - start)
+        compute.stead(node, "app", "down", name)
+
+
+def measure_pgbench(node: Node, directory: Path) -> None:
+    path = [f"PATH=/bin:{compute.POSTGRES}/bin"]
+    compute.Registry(node).push("db:1", [compute.busybox(), compute.postgres()], Cmd=["sh", "-ec", shop.DATABASE], Env=path, StopSignal="SIGINT")
+    (directory / "host").mkdir()
+    os.chown(directory / "host", 70, 70)
+    (directory / "host").chmod(0o700)
+    clients = {}
+    for name, app, mount in [("pgbench", "volume", "./data:/data"), ("peer pgbench", "disk", f"{directory}/host:/data")]:
+        install(node, directory, app, {"image": "db:1", "user": "postgres", "volumes": [mount], "healthcheck": {"test": "psql -h 127.0.0.1 -c ''", "retries": 9}})
+        clients[name] = [f"{compute.POSTGRES}/bin/pgbench", "-U", "postgres", "-h", node.json("app", "show", app)["instances"][0]["address"]]
+        run(*clients[name], "-i", "-s", 10)
+    for _ in range(ROUNDS):
+        for name, client in clients.items():
+            FIGURES[name].append(float(re.findall(r"tps = (\S+)", run(*client, "-c8", "-T10"))[0]))
+    for app in ("volume", "disk"):
+        compute.stead(node, "app", "down", app)
+
+
+def measure_apps(directory: Path) -> None:
+    with cluster_of(["apps", "ingress", "registry"]) as cluster:
+        node = cluster.found()
+        measure_installs(node, directory)
+        measure_pgbench(node, directory)
+    for _ in range(min(ROUNDS, 3)):
+        measure_failover(directory)
+
+
+def measure_services(directory: Path) -> None:
+    measure_memory()
+    with cluster_of(["apps", "functions", "ingress", "registry"]) as cluster:
+        node = cluster.found()
+        for measure in (measure_starts, measure_functions, measure_ingress, measure_registries):
+            measure(node, directory)
+
+
 def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
-        measure_memory()
-        with cluster_of(["apps", "functions", "ingress", "registry"]) as cluster:
-            node = cluster.found()
-            for measure in (measure_starts, measure_functions, measure_ingress, measure_registries):
-                measure(node, Path(directory))
-        for _ in range(min(ROUNDS, 3)):
-            measure_failover(Path(directory))
+        {"apps": measure_apps, "compute": measure_services}[sys.argv[2]](Path(directory))
     print(json.dumps(FIGURES))
 
 

@@ -59,6 +59,7 @@ pub fn run(mut args: Args) -> Outcome {
         Some("ceph") => return storage::ceph(args),
         Some("scale") => return scale::run(args),
         Some("sse") => return sse::run(args),
+        Some("apps") => return compute::run_apps(args),
         Some("console") => return console::run(args),
         Some("cluster") => return cluster::run(args),
         Some("compute") => return compute::run(args),

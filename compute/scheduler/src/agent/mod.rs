@@ -1,20 +1,26 @@
 //! Makes this node's containers, volumes and network match the log.
 
 pub mod addresses;
+mod buckets;
 mod disks;
 mod dns;
 mod firewall;
+pub mod format;
 mod freeze;
 mod health;
+mod launch;
 pub mod logs;
+mod mounts;
 mod network;
+pub mod operations;
 mod overlay;
+mod seeds;
 pub mod sessions;
 mod supervisor;
 mod suspend;
 mod volumes;
 
-use crate::rpc::{ComputeWake, Report};
+use crate::rpc::{ComputeWake, Report, Warning};
 use crate::{Driver, Scheduler, Settings, Snapshot, missing_programs};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,11 +52,14 @@ pub struct Agent {
     overlay: overlay::Overlay,
     volumes: volumes::Locks,
     sessions: sessions::Sessions,
+    one_offs: operations::OneOffs,
+    /// The last measurement of each mounted volume, by lease.
+    space: Mutex<BTreeMap<String, operations::VolumeSpace>>,
     pub suspension: suspend::Suspension,
 }
 
 impl Agent {
-    fn root(host: &Host) -> PathBuf {
+    pub fn root(host: &Host) -> PathBuf {
         std::path::absolute(host.data())
             .unwrap_or_else(|_| host.data().to_owned())
             .join("compute")
@@ -71,6 +80,8 @@ impl Agent {
             overlay: overlay::Overlay::new(host),
             volumes: Default::default(),
             sessions: Default::default(),
+            one_offs: Default::default(),
+            space: Mutex::default(),
             suspension: Default::default(),
         });
         let this = agent.clone();
@@ -146,7 +157,7 @@ impl Agent {
             watts_per_cpu: settings.watts_per_cpu,
             paths: paths
                 .into_iter()
-                .filter(|path| stead_engine::is_present(path))
+                .filter(|path| crate::homes::probe(path))
                 .collect(),
             engines: self.engines(),
         };
@@ -160,6 +171,13 @@ impl Agent {
             capacity,
             peer: self.overlay.peer(),
             instances,
+            warnings: self
+                .overlay
+                .conflicts()
+                .into_iter()
+                .map(|text| Warning { workload: None, text })
+                .chain(self.full_volumes())
+                .collect(),
         }
     }
 

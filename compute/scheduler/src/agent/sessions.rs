@@ -12,7 +12,6 @@ use std::io;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_engine::Container;
 use stead_runtime::TaskKind;
 use stead_workload::Kind;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -85,18 +84,17 @@ impl Sessions {
 }
 
 /// The input, the outputs, and the exit code.
-struct Streams(
-    Box<dyn AsyncWrite + Send + Unpin>,
-    Vec<Box<dyn AsyncRead + Send + Unpin>>,
-    BoxFuture<'static, i32>,
+pub(super) struct Streams(
+    pub Box<dyn AsyncWrite + Send + Unpin>,
+    pub Vec<Box<dyn AsyncRead + Send + Unpin>>,
+    pub BoxFuture<'static, i32>,
 );
 
-fn spawn(container: &Container, request: &SessionRequest) -> io::Result<Streams> {
-    let mut command = container.exec(&request.command, request.terminal.is_some());
+pub(super) fn spawn(mut command: tokio::process::Command, terminal: Option<[u16; 2]>) -> io::Result<Streams> {
     let wait = |mut child: tokio::process::Child| {
         async move { child.wait().await.map_or(-1, stead_engine::shim::exit_code) }.boxed()
     };
-    let Some([rows, columns]) = request.terminal else {
+    let Some([rows, columns]) = terminal else {
         let mut child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -147,6 +145,7 @@ async fn pump(
                 break;
             }
         }
+        let _ = writer.shutdown().await;
         drop((writer, input));
         std::future::pending().await
     };
@@ -175,11 +174,8 @@ impl Agent {
         request: SessionRequest,
     ) -> io::Result<String> {
         let container = self.engine.container(instance);
-        self.sessions.expire();
-        if !container.is_running() || self.sessions.0.lock().len() >= MAX_SESSIONS {
-            return Err(io::Error::other(format!(
-                "the instance is not running, or its node has {MAX_SESSIONS} sessions"
-            )));
+        if !container.is_running() {
+            return Err(io::Error::other("the instance is not running"));
         }
         let is_screen = kind == Kind::Vm && request.command == ["screen"];
         let prefix = format!("{instance}-{}", if is_screen { "screen-" } else { "text-" });
@@ -197,8 +193,21 @@ impl Agent {
                 self.sessions.0.lock().retain(|id, _| !id.starts_with(&prefix));
                 Streams(Box::new(writer), vec![Box::new(reader)], async { 0 }.boxed())
             }
-            None => spawn(&container, &request)?,
+            None => spawn(
+                container.exec(&request.command, request.terminal.is_some()),
+                request.terminal,
+            )?,
         };
+        self.add_session(owner, &prefix, streams)
+    }
+
+    pub(super) fn add_session(&self, owner: String, prefix: &str, streams: Streams) -> io::Result<String> {
+        self.sessions.expire();
+        if self.sessions.0.lock().len() >= MAX_SESSIONS {
+            return Err(io::Error::other(format!(
+                "the instance's node has {MAX_SESSIONS} sessions"
+            )));
+        }
         let ((input, receiver), (sender, output)) =
             (mpsc::channel(QUEUED_CHUNKS), mpsc::channel(QUEUED_CHUNKS));
         let task = AbortOnDropHandle::new(self.host().tasks().spawn(

@@ -1,19 +1,15 @@
 //! Starts, restarts and stops one instance. Every step can be repeated, so a restarted node simply continues.
 
 use super::Agent;
-use crate::Launch;
 use crate::state::StoredTask;
-use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_engine::{Container, Setup, logs};
-use stead_images::Images;
+use stead_engine::{Container, logs};
 use stead_module::Failure;
-use stead_module::state::Blob;
 use stead_runtime::Backoff;
-use stead_workload::{Image, Instance, MountKind, Options, Restart, State, Task, Workload};
+use stead_workload::{Image, Instance, Options, Restart, State, Task, Workload};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -24,7 +20,7 @@ const DRAIN: Duration = Duration::from_secs(2);
 const DEFAULT_STOP_MILLIS: u64 = 10_000;
 /// A job whose container cannot be created this often ends with [`CANNOT_START`], which is Docker's code for it.
 const MAX_JOB_ATTEMPTS: u32 = 3;
-const CANNOT_START: i32 = 125;
+pub(super) const CANNOT_START: i32 = 125;
 
 /// The state of an instance according to the event log.
 #[derive(Clone, Copy, PartialEq)]
@@ -115,7 +111,10 @@ impl Supervisor {
         if exit.is_none() {
             let run = async {
                 let loaded = assignment.insert(self.load(workload, instance).await);
-                self.run_unless_suspended(loaded).await
+                match loaded.instance.is_one_off() {
+                    true => self.run_one_off(loaded).await,
+                    false => self.run_unless_suspended(loaded).await,
+                }
             };
             let is_stopped = *wanted.borrow() != Wanted::Running;
             // An instance that was already stopping when the node started still gets its grace period.
@@ -268,84 +267,12 @@ impl Supervisor {
             () = self.container.wait() => return self.container.exit_code().ok_or("its shim was killed"),
             () = self.check_health(assignment) => "its health check has ended",
             () = self.agent.volume_failure(&self.id) => "its volume has failed; check the free disk space",
+            () = self.bucket_failure() => "the mount of its bucket has ended",
             problem = self.agent.network_failure(assignment, &self.container) => problem,
         };
         self.container.signal("KILL").await;
         self.container.wait().await;
         Err(problem)
-    }
-
-    async fn pull(&self, image: &Image) -> Result<(), StartError> {
-        for layer in &image.layers {
-            if !self.agent.engine.has_layer(layer) {
-                self.report(State::Preparing, "unpacking its image");
-                let blob = Blob {
-                    cid: layer.cid.parse().map_err(|_| io::Error::other("invalid layer"))?,
-                    size: layer.size,
-                };
-                let content = self.agent.host().require::<Images>()?.stream(blob, None).await?;
-                self.agent.engine.add_layer(layer, content).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn start(&self, assignment: &Assignment) -> Result<(), StartError> {
-        let (
-            agent,
-            Assignment {
-                workload,
-                instance,
-                task,
-                image,
-                options,
-            },
-        ) = (&self.agent, assignment);
-        let container = self.container.with_options(options.clone());
-        let driver = agent.driver(workload.kind).ok_or_else(|| {
-            StartError::Waiting(format!("its node does not run `{}`", workload.kind.module()))
-        })?;
-        agent.overlay.failure().map_or(Ok(()), |problem| {
-            Err(StartError::Waiting(format!("its node {problem}")))
-        })?;
-        self.remove_children().await?;
-        self.pull(image).await?;
-        container.mount(image).await?;
-        let (mut volumes, mut disk) = (BTreeMap::new(), None);
-        match task.machine {
-            Some(_) => disk = agent.export_disks(assignment, &container)?,
-            None => {
-                for mount in task.mounts_of(MountKind::Volume).cloned().collect::<Vec<_>>() {
-                    let (source, lease) = (
-                        mount.source.clone(),
-                        agent.lease(workload, instance, &mount.source),
-                    );
-                    let mounted = agent.mount_volume(lease, self.id.clone(), mount, container.rootfs());
-                    volumes.insert(source, mounted.await?);
-                }
-            }
-        }
-        let mut task = task.clone();
-        let (network, resolver) = agent.join_network(assignment, &container, &mut task).await?;
-        let setup = Setup {
-            task: &task,
-            image,
-            network,
-            resolver,
-            volumes,
-        };
-        let command = driver
-            .command(Launch {
-                container: &container,
-                engine: &agent.root,
-                id: &self.id,
-                setup,
-                disk,
-            })
-            .await?;
-        self.container.start(&command, &agent.log_directory(assignment))?;
-        agent.observe(&self.id, |observed| observed.state = State::Starting);
-        Ok(())
     }
 
     async fn stop(
@@ -379,7 +306,8 @@ impl Supervisor {
         .await;
     }
 
-    async fn remove_children(&self) -> io::Result<()> {
+    pub(super) async fn remove_children(&self) -> io::Result<()> {
+        self.unmount_buckets().await?;
         for child in self.agent.engine.containers() {
             if child.starts_with(&format!("{}.", self.id)) {
                 self.agent.engine.container(&child).remove().await?;
@@ -392,6 +320,7 @@ impl Supervisor {
     async fn clean_up(&self) {
         loop {
             let steps = async {
+                self.end_one_off().await;
                 if self.container.is_running() {
                     self.container.signal("KILL").await;
                     // A process that waits for a fenced volume cannot die before the volume does.

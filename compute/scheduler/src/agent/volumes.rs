@@ -4,22 +4,22 @@
 //! `qemu-storage-daemon` presents the volume as a file, which is mounted as ext4. The socket serves an export only
 //! while the log grants its lease to this node, so a stale page cache can never write to a volume that has moved.
 
-use super::Agent;
+use super::format::{self, Content};
+use super::operations::VolumeSpace;
+use super::{Agent, mounts, seeds};
 use crate::Snapshot;
-use bytes::Bytes;
+use crate::rpc::Warning;
 use parking_lot::Mutex;
-use rustix::fs::{SeekFrom, seek};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_engine::programs::run;
-use stead_engine::{archive, ignore_missing, list};
+use stead_engine::{ignore_missing, list};
 use stead_module::net::{Listener, listen};
 use stead_module::{Failure, codes};
 use stead_runtime::{TaskKind, blocking};
@@ -28,11 +28,8 @@ use stead_workload::{Instance, Mount, Workload};
 use subtle::ConstantTimeEq;
 use tokio::sync::OwnedMutexGuard;
 
-const DEFAULT_SIZE: u64 = 10 << 30;
-const CHUNK_BYTES: u64 = 4 << 20;
+const FULL_PERCENT: u64 = 90;
 const POLL: Duration = Duration::from_secs(5);
-/// The directory in the file system that containers see, which hides `lost+found` from them.
-const DATA: &str = "data";
 
 /// Serializes the work on each lease.
 #[derive(Default)]
@@ -69,18 +66,10 @@ fn is_mounted(directory: &Path) -> bool {
     daemon(directory).is_some() && stead_engine::is_mount_point(&directory.join("mount"))
 }
 
-/// A file system that Stead did not create is used whole.
-fn visible_directory(root: PathBuf) -> PathBuf {
-    let is_own = root.join(DATA).symlink_metadata().is_ok_and(|data| data.is_dir())
-        && list(&root)
-            .iter()
-            .all(|name| name == DATA || name == "lost+found");
-    if is_own { root.join(DATA) } else { root }
-}
-
 /// Ends the daemon, and detaches both mounts without waiting for their writes.
 async fn disconnect(directory: &Path) -> io::Result<()> {
     daemon(directory).map(|pid| kill_process(pid, Signal::KILL));
+    mounts::unbind(directory, "").await?;
     for name in ["mount", "disk"] {
         // Nothing may be mounted. If something stays, the removal below fails.
         let _ = run(
@@ -91,24 +80,6 @@ async fn disconnect(directory: &Path) -> io::Result<()> {
     }
     ignore_missing(fs::remove_dir(directory.join("mount")))
         .and(ignore_missing(fs::remove_file(directory.join("disk"))))
-}
-
-/// The data of a sparse file.
-fn extents(file: &File) -> impl Iterator<Item = Result<(u64, Bytes), Failure>> {
-    let mut offset = 0;
-    std::iter::from_fn(move || {
-        let start = match seek(file, SeekFrom::Data(offset)) {
-            Err(rustix::io::Errno::NXIO) => return None,
-            start => start,
-        };
-        let read = start.map_err(io::Error::from).and_then(|start| {
-            offset = seek(file, SeekFrom::Hole(start))?.min(start + CHUNK_BYTES);
-            let mut data = vec![0; (offset - start) as usize];
-            file.read_exact_at(&mut data, start)
-                .map(|()| (start, data.into()))
-        });
-        Some(read.map_err(|error| Failure::io("cannot read the new file system", &error)))
-    })
 }
 
 #[stead_module::async_trait]
@@ -151,7 +122,7 @@ impl Agent {
         })
     }
 
-    fn directory(&self, lease: &str) -> PathBuf {
+    pub(super) fn directory(&self, lease: &str) -> PathBuf {
         self.root.join("volumes").join(lease)
     }
 
@@ -214,56 +185,6 @@ impl Agent {
         ))
     }
 
-    /// Creates a volume with a file system that has the image's files at the mount's target, as Docker does. The volume
-    /// appears complete or not at all, so an existing one is never formatted.
-    async fn create_volume(
-        &self,
-        volumes: &Volumes,
-        directory: &Path,
-        mount: &Mount,
-        rootfs: &Path,
-    ) -> Result<(), Failure> {
-        let size = mount.size_bytes.unwrap_or(DEFAULT_SIZE) & !4095;
-        let format = async {
-            let scratch = tempfile::tempdir_in(directory)?;
-            let (files, image) = (scratch.path().join("files"), scratch.path().join("image"));
-            archive::create_public(&files.join(DATA))?;
-            if let Ok(source) = archive::locate(rootfs, mount.target.as_ref())
-                && source.metadata()?.is_dir()
-            {
-                run(
-                    "cp",
-                    &[
-                        &"--archive",
-                        &"--no-target-directory",
-                        &fs::read_link(archive::proc_path(&source))?,
-                        &files.join(DATA),
-                    ],
-                )
-                .await?;
-            }
-            File::create(&image)?.set_len(size)?;
-            run(
-                "mkfs.ext4",
-                &[
-                    &"-q",
-                    &"-m0",
-                    &"-b4096",
-                    &"-Elazy_journal_init=1",
-                    &"-d",
-                    &files,
-                    &image,
-                ],
-            )
-            .await?;
-            File::open(image)
-        };
-        let image = format
-            .await
-            .map_err(|error| Failure::io(format_args!("cannot create volume {}", mount.source), &error))?;
-        volumes.create_sparse(&mount.source, size, extents(&image)).await
-    }
-
     async fn attach(&self, directory: &Path, export: &str) -> io::Result<()> {
         let (disk, target) = (directory.join("disk"), directory.join("mount"));
         disconnect(directory).await?;
@@ -289,7 +210,7 @@ impl Agent {
                 &"-t",
                 &"ext4",
                 &"-o",
-                &"loop,noatime,nodev,nosuid,discard,errors=remount-ro",
+                &"loop,noatime,nodev,nosuid,discard,noinit_itable,errors=remount-ro",
                 &disk,
                 &target,
             ],
@@ -309,7 +230,7 @@ impl Agent {
         lease: String,
         user: String,
         mount: Mount,
-        rootfs: PathBuf,
+        content: Content,
     ) -> Result<PathBuf, Failure> {
         let (this, guard) = (self.clone(), self.volumes.lock(&lease).await);
         // A task of its own, because a cancelled start could leave a daemon behind.
@@ -330,7 +251,7 @@ impl Agent {
                 if !blocking(move || is_mounted(&path) && is_writable(&path)).await {
                     let volumes = this.host().require::<Volumes>()?;
                     if !mount.external && !volumes.exists(&mount.source).await? {
-                        this.create_volume(&volumes, &directory, &mount, &rootfs).await?;
+                        format::create_volume(&volumes, &directory, &mount, &content).await?;
                     }
                     volumes
                         .grow(&mount.source, mount.size_bytes.unwrap_or(0) & !4095)
@@ -343,13 +264,20 @@ impl Agent {
                         ))
                     })?;
                 }
-                Ok(blocking(move || visible_directory(target)).await)
+                let refresh = move || {
+                    let seed = content
+                        .seed
+                        .iter()
+                        .try_for_each(|seed| seeds::refresh(&target, seed, &content.log));
+                    seed.map(|()| format::visible_path(target))
+                };
+                blocking(refresh).await.map_err(failed)
             });
         task.await
             .map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?
     }
 
-    fn leases_of(&self, user: &str) -> Vec<String> {
+    pub(super) fn leases_of(&self, user: &str) -> Vec<String> {
         list(&self.root.join("volumes"))
             .into_iter()
             .filter(|lease| self.directory(lease).join("users").join(user).exists())
@@ -378,7 +306,41 @@ impl Agent {
             if !blocking(move || directories.iter().all(|directory| is_writable(directory))).await {
                 return;
             }
+            self.measure_volumes(user).await;
         }
+    }
+
+    /// Records the space of an instance's volumes, and returns it.
+    pub(super) async fn measure_volumes(&self, user: &str) -> Vec<VolumeSpace> {
+        let mut all = Vec::new();
+        for lease in self.leases_of(user) {
+            let directory = self.directory(&lease);
+            let status = blocking(move || {
+                rustix::fs::statvfs(directory.join("mount"))
+                    .ok()
+                    .filter(|_| is_mounted(&directory))
+            })
+            .await;
+            if let Some(space) =
+                status.map(|status| VolumeSpace::new(lease.split('@').next().unwrap_or_default(), &status))
+            {
+                all.push(space.clone());
+                self.space.lock().insert(lease, space);
+            }
+        }
+        all
+    }
+
+    pub fn full_volumes(&self) -> Vec<Warning> {
+        let warn = |(lease, space): (&String, &VolumeSpace)| {
+            (space.used_percent >= FULL_PERCENT).then(|| Warning {
+                workload: lease
+                    .split_once('@')
+                    .and_then(|(_, id)| id.split('-').next()?.parse().ok()),
+                text: format!("volume {} is {}% full", space.volume, space.used_percent),
+            })
+        };
+        self.space.lock().iter().filter_map(warn).collect()
     }
 
     pub(super) fn has_volumes(&self) -> bool {
@@ -414,6 +376,7 @@ impl Agent {
         self.abandon_volumes(user).await?;
         for lease in self.leases_of(user) {
             let (_guard, directory) = (self.volumes.lock(&lease).await, self.directory(&lease));
+            mounts::unbind(&directory, &format!("{user}.")).await?;
             if list(&directory.join("users")).len() > 1 {
                 fs::remove_file(directory.join("users").join(user))?;
                 continue;
@@ -429,6 +392,7 @@ impl Agent {
             }
             disconnect(&directory).await?;
             fs::remove_dir_all(directory)?;
+            self.space.lock().remove(&lease);
         }
         Ok(())
     }

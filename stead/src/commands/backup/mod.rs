@@ -28,6 +28,9 @@ use stead_node::restore;
 use tokio::task::block_in_place;
 
 pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, Failure> {
+    if matches!(command, BackupCommand::Create { .. }) {
+        warn_of_host_data(global).await;
+    }
     match command {
         BackupCommand::Create { dir: Some(dir), .. } => create(global, &dir).await,
         BackupCommand::Create { target, .. } => cli::create(global, &target.unwrap_or_default()).await,
@@ -45,6 +48,19 @@ pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, F
         BackupCommand::Prune { dir, keep, retention } => prune(global, &dir, keep, &retention),
     }
     .map(|()| failure::OK)
+}
+
+/// The backup itself reports a node that is unreachable.
+async fn warn_of_host_data(global: &Global) {
+    let risks = async { stead_scheduler::workload_risks(&find(global, Needs::Node).await?).await };
+    for risk in risks.await.unwrap_or_default() {
+        for path in &risk.host_data {
+            output::aside(format_args!(
+                "warning: the backup does not include {path} on node {}, a host path of {}; `stead app install` imports it",
+                risk.node, risk.workload
+            ));
+        }
+    }
 }
 
 async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {

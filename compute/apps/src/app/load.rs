@@ -1,0 +1,110 @@
+//! Reads a project from the files that the command line names.
+
+use clap::Args;
+use std::path::{Path, PathBuf};
+use stead_cli::read_text;
+use stead_compose::{Application, MAX_FILE_BYTES, Source};
+use stead_module::{Failure, codes};
+
+#[derive(Args)]
+pub struct FileOptions {
+    /// The Compose file; repeat it to add overrides [default: compose.yaml and compose.override.yaml]
+    #[arg(short, long)]
+    pub file: Vec<PathBuf>,
+    /// Read variables from this file instead of .env; can be repeated
+    #[arg(long, value_name = "FILE")]
+    env_file: Vec<String>,
+    /// The app's name [default: `name` in the file, or its directory]
+    #[arg(short = 'p', long)]
+    pub name: Option<String>,
+    /// Fail if the file has unsupported keys or unset variables
+    #[arg(long)]
+    pub strict: bool,
+    /// Also deploy the services of this profile; can be repeated
+    #[arg(long)]
+    profile: Vec<String>,
+}
+
+/// Returns the project with its directory. Files are looked up in `base`.
+pub fn load(options: &FileOptions, base: &Path) -> Result<(Application, PathBuf), Failure> {
+    let FileOptions {
+        file,
+        env_file,
+        name,
+        profile,
+        ..
+    } = options;
+    let read = |path: &Path| {
+        (path.is_file())
+            .then(|| read_text(path, MAX_FILE_BYTES).map_err(|failure| failure.message))
+            .transpose()
+    };
+    let variables = std::env::vars_os()
+        .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+        .collect();
+    let invalid =
+        |problem: String| Failure::new(codes::INVALID, problem).next("correct the file; nothing was changed");
+    let mut here = Source {
+        directory: base,
+        overrides: &[],
+        name: name.as_deref(),
+        variables,
+        read: &read,
+    };
+    if !env_file.is_empty() {
+        here.variables
+            .insert("COMPOSE_ENV_FILES".into(), env_file.join(","));
+    }
+    if !profile.is_empty() {
+        here.variables
+            .insert("COMPOSE_PROFILES".into(), profile.join(","));
+    }
+    let mut warnings = Vec::new();
+    let files = match file.is_empty() {
+        true => here.default_files(&mut warnings).map_err(invalid)?,
+        false => file.clone(),
+    };
+    let files = Vec::from_iter(files.into_iter().map(|file| {
+        if base == Path::new(".") {
+            file
+        } else {
+            base.join(file)
+        }
+    }));
+    let (file, overrides) = files.split_first().ok_or_else(|| {
+        Failure::usage(format!("there is no compose.yaml in {}", base.display()))
+            .next("name the file with -f")
+    })?;
+    let absolute = std::path::absolute(file).map_err(|error| Failure::io(file.display(), &error))?;
+    let directory = absolute
+        .parent()
+        .and_then(|parent| parent.canonicalize().ok())
+        .unwrap_or_default();
+    let source = Source {
+        directory: &directory,
+        overrides,
+        ..here
+    };
+    let names = Vec::from_iter(files.iter().map(|file| file.to_string_lossy())).join(" + ");
+    let invalid = |problem: String| invalid(format!("{names}: {problem}"));
+    let mut project =
+        stead_compose::load_application(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
+    warnings.retain(|warning| !project.warnings.contains(warning));
+    project.warnings.extend(warnings);
+    Ok((project, directory))
+}
+
+/// Prints warnings, and fails if there are any and `strict` is set.
+pub fn warn(warnings: &[String], strict: bool) -> Result<(), Failure> {
+    warnings
+        .iter()
+        .for_each(|warning| stead_cli::output::aside(format_args!("warning: {warning}")));
+    match warnings.first().filter(|_| strict) {
+        Some(first) => Err(Failure::new(
+            codes::INVALID,
+            format!("--strict allows no warnings, such as: {first}"),
+        )
+        .next("correct the file; nothing was changed")),
+        None => Ok(()),
+    }
+}

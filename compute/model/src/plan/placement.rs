@@ -1,0 +1,96 @@
+//! Places a service with those that share its data.
+
+use super::Planner;
+use crate::sharing::{are_tied, reachable};
+use crate::{Instance, Needs, Placement, Service, place};
+use std::collections::BTreeSet;
+
+impl Planner<'_> {
+    /// The node that has a pinned service's data, unless it has left the cluster.
+    fn home_of(&self, name: &str, service: &Service) -> Option<&String> {
+        let home = self.after.status.homes.get(name);
+        home.filter(|home| service.pinned && self.nodes.iter().any(|node| node.id == **home))
+    }
+
+    /// The services that share a volume or a network namespace with this one, directly or through others.
+    fn group(&self, name: &str) -> Vec<(&str, &Service)> {
+        let Some((all, (name, _))) = self
+            .before
+            .current()
+            .and_then(|one| Some((&one.services, one.services.get_key_value(name)?)))
+        else {
+            return Vec::new();
+        };
+        reachable(all, [name.as_str()], are_tied)
+            .into_iter()
+            .map(|name| (name, &all[name]))
+            .collect()
+    }
+
+    /// Chooses a node as if the instances that match `without` did not exist.
+    pub(super) fn place(
+        &self,
+        name: &str,
+        service: &Service,
+        without: impl Fn(&Instance) -> bool,
+    ) -> Result<Placement, String> {
+        let others = self.select(|instance| instance.is_live() && !without(instance));
+        let mut usage = self.others.clone();
+        usage.add(&self.after, &others);
+        let holders = others.iter().filter(|other| {
+            other.leases.keys().any(|volume| service.volumes.contains(volume))
+                || (service.network_owner() == Some(&other.service) && !other.stopping)
+        });
+        let homes = BTreeSet::from_iter(
+            holders
+                .map(|holder| &holder.node)
+                .chain(self.home_of(name, service)),
+        );
+        if homes.len() > 1 {
+            return Err("its volumes are in use on different nodes; run `down`, then `up`".into());
+        }
+        let replicas = others
+            .iter()
+            .filter(|other| other.service == name && !other.stopping);
+        let replicas: Vec<_> = replicas.map(|other| other.node.as_str()).collect();
+        let place = |needs, home: Option<&String>| {
+            place(
+                self.after.kind,
+                needs,
+                self.nodes,
+                &usage,
+                &replicas,
+                home.map(String::as_str),
+            )
+        };
+        let group = self.group(name);
+        if !homes.is_empty() || group.len() < 2 {
+            return place(&service.needs, homes.first().copied());
+        }
+        // The first service of a group decides for all of them.
+        if let Some(home) = group.iter().find_map(|(name, member)| self.home_of(name, member)) {
+            return place(&service.needs, Some(home));
+        }
+        let is_member = |other: &&Instance| {
+            !other.stopping && other.service != name && group.iter().any(|(name, _)| *name == other.service)
+        };
+        let combined = Needs::combine(group.iter().map(|(_, member)| &member.needs));
+        let preferred = match others.iter().find(is_member) {
+            Some(member) => place(&service.needs, Some(&member.node)),
+            None => place(&combined, None),
+        };
+        preferred.or_else(|_| place(&service.needs, None))
+    }
+
+    /// Checks that the instance's service could run elsewhere once its node is empty.
+    pub(super) fn place_elsewhere(&self, instance: &Instance) -> Result<(), String> {
+        let service = self
+            .before
+            .current()
+            .and_then(|revision| revision.services.get(&instance.service));
+        service.map_or(Ok(()), |service| {
+            self.place(&instance.service, service, |other| other.node == instance.node)
+                .map(drop)
+        })
+    }
+}

@@ -1,0 +1,172 @@
+//! Provides the sources of a container's mounts: volumes, paths inside them, seeds and buckets.
+
+use super::format::{Content, STATE};
+use super::seeds;
+use super::supervisor::{Assignment, StartError, Supervisor};
+use std::collections::BTreeMap;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use stead_engine::programs::run;
+use stead_engine::{archive, list};
+use stead_runtime::blocking;
+use stead_workload::{Mount, MountKind, Task, VolumeOrigin};
+
+/// In a lease's directory, the mount points of paths inside its volume.
+const BINDS: &str = "binds";
+
+/// Gives a path the owner and mode of another.
+pub fn copy_access(from: &Metadata, to: &Path) -> io::Result<()> {
+    std::os::unix::fs::chown(to, Some(from.uid()), Some(from.gid()))?;
+    fs::set_permissions(to, from.permissions())
+}
+
+/// Opens a path below `root`, and creates missing directories. No link leads outside the root.
+fn open_inside(root: &Path, path: &str) -> io::Result<File> {
+    let (mut current, mut walked) = (archive::locate(root, "".as_ref())?, PathBuf::new());
+    for part in path.split('/') {
+        walked.push(part);
+        let is_new = fs::create_dir(archive::proc_path(&current).join(part)).is_ok();
+        let next = archive::locate(root, &walked)?;
+        if is_new {
+            copy_access(&current.metadata()?, &archive::proc_path(&next))?;
+        }
+        current = next;
+    }
+    Ok(current)
+}
+
+/// Mounts an open path, so that a container cannot replace it with a link before the runtime uses it.
+async fn bind(lease: &Path, name: &str, source: File) -> io::Result<PathBuf> {
+    unbind(lease, name).await?;
+    let point = lease.join(BINDS).join(name);
+    fs::create_dir_all(lease.join(BINDS))?;
+    let (source, is_directory) =
+        blocking(move || source.metadata().map(|metadata| (source, metadata.is_dir()))).await?;
+    if is_directory {
+        fs::create_dir(&point)
+    } else {
+        fs::write(&point, "")
+    }?;
+    let path = format!("/proc/{}/fd/{}", std::process::id(), source.as_raw_fd());
+    run("mount", &[&"--no-canonicalize", &"--bind", &path, &point])
+        .await
+        .map(|_| point)
+}
+
+/// Removes the mount points whose names have a prefix. It fails rather than delete anything inside them.
+pub async fn unbind(lease: &Path, prefix: &str) -> io::Result<()> {
+    for name in list(&lease.join(BINDS))
+        .iter()
+        .filter(|name| name.starts_with(prefix))
+    {
+        let point = lease.join(BINDS).join(name);
+        // Nothing may be mounted. If something stays, the removal fails.
+        let _ = run("umount", &[&"--lazy", &"--no-canonicalize", &point]).await;
+        fs::remove_dir(&point).or_else(|_| fs::remove_file(&point))?;
+    }
+    Ok(())
+}
+
+fn host_mount(source: &Path, target: &str, read_only: bool) -> Mount {
+    Mount {
+        kind: MountKind::Bind,
+        source: source.display().to_string(),
+        target: target.into(),
+        read_only,
+        ..Mount::default()
+    }
+}
+
+impl Supervisor {
+    async fn volume_source(
+        &self,
+        assignment: &Assignment,
+        number: usize,
+        mount: &Mount,
+    ) -> Result<PathBuf, StartError> {
+        let Assignment {
+            workload,
+            instance,
+            options,
+            ..
+        } = assignment;
+        let has_origin = |origin: VolumeOrigin| origin.matches(&workload.name, &mount.source);
+        let (lease, subpath) = (
+            self.agent.lease(workload, instance, &mount.source),
+            options.subpaths.get(&mount.target),
+        );
+        let content = Content {
+            rootfs: self.container.rootfs(),
+            copies_image: subpath.is_none() && !has_origin(VolumeOrigin::Directory),
+            seed: options.seeds.get(&mount.target).cloned(),
+            log: self.agent.log_directory(assignment),
+        };
+        let data = self
+            .agent
+            .mount_volume(lease.clone(), self.id.clone(), mount.clone(), content)
+            .await?;
+        let is_private =
+            (has_origin(VolumeOrigin::Anonymous) || has_origin(VolumeOrigin::Image)) && instance.index > 0;
+        match subpath.cloned() {
+            // Like an anonymous volume in Docker, it belongs to one replica.
+            _ if is_private && !instance.is_one_off() => {
+                let own = data
+                    .with_file_name(STATE)
+                    .join(format!("replica-{}", instance.index + 1));
+                let (rootfs, target) = (self.container.rootfs(), mount.target.clone());
+                Ok(super::format::create_from_image(own, rootfs, target).await?)
+            }
+            Some(subpath) => {
+                let source = blocking(move || open_inside(&data, &subpath)).await?;
+                Ok(bind(
+                    &self.agent.directory(&lease),
+                    &format!("{}.{number}.", self.id),
+                    source,
+                )
+                .await?)
+            }
+            None => Ok(data),
+        }
+    }
+
+    /// Returns the source of each volume mount by its target, and adds the other mounts to the task.
+    pub(super) async fn provide_mounts(
+        &self,
+        assignment: &Assignment,
+        task: &mut Task,
+    ) -> Result<BTreeMap<String, PathBuf>, StartError> {
+        let mut sources = BTreeMap::new();
+        for (number, mount) in assignment.task.mounts.iter().enumerate() {
+            if mount.kind == MountKind::Volume {
+                sources.insert(
+                    mount.target.clone(),
+                    self.volume_source(assignment, number, mount).await?,
+                );
+            }
+        }
+        for (number, (target, seed)) in assignment.options.seeds.iter().enumerate() {
+            if !sources.contains_key(target) {
+                let (seed, directory) = (
+                    seed.clone(),
+                    self.container.directory.join(format!("seed-{number}")),
+                );
+                task.mounts.push(host_mount(
+                    &blocking(move || seeds::unpack(&seed, &directory)).await?,
+                    target,
+                    true,
+                ));
+            }
+        }
+        for (number, (target, bucket)) in assignment.options.buckets.iter().enumerate() {
+            task.mounts.push(host_mount(
+                &self.mount_bucket(number, bucket).await?,
+                target,
+                bucket.read_only,
+            ));
+        }
+        Ok(sources)
+    }
+}

@@ -1,0 +1,265 @@
+//! Reports what the cluster cannot protect, for an app that is about to be deployed and for those that run.
+
+use crate::service::require_administrator;
+use crate::submit::{admit, check_fit};
+use crate::{Scheduler, homes};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use stead_cli::client::{Client, Url};
+use stead_module::Failure;
+use stead_module::api::{Access, ApiError, Endpoint, Json, Service, get};
+use stead_module::auth::Caller;
+use stead_volumes::Volumes;
+use stead_workload::{Deployment, Kind, Needs, Node, Phase, Revision, Spec, Usage, obstacle_to_move, place};
+
+const RISKS_PATH: &str = "/api/v1/compute/risks";
+
+/// How the cluster would run an app. Images and secrets are not checked.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "AppAssessment")]
+#[non_exhaustive]
+pub struct Assessment {
+    /// Why the app would be refused.
+    pub refusal: Option<String>,
+    /// The nodes that run apps.
+    pub nodes: usize,
+    /// The services that fit on only one of several nodes, each with the reason.
+    pub single_node: Vec<String>,
+    /// The existing volumes that are named after the app.
+    pub volumes: BTreeSet<String>,
+    /// Those of the app's current revision.
+    pub mounted: BTreeSet<String>,
+    /// Those of all its retained revisions.
+    pub retained: BTreeSet<String>,
+    /// The host paths that the app has used.
+    pub host_data: Vec<HostData>,
+}
+
+/// A directory or file that an app has used on one node.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct HostData {
+    /// The path.
+    pub path: String,
+    /// The node's name, unless it is the one that responded.
+    pub other_node: Option<String>,
+    /// Whether a container may be writing to it.
+    pub in_use: bool,
+}
+
+/// An instance that does not survive the failure of its node.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct WorkloadRisk {
+    /// `KIND/NAME`.
+    pub workload: String,
+    /// The service.
+    pub service: String,
+    /// The name of its node.
+    pub node: String,
+    /// The host paths whose data has no replica, and is in no backup.
+    pub host_data: BTreeSet<String>,
+    /// Why it cannot move.
+    pub reason: String,
+}
+
+/// Asks a node what the cluster cannot protect. A release without the route reports nothing.
+pub async fn workload_risks(client: &Client) -> Result<Vec<WorkloadRisk>, Failure> {
+    match client.get(Url::new(RISKS_PATH)).await {
+        Err(failure) if failure.is(stead_module::codes::INVALID) => Ok(Vec::new()),
+        result => result,
+    }
+}
+
+pub fn risks_route() -> Endpoint {
+    get(
+        RISKS_PATH,
+        "compute",
+        "Lists the instances that would not survive the failure of their node",
+        risks,
+    )
+    .access(Access::Monitor)
+    .allow_stale()
+    .json::<Vec<WorkloadRisk>>()
+}
+
+async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<WorkloadRisk>>, ApiError> {
+    let (state, mut risks) = (scheduler.snapshot()?, Vec::new());
+    let workloads = Vec::from_iter(
+        state
+            .active()
+            .filter(|one| !one.kind.is_batch() && one.status.phase != Phase::Removing),
+    );
+    if workloads.is_empty() {
+        return Ok(Json(risks));
+    }
+    let nodes = scheduler.survey(state.needed_paths()).await.nodes;
+    for workload in workloads {
+        let usage = state.usage_besides(workload);
+        for (name, service) in workload.services() {
+            let home = workload.status.homes.get(name).filter(|_| service.pinned);
+            let mut instances = workload
+                .instances
+                .iter()
+                .filter(|one| one.service == *name && one.is_live() && !one.is_one_off());
+            let stuck =
+                instances.find_map(|one| Some((&one.node, obstacle_to_move(workload, &nodes, &usage, one)?)));
+            let Some((node, reason)) = home
+                .map(|node| (node, "it uses host data".to_owned()))
+                .or(stuck.filter(|_| nodes.len() > 1))
+            else {
+                continue;
+            };
+            let host_data = match home {
+                None => BTreeSet::new(),
+                // A witness cannot decrypt the task, and names all of its paths.
+                Some(_) => scheduler.deployment(workload).await.map_or_else(
+                    |_| service.needs.paths.clone(),
+                    |deployed| {
+                        deployed
+                            .spec
+                            .services
+                            .get(name)
+                            .iter()
+                            .flat_map(|one| one.task.host_data())
+                            .map(str::to_owned)
+                            .collect()
+                    },
+                ),
+            };
+            risks.push(WorkloadRisk {
+                workload: crate::state::key(workload.kind, &workload.name),
+                service: name.clone(),
+                node: nodes
+                    .iter()
+                    .find(|one| one.id == *node)
+                    .map_or(node.as_str(), Node::name)
+                    .to_owned(),
+                host_data,
+                reason,
+            });
+        }
+    }
+    Ok(Json(risks))
+}
+
+fn single_node(spec: &Spec, nodes: &[Node]) -> Vec<String> {
+    let describe = |name: &String| {
+        let group = Vec::from_iter(
+            spec.group_of(name)
+                .into_iter()
+                .map(|name| &spec.services[name].service),
+        );
+        let needs = Needs::combine(group.iter().map(|service| &service.needs));
+        let place = |nodes: &[Node]| place(Kind::App, &needs, nodes, &Usage::default(), &[], None);
+        let first = place(nodes)
+            .ok()
+            .filter(|_| !group.iter().any(|service| service.pinned) && needs.named_node().is_none())?;
+        let others = Vec::from_iter(nodes.iter().filter(|node| node.id != first.node).cloned());
+        Some(format!(
+            "service {name} cannot fail over: {}",
+            place(&others).err().filter(|_| !others.is_empty())?
+        ))
+    };
+    spec.services.keys().filter_map(describe).collect()
+}
+
+impl Scheduler {
+    pub(crate) async fn assess(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: &str,
+        mut deployment: Deployment,
+    ) -> Result<Assessment, Failure> {
+        stead_workload::check_name(name)
+            .and(deployment.normalize())
+            .map_err(crate::invalid)?;
+        let (spec, state) = (&deployment.spec, self.current().await?);
+        let privilege = deployment
+            .privilege(name)
+            .map_or(Ok(()), |reason| require_administrator(caller, &reason));
+        // Only an administrator may learn which paths exist.
+        let members = self
+            .survey(
+                privilege
+                    .as_ref()
+                    .map_or_else(|_| BTreeSet::new(), |()| homes::probes(spec)),
+            )
+            .await
+            .nodes;
+        let nodes = Vec::from_iter(
+            members
+                .iter()
+                .filter(|node| node.offer(Kind::App).is_ok())
+                .cloned(),
+        );
+        let services = spec
+            .services
+            .iter()
+            .map(|(name, one)| (name.clone(), one.service.clone()))
+            .collect();
+        let admitted = admit(
+            &state,
+            caller,
+            Kind::App,
+            name,
+            &Revision {
+                services,
+                ..Revision::default()
+            },
+        );
+        let workload = state.find(Kind::App, name).ok();
+        let volumes = |revision: &Revision| {
+            Vec::from_iter(
+                revision
+                    .services
+                    .values()
+                    .flat_map(|service| service.volumes.clone()),
+            )
+        };
+        let live = workload.iter().flat_map(|one| {
+            one.instances
+                .iter()
+                .filter(|instance| instance.is_live())
+                .filter_map(|instance| one.service_of(instance))
+        });
+        let in_use = BTreeSet::from_iter(live.flat_map(|service| &service.needs.paths));
+        let mut host_data = Vec::new();
+        for home in homes::known(&state, name) {
+            let node = members
+                .iter()
+                .find(|node| node.id == home.node && node.id != self.node());
+            host_data.extend(home.paths.into_iter().map(|path| HostData {
+                in_use: in_use.contains(&path),
+                other_node: node.map(|node| node.name().to_owned()),
+                path,
+            }));
+        }
+        Ok(Assessment {
+            refusal: privilege
+                .and(admitted)
+                .and(check_fit(Kind::App, spec, &members))
+                .err()
+                .map(|failure| failure.message),
+            single_node: single_node(spec, &nodes),
+            nodes: nodes.len(),
+            volumes: self
+                .host
+                .require::<Volumes>()?
+                .names_with_prefix(&format!("{name}."))?,
+            mounted: workload
+                .and_then(|one| one.current())
+                .into_iter()
+                .flat_map(volumes)
+                .collect(),
+            retained: workload
+                .iter()
+                .flat_map(|one| &one.revisions)
+                .flat_map(volumes)
+                .collect(),
+            host_data,
+        })
+    }
+}

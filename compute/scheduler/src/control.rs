@@ -1,0 +1,257 @@
+//! The daily operations on an app: stopping, starting, restarting, one-off commands and image updates.
+
+use crate::service::{check_access, check_not_removing, no_such_service};
+use crate::state::{Planned, SUBJECT, Scaled, Stopping, key, stopped_key};
+use crate::{NO_NODE, Scheduler, Submission, image_volumes};
+use parking_lot::Mutex;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use stead_images::Images;
+use stead_module::auth::Caller;
+use stead_module::{Failure, codes};
+use stead_workload::{Change, Deployment, Instance, Kind, Phase, Service, Workload, plan_one_off};
+
+const MAX_ONE_OFFS: usize = 10;
+
+/// A change to the running state of services.
+#[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[schemars(rename = "AppControl")]
+#[non_exhaustive]
+pub enum Control {
+    /// Stops them, and remembers their replicas.
+    Stop,
+    /// Starts those that are stopped or have exited.
+    Start,
+    /// Replaces their instances.
+    Restart,
+}
+
+/// The deployed image of a service, and the one that its name means now.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct ImageStatus {
+    /// The service.
+    pub service: String,
+    /// The image's name.
+    pub image: String,
+    /// The digest that runs.
+    pub deployed: String,
+    /// The digest that an update would deploy. Null if the check has failed.
+    pub available: Option<String>,
+    /// Whether they differ for any architecture.
+    pub outdated: bool,
+    /// Why the check has failed.
+    pub error: Option<String>,
+}
+
+/// The named services, or all of them.
+fn select<'a>(workload: &'a Workload, names: &[String]) -> Result<Vec<(&'a String, &'a Service)>, Failure> {
+    check_not_removing(workload)?;
+    match names
+        .iter()
+        .find(|name| !workload.services().any(|(known, _)| known == *name))
+    {
+        Some(unknown) => Err(no_such_service(workload, unknown)),
+        None => Ok(workload
+            .services()
+            .filter(|(name, _)| names.is_empty() || names.contains(name))
+            .collect()),
+    }
+}
+
+impl Scheduler {
+    pub(crate) async fn control(
+        &self,
+        caller: &Caller,
+        name: &str,
+        control: Control,
+        services: &[String],
+    ) -> Result<(), Failure> {
+        let change = self.change(caller, Kind::App, name, |state, workload, transaction| {
+            let (data, key, selected) = (
+                state.data_of(Kind::App, name),
+                key(Kind::App, name),
+                select(workload, services)?,
+            );
+            if matches!(control, Control::Restart) {
+                let is_selected = |one: &&Instance| {
+                    one.is_live()
+                        && !one.is_one_off()
+                        && selected.iter().any(|(name, _)| **name == one.service)
+                };
+                let stop = |one: &Instance| Instance {
+                    stopping: true,
+                    ready: false,
+                    ..one.clone()
+                };
+                let put = workload.instances.iter().filter(is_selected).map(stop).collect();
+                let change = Change {
+                    put,
+                    remove: Vec::new(),
+                    status: workload.status.clone(),
+                };
+                transaction.append(
+                    SUBJECT,
+                    &Planned {
+                        key: key.clone(),
+                        change,
+                    },
+                )?;
+            }
+            for (service, Service { replicas, .. }) in selected {
+                let (key, service) = (key.clone(), service.clone());
+                let replicas = match (control, *replicas) {
+                    (Control::Stop, 0) => 0,
+                    (Control::Stop, _) => {
+                        transaction.append(
+                            SUBJECT,
+                            &Stopping {
+                                key: key.clone(),
+                                service: service.clone(),
+                            },
+                        )?;
+                        0
+                    }
+                    // A service that was deployed without replicas starts only if it is named.
+                    (_, 0) => data
+                        .stopped
+                        .get(&stopped_key(workload, &service))
+                        .copied()
+                        .unwrap_or(u32::from(!services.is_empty())),
+                    (_, replicas) => replicas,
+                };
+                transaction.append(
+                    SUBJECT,
+                    &Scaled {
+                        key,
+                        service,
+                        replicas,
+                    },
+                )?;
+            }
+            Ok(())
+        });
+        change.await
+    }
+
+    /// Places an instance that waits for one command, and returns its label.
+    pub(crate) async fn add_one_off(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: &str,
+        service: &str,
+    ) -> Result<String, Failure> {
+        let paths = self.current().await?.needed_paths();
+        let (nodes, label) = (self.survey(paths).await.nodes, Mutex::new(String::new()));
+        // An older node would run it as a replica.
+        if !self.has_app_data().await {
+            return Err(Failure::new(codes::CONFLICT, "a member runs an older release")
+                .next("upgrade every node first"));
+        }
+        let change = self.change(caller, Kind::App, name, |state, workload, transaction| {
+            let (selected, data) = (
+                select(workload, &[service.to_owned()])?,
+                state.data_of(Kind::App, name),
+            );
+            let is_full = workload.instances.iter().filter(|one| one.is_one_off()).count() >= MAX_ONE_OFFS;
+            if is_full || data.restore.is_some() || data.needs_snapshot(workload) {
+                let message = format!(
+                    "app {name} is taking or restoring a snapshot, or already runs {MAX_ONE_OFFS} commands"
+                );
+                return Err(Failure::new(codes::CONFLICT, message).next("try again later"));
+            }
+            for (service, settings) in selected {
+                let change = plan_one_off(
+                    workload,
+                    &nodes,
+                    &state.usage_besides(workload),
+                    service,
+                    settings,
+                )
+                .map_err(|reason| Failure::new(NO_NODE, format!("cannot run {service}: {reason}")))?;
+                *label.lock() = change.put.iter().map(Instance::label).collect();
+                transaction.append(
+                    SUBJECT,
+                    &Planned {
+                        key: key(Kind::App, name),
+                        change,
+                    },
+                )?;
+            }
+            Ok(())
+        });
+        change.await.map(|()| label.into_inner())
+    }
+
+    /// Whether every member knows the events that protect an app's data.
+    pub(crate) async fn has_app_data(&self) -> bool {
+        let kind = <crate::state::UpdateBegun as stead_module::state::EventKind>::KIND;
+        let state = self.host.state();
+        state
+            .read_local(&self.system)
+            .is_ok_and(|tables| tables.has_kind(kind))
+            || state.is_supported(kind).await
+    }
+
+    /// Compares the deployed images with those that their names mean now. It downloads no layers.
+    pub(crate) async fn image_statuses(
+        &self,
+        caller: &Caller,
+        workload: &Workload,
+    ) -> Result<Vec<ImageStatus>, Failure> {
+        let (images, mut statuses) = (self.host.require::<Images>()?, Vec::new());
+        for (service, one) in self.deployment(workload).await?.spec.services {
+            let latest = images
+                .inspect(
+                    &caller.undelegated(),
+                    &one.task.image,
+                    &one.service.needs.architectures,
+                )
+                .await;
+            let available =
+                |architecture: &String| Some(latest.as_ref().ok()?.get(architecture)?.digest.clone());
+            let mut pairs = one
+                .task
+                .images
+                .iter()
+                .map(|(architecture, image)| (image.digest.clone(), available(architecture)));
+            let changed = pairs
+                .clone()
+                .find(|(deployed, available)| available.as_ref().is_some_and(|digest| digest != deployed));
+            let (outdated, (deployed, available)) =
+                (changed.is_some(), changed.or(pairs.next()).unwrap_or_default());
+            statuses.push(ImageStatus {
+                service,
+                deployed,
+                available,
+                outdated,
+                error: latest.as_ref().err().map(|failure| failure.message.clone()),
+                image: one.task.image.clone(),
+            });
+        }
+        Ok(statuses)
+    }
+
+    /// Submits the current revision again, which resolves its images and secrets again.
+    pub(crate) async fn refresh(self: &Arc<Self>, caller: &Caller, name: &str) -> Result<bool, Failure> {
+        let state = self.current().await?;
+        let workload = state.find(Kind::App, name)?;
+        check_access(caller, workload)?;
+        if workload.status.phase == Phase::Stopped && workload.instances.is_empty() {
+            return Err(Failure::new(codes::CONFLICT, format!("app {name} is stopped"))
+                .next(format!("run `stead app start {name}` first")));
+        }
+        let mut deployment = self.deployment(workload).await?;
+        image_volumes::remove(name, &mut deployment);
+        let Deployment { spec, options, .. } = deployment;
+        let submission = Submission {
+            kind: Kind::App,
+            name: name.to_owned(),
+            spec,
+            ..Submission::default()
+        };
+        self.submit_with(caller, submission, options).await
+    }
+}

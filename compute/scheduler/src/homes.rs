@@ -1,0 +1,111 @@
+//! Chooses the node of services that store data in host directories, so that the data is never split or left behind.
+
+use crate::{Scheduler, Snapshot};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use stead_workload::{Home, Kind, Needs, Node, Spec, Usage, place};
+
+/// Appended to a path in a request for a report, this asks whether it has any content.
+pub const CONTENT_SUFFIX: &str = "/\0content";
+
+/// The entries of a request for a report that [`Scheduler::choose_homes`] needs.
+pub fn probes(spec: &Spec) -> BTreeSet<String> {
+    let services = spec.services.values();
+    let content = services
+        .clone()
+        .flat_map(|one| one.task.host_data())
+        .map(|path| format!("{path}{CONTENT_SUFFIX}"));
+    services
+        .flat_map(|one| one.service.needs.paths.iter().cloned())
+        .chain(content)
+        .collect()
+}
+
+/// Answers an entry of a request for a report.
+pub fn probe(entry: &str) -> bool {
+    match entry.strip_suffix(CONTENT_SUFFIX).map(Path::new) {
+        Some(path) if path.is_dir() => path.read_dir().is_ok_and(|mut entries| entries.next().is_some()),
+        Some(path) => path.metadata().is_ok_and(|file| file.len() > 0),
+        None => stead_engine::is_present(entry),
+    }
+}
+
+/// The nodes that have an app's host data, from the latest revision to the earliest installation.
+pub fn known(state: &Snapshot, name: &str) -> Vec<Home> {
+    let current = state.find(Kind::App, name).map(|workload| workload.homes());
+    [current.unwrap_or_default(), state.data_of(Kind::App, name).homes].concat()
+}
+
+impl Scheduler {
+    /// The node of each pinned service that has none yet, unless any will do.
+    pub(crate) fn choose_homes(
+        &self,
+        state: &Snapshot,
+        name: &str,
+        spec: &Spec,
+        nodes: &[Node],
+    ) -> BTreeMap<String, String> {
+        let (known, mut homes) = (known(state, name), BTreeMap::new());
+        let settled = state
+            .find(Kind::App, name)
+            .map(|workload| workload.homes())
+            .unwrap_or_default();
+        for (service, own) in spec.services.iter().filter(|(_, one)| one.service.pinned) {
+            if settled.iter().any(|home| home.service == *service) {
+                continue;
+            }
+            let group = Vec::from_iter(
+                spec.group_of(service)
+                    .into_iter()
+                    .map(|name| &spec.services[name]),
+            );
+            let stored = BTreeSet::from_iter(group.iter().flat_map(|one| one.task.host_data()));
+            let needs = Needs::combine(group.iter().map(|one| &one.service.needs));
+            let fits = |node: &&Node| {
+                place(
+                    Kind::App,
+                    &needs,
+                    std::slice::from_ref(node),
+                    &Usage::default(),
+                    &[],
+                    None,
+                )
+                .is_ok()
+            };
+            let has_data = |home: &&Home| {
+                home.paths.iter().any(|old| {
+                    stored
+                        .iter()
+                        .any(|new| Path::new(new).starts_with(old) || Path::new(old).starts_with(new))
+                })
+            };
+            let earlier = known
+                .iter()
+                .filter(has_data)
+                .find_map(|home| nodes.iter().find(|node| node.id == home.node));
+            // The app waits for a node that is offline, but follows data that its user has moved.
+            let is_still_home = |node: &&Node| {
+                own.service
+                    .needs
+                    .named_node()
+                    .is_none_or(|named| named == node.name())
+                    && node
+                        .capacity
+                        .as_ref()
+                        .is_none_or(|capacity| stored.iter().any(|path| capacity.paths.contains(*path)))
+            };
+            let rank = |node: &&Node| {
+                let paths = node.capacity.iter().flat_map(|capacity| &capacity.paths);
+                let filled = paths
+                    .filter_map(|path| path.strip_suffix(CONTENT_SUFFIX))
+                    .filter(|path| stored.contains(path));
+                (filled.count(), node.id == self.node())
+            };
+            let home = earlier
+                .filter(is_still_home)
+                .or_else(|| nodes.iter().filter(fits).max_by_key(rank));
+            homes.extend(home.map(|node| (service.clone(), node.id.clone())));
+        }
+        homes
+    }
+}

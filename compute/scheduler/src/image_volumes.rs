@@ -1,0 +1,54 @@
+//! Keeps the data under an image's `VOLUME`, for which the Compose file has no mount.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use stead_workload::{Definition, Deployment, Mount, MountKind, Options, VolumeOrigin};
+
+/// The size of a volume whose user has chosen none. Volumes are thin, so only their content takes space.
+pub const THIN_VOLUME_BYTES: u64 = 1 << 40;
+
+/// Mounts a volume at each path that no other mount covers.
+pub fn add(
+    app: &str,
+    name: &str,
+    Definition { task, .. }: &mut Definition,
+    options: Option<&Options>,
+    paths: BTreeSet<String>,
+) {
+    for path in paths {
+        let parts = Vec::from_iter(path.split('/').filter(|part| !["", "."].contains(part)));
+        let target = format!("/{}", parts.join("/"));
+        let others = options
+            .into_iter()
+            .flat_map(|options| options.seeds.keys().chain(options.buckets.keys()));
+        let is_covered = task
+            .mounts
+            .iter()
+            .map(|mount| &mount.target)
+            .chain(others)
+            .any(|other| Path::new(&target).starts_with(other));
+        // Images that run systemd declare kernel file systems and runtime state.
+        let is_system = parts
+            .first()
+            .is_none_or(|first| ["dev", "proc", "run", "sys", "tmp"].contains(first))
+            || target.starts_with("/var/run");
+        if !is_covered && !is_system && !parts.contains(&"..") {
+            task.mounts.push(Mount {
+                source: VolumeOrigin::Image.name(app, &format!("{name}{target}")),
+                target,
+                size_bytes: Some(THIN_VOLUME_BYTES),
+                ..Mount::default()
+            });
+        }
+    }
+}
+
+/// Returns a deployment to the form in which it was submitted.
+pub fn remove(app: &str, deployment: &mut Deployment) {
+    for Definition { service, task } in deployment.spec.services.values_mut() {
+        let is_added = |volume: &str| VolumeOrigin::Image.matches(app, volume);
+        task.mounts
+            .retain(|mount| mount.kind != MountKind::Volume || !is_added(&mount.source));
+        service.volumes.retain(|volume| !is_added(volume));
+    }
+}
