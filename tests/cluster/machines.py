@@ -161,5 +161,6 @@ class Viewer:
             pixels |= set(struct.iter_unpack("BBBx", self.input.read(width * height * 4)))
         return {"".join(str(value >> 7) for value in pixel) for pixel in pixels}
 
-    def press(self, key):
-        self.socket.sendall(b"".join(struct.pack(">BB2xI", 4, down, ord(key)) for down in (1, 0)))
+    def press(self, keys):
+        """Presses keys together. Each character's code is a keysym."""
+        self.socket.sendall(b"".join(struct.pack(">BB2xI", 4, down, ord(key)) for down in (1, 0) for key in keys))

@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from nodes import BINARY, wait_for
 from resources import apply
 
 BLUE, GREEN, RED = {"001"}, {"010"}, {"100"}
+CTRL_ALT_DEL, ESCAPE = "\uffe3\uffe9\uffff", "\uff1b"
 GUEST = f"{NET}.100"
 
 
@@ -43,6 +45,10 @@ def log(node, name):
     return node.run("vm", "logs", name).stdout
 
 
+def boots(node, name):
+    return re.findall("^(cd|disk)$", log(node, name), re.MULTILINE)
+
+
 def stop(node, name):
     """Stops the node's only machine without waiting a minute for a guest that ignores the power button."""
     with subprocess.Popen([BINARY, "--data", node.data, "vm", "stop", name]) as command:
@@ -55,7 +61,7 @@ def stop(node, name):
 def test_an_iso_installs_once_and_the_screen_works(node, tmp_path):
     iso = bios_iso(tmp_path)
     stead(node, "vm", "create", "desk", "--iso", iso, "--disk", "20G", "--memory", "32M")
-    wait_for(lambda: log(node, "desk").split() == ["cd", "disk"], 120, "the installer has not run exactly once")
+    wait_for(lambda: boots(node, "desk") == ["cd", "disk"], 120, "the installer has not run exactly once")
     assert volumes(node) == ["vm-desk", "vm-desk-ISO"]
 
     with screen(node, "desk") as port:
@@ -70,6 +76,16 @@ def test_an_iso_installs_once_and_the_screen_works(node, tmp_path):
         wait_for(lambda: second.colors() == GREEN)
         assert first.input.read() == b""
 
+        # The firmware's menu opens only during a short time after a reset.
+        def boot_the_cdrom():
+            for keys in [CTRL_ALT_DEL, ESCAPE, "2", ""]:
+                second.press(keys)
+                time.sleep(1.5)
+            return boots(node, "desk").count("cd") > 1
+
+        wait_for(boot_the_cdrom, 120, "the menu has not booted the CD-ROM")
+        wait_for(lambda: boots(node, "desk")[-1] == "disk")
+
     assert "is not stopped" in refusal(node, "eject", "desk") and "is not stopped" in refusal(node, "set", "desk", "--cpus", "2")
     stop(node, "desk")
     assert "no such running instance" in refusal(node, "screen", "desk")
@@ -80,8 +96,9 @@ def test_an_iso_installs_once_and_the_screen_works(node, tmp_path):
     assert "of memory free" in refusal(node, "set", "desk", "--memory", "9T", "--iso", iso) and volumes(node) == ["vm-desk"]
     assert node.json("vm", "set", "desk", "--memory", "48M", "--disk", "21G") == {"cpus": 1, "memory_bytes": 48 << 20, "hardware": {}}
     assert node.json("volume", "show", "vm-desk")["size_bytes"] == 21 << 30
+    before = boots(node, "desk")
     stead(node, "vm", "start", "desk")
-    wait_for(lambda: re.findall("^(cd|disk)$", log(node, "desk"), re.MULTILINE) == ["cd", "disk", "disk"], 120)
+    wait_for(lambda: boots(node, "desk") == [*before, "disk"], 120)
     assert '"48M"' in next(Path(node.data).glob("compute/containers/*/config.json")).read_text()
 
 
