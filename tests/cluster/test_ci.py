@@ -93,7 +93,21 @@ def test_a_pipeline_gets_only_what_it_was_granted(node, tmp_path):
     node.run("ci", "add", "guest", "--repo", str(repository.remote), "--app", "guest")
     deploy = lambda app="guest": {"name": "deploy", "image": "stead/deploy", "settings": {"app": app}}
     link = {"name": "link", "image": "base:1", "commands": [f"ln -s {node.data}/root.json leak"]}
+    image = lambda **settings: {"name": "image", "image": "stead/image", "settings": {"tag": "guest:1", **settings}}
+    outside = tmp_path / "outside"
+    outside.mkdir()
+    (outside / "Dockerfile").write_text("FROM base:1\n")
+    (repository.work / "exit").symlink_to(outside)
     attempts = [
+        ([image(tag="guest:5000/other:1")], {}, "may not change other"),
+        ([image(context="../source")], {}, "must be a path within the workspace"),
+        ([image(context="exit")], {}, "the build context exit: No such file"),
+        ([image(dockerfile="exit/Dockerfile")], {}, "exit/Dockerfile does not exist"),
+        ([image(dockerfile="Dockerfile", copy="a:/a")], {}, "the settings tag, from, copy; or tag, dockerfile"),
+        ([deploy()], {"build": str(outside)}, "outside the workspace"),
+        ([deploy()], {"build": "exit"}, "the build context exit: No such file"),
+        ([deploy()], {"build": {"dockerfile": f"{outside}/Dockerfile"}}, "outside the workspace"),
+        ([deploy()], {"devices": ["nvidia.com/gpu=all"]}, "uses CDI devices"),
         ([{"name": "host", "commands": ["id"]}], {}, "needs `stead ci add --trusted`"),
         ([deploy("other")], {}, "may not change other"),
         ([deploy()], {"privileged": True}, "uses privileged"),

@@ -11,7 +11,7 @@ import shutil
 import pytest
 from access import fetch
 from accounts import piped
-from compute import Registry, Repository, busybox, compute_cluster, git, stead
+from compute import Registry, Repository, busybox, compute_cluster, git, shell, stead
 from forge import Gitea, Project
 from nodes import wait_for
 from resources import apply, dump
@@ -101,6 +101,34 @@ def test_pushes_tags_and_pull_requests_get_statuses(node, gitea):
     assert "invalid YAML" in result(node, project, invalid, "pull_request", "failure")
     assert "built shop:v1" in stead(node, "ci", "run", "--pipeline", "shop", "--ref", "refs/tags/v1").stdout
     assert "does not build" in stead(node, "ci", "run", "--pipeline", "shop", "--ref", "refs/heads/topic", check=False).stderr
+
+
+def test_a_push_builds_a_dockerfile_and_deploys(node, gitea):
+    project = gitea.create("alice", "blog")
+    project.register(node, *REPORTING, "--app", "blog", "--secret", "token")
+    dockerfile = """FROM base:1 AS first
+ARG COMMIT
+COPY page /www/index.html
+RUN --mount=type=secret,id=TOKEN echo "$COMMIT" > /commit; echo "secret=$(cat /run/secrets/TOKEN)"
+FROM first
+RUN false
+"""
+    settings = {"tag": "blog:${CI_COMMIT_SHA}", "context": "web", "dockerfile": "web.Dockerfile", "target": "first", "args": {"COMMIT": "${CI_COMMIT_SHA}"}}
+    deploy = {"name": "deploy", "image": "stead/deploy", "settings": {"app": "blog"}}
+    services = {"web": {"image": "blog:${CI_COMMIT_SHA}"}, "worker": {"build": "worker"}}
+    files = {
+        ".woodpecker/build.yml": {"steps": [{"name": "image", "image": "stead/image", "settings": settings, "secrets": ["token"]}]},
+        ".woodpecker/deploy.yml": {"steps": [deploy], "depends_on": ["build"]},
+        "compose.yaml": {"services": services},
+        "web.Dockerfile": dockerfile,
+        "web/page": "new page",
+        "worker/Dockerfile": "FROM base:1\nRUN echo compiled > /www/index.html\n",
+    }
+    commit = project.push(files)
+    log = result(node, project, commit, "push")
+    assert "[build/image] secret=********" in log and "deployed blog" in log
+    assert shell(node, "blog", "worker", "wget -qO- web; wget -qO- 127.0.0.1").stdout == "new pagecompiled\n"
+    assert shell(node, "blog", "web", "cat /commit").stdout.strip() == commit
 
 
 def test_a_fork_gets_no_grants(node, gitea):

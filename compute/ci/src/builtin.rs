@@ -1,30 +1,31 @@
-//! The steps that the runner performs itself: caches, artifacts, images and deployments.
+//! The steps that the runner performs itself: caches and artifacts here, and the others in [`crate::publish`].
 //!
-//! The runner has the node's authority and the workspace is untrusted, so every path is resolved within the workspace,
-//! and every name is checked against the pipeline's grants.
+//! The runner has the node's authority and the workspace is untrusted, so every path is resolved within the workspace.
 
 use crate::runner::{Runner, failed};
 use futures::TryStreamExt;
 use http::Method;
 use http_body_util::BodyExt;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Seek, Write};
 use std::path::{Component, Path, PathBuf};
 use stead_cli::client::{self, Client, Needs, Url, find};
 use stead_compose::pipeline::Step;
-use stead_compose::{MAX_FILE_BYTES, Source};
 use stead_engine::archive;
-use stead_images::client::{build, pack};
+use stead_images::client::pack;
 use stead_module::{Failure, codes};
-use stead_scheduler::cli::Remote;
-use stead_workload::Kind;
 
-/// Each step with its required and its optional settings.
-const STEPS: [(&str, &[&str], &[&str]); 5] = [
+/// Each form of a step, with its required and its optional settings.
+const STEPS: [(&str, &[&str], &[&str]); 6] = [
     ("stead/restore-cache", &["key"], &["checksum"]),
     ("stead/save-cache", &["key", "paths"], &["checksum"]),
     ("stead/artifacts", &["paths"], &[]),
     ("stead/image", &["tag", "from", "copy"], &[]),
+    (
+        "stead/image",
+        &["tag"],
+        &["dockerfile", "context", "args", "target"],
+    ),
     ("stead/deploy", &["app"], &["file"]),
 ];
 
@@ -38,34 +39,55 @@ pub fn publishes(step: &Step) -> bool {
 }
 
 pub fn check(step: &Step) -> Result<(), String> {
-    let known = || STEPS.map(|(name, ..)| name).join(", ");
-    let (_, required, optional) = STEPS
+    let forms = Vec::from_iter(STEPS.iter().filter(|(name, ..)| *name == step.image));
+    if forms.is_empty() {
+        let known = BTreeSet::from(STEPS.map(|(name, ..)| name));
+        return Err(format!(
+            "the built-in steps are {}",
+            Vec::from_iter(known).join(", ")
+        ));
+    }
+    let keys = step.environment.keys();
+    let given = Vec::from_iter(keys.filter_map(|key| Some(key.strip_prefix("PLUGIN_")?.to_lowercase())));
+    let fits = forms.iter().any(|(_, required, optional)| {
+        required.iter().all(|name| given.iter().any(|key| key == name))
+            && given
+                .iter()
+                .all(|key| required.contains(&key.as_str()) || optional.contains(&key.as_str()))
+    });
+    let lists = forms
         .iter()
-        .find(|(name, ..)| *name == step.image)
-        .ok_or_else(|| format!("the built-in steps are {}", known()))?;
-    let given: Vec<_> = step
-        .environment
-        .keys()
-        .filter_map(|key| Some(key.strip_prefix("PLUGIN_")?.to_lowercase()))
-        .collect();
-    let is_complete = required.iter().all(|name| given.iter().any(|key| key == name));
-    match is_complete
-        && given
-            .iter()
-            .all(|key| required.contains(&key.as_str()) || optional.contains(&key.as_str()))
-        && step.commands.is_empty()
-    {
+        .map(|(_, required, optional)| [*required, *optional].concat().join(", "));
+    match fits && step.commands.is_empty() {
         true => Ok(()),
         false => Err(format!(
             "{} takes no commands, and the settings {}",
             step.image,
-            [*required, *optional].concat().join(", ")
+            Vec::from_iter(lists).join("; or ")
         )),
     }
 }
 
+/// A step's variables, which include its settings.
+pub struct Settings<'a>(pub &'a BTreeMap<String, String>);
+
+impl Settings<'_> {
+    pub fn optional(&self, name: &str) -> Option<&str> {
+        let value = self.0.get(&format!("PLUGIN_{}", name.to_uppercase()));
+        value.map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    pub fn get(&self, name: &str) -> &str {
+        self.optional(name).unwrap_or_default()
+    }
+
+    pub fn list(&self, name: &str) -> Vec<String> {
+        self.get(name).split_terminator(',').map(str::to_owned).collect()
+    }
+}
+
 /// A path that stays below the workspace.
-fn relative(path: &str) -> Result<PathBuf, Failure> {
+pub fn relative(path: &str) -> Result<PathBuf, Failure> {
     let parts = Path::new(path)
         .components()
         .filter(|part| *part != Component::CurDir);
@@ -193,74 +215,6 @@ impl Runner<'_> {
         Ok(format!("cache/{}{suffix}.tar", relative(key)?.display()))
     }
 
-    fn require_app(&self, app: &str) -> Result<(), Failure> {
-        let pipeline = &self.run.assignment.pipeline;
-        let is_granted = pipeline.trusted || pipeline.apps.iter().any(|granted| granted == app);
-        is_granted.then_some(()).ok_or_else(|| {
-            failed(format!(
-                "the pipeline may not change {app}; add `--app {app}` to `stead ci add`"
-            ))
-        })
-    }
-
-    async fn deploy(
-        &self,
-        step: &Step,
-        app: &str,
-        file: &str,
-        variables: &BTreeMap<String, String>,
-    ) -> Result<String, Failure> {
-        self.require_app(app)?;
-        let (pipeline, path) = (
-            &self.run.assignment.pipeline,
-            self.run.workspace.join(relative(file)?),
-        );
-        let read = |path: &Path| {
-            let inside = path
-                .strip_prefix(&self.run.workspace)
-                .map_err(|_| format!("{} is outside the workspace", path.display()))?;
-            match archive::read_text(&self.run.workspace, inside, MAX_FILE_BYTES as u64) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-                text => text
-                    .map(Some)
-                    .map_err(|error| format!("{}: {error}", inside.display())),
-            }
-        };
-        let source = Source {
-            directory: path.parent().unwrap_or(&self.run.workspace),
-            overrides: &[],
-            name: Some(app),
-            variables: variables.clone(),
-            read: &read,
-        };
-        let text = read(&path).and_then(|text| text.ok_or_else(|| "it does not exist".to_owned()));
-        let project = text
-            .and_then(|text| stead_compose::load(&text, &source))
-            .map_err(|problem| failed(format!("{file}: {problem}")))?;
-        project
-            .warnings
-            .iter()
-            .for_each(|warning| self.print(step, &format!("warning: {warning}")));
-        let mut secrets = project.spec.services.values().flat_map(|one| one.task.secrets());
-        let refused = project.spec.privilege(app).or_else(|| {
-            secrets
-                .find(|name| !pipeline.secrets.contains(name))
-                .map(|name| format!("it uses the secret {name}"))
-        });
-        if let Some(reason) = refused.filter(|_| !pipeline.trusted) {
-            return Err(failed(format!(
-                "the pipeline may not deploy {app}, because {reason}"
-            )));
-        }
-        stead_apps::deploy(
-            &Remote::connect(self.run.global, Kind::App).await?,
-            &project,
-            false,
-        )
-        .await
-        .map(|()| format!("deployed {app}"))
-    }
-
     pub async fn run_builtin(
         &self,
         step: &Step,
@@ -274,75 +228,29 @@ impl Runner<'_> {
             );
             return Ok(());
         }
-        let setting = |name: &str| {
-            variables
-                .get(&format!("PLUGIN_{}", name.to_uppercase()))
-                .map_or("", String::as_str)
-        };
-        let list = |name: &str| {
-            setting(name)
-                .split_terminator(',')
-                .map(str::to_owned)
-                .collect::<Vec<_>>()
-        };
+        let (settings, client) = (Settings(variables), find(self.run.global, Needs::Node).await?);
         let paths = || {
-            list("paths")
+            let pair = |path: &String| Ok((relative(path)?, relative(path)?));
+            settings
+                .list("paths")
                 .iter()
-                .map(|path| Ok((relative(path)?, relative(path)?)))
+                .map(pair)
                 .collect::<Result<Vec<_>, Failure>>()
         };
-        let client = find(self.run.global, Needs::Node).await?;
+        let cache_key = || self.cache_key(settings.get("key"), &settings.list("checksum"));
         let outcome = match step.image.trim_start_matches("stead/") {
-            "restore-cache" => {
-                self.restore(&client, &self.cache_key(setting("key"), &list("checksum"))?)
-                    .await?
-            }
-            "save-cache" => {
-                self.upload(
-                    &client,
-                    &self.cache_key(setting("key"), &list("checksum"))?,
-                    paths()?,
-                )
-                .await?
-            }
+            "restore-cache" => self.restore(&client, &cache_key()?).await?,
+            "save-cache" => self.upload(&client, &cache_key()?, paths()?).await?,
             "artifacts" => {
-                self.upload(
-                    &client,
-                    &format!(
-                        "artifacts/{}/{}.tar",
-                        self.run.assignment.number,
-                        self.label(step)
-                    ),
-                    paths()?,
-                )
-                .await?
+                let key = format!(
+                    "artifacts/{}/{}.tar",
+                    self.run.assignment.number,
+                    self.label(step)
+                );
+                self.upload(&client, &key, paths()?).await?
             }
-            "image" => {
-                self.require_app(setting("tag").split(['/', ':', '@']).next().unwrap_or_default())?;
-                format!(
-                    "built {} ({})",
-                    setting("tag"),
-                    build(
-                        &client,
-                        &self.run.workspace,
-                        setting("from"),
-                        &list("copy"),
-                        setting("tag")
-                    )
-                    .await?
-                )
-            }
-            _ => {
-                self.deploy(
-                    step,
-                    setting("app"),
-                    Some(setting("file"))
-                        .filter(|file| !file.is_empty())
-                        .unwrap_or("compose.yaml"),
-                    variables,
-                )
-                .await?
-            }
+            "image" => self.build_image(&client, step, &settings).await?,
+            _ => self.deploy(step, &settings).await?,
         };
         self.print(step, &outcome);
         Ok(())

@@ -4,6 +4,7 @@ use crate::driver::Assignment;
 use crate::forge::Location;
 use crate::runner::failed;
 use crate::trigger::TAG;
+use crate::trust::GIT_CONFIG;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -67,6 +68,13 @@ impl Checkout<'_> {
                 ("GIT_CONFIG_VALUE_0", &header),
             ]);
         }
+        // If the node has Git LFS, a fork's `.lfsconfig` could direct the credentials to another repository.
+        command.envs(
+            self.assignment
+                .trigger
+                .is_fork()
+                .then_some(("GIT_LFS_SKIP_SMUDGE", "1")),
+        );
         command.args(arguments);
         command
     }
@@ -135,7 +143,7 @@ impl Checkout<'_> {
         Ok(true)
     }
 
-    /// A fork chooses its submodules, so it gets neither the credentials nor the node's keys and Git settings.
+    /// A fork chooses its submodules, so it gets neither the credentials nor the keys in the node's home directory.
     fn submodule_command(&self, directory: &Path, arguments: &[&str]) -> Command {
         let (mut command, protocols) = match self.assignment.trigger.is_fork() {
             true => (programs::command("git", [""; 0]), "https:http"),
@@ -144,6 +152,7 @@ impl Checkout<'_> {
         command
             .args(["-c", "http.followRedirects=false", "submodule", "--quiet"])
             .args(arguments);
+        command.envs(std::env::var_os(GIT_CONFIG).map(|path| (GIT_CONFIG, path)));
         command
             .env("GIT_ALLOW_PROTOCOL", protocols)
             .current_dir(directory);
@@ -155,6 +164,9 @@ impl Checkout<'_> {
         let origin = Location::parse(&self.assignment.pipeline.repository).origin;
         let (mut pending, mut count) = (vec![self.directory.to_owned()], 0);
         while let Some(directory) = pending.pop() {
+            if !directory.join(".gitmodules").exists() {
+                continue;
+            }
             finish(
                 &mut self.submodule_command(&directory, &["init"]),
                 "read the submodules",

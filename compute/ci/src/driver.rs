@@ -88,6 +88,7 @@ impl Driver for Runs {
             .arg("--data")
             .arg(std::path::absolute(self.0.data())?)
             .env("TMPDIR", &container.directory);
+        command.envs(crate::trust::prepare(self.0.data(), &container.directory)?);
         // For git's SSH keys and certificates.
         command.envs(std::env::var_os("HOME").map(|home| ("HOME", home)));
         Ok(command)

@@ -12,12 +12,14 @@ mod files;
 mod forge;
 mod local;
 mod output;
+mod publish;
 mod resource;
 mod run;
 mod runner;
 mod schedule;
 mod state;
 mod trigger;
+mod trust;
 mod variables;
 
 use std::sync::Arc;

@@ -49,6 +49,7 @@ fn parse(text: &str, variables: &BTreeMap<String, String>) -> Result<Vec<Workflo
 fn documents_and_matrices_become_ordered_workflows() {
     for text in [
         DOCUMENTS.to_owned(),
+        DOCUMENTS.replace('\n', "\r"),
         format!("\u{feff}{}", DOCUMENTS.replace('\n', "\r\n")),
     ] {
         let all = parse(&text, &variables("CI_COMMIT_TAG=v1.0")).unwrap();

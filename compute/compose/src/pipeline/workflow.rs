@@ -221,7 +221,8 @@ fn read_file(path: &str, text: &str, variables: &Variables, all: &mut Vec<Workfl
     }
     let stem = Path::new(path).file_stem().unwrap_or_default().to_string_lossy();
     let stem = stem.trim_start_matches('.');
-    for (index, document) in yaml::documents(text).enumerate() {
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    for (index, document) in yaml::documents(&text).enumerate() {
         match index {
             0 => read_document(&document, stem, variables, all)?,
             1..=MAX_WORKFLOWS => read_document(&document, &format!("{stem}-{}", index + 1), variables, all)?,
