@@ -1,15 +1,25 @@
 //! The reverse proxy. On every node, it forwards requests by host name to ready instances anywhere in the cluster.
 
+mod certificates;
 mod proxy;
+mod redirect;
 mod routes;
 mod sign_in;
 
 use std::sync::Arc;
-use stead_module::net::tls::ServerTls;
-use stead_module::{Failure, Host, Manifest, Module, Requirement, async_trait, health, net};
-use stead_scheduler::{NO_NODE, Scheduler};
+use stead_module::{Failure, Host, Manifest, Module, Requirement, async_trait, net};
+use stead_scheduler::Scheduler;
 
 const NAME: &str = "ingress";
+
+stead_module::settings! {
+    /// The reverse proxy.
+    struct Settings in "ingress" {
+        /// The port that redirects HTTP to HTTPS, or 0 for none. The default is 80 if the ingress serves HTTPS on port
+        /// 443 of an address other than loopback ([app-networks.md](app-networks.md#https)).
+        local redirect_port: Option<u16> = None;
+    }
+}
 
 /// The `ingress` module. Register it after `compute`.
 pub struct IngressModule;
@@ -20,6 +30,7 @@ impl Module for IngressModule {
         Manifest::new(NAME, "Routes HTTP and HTTPS requests to apps")
             .outbound()
             .listen("http", 7380)
+            .settings::<Settings>()
             .declare(Requirement::Root)
             .declare(stead_scheduler::required_programs(None))
     }
@@ -30,33 +41,19 @@ impl Module for IngressModule {
         let proxy = proxy::Proxy(Arc::new(proxy::Inner {
             host: host.clone(),
             routes: Default::default(),
+            changed: Default::default(),
         }));
+        let listener = certificates::attach(&proxy, host.listener()?);
+        redirect::start(
+            &proxy,
+            &scheduler,
+            &listener,
+            host.settings::<Settings>()?.redirect_port,
+        );
         host.spawn("ingress routes", routes::follow(proxy.clone(), scheduler));
-        if let Some(tls) = host.registry().service::<ServerTls>() {
-            let proxy = proxy.clone();
-            host.health_check(move || {
-                let routes = proxy.0.routes.load();
-                let uncovered = routes.hosts.keys().filter(|name| {
-                    !tls.certificate_for(name)
-                        .is_some_and(|certificate| certificate.covers(name))
-                });
-                uncovered
-                    .map(|name| {
-                        (
-                            NO_NODE,
-                            health::warn(
-                                NAME,
-                                format!("no certificate covers {name}"),
-                                "add it to acme.domains or tls.names",
-                            ),
-                        )
-                    })
-                    .collect()
-            });
-        }
         host.serve(
             NAME,
-            net::serve(host.listener()?, proxy, host.listen_options(), host.runtime()),
+            net::serve(listener, proxy, host.listen_options(), host.runtime()),
         );
         Ok(())
     }

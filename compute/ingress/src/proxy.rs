@@ -38,6 +38,8 @@ pub struct Proxy(pub Arc<Inner>);
 pub struct Inner {
     pub host: Host,
     pub routes: ArcSwap<Routes>,
+    /// Signals each change of the routes.
+    pub changed: tokio::sync::watch::Sender<()>,
 }
 
 pub fn plain(status: StatusCode, message: &'static str) -> Response<Body> {
@@ -77,13 +79,44 @@ fn is_forged(name: &str) -> bool {
     matches(name) || (name.contains('_') && matches(&name.replace('_', "-")))
 }
 
+/// The protocols in `Upgrade`, except versions of HTTP, whose requests would bypass the ingress's checks.
+fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
+    let is_http = |protocol: &&str| {
+        let name = protocol.split('/').next().unwrap_or_default();
+        ["h2c", "h2", "http", "tls"]
+            .iter()
+            .any(|known| name.eq_ignore_ascii_case(known))
+    };
+    let lists = headers
+        .get_all(header::UPGRADE)
+        .iter()
+        .filter_map(|value| value.to_str().ok());
+    let protocols = lists.flat_map(|list| list.split(',')).map(str::trim);
+    let protocols = Vec::from_iter(protocols.filter(|protocol| !protocol.is_empty() && !is_http(protocol)));
+    HeaderValue::try_from(protocols.join(", "))
+        .ok()
+        .filter(|value| !value.is_empty())
+}
+
+/// The request's authority, and the host name in it.
+pub fn authority(request: &Parts) -> Option<(String, HeaderValue)> {
+    let authority = request
+        .uri
+        .authority()
+        .and_then(|authority| HeaderValue::try_from(authority.as_str()).ok())
+        .or_else(|| request.headers.get(header::HOST).cloned())?;
+    let name = authority.to_str().ok()?.split(':').next()?;
+    Some((name.trim_end_matches('.').to_ascii_lowercase(), authority))
+}
+
+pub fn unknown_host() -> Response<Body> {
+    plain(StatusCode::NOT_FOUND, "No app has this host name.")
+}
+
 /// Turns a client's request into the one for the app.
 fn rewrite(request: &mut Parts, peer: Peer, authority: HeaderValue) {
     let (scheme, headers) = (listen::scheme(&request.headers), &mut request.headers);
-    let websocket = headers
-        .get(header::UPGRADE)
-        .filter(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
-        .cloned();
+    let protocols = upgrade(headers);
     strip(headers, |name| is_forged(name) || name == SECURE_TRANSPORT);
     if let Some(address) = peer
         .remote
@@ -98,9 +131,9 @@ fn rewrite(request: &mut Parts, peer: Peer, authority: HeaderValue) {
     );
     headers.insert(HeaderName::from_static("x-forwarded-host"), authority.clone());
     headers.insert(header::HOST, authority);
-    if let Some(protocol) = websocket.filter(|_| request.version == Version::HTTP_11) {
+    if let Some(protocols) = protocols.filter(|_| request.version == Version::HTTP_11) {
         headers.extend([
-            (header::UPGRADE, protocol),
+            (header::UPGRADE, protocols),
             (header::CONNECTION, HeaderValue::from_static("upgrade")),
         ]);
     }
@@ -145,24 +178,10 @@ impl Service for Proxy {
 impl Proxy {
     async fn forward(&self, peer: Peer, request: Request<listen::Body>) -> Response<Body> {
         let ((mut request, body), routes) = (request.into_parts(), self.0.routes.load_full());
-        let authority = request
-            .uri
-            .authority()
-            .and_then(|authority| HeaderValue::try_from(authority.as_str()).ok())
-            .or_else(|| request.headers.get(header::HOST).cloned());
-        let name = authority.as_ref().and_then(|authority| {
-            Some(
-                authority
-                    .to_str()
-                    .ok()?
-                    .split(':')
-                    .next()?
-                    .trim_end_matches('.')
-                    .to_ascii_lowercase(),
-            )
-        });
-        let Some((target, authority)) = name.and_then(|name| routes.hosts.get(&name)).zip(authority) else {
-            return plain(StatusCode::NOT_FOUND, "No app has this host name.");
+        let found =
+            authority(&request).and_then(|(name, authority)| Some((routes.hosts.get(&name)?, authority)));
+        let Some((target, authority)) = found else {
+            return unknown_host();
         };
         rewrite(&mut request, peer, authority);
         let mut session = None;

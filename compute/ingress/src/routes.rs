@@ -94,6 +94,7 @@ pub async fn follow(proxy: Proxy, scheduler: Arc<Scheduler>) {
         let old = proxy.0.routes.load_full();
         let new = Arc::new(build(&proxy, &scheduler, &snapshot, &old));
         proxy.0.routes.store(new.clone());
+        proxy.0.changed.send_replace(());
         old.backends
             .iter()
             .filter(|(key, _)| !new.backends.contains_key(key))

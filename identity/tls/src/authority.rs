@@ -57,14 +57,18 @@ impl Requirements {
                 .filter(|ip| !ip.is_unspecified())
                 .map(|ip| ip.to_string()),
         );
+        Ok(Self::for_names(host, &names))
+    }
+
+    pub fn for_names(host: &Host, names: &[String]) -> Self {
         let clock = &host.context().clock;
         let mut clocks =
             [clock.now_micros(), clock.system_micros()].map(|micros| (micros / 1_000_000).clamp(0, MAX_TIME));
         clocks.sort_unstable();
-        Ok(Self {
-            names: canonical_names(&names),
+        Self {
+            names: canonical_names(names),
             clocks,
-        })
+        }
     }
 
     pub fn are_met_by(&self, certificate: &Certificate) -> bool {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use http_body_util::Full;
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_acme::{Challenge, ChallengeKind, Solver};
@@ -22,6 +22,25 @@ const LISTENER_LIFETIME: Duration = Duration::from_secs(600);
 stead_module::requests! {
     /// Replaces the responses, by path. An empty map closes the port.
     TlsChallenges(BTreeMap<String, String>) -> ();
+}
+
+/// Provided by a module that serves plain HTTP, and answers the challenges while it has their port.
+#[derive(Default)]
+pub struct SharedPort {
+    port: parking_lot::Mutex<Option<u16>>,
+    responses: parking_lot::Mutex<BTreeMap<String, String>>,
+}
+
+impl SharedPort {
+    /// Records the port that the module listens on.
+    pub fn set_port(&self, port: Option<u16>) {
+        *self.port.lock() = port;
+    }
+
+    /// The response body for a request path, if it belongs to a pending challenge.
+    pub fn response(&self, path: &str) -> Option<String> {
+        self.responses.lock().get(path).cloned()
+    }
 }
 
 /// Publishes challenges on all online nodes.
@@ -67,18 +86,22 @@ pub(crate) fn serve_peers(host: &Host) {
             previous.shutdown();
             previous.drain(TaskKind::Listener, RPC_TIMEOUT).await;
         }
-        if !responses.is_empty() {
-            *server = Some(listen(&host, Responses(Arc::new(responses))).await?);
+        let shared = host.registry().service::<SharedPort>().unwrap_or_default();
+        shared.responses.lock().clone_from(&responses);
+        if responses.is_empty() {
+            return Ok(());
+        }
+        let settings = host.settings::<AcmeSettings>();
+        let address = settings.map_err(|failure| failure.message)?.http_listen;
+        match listen(&host, address, Responses(Arc::new(responses))).await {
+            Err(_) if *shared.port.lock() == Some(address.port()) => {}
+            result => *server = Some(result?),
         }
         Ok(())
     });
 }
 
-async fn listen(host: &Host, responses: Responses) -> Result<Tasks, String> {
-    let address = host
-        .settings::<AcmeSettings>()
-        .map_err(|failure| failure.message)?
-        .http_listen;
+async fn listen(host: &Host, address: SocketAddr, responses: Responses) -> Result<Tasks, String> {
     let listener = match Listener::bind(address).await {
         // IPv6 may be disabled.
         Err(_) if address.ip().is_unspecified() => {

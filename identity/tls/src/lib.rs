@@ -9,11 +9,14 @@ mod authority;
 mod challenges;
 mod cli;
 mod health;
+mod issuer;
 mod manager;
 mod settings;
 mod store;
 
+pub use challenges::SharedPort;
 pub use cli::TlsArgs;
+pub use issuer::Issuer;
 
 use manager::Manager;
 use settings::{AcmeSettings, Mode, Settings};
@@ -60,6 +63,7 @@ impl Module for TlsModule {
         let manager = Manager::start(host.clone(), store).await?;
         host.provide(Arc::new(manager.tls.clone()));
         host.provide(acme::Renewer::start(manager.clone())?);
+        host.provide(Arc::new(Issuer(manager.clone())));
         challenges::serve_peers(host);
         health::register(manager.clone());
         host.provide(manager);

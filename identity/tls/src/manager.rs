@@ -212,6 +212,13 @@ impl Manager {
         Ok(())
     }
 
+    /// Issues a certificate from the cluster CA, once the cluster has one.
+    pub fn issue_for(&self, required: &Requirements) -> Result<Option<Certificate>, Failure> {
+        let ca = self.sources.lock().snapshot.records.get(CA).cloned();
+        ca.map(|ca| required.issue(&ca.chain, &self.store.unseal(&ca)?))
+            .transpose()
+    }
+
     /// Prefers this node's files, then valid shared certificates from newest to oldest, then the cluster CA's.
     fn install(&self) {
         let (sources, now) = (self.sources.lock(), self.now());

@@ -10,7 +10,12 @@ use std::path::{Path, PathBuf};
 const CAPABILITIES: &[(&str, &[&str])] = &[
     (
         "compute/",
-        &["identity/accounts", "storage/nbd", "storage/volumes"],
+        &[
+            "identity/accounts",
+            "identity/tls",
+            "storage/nbd",
+            "storage/volumes",
+        ],
     ),
     ("database/", &[]),
     ("identity/", &[]),

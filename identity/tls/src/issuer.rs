@@ -1,0 +1,29 @@
+//! Certificates from the cluster CA for the host names of other modules.
+
+use crate::authority::Requirements;
+use crate::manager::Manager;
+use std::sync::Arc;
+use stead_module::Failure;
+use stead_net::tls::Certificate;
+
+/// The cluster CA, as a service. It exists on nodes that use TLS, and needs no quorum.
+pub struct Issuer(pub(crate) Arc<Manager>);
+
+impl Issuer {
+    /// The certificates of the node's listeners, in order of preference.
+    pub fn node_certificates(&self) -> Vec<Certificate> {
+        let served = self.0.served().into_iter();
+        served.map(|(_, certificate)| certificate).collect()
+    }
+
+    /// Returns `current` if it is still good for the name, or else a new certificate. `None` if the name is not a
+    /// valid host name, or the cluster has no CA yet.
+    pub fn ensure(&self, name: &str, current: Option<Certificate>) -> Result<Option<Certificate>, Failure> {
+        let required = Requirements::for_names(&self.0.host, &[name.to_owned()]);
+        match current {
+            _ if required.names.is_empty() => Ok(None),
+            Some(current) if required.are_met_by(&current) => Ok(Some(current)),
+            _ => self.0.issue_for(&required),
+        }
+    }
+}
