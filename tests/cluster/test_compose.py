@@ -219,8 +219,8 @@ def test_an_override_keeps_the_sign_in(tmp_path, ingress):
 
 def test_every_unsupported_key_is_reported(tmp_path):
     service = {"image": "a", "init": True, "labels": {"a": "b"}, "x-note": 1, "deploy": {"mode": "global"}, "ports": [{"target": 1, "published": 1, "mode": "host"}]}
-    (tmp_path / "compose.yaml").write_text(json.dumps({"name": "a", "services": {"web": service}, "networks": {"back": None}}))
-    paths = ["networks", *(f"services.web.{key}" for key in ("deploy.mode", "init", "labels", "ports.0.mode"))]
+    (tmp_path / "compose.yaml").write_text(json.dumps({"name": "a", "services": {"web": service}, "networks": {"back": {"ipam": {}}}}))
+    paths = ["networks.back.ipam", *(f"services.web.{key}" for key in ("deploy.mode", "labels"))]
     assert json.loads(run(tmp_path, BINARY, "app", "config").stdout)["warnings"] == [f"{path}: not supported" for path in paths]
     assert run(tmp_path, BINARY, "app", "config", "--strict").returncode == 1
 

@@ -1,107 +1,119 @@
-//! Ports, ingress rules and host names of a service.
+//! The network mode, ingress rules and host names of a service.
+
+mod membership;
+mod ports;
+#[cfg(test)]
+mod tests;
+
+pub use ports::parse_ports;
 
 use crate::document::{Item, Result};
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
-use std::ops::RangeInclusive;
-use stead_workload::{Definition, Options, Port, Protocol, Route};
+use crate::project::Context;
+use stead_workload::{Definition, Options, Route};
+
+/// Services that are compared with each other. More than an app may run, because some may be in inactive profiles.
+const MAX_COMPARED: usize = 200;
+/// The longest chain of services that join each other's network.
+const MAX_CHAIN: usize = 8;
+
+#[derive(PartialEq)]
+enum Mode {
+    Bridge,
+    Host,
+    None,
+    Service(String),
+}
+
+fn mode(service: &Item<'_>) -> Result<Mode> {
+    let mode = service.get("network_mode").parse(|text| {
+        match (text.to_ascii_lowercase().as_str(), text.split_once(':')) {
+            ("" | "bridge" | "default", _) => Ok(Mode::Bridge),
+            ("host", _) => Ok(Mode::Host),
+            ("none", _) => Ok(Mode::None),
+            (_, Some(("service", name))) => Ok(Mode::Service(name.to_owned())),
+            (_, Some(("container", _))) => Err(
+                "a container cannot be named; define both services in this app, and write service:NAME"
+                    .into(),
+            ),
+            _ => Err("expected bridge, host, none or service:NAME".into()),
+        }
+    });
+    Ok(mode?.unwrap_or(Mode::Bridge))
+}
+
+fn services<'a>(context: &Context<'a>) -> impl Iterator<Item = Item<'a>> + use<'a> {
+    let all = context.root.get("services");
+    let names = all.value.as_object().into_iter().flat_map(|all| all.keys());
+    names.take(MAX_COMPARED).map(move |name| all.get(name))
+}
+
+/// The mode after following `service:` to the service that has the namespace.
+fn effective_mode(context: &Context<'_>, service: &Item<'_>) -> Result<Mode> {
+    let mut current = mode(service)?;
+    for _ in 0..MAX_CHAIN {
+        let Mode::Service(name) = &current else {
+            return Ok(current);
+        };
+        if context.root.value["services"].get(name).is_none() {
+            let problem = format!("the service {name:?} does not exist");
+            return service.get("network_mode").error(problem);
+        }
+        match mode(&context.root.get("services").get(name))? {
+            Mode::Bridge | Mode::None => return Ok(current),
+            next => current = next,
+        }
+    }
+    service
+        .get("network_mode")
+        .error("the services join each other's network in a cycle")
+}
 
 /// Reads all network settings of a service.
 pub fn configure(
-    _: &crate::project::Context<'_>,
+    context: &Context<'_>,
     item: &Item<'_>,
-    Definition { service, task }: &mut Definition,
-    _: &mut Options,
+    definition: &mut Definition,
+    options: &mut Options,
 ) -> Result<()> {
-    service.ports = ports(&item.get("ports"))?;
-    service.routes = routes(&item.section("x-stead")?.get("ingress"))?;
-    service.aliases = aliases(item)?;
-    let mode = item
-        .get("network_mode")
-        .choice(&[("host", true), ("bridge", false)])?;
-    task.host_network = mode.unwrap_or(false);
-    task.extra_hosts = extra_hosts(&item.get("extra_hosts"))?;
+    let (ports, ingress) = (item.get("ports"), item.section("x-stead")?.get("ingress"));
+    names(item, definition, options)?;
+    let (Definition { service, task }, mode) = (definition, effective_mode(context, item)?);
+    (service.ports, service.routes) = (ports::parse(&ports)?, routes(&ingress)?);
+    membership::configure(context, item, mode == Mode::Bridge, options)?;
     // Every port is reachable within the app.
     item.get("expose");
+    let ignores_ports = match mode {
+        Mode::Bridge => options.internal.then_some("its networks are internal"),
+        Mode::Host => {
+            task.host_network = true;
+            Some("with network_mode: host, the service listens on its node directly")
+        }
+        Mode::None if ingress.exists() => return ingress.error("network_mode: none cannot have an ingress"),
+        Mode::None => {
+            options.no_network = true;
+            Some("it has network_mode: none")
+        }
+        Mode::Service(owner) => {
+            service.join_network_of(&owner);
+            if options.dns.is_empty() {
+                options.dns = name_servers(&context.root.get("services").get(&owner))?;
+            }
+            None
+        }
+    };
+    if let Some(reason) = ignores_ports.filter(|_| !service.ports.is_empty()) {
+        ports.warn(&format!("ignored, because {reason}"));
+        service.ports.clear();
+    }
+    // Two instances cannot listen on one port of a namespace, and a VPN usually allows one session.
+    let is_own = |name: &str| item.path.strip_prefix("services.") == Some(name);
+    service.stop_first |= service.network_owner().is_some()
+        || services(context)
+            .any(|other| matches!(self::mode(&other), Ok(Mode::Service(name)) if is_own(&name)));
     Ok(())
 }
 
-fn range(text: &str) -> Option<RangeInclusive<u16>> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    Some(first.parse().ok()?..=last.parse().ok()?).filter(|range| (1..=1000).contains(&range.len()))
-}
-
-/// Parses `[ADDRESS:]PUBLISHED:TARGET[/PROTOCOL]`, where the ports may be ranges. Without a published port, the
-/// result is empty.
-pub fn parse_ports(text: &str) -> Result<Vec<Port>> {
-    let parse = || {
-        let (ports, protocol) = match text.rsplit_once('/') {
-            Some((ports, "udp")) => (ports, Protocol::Udp),
-            Some((ports, "tcp")) => (ports, Protocol::Tcp),
-            _ => (text, Protocol::Tcp),
-        };
-        let mut parts = ports.rsplitn(3, ':');
-        let targets = range(parts.next()?)?;
-        let Some(published) = parts.next().filter(|published| !published.is_empty()) else {
-            return Some(Vec::new());
-        };
-        let published = range(published).filter(|published| published.len() == targets.len())?;
-        let address = parts
-            .next()
-            .filter(|address| !address.is_empty())
-            .map(str::parse::<Ipv4Addr>)
-            .transpose()
-            .ok()?;
-        let address = address.filter(|address| !address.is_unspecified());
-        Some(
-            published
-                .zip(targets)
-                .map(|(published, target)| Port {
-                    address,
-                    published,
-                    target,
-                    protocol,
-                })
-                .collect(),
-        )
-    };
-    parse().ok_or_else(|| "expected [IPV4_ADDRESS:]PUBLISHED:TARGET[/udp], with ports from 1 to 65535 or equally long ranges".into())
-}
-
-pub fn ports(list: &Item<'_>) -> Result<Vec<Port>> {
-    let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
-    for item in list.items().into_iter().take(1000) {
-        let text = match item.value.is_object() {
-            true => {
-                let [address, published, protocol] =
-                    ["host_ip", "published", "protocol"].map(|key| item.get(key).text());
-                let (address, published) = (address?.unwrap_or_default(), published?.unwrap_or_default());
-                format!(
-                    "{address}:{published}:{}/{}",
-                    item.get("target").required()?,
-                    protocol?.as_deref().unwrap_or("tcp")
-                )
-            }
-            false => item.required()?,
-        };
-        let ports = parse_ports(&text).or_else(|problem| item.error(problem))?;
-        if ports.is_empty() {
-            item.warn("random published ports are not supported; write PUBLISHED:TARGET");
-        }
-        // Merged files can name one port in two notations.
-        all.extend(ports.into_iter().filter(|port| {
-            seen.insert((
-                port.address,
-                port.published,
-                port.target,
-                port.protocol == Protocol::Udp,
-            ))
-        }));
-    }
-    Ok(all)
-}
-
-pub fn routes(list: &Item<'_>) -> Result<Vec<Route>> {
+fn routes(list: &Item<'_>) -> Result<Vec<Route>> {
     let route = |item: Item<'_>| {
         Ok(Route {
             host: item.get("host").required()?.to_ascii_lowercase(),
@@ -112,44 +124,62 @@ pub fn routes(list: &Item<'_>) -> Result<Vec<Route>> {
     list.items().into_iter().map(route).collect()
 }
 
-/// The container name, host name and network aliases, all of which Docker resolves.
-pub fn aliases(service: &Item<'_>) -> Result<Vec<String>> {
-    let mut aliases = [
-        service.get("container_name").texts()?,
-        service.get("hostname").texts()?,
-    ]
-    .concat();
-    let networks = service.get("networks");
-    let names = if networks.value.is_object() {
-        networks.entries()?.into_iter().map(|(name, _)| name).collect()
-    } else {
-        networks.texts()?
-    };
-    if names.iter().any(|name| name != "default") {
-        networks.warn("separate networks are not supported; the app's services share one");
-    }
-    for (_, network) in networks.entries().unwrap_or_default() {
-        aliases.extend(network.get("aliases").texts()?);
-    }
-    Ok(aliases)
+fn name_servers(service: &Item<'_>) -> Result<Vec<std::net::IpAddr>> {
+    let list = service.get("dns");
+    let addresses = list.texts()?.into_iter().filter(|text| !text.is_empty());
+    addresses
+        .map(|text| text.parse().or_else(|_| list.error("expected IP addresses")))
+        .collect()
 }
 
-pub fn extra_hosts(item: &Item<'_>) -> Result<BTreeMap<String, String>> {
-    let mut hosts = BTreeMap::new();
-    for (key, value) in item.pairs()? {
-        match value
-            .as_deref()
-            .map(|address| (key.as_str(), address))
-            .or(key.split_once(':'))
-        {
-            Some((_, "host-gateway")) => {
-                item.warn("host-gateway is not supported; use the name host.internal")
+/// Reads the service's own names, and its settings for resolving others.
+fn names(
+    item: &Item<'_>,
+    Definition { service, task }: &mut Definition,
+    options: &mut Options,
+) -> Result<()> {
+    for key in ["container_name", "hostname"] {
+        service.aliases.extend(item.get(key).texts()?);
+    }
+    for (_, network) in item.get("networks").entries().unwrap_or_default() {
+        service.aliases.extend(network.get("aliases").texts()?);
+    }
+    options.dns = name_servers(item)?;
+    options.dns_search = item.get("dns_search").texts()?;
+    options
+        .dns_search
+        .retain(|domain| !["", "."].contains(&domain.as_str()));
+    // Otherwise it would count as a misspelling of `dns`.
+    if item.get("uts").exists() {
+        item.get("uts").warn("not supported");
+    }
+    let mut link = |alias: &str, name: &str| {
+        options
+            .links
+            .insert(alias.to_ascii_lowercase(), name.to_ascii_lowercase())
+    };
+    for key in ["links", "external_links"] {
+        for text in item.get(key).texts()? {
+            let (name, alias) = text.split_once(':').unwrap_or((&text, &text));
+            if key == "links" {
+                service.depends_on.entry(name.to_owned()).or_default();
             }
-            Some((name, address)) => {
-                _ = hosts.insert(name.to_owned(), address.trim_matches(['[', ']']).to_owned())
+            if alias != name {
+                link(alias, name);
             }
-            None => return item.error("expected NAME=ADDRESS"),
         }
     }
-    Ok(hosts)
+    let hosts = item.get("extra_hosts");
+    for (key, value) in hosts.pairs()? {
+        let pair = value.as_deref().map(|address| (key.as_str(), address));
+        match pair.or(key.split_once(':')) {
+            Some((name, "host-gateway")) => _ = link(name, "host.internal"),
+            Some((name, address)) => {
+                let address = address.trim_matches(['[', ']']);
+                task.extra_hosts.insert(name.to_owned(), address.to_owned());
+            }
+            None => return hosts.error("expected NAME=ADDRESS"),
+        }
+    }
+    Ok(())
 }

@@ -32,7 +32,7 @@ const HOLDER: Table<String> = Table::new("holder");
 stead_module::settings! {
     /// The floating address.
     struct Settings in "floating-ip" {
-        /// An unused address in the nodes' LAN ([apps.md](apps.md#a-floating-address)).
+        /// An unused address in the nodes' LAN ([app-networks.md](app-networks.md#a-floating-address)).
         live address: Option<Ipv4Addr> = None, format("IPv4 address");
     }
 }

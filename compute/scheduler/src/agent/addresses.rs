@@ -1,7 +1,17 @@
 //! The layout of the overlay network: a /24 for each workload, and the first four for the nodes.
 
+use crate::submit::FIRST_NETWORK;
 use std::net::Ipv4Addr;
-use stead_workload::{Instance, Workload};
+use stead_workload::{FIRST_INSTANCE_ADDRESS, Instance, Workload};
+
+/// The instance whose network namespace `instance` joins, if it joins one and that is on its node.
+pub(crate) fn network_owner<'a>(workload: &'a Workload, instance: &Instance) -> Option<&'a Instance> {
+    let owner = workload.service_of(instance)?.network_owner()?;
+    let candidates = workload.instances.iter().filter(|other| !other.is_one_off());
+    candidates
+        .filter(|other| other.service == owner && other.node == instance.node && other.is_live())
+        .min_by_key(|other| (other.stopping, other.serial))
+}
 
 /// The overlay's /16.
 #[derive(Clone, Copy)]
@@ -25,9 +35,16 @@ impl Addresses {
         self.at(u16::from_be_bytes([workload.network, last_byte]))
     }
 
-    /// The address of an instance.
+    /// The address of an instance. One that joins another's network namespace has that instance's address.
     pub fn instance(self, workload: &Workload, instance: &Instance) -> Ipv4Addr {
-        self.host(workload, instance.address)
+        let owner = network_owner(workload, instance).unwrap_or(instance);
+        self.host(workload, owner.address)
+    }
+
+    /// Whether an address is in the part of a workload's network that is reserved for instances.
+    pub(crate) fn is_instance(self, address: Ipv4Addr) -> bool {
+        let [_, _, network, last_byte] = address.octets();
+        self.contains(address) && network >= FIRST_NETWORK && last_byte >= FIRST_INSTANCE_ADDRESS
     }
 
     pub(crate) fn contains(self, address: Ipv4Addr) -> bool {

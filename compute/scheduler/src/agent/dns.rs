@@ -1,13 +1,18 @@
 //! Resolves service names for instances over UDP, and forwards all other queries to the node's name servers.
 
 use super::Agent;
+use super::network::Topology;
+use crate::Snapshot;
+use serde::{Deserialize, Serialize};
 use simple_dns::rdata::{A, RData};
 use simple_dns::{CLASS, Packet, PacketFlag, RCODE, ResourceRecord, TYPE};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_workload::Workload;
+use stead_engine::Container;
+use stead_workload::{Instance, Options, Service, Workload};
 use tokio::net::UdpSocket;
 use tokio::sync::Semaphore;
 
@@ -15,6 +20,46 @@ const TTL_SECS: u32 = 5;
 const MAX_FORWARDS: usize = 256;
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_PACKET_BYTES: usize = 4096;
+/// The name of an instance's node.
+pub const HOST_NAME: &str = "host.internal";
+
+/// An instance's settings. They are in a file, so that they apply at once after a restart of the node.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+pub struct Resolver {
+    internal: bool,
+    servers: Vec<IpAddr>,
+    links: BTreeMap<String, String>,
+}
+
+impl Resolver {
+    const FILE: &str = "resolver.json";
+
+    pub fn store(container: &Container, options: &Options) -> io::Result<()> {
+        let resolver = Self {
+            internal: options.internal,
+            servers: options.dns.clone(),
+            links: options.links.clone(),
+        };
+        match resolver == Self::default() {
+            true => Ok(()),
+            false => std::fs::write(
+                container.directory.join(Self::FILE),
+                serde_json::to_vec(&resolver)?,
+            ),
+        }
+    }
+
+    fn load(container: &Container) -> Self {
+        let content = std::fs::read(container.directory.join(Self::FILE)).unwrap_or_default();
+        serde_json::from_slice(&content).unwrap_or_default()
+    }
+}
+
+enum Action {
+    Reply(Vec<u8>),
+    /// To these servers, or else to the node's.
+    Forward(Option<Vec<IpAddr>>),
+}
 
 async fn ask(server: IpAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     let socket = UdpSocket::bind((
@@ -33,12 +78,15 @@ async fn ask(server: IpAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     Ok(response)
 }
 
-async fn forward(query: &[u8]) -> Option<Vec<u8>> {
+fn node_servers() -> Vec<IpAddr> {
     let settings = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-    let servers: Vec<IpAddr> = settings
+    settings
         .lines()
         .filter_map(|line| line.strip_prefix("nameserver")?.trim().parse().ok())
-        .collect();
+        .collect()
+}
+
+async fn forward(query: &[u8], servers: Vec<IpAddr>) -> Option<Vec<u8>> {
     for server in servers {
         if let Ok(response) = ask(server, query).await {
             return Some(response);
@@ -71,62 +119,101 @@ fn reply(query: &[u8], code: RCODE, addresses: &[Ipv4Addr]) -> Option<Vec<u8>> {
     reply.build_bytes_vec_compressed().ok()
 }
 
+/// Whether `wanted` is the service's name, an alias, or the name that Compose gives its first container.
+fn is_named(workload: &Workload, name: &str, service: &Service, wanted: &str) -> bool {
+    let of_container = wanted
+        .strip_prefix(&workload.name)
+        .and_then(|rest| rest.strip_prefix('-')?.strip_suffix("-1"));
+    let mut names = service.aliases.iter().map(String::as_str).chain([name]);
+    names.any(|own| own.eq_ignore_ascii_case(wanted))
+        || of_container.is_some_and(|own| own.eq_ignore_ascii_case(name))
+}
+
 impl Agent {
-    /// The addresses of a name, as an instance of `workload` sees them. `None` if another server is responsible.
-    fn resolve(&self, workload: &Workload, name: &str) -> Option<Vec<Ipv4Addr>> {
-        let addresses = self.scheduler.addresses;
-        let service = |name: &str| {
-            let is_named = |other: &String| other.eq_ignore_ascii_case(name);
-            workload
-                .services()
-                .find(|(own, service)| is_named(own) || service.aliases.iter().any(is_named))
-                .map(|(own, _)| own)
+    /// The addresses of a name, as an instance sees them. `None` if another server is responsible.
+    fn resolve(
+        &self,
+        snapshot: &Snapshot,
+        (own, client): (&Workload, &Instance),
+        name: &str,
+    ) -> Option<Vec<Ipv4Addr>> {
+        let (addresses, topology) = (self.scheduler.addresses, Topology(snapshot));
+        // The client's own app comes first, so that another app cannot take over a name such as `db`.
+        let find = |wanted: &str| {
+            let others = snapshot.active().filter(|other| other.id != own.id);
+            [own].into_iter().chain(others).find_map(|workload| {
+                let (name, _) = workload.services().find(|(name, service)| {
+                    is_named(workload, name, service, wanted)
+                        && topology.connects((own, &client.service), (workload, name))
+                })?;
+                Some((workload, name.clone()))
+            })
         };
-        match (service(name), name.strip_prefix("tasks.").and_then(service)) {
-            (Some(service), _) => Some(Vec::from_iter(
-                workload
-                    .addresses
-                    .get(service)
-                    .map(|last_byte| addresses.host(workload, *last_byte)),
-            )),
-            (_, Some(service)) => Some(
-                workload
-                    .ready(service)
-                    .map(|instance| addresses.instance(workload, instance))
-                    .collect(),
-            ),
-            _ if name == "host.internal" => Some(vec![addresses.gateway()]),
-            _ => (!name.contains('.')).then(Vec::new),
+        if name == HOST_NAME {
+            return Some(vec![addresses.gateway()]);
+        }
+        if let Some((workload, service)) = find(name) {
+            let last_byte = workload.addresses.get(&service);
+            return Some(Vec::from_iter(
+                last_byte.map(|byte| addresses.host(workload, *byte)),
+            ));
+        }
+        match name.strip_prefix("tasks.").and_then(find) {
+            Some((workload, service)) => {
+                let ready = workload.ready(&service);
+                Some(
+                    ready
+                        .map(|instance| addresses.instance(workload, instance))
+                        .collect(),
+                )
+            }
+            None => (!name.contains('.')).then(Vec::new),
         }
     }
 
-    /// The outer `None` drops the query, and the inner one forwards it.
-    fn answer(&self, client: SocketAddr, query: &[u8]) -> Option<Option<Vec<u8>>> {
-        let (IpAddr::V4(client), snapshot) = (client.ip(), self.scheduler.snapshot().ok()?) else {
+    /// The address at which the node reaches a server that `client` has chosen. `None` if the firewall would not let
+    /// the client reach it.
+    fn upstream(&self, server: IpAddr, client: Ipv4Addr) -> Option<IpAddr> {
+        match server.to_canonical() {
+            server if server.is_loopback() || server.is_unspecified() => Some(client.into()),
+            IpAddr::V4(server) if !server.is_link_local() && !self.scheduler.addresses.contains(server) => {
+                Some(server.into())
+            }
+            _ => None,
+        }
+    }
+
+    /// `None` drops the query.
+    fn answer(&self, client: SocketAddr, query: &[u8]) -> Option<Action> {
+        let (IpAddr::V4(address), snapshot) = (client.ip(), self.scheduler.snapshot().ok()?) else {
             return None;
         };
-        let workload = snapshot
-            .active()
-            .find(|workload| self.scheduler.addresses.host(workload, client.octets()[3]) == client)?;
-        let name = Packet::parse(query)
-            .ok()?
-            .questions
-            .first()?
-            .qname
-            .to_string()
-            .to_ascii_lowercase();
-        let addresses = self.resolve(workload, &name);
-        Some(addresses.and_then(|addresses| {
-            reply(
-                query,
-                if addresses.is_empty() {
-                    RCODE::NameError
-                } else {
-                    RCODE::NoError
-                },
-                &addresses,
-            )
-        }))
+        let (workload, instance) =
+            snapshot
+                .instances_on(self.scheduler.node())
+                .find(|(workload, instance)| {
+                    instance.is_live() && self.scheduler.addresses.host(workload, instance.address) == address
+                })?;
+        let resolver = Resolver::load(&self.engine.container(&workload.instance_id(instance)));
+        let name = Packet::parse(query).ok()?.questions.first()?.qname.to_string();
+        let name = name.to_ascii_lowercase();
+        let response = match self.resolve(
+            &snapshot,
+            (workload, instance),
+            resolver.links.get(&name).unwrap_or(&name),
+        ) {
+            Some(addresses) if addresses.is_empty() => reply(query, RCODE::NameError, &[]),
+            Some(addresses) => reply(query, RCODE::NoError, &addresses),
+            // Queries could carry data out of an internal network.
+            None if resolver.internal => reply(query, RCODE::Refused, &[]),
+            None if resolver.servers.is_empty() => return Some(Action::Forward(None)),
+            None => {
+                let servers = resolver.servers.into_iter();
+                let servers = servers.filter_map(|server| self.upstream(server, address));
+                return Some(Action::Forward(Some(servers.collect())));
+            }
+        };
+        response.map(Action::Reply)
     }
 
     /// Returns the port, to which the firewall redirects. Port 53 stays free for the machine's own server.
@@ -143,15 +230,18 @@ impl Agent {
                 let Ok((_, client)) = socket.recv_buf_from(&mut query).await else {
                     continue;
                 };
-                let Some(answer) = this.answer(client, &query) else {
-                    continue;
+                let servers = match this.answer(client, &query) {
+                    Some(Action::Forward(servers)) => servers,
+                    Some(Action::Reply(response)) => {
+                        let _ = socket.send_to(&response, client).await;
+                        continue;
+                    }
+                    None => continue,
                 };
-                if let Some(response) = answer {
-                    let _ = socket.send_to(&response, client).await;
-                } else if let Ok(permit) = forwards.clone().try_acquire_owned() {
+                if let Ok(permit) = forwards.clone().try_acquire_owned() {
                     let socket = socket.clone();
                     this.host().spawn("dns forward", async move {
-                        if let Some(response) = forward(&query).await {
+                        if let Some(response) = forward(&query, servers.unwrap_or_else(node_servers)).await {
                             let _ = socket.send_to(&response, client).await;
                         }
                         drop(permit);

@@ -1,9 +1,12 @@
 //! The nftables rules for isolation, service addresses and published ports. The kernel keeps applying them while the
 //! node restarts.
 
+use super::network::{Network, Topology};
 use crate::{Addresses, Snapshot};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::net::Ipv4Addr;
-use stead_workload::Port;
+use stead_workload::{FIRST_INSTANCE_ADDRESS, Instance, Port, Workload};
 
 /// The prefix of the host's end of each instance's interface.
 pub const LINK_PREFIX: &str = "stv";
@@ -15,7 +18,7 @@ pub struct Firewall<'a> {
     pub dns_port: u16,
 }
 
-fn round_robin(targets: &[String]) -> String {
+fn round_robin(targets: &[impl Display]) -> String {
     let choices: Vec<_> = targets
         .iter()
         .enumerate()
@@ -28,76 +31,123 @@ fn round_robin(targets: &[String]) -> String {
     )
 }
 
+/// The addresses that a service's own address leads to. Like a container in Docker, it is reachable before it is ready.
+pub fn service_targets(addresses: Addresses, workload: &Workload, service: &str) -> Vec<Ipv4Addr> {
+    let has_ready = workload.ready(service).next().is_some();
+    let is_target = |instance: &&Instance| match has_ready {
+        true => instance.ready,
+        false => instance.is_live() && !instance.stopping && !instance.is_one_off(),
+    };
+    let instances = workload
+        .instances
+        .iter()
+        .filter(|instance| instance.service == service);
+    instances
+        .filter(is_target)
+        .map(|instance| addresses.instance(workload, instance))
+        .collect()
+}
+
+/// The generated parts of the table.
+#[derive(Default)]
+struct Rules {
+    sets: String,
+    inbound: String,
+    local: String,
+    allowed: String,
+    hairpins: String,
+}
+
 impl Firewall<'_> {
+    /// Lets the members of each network reach each other, and the addresses of its services.
+    fn connect_networks(&self, snapshot: &Snapshot, rules: &mut Rules) {
+        let (addresses, topology) = (self.addresses, Topology(snapshot));
+        let mut members = BTreeMap::<_, BTreeSet<String>>::new();
+        for workload in snapshot.active() {
+            for instance in workload.instances.iter().filter(|instance| instance.is_live()) {
+                for network in topology.networks(workload, &instance.service) {
+                    let address = addresses.instance(workload, instance);
+                    members.entry(network).or_default().insert(address.to_string());
+                }
+            }
+        }
+        members.retain(|network, _| !matches!(network, Network::Flat(_)));
+        let mut sources = BTreeMap::new();
+        for (index, (network, members)) in members.into_iter().enumerate() {
+            let members = Vec::from_iter(members).join(", ");
+            rules.sets += &format!("set network{index} {{ type ipv4_addr; elements = {{ {members} }}; }}\n");
+            sources.insert(network, format!("@network{index}"));
+        }
+        for workload in snapshot.active().filter(|workload| topology.is_flat(workload)) {
+            sources.insert(
+                Network::Flat(workload.id),
+                format!("{}/24", addresses.host(workload, 0)),
+            );
+        }
+        for source in sources.values() {
+            for interface in [&format!("{LINK_PREFIX}*"), self.tunnel] {
+                rules.allowed +=
+                    &format!("iifname \"{interface}\" ip saddr {source} ip daddr {source} accept\n");
+            }
+        }
+        for workload in snapshot.active() {
+            for (name, last_byte) in &workload.addresses {
+                let targets = service_targets(addresses, workload, name);
+                let networks = topology.networks(workload, name).into_iter();
+                for source in networks
+                    .filter_map(|network| sources.get(&network))
+                    .filter(|_| !targets.is_empty())
+                {
+                    rules.inbound += &format!(
+                        "iifname \"{LINK_PREFIX}*\" ip saddr {source} ip daddr {} {}\n",
+                        addresses.host(workload, *last_byte),
+                        round_robin(&targets)
+                    );
+                }
+            }
+        }
+    }
+
+    fn publish(&self, workload: &Workload, service: &str, port: &Port, rules: &mut Rules) {
+        let target = |instance| {
+            format!(
+                "{} . {}",
+                self.addresses.instance(workload, instance),
+                port.target
+            )
+        };
+        let targets = Vec::from_iter(workload.ready(service).map(target));
+        if targets.is_empty() {
+            return;
+        }
+        let destination = port
+            .address
+            .map_or(format!("!= {}/16", self.addresses.0), |address| {
+                address.to_string()
+            });
+        let rule = format!(
+            "fib daddr type local ip daddr {destination} {} dport {} {}\n",
+            port.protocol,
+            port.published,
+            round_robin(&targets)
+        );
+        rules.inbound += &format!("ip daddr != 127.0.0.0/8 {rule}");
+        rules.local += &rule;
+    }
+
     /// A script that replaces the table atomically. Ports that fail `may_publish` are left out.
     pub fn script(
         &self,
         snapshot: &Snapshot,
         own: &str,
-        mut may_publish: impl FnMut(&Port) -> bool,
+        mut may_publish: impl FnMut(&Workload, &Port) -> bool,
     ) -> String {
-        let Self {
-            addresses,
-            node,
-            tunnel,
-            dns_port,
-        } = self;
-        let (base, gateway, links) = (
-            addresses.0,
-            addresses.gateway(),
-            format!("iifname \"{LINK_PREFIX}*\""),
-        );
-        let (mut inbound, mut local, mut allowed, mut hairpins) =
-            (String::new(), String::new(), String::new(), String::new());
+        let mut rules = Rules::default();
+        self.connect_networks(snapshot, &mut rules);
         for workload in snapshot.active() {
-            let subnet = format!("{}/24", addresses.host(workload, 0));
-            allowed += &format!(
-                "{links} ip saddr {subnet} ip daddr {subnet} accept\niifname \"{tunnel}\" ip saddr {subnet} ip daddr {subnet} accept\n"
-            );
             for (name, service) in workload.services() {
-                let ready: Vec<_> = workload
-                    .ready(name)
-                    .map(|instance| addresses.instance(workload, instance).to_string())
-                    .collect();
-                // Within an app, a service is reachable before it is ready, as in Docker.
-                let starting = workload
-                    .instances
-                    .iter()
-                    .filter(|instance| instance.service == *name && instance.is_live() && !instance.stopping);
-                let targets = if ready.is_empty() {
-                    starting
-                        .map(|instance| addresses.instance(workload, instance).to_string())
-                        .collect()
-                } else {
-                    ready.clone()
-                };
-                if let Some(last_byte) = workload.addresses.get(name).filter(|_| !targets.is_empty()) {
-                    inbound += &format!(
-                        "{links} ip saddr {subnet} ip daddr {} {}\n",
-                        addresses.host(workload, *last_byte),
-                        round_robin(&targets)
-                    );
-                }
-                for port in service
-                    .ports
-                    .iter()
-                    .filter(|port| may_publish(port) && !ready.is_empty())
-                {
-                    let destination = port
-                        .address
-                        .map_or(format!("!= {base}/16"), |address| address.to_string());
-                    let targets: Vec<_> = ready
-                        .iter()
-                        .map(|address| format!("{address} . {}", port.target))
-                        .collect();
-                    let rule = format!(
-                        "fib daddr type local ip daddr {destination} {} dport {} {}\n",
-                        port.protocol,
-                        port.published,
-                        round_robin(&targets)
-                    );
-                    inbound += &format!("ip daddr != 127.0.0.0/8 {rule}");
-                    local += &rule;
+                for port in service.ports.iter().filter(|port| may_publish(workload, port)) {
+                    self.publish(workload, name, port, &mut rules);
                 }
             }
         }
@@ -105,16 +155,38 @@ impl Firewall<'_> {
             .instances_on(own)
             .filter(|(_, instance)| instance.is_live())
         {
-            hairpins += &format!(
-                "ip saddr {0} ip daddr {0} snat to {node}\n",
-                addresses.instance(workload, instance)
-            );
+            let address = self.addresses.host(workload, instance.address);
+            rules.hairpins += &format!("ip saddr {address} ip daddr {address} snat to {}\n", self.node);
         }
+        self.table(rules)
+    }
+
+    /// The `reject` rule completes the reset of a connection to a service address (see `overlay/flows.rs`).
+    fn table(&self, rules: Rules) -> String {
+        let Self {
+            addresses,
+            node,
+            tunnel,
+            dns_port,
+        } = self;
+        let Rules {
+            sets,
+            inbound,
+            local,
+            allowed,
+            hairpins,
+        } = rules;
+        let (base, gateway, links) = (
+            addresses.0,
+            addresses.gateway(),
+            format!("iifname \"{LINK_PREFIX}*\""),
+        );
+        let instance_bits = !(FIRST_INSTANCE_ADDRESS - 1);
         format!(
             r#"table ip stead
 delete table ip stead
 table ip stead {{
-chain guard {{ type filter hook prerouting priority -300
+{sets}chain guard {{ type filter hook prerouting priority -300
 {links} ip daddr {{ 127.0.0.0/8, 169.254.0.0/16 }} drop
 iifname "{tunnel}" ip daddr != {base}/16 drop
 }}
@@ -125,6 +197,7 @@ chain local {{ type nat hook output priority -100
 {local}}}
 chain isolation {{ type filter hook forward priority -10
 ip daddr != {base}/16 accept
+ip daddr != {base}/22 ip daddr & 0.0.0.{instance_bits} == 0.0.0.0 ct state established meta l4proto tcp reject with tcp reset
 ct state established,related accept
 ct status dnat accept
 iifname "{tunnel}" ip saddr {base}/22 accept

@@ -23,7 +23,16 @@ impl Supervisor {
             workload, instance, ..
         }: &Assignment,
     ) -> bool {
-        let address = self.agent.scheduler.addresses.instance(workload, instance);
+        // The listener may be a service that joins its network, and waits for it to be ready.
+        let mut services = workload.services();
+        if services.any(|(_, other)| other.network_owner() == Some(&instance.service)) {
+            return true;
+        }
+        // The assignment does not follow a replacement of the instance whose network it has joined.
+        let snapshot = self.agent.scheduler.snapshot().unwrap_or_default();
+        let current = snapshot.active().find(|other| other.id == workload.id);
+        let addresses = self.agent.scheduler.addresses;
+        let address = addresses.instance(current.unwrap_or(workload), instance);
         for route in workload
             .service_of(instance)
             .map_or(&[][..], |service| &service.routes)

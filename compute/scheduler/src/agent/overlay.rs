@@ -1,6 +1,11 @@
 //! The node's side of the overlay network: a WireGuard tunnel to the other nodes, and a routed link to each instance.
 
-use super::firewall::{Firewall, LINK_PREFIX};
+mod conflicts;
+mod conntrack;
+mod flows;
+mod ruleset;
+
+use super::firewall::Firewall;
 use super::{Agent, REFRESH};
 use crate::state::Peer;
 use crate::{Snapshot, missing_programs};
@@ -13,17 +18,14 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr as UnixAddress, UnixDatagram};
-use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
-use stead_engine::Container;
-use stead_engine::programs::{command, find, ip, output, run};
+use stead_engine::programs::{command, find, ip, output};
 use stead_module::Host;
-use stead_workload::{Port, Protocol};
 use tokio::time::Instant;
 
 /// WireGuard's default.
-const MTU: u32 = 1420;
+pub(super) const MTU: u32 = 1420;
 
 pub struct Overlay {
     /// Unique, because the control sockets of `wireguard-go` are shared by all network namespaces.
@@ -41,6 +43,10 @@ struct Applied {
     scripts: Option<([String; 2], Instant)>,
     failure: Option<String>,
     conflicts: Vec<String>,
+    /// The rules of other programs, and when they were read.
+    host_rules: Option<(Arc<[ruleset::Table]>, Instant)>,
+    /// The instance at each address when stale flows were last removed.
+    occupants: flows::Occupants,
 }
 
 impl Overlay {
@@ -61,32 +67,15 @@ impl Overlay {
         self.state.lock().failure.clone()
     }
 
+    /// Host firewalls and programs that get in the way of workloads. Each entry starts with "this node".
     pub fn conflicts(&self) -> Vec<String> {
         self.state.lock().conflicts.clone()
     }
 }
 
-/// Forwarding a port would take it away from the program that listens on it.
-fn is_free(port: &Port) -> bool {
-    let address = SocketAddr::from((port.address.unwrap_or(Ipv4Addr::UNSPECIFIED), port.published));
-    let bound = match port.protocol {
-        Protocol::Udp => std::net::UdpSocket::bind(address).map(drop),
-        Protocol::Tcp => tokio::net::TcpSocket::new_v4()
-            .and_then(|socket| socket.set_reuseaddr(true).and(socket.bind(address))),
-    };
-    !bound.is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
-}
-
 /// Lets replies to connections from loopback return. The firewall drops all other packets to loopback.
-fn allow_loopback(interface: &str) -> io::Result<()> {
+pub(super) fn allow_loopback(interface: &str) -> io::Result<()> {
     fs::write(format!("/proc/sys/net/ipv4/conf/{interface}/route_localnet"), "1")
-}
-
-fn link(container: &Container) -> String {
-    format!(
-        "{LINK_PREFIX}{:.12}",
-        hex::encode(Sha256::digest(container.name()))
-    )
 }
 
 impl Agent {
@@ -119,7 +108,7 @@ impl Agent {
         })
     }
 
-    fn node_address(&self) -> Ipv4Addr {
+    pub(super) fn node_address(&self) -> Ipv4Addr {
         self.scheduler
             .addresses
             .node(self.overlay.peer().map_or(0, |peer| peer.number))
@@ -137,7 +126,7 @@ impl Agent {
                 .instances_on(&peer.node)
                 .filter(|(_, instance)| instance.is_live());
             let allowed: String = instances
-                .map(|(workload, instance)| format!(", {}", addresses.instance(workload, instance)))
+                .map(|(workload, instance)| format!(", {}", addresses.host(workload, instance.address)))
                 .collect();
             peers += &format!(
                 "[Peer]\nPublicKey = {}\nAllowedIPs = {}{allowed}\n",
@@ -214,23 +203,20 @@ impl Agent {
             Some(port) => port,
             None => self.serve_dns().await?,
         };
-        let (firewall, mut conflicts) = (
-            Firewall {
-                addresses,
-                node: self.node_address(),
-                tunnel: &overlay.tunnel,
-                dns_port,
-            },
-            Vec::new(),
-        );
-        let rules = firewall.script(snapshot, self.scheduler.node(), |port| {
-            let is_free = is_free(port);
-            conflicts.extend((!is_free).then(|| {
-                format!(
-                    "this node does not publish port {}/{}, because a program listens on it",
-                    port.published, port.protocol
-                )
-            }));
+        let firewall = Firewall {
+            addresses,
+            node: self.node_address(),
+            tunnel: &overlay.tunnel,
+            dns_port,
+        };
+        let host_rules = self.host_rules(snapshot).await;
+        let (mut conflicts, mut published) =
+            (self.blocked_traffic(snapshot, &host_rules, dns_port), Vec::new());
+        let rules = firewall.script(snapshot, self.scheduler.node(), |workload, port| {
+            let conflict = self.port_conflict(workload, port, &host_rules);
+            let is_free = conflict.is_none();
+            conflicts.extend(conflict);
+            published.extend(is_free.then(|| port.clone()));
             is_free
         });
         let scripts = [self.wireguard_script(snapshot), rules];
@@ -246,6 +232,10 @@ impl Agent {
         if has_changed(0) {
             self.update_tunnel(&scripts[0]).await?;
         }
+        let removal = self.remove_stale_flows(snapshot, published, dns_port, has_changed(1));
+        conflicts.extend(removal.await.err().map(|error| {
+            format!("this node cannot move existing clients to new instances: connection tracking: {error}")
+        }));
         let mut state = overlay.state.lock();
         (state.conflicts, state.scripts) = (
             conflicts,
@@ -279,45 +269,5 @@ impl Agent {
         };
         self.overlay.state.lock().failure.clone_from(&failure);
         failure.is_none()
-    }
-
-    /// Gives a container a new network namespace, and returns its path.
-    pub(super) async fn connect(&self, container: &Container, address: Ipv4Addr) -> io::Result<PathBuf> {
-        self.disconnect(container).await?;
-        let (namespace, link, gateway) = (
-            container.directory.join("network"),
-            link(container),
-            self.scheduler.addresses.gateway(),
-        );
-        fs::write(&namespace, "")?;
-        let option = format!("--net={}", namespace.display());
-        run("unshare", &[&option, &"true"]).await?;
-        let outside = format!(
-            "link add {link} mtu {MTU} type veth peer name eth0 mtu {MTU} netns ./network\naddress add {gateway}/32 dev {link}\nlink set {link} addrgenmode none\nlink set {link} up\nroute replace {address}/32 dev {link} src {}",
-            self.node_address()
-        );
-        output(
-            command("ip", ["-batch", "-"]).current_dir(&container.directory),
-            &outside,
-        )
-        .await?;
-        allow_loopback(&link)?;
-        let inside = format!(
-            "link set lo up\naddress add {address}/32 dev eth0\nlink set eth0 up\nroute add default via {gateway} dev eth0 onlink"
-        );
-        output(&mut command("nsenter", [&option, "ip", "-batch", "-"]), &inside)
-            .await
-            .map(|_| namespace)
-    }
-
-    pub(super) async fn disconnect(&self, container: &Container) -> io::Result<()> {
-        let (namespace, link) = (container.directory.join("network"), link(container));
-        if fs::metadata(format!("/proc/sys/net/ipv4/conf/{link}")).is_ok() {
-            ip(&format!("link delete {link}")).await?;
-        }
-        if stead_engine::is_mount_point(&namespace) {
-            run("umount", &[&"--lazy", &namespace]).await?;
-        }
-        Ok(())
     }
 }
