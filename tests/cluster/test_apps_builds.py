@@ -3,10 +3,24 @@
 import gzip
 import json
 import os
+import re
+import subprocess
+from pathlib import Path
 
 import pytest
 from accounts import call, command, own_key, person, piped, policy
-from compute import Registry, busybox, compute_cluster, digest, load, stead
+from compute import (
+    Registry,
+    busybox,
+    compute_cluster,
+    digest,
+    layer,
+    load,
+    stead,
+    up,
+    with_libraries,
+)
+from nodes import BINARY, wait_for
 
 STAGES = """\ufeffARG BASE=missing
 FROM --platform=$BUILDPLATFORM ${BASE}:1 AS Compile
@@ -37,6 +51,7 @@ def node():
         node = cluster.found("--enable", "apps,registry")
         node.base = gzip.compress(busybox(), 1)
         Registry(node).push("base:1", [node.base])
+        Registry(node).push("tools:1", [node.base, layer(with_libraries("/usr/sbin/setcap", "/usr/bin/cat"))])
         # Builds need no registry listener.
         node.stop()
         node.start()
@@ -113,6 +128,24 @@ def test_a_build_has_the_network_and_limits_of_an_app(node, tmp_path):
     assert build(node, tmp_path, "probe", "--no-cache").digest == tags(node)["probe:latest"] != first.digest
 
 
+def test_here_documents_and_file_capabilities(node, tmp_path):
+    text = r"""FROM tools:1
+RUN <<EOF
+# It's a script.
+/usr/sbin/setcap cap_net_bind_service+ep /usr/bin/cat
+printf '%s\n' "a\\b" > /note
+EOF
+RUN cat <<'END' >> /note
+FROM $literal
+END
+USER postgres
+CMD /usr/bin/cat /note /proc/self/status | awk 'NR < 3 || /CapEff/ {printf "%s ", $NF}'
+"""
+    write(tmp_path, {"Dockerfile": text})
+    build(node, tmp_path, "script:1")
+    assert output(node, "script:1").split() == ["a\\b", "$literal", "0000000000000400"]
+
+
 def test_bad_input_is_refused_before_a_job_starts(node, tmp_path):
     assert "Dockerfile does not exist" in build(node, tmp_path, "bad:1", check=False).stderr
     for text, options, message in [("FROM other:1", [], "other does not exist"), ("FROM base:1", ["--target", "x"], "no stage"), ("RUN true", [], "must be FROM")]:
@@ -135,3 +168,49 @@ def test_a_build_needs_the_rights_to_its_images(node):
     job = {"services": {"build": {"service": {"replicas": 1}}}, "options": {"build": {"build": {"tag": "base:1", "ticket": "made up"}}}}
     assert call(node, key, "PUT", "jobs/unsealed", job).status == 200
     assert "ticket is invalid" in stead(node, "job", "logs", "unsealed", "--follow").stdout
+
+
+def test_a_build_survives_a_restart_of_its_node_and_can_be_cancelled(node, tmp_path):
+    def start(seconds):
+        write(tmp_path, {"Dockerfile": f"FROM base:1\nRUN echo running; sleep {seconds}\n"})
+        client = subprocess.Popen([BINARY, "--data", node.data, "job", "build", f"slow:{seconds}", tmp_path], stderr=subprocess.PIPE, text=True)
+        job = re.search(r"build-\w+", client.stderr.readline())[0]
+        assert "running\n" in client.stderr
+        return client, job
+
+    client, _ = start(15)
+    node.kill()
+    node.start()
+    assert "stored slow:15" in client.communicate(timeout=120)[1] and client.returncode == 0
+    client, job = start(600)
+    stead(node, "job", "rm", job)
+    client.communicate(timeout=120)
+    assert client.returncode == 1 and "slow:600" not in tags(node)
+    wait_for(lambda: not list(Path(node.data).glob("compute/containers/*")))
+
+
+def test_a_node_without_buildah_and_tini_runs_apps(node, tmp_path):
+    hide = 'for name in buildah tini-static catatonit docker-init; do [ ! -e /usr/bin/$name ] || mount --bind /dev/null /usr/bin/$name; done; exec "$@"'
+    node.stop()
+    node.prefix = ["unshare", "--mount", "sh", "-ec", hide, "sh"]
+    try:
+        node.start()
+        write(tmp_path, {"Dockerfile": "FROM base:1\n"})
+        assert "apt install buildah" in build(node, tmp_path, "none:1", check=False).stderr
+        up(node, tmp_path, "plain", {"web": {"image": "base:1", "init": True}})
+        assert "apt install tini" in stead(node, "app", "logs", "plain").stdout
+        stead(node, "app", "down", "plain")
+    finally:
+        node.stop()
+        node.prefix = []
+        node.start()
+
+
+def test_compose_paths_in_other_files(tmp_path):
+    web = {"extends": {"file": "shared/base.yaml", "service": "base"}, "build": {"args": ["B=2"]}}
+    main = {"name": "a", "include": ["api/compose.yaml"], "services": {"web": web}, "secrets": {"token": {"file": "token"}}}
+    base = {"services": {"base": {"build": {"args": {"A": 1}, "secrets": ["token"]}}}}
+    write(tmp_path, {"compose.yaml": json.dumps(main), "shared/base.yaml": json.dumps(base), "api/compose.yaml": "services: {api: {build: ./src}}", "token": "text"})
+    builds = json.loads(command("app", "config", "-f", tmp_path / "compose.yaml").stdout)["builds"]
+    assert [builds[name]["context"] for name in ("api", "web")] == [f"{tmp_path}/api/src", f"{tmp_path}/shared"]
+    assert (builds["web"]["args"], list(builds["web"]["secrets"])) == ({"A": "1", "B": "2"}, ["token"])

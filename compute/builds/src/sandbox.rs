@@ -66,6 +66,12 @@ fn files(Plan { request, .. }: &Plan) -> Vec<File> {
         ("/input/Dockerfile", request.dockerfile.as_str()),
         // The client has already applied `.dockerignore`.
         ("/input/ignore", ""),
+        // Newer versions look for this network helper, although chroot isolation never runs it.
+        ("/input/netavark", ""),
+        (
+            "/etc/containers/containers.conf",
+            "[engine]\nhelper_binaries_dir = ['/input']\n",
+        ),
         ("/etc/passwd", "root:x:0:0::/work:/bin/sh\n"),
         (
             "/etc/containers/policy.json",
@@ -83,7 +89,7 @@ fn files(Plan { request, .. }: &Plan) -> Vec<File> {
     all.map(|(target, text)| File {
         target,
         content: text.into(),
-        mode: 0o400,
+        mode: 0o500,
         ..File::default()
     })
     .collect()
@@ -108,7 +114,12 @@ pub fn task(plan: &Plan, work: &Path) -> Task {
     Task {
         command: Some(arguments(plan)),
         working_dir: Some("/work".into()),
-        environment: [("HOME".into(), "/work".into())].into(),
+        // In its user namespace, buildah cannot detach the old root after `pivot_root`.
+        environment: [
+            ("HOME".into(), "/work".into()),
+            ("BUILDAH_NOPIVOT".into(), "1".into()),
+        ]
+        .into(),
         hostname: Some("build".into()),
         mounts,
         files: files(plan),

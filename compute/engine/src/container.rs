@@ -16,6 +16,10 @@ use stead_runtime::blocking;
 use stead_workload::{Image, Options, Task};
 use tokio::process::Command;
 
+const LAYER_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// The free space that makes a restart worthwhile.
+const REPAIR_BYTES: u64 = 64 << 20;
+
 /// A directory with unpacked layers and containers.
 #[derive(Clone)]
 pub struct Engine {
@@ -127,6 +131,26 @@ impl Container {
         self.directory.join("layer.img").exists()
     }
 
+    /// A limited layer becomes read-only if the node's disk is full, until it is mounted again.
+    fn has_failed_layer(&self) -> bool {
+        let touch = |path: PathBuf| fs::set_permissions(&path, path.metadata()?.permissions());
+        self.has_limited_layer()
+            && touch(self.rootfs()).is_err_and(|error| error.kind() != io::ErrorKind::StorageFull)
+    }
+
+    /// Returns once its writable layer has failed and the node has space again. [`Self::mount`] repairs the layer after
+    /// the container has ended.
+    pub async fn layer_failure(&self) {
+        loop {
+            tokio::time::sleep(LAYER_CHECK_INTERVAL).await;
+            let this = self.clone();
+            let has_space = stead_runtime::free_bytes(&self.root).is_ok_and(|bytes| bytes >= REPAIR_BYTES);
+            if has_space && blocking(move || this.has_failed_layer()).await {
+                return;
+            }
+        }
+    }
+
     /// Mounts a file system with a size limit in its directory. If the machine cannot, only an explicit limit is an error.
     async fn mount_limited(&self, name: &str, bytes: Option<u64>) -> io::Result<bool> {
         match disk::mount(&self.directory.join(name), bytes).await? {
@@ -148,9 +172,7 @@ impl Container {
         fs::set_permissions(&self.root, Permissions::from_mode(0o700))?;
         let (rootfs, limited) = (self.rootfs(), self.directory.join("layer"));
         if is_mount_point(&rootfs) {
-            // A limited layer becomes read-only if the node's disk is full, until it is mounted again.
-            let touch = || fs::set_permissions(&rootfs, rootfs.metadata()?.permissions());
-            if !self.has_limited_layer() || touch().is_ok() {
+            if !self.has_failed_layer() {
                 return Ok(());
             }
             disk::unmount(&rootfs).await?;
@@ -193,7 +215,7 @@ impl Container {
             ),
             (
                 self.directory.join("upper").exists(),
-                "the writable layer has no size limit; it needs e2fsprogs and loop devices",
+                "the writable layer has no size limit; a new instance gets one if the node has e2fsprogs and loop devices",
             ),
         ];
         let problems = problems.into_iter().filter(|(applies, _)| *applies);

@@ -162,6 +162,34 @@ impl Instruction {
         Ok(())
     }
 
+    /// Turns the here-documents of a `RUN` into a one-line command, which older buildah accepts too.
+    fn inline_documents(&mut self) {
+        let is_script = words(&self.rest).len() == 1;
+        if self.keyword != "RUN"
+            || self.documents.is_empty()
+            || (is_script && self.documents.starts_with("#!"))
+        {
+            return;
+        }
+        let documents = std::mem::take(&mut self.documents);
+        let mut lines = Vec::from_iter(documents.lines());
+        if is_script {
+            lines.pop();
+            if self.rest.contains("<<-") {
+                lines
+                    .iter_mut()
+                    .for_each(|line| *line = line.trim_start_matches('\t'));
+            }
+        } else {
+            lines.insert(0, &self.rest);
+        }
+        let escapes = [("\\", r"\\"), ("\n", r"\n"), ("'", r"\0047"), ("<", r"\0074")];
+        let text = escapes
+            .into_iter()
+            .fold(lines.join("\n"), |text, (from, to)| text.replace(from, to));
+        self.rest = format!("eval \"$(printf %b '{text}')\"");
+    }
+
     fn stage_name(&self) -> Option<String> {
         words(&self.rest).get(2).map(|name| name.to_lowercase())
     }
@@ -272,6 +300,7 @@ pub fn replace_images(
         }
         one.flags
             .retain(|flag| !matches!(flag.split('=').next(), Some("--link" | "--platform")));
+        one.inline_documents();
         let line = [vec![one.keyword], one.flags, vec![one.rest]].concat().join(" ");
         result += &format!("{line}\n{}", one.documents);
     }

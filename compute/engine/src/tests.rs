@@ -122,7 +122,7 @@ fn a_dockerfile_names_only_the_images_that_its_target_needs() {
         RUN --mount=type=bind,from=${TOOL:-tool}:$VERSION make <<EOF\nFROM text\nEOF\n\
         FROM unused AS test\nRUN false\nFROM scratch\nCOPY --link --from=BUILD /a /a\nCOPY --from=nginx:1 /b /b\n";
     let build = "ARG VERSION=1 BASE=\"go:${VERSION}\"\nFROM <go:2> AS build\n\
-        RUN --mount=type=bind,from=<tool:2> make <<EOF\nFROM text\nEOF\n";
+        RUN --mount=type=bind,from=<tool:2> eval \"$(printf %b 'make \\0074\\0074EOF\\nFROM text\\nEOF')\"\n";
     let rest = "FROM scratch\nFROM scratch\nCOPY --from=build /a /a\nCOPY --from=<nginx:1> /b /b\n";
     assert_eq!(images(text, "build").unwrap(), build);
     assert_eq!(images(text, "").unwrap(), format!("{build}{rest}"));
