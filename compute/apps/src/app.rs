@@ -1,5 +1,6 @@
 //! `stead app`.
 
+mod catalogue;
 mod daily;
 mod import;
 pub mod install;
@@ -22,9 +23,17 @@ use stead_workload::Kind;
 
 #[derive(Subcommand)]
 pub enum Action {
-    /// Install or update a project, and import its relative mounts into replicated volumes
-    #[command(after_help = "Examples:\n  stead app install ./immich\n  stead app install . --dry-run --json")]
+    /// Install or update an app from the catalogue, or a project, whose relative mounts become replicated volumes
+    #[command(
+        after_help = "Examples:\n  stead app install gitea --host git.example.org\n  stead app install ./immich\n  stead app install . --dry-run --json"
+    )]
     Install(install::Install),
+    /// List the apps that `install` has templates for, or show one; this needs no node
+    #[command(
+        visible_alias = "catalog",
+        after_help = "Examples:\n  stead app catalogue\n  stead app catalogue gitea --write gitea"
+    )]
+    Catalogue(catalogue::Browse),
     /// Create or update an app whose relative mounts stay on the host, and wait for its rollout
     #[command(after_help = "Example:\n  stead app up -f compose.yaml")]
     Up(install::Up),
@@ -158,6 +167,7 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
             });
         }
         Action::Install(install) => return install.run(global).await,
+        Action::Catalogue(browse) => return catalogue::browse(global, browse),
         Action::Up(up) => up.run(global).await?,
         Action::Daily(action) => return daily::run(global, action).await,
         Action::Ls => connect().await?.list().await?,

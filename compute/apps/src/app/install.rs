@@ -1,5 +1,6 @@
 //! `stead app install` and `stead app up`: check, build, import and submit. Only the last step changes the app.
 
+use super::catalogue;
 use super::import::{self, Import, Selection};
 use super::load::{FileOptions, load, warn};
 use clap::Args;
@@ -25,6 +26,8 @@ pub struct Install {
     options: FileOptions,
     #[command(flatten)]
     selection: Selection,
+    #[command(flatten)]
+    choices: catalogue::Choices,
     /// Do not wait for the rollout
     #[arg(short, long)]
     detach: bool,
@@ -339,6 +342,15 @@ pub async fn submit(
 
 impl Install {
     pub async fn run(mut self, global: &Global) -> Result<u8, Failure> {
+        if self.choices.select_template(&self.source, &self.options)? {
+            let settings = catalogue::Settings {
+                name: self.options.name,
+                dry_run: self.dry_run,
+                detach: self.detach,
+                strict: self.options.strict,
+            };
+            return catalogue::install(global, &self.source, &self.choices, &settings).await;
+        }
         let mut base = PathBuf::from(&self.source);
         if base.is_file() {
             self.options

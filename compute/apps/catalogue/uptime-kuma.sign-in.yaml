@@ -1,0 +1,4 @@
+services:
+  web:
+    x-stead:
+      ingress: [{host: "${HOST}", sign_in: "${OIDC_CLIENT_ID}"}]

@@ -1,0 +1,237 @@
+//! The templates, which are embedded in the binary.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use stead_compose::{Application, Source};
+use stead_module::{Failure, codes};
+
+macro_rules! embed {
+    ($($name:literal),* $(,)?) => {
+        &[$(($name, include_str!(concat!("../../../catalogue/", $name)))),*]
+    };
+}
+
+const INDEX: &str = include_str!("../../../catalogue/index.toml");
+const FILES: &[(&str, &str)] = embed![
+    "authentik.yaml",
+    "gitea.sign-in.yaml",
+    "gitea.yaml",
+    "grafana.sign-in.yaml",
+    "grafana.yaml",
+    "home-assistant.yaml",
+    "immich.sign-in.yaml",
+    "immich.yaml",
+    "jellyfin.bucket.yaml",
+    "jellyfin.yaml",
+    "miniflux.sign-in.yaml",
+    "miniflux.yaml",
+    "n8n.yaml",
+    "netbox.sign-in.yaml",
+    "netbox.yaml",
+    "nextcloud.sign-in.yaml",
+    "nextcloud.yaml",
+    "postgres.yaml",
+    "uptime-kuma.sign-in.yaml",
+    "uptime-kuma.yaml",
+    "valkey.yaml",
+    "vaultwarden.sign-in.yaml",
+    "vaultwarden.yaml",
+    "wordpress.yaml",
+];
+/// The files that several templates include.
+const SHARED: [&str; 2] = ["postgres.yaml", "valkey.yaml"];
+const MAX_VALUE_BYTES: usize = 1024;
+
+pub type Variables = BTreeMap<String, String>;
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SignInMethod {
+    /// The app is a client of the cluster's OIDC provider.
+    Oidc,
+    /// The ingress admits only signed-in users.
+    Forward,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Setting {
+    #[serde(default)]
+    pub default: String,
+    pub help: String,
+    /// An override file, which applies while the setting has a value.
+    #[serde(skip_serializing)]
+    file: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Template {
+    #[serde(skip_deserializing)]
+    pub name: String,
+    pub summary: String,
+    /// Whether the tests run the app, or only validate the files.
+    #[serde(default)]
+    pub run: bool,
+    /// Another template, whose files it uses.
+    #[serde(skip_serializing)]
+    file: Option<String>,
+    pub first_sign_in: String,
+    pub sign_in: Option<SignInMethod>,
+    pub sign_in_note: Option<String>,
+    #[serde(default)]
+    pub callbacks: Vec<String>,
+    pub settings: BTreeMap<String, Setting>,
+}
+
+/// Replaces the placeholders in a text of the index.
+pub fn fill(text: &str, app: &str, url: &str) -> String {
+    text.replace("{app}", app).replace("{url}", url)
+}
+
+fn embedded(name: &str) -> &'static str {
+    FILES
+        .iter()
+        .find(|(own, _)| *own == name)
+        .map_or("", |(_, text)| text)
+}
+
+impl Template {
+    pub fn all() -> Result<Vec<Self>, Failure> {
+        let index: BTreeMap<String, Self> = toml::from_str(INDEX).map_err(|error| {
+            Failure::new(
+                codes::INVALID,
+                format!("the catalogue's index is invalid: {error}"),
+            )
+        })?;
+        let templates = index
+            .into_iter()
+            .map(|(name, template)| Self { name, ..template }.with_common_settings());
+        Ok(templates.collect())
+    }
+
+    pub fn find(name: &str) -> Result<Self, Failure> {
+        Self::all()?
+            .into_iter()
+            .find(|template| template.name == name)
+            .ok_or_else(|| {
+                Failure::usage(format!("the catalogue has no template {name:?}"))
+                    .next("list them with `stead app catalogue`")
+            })
+    }
+
+    fn with_common_settings(mut self) -> Self {
+        let common = [
+            (
+                true,
+                "URL",
+                "",
+                "The address that users open, if a proxy or port forwarding changes it",
+            ),
+            (
+                embedded(&self.file_name("yaml")).contains("${TZ}"),
+                "TZ",
+                "UTC",
+                "The time zone",
+            ),
+            (
+                self.sign_in.is_some(),
+                "SIGN_IN",
+                "auto",
+                "Sign in with Stead's users: on, off or auto",
+            ),
+            (
+                self.sign_in == Some(SignInMethod::Oidc),
+                "ISSUER_ADDRESS",
+                "",
+                "The console's IPv4 address, if DNS does not have its name",
+            ),
+        ];
+        for (_, key, default, help) in common.into_iter().filter(|(applies, ..)| *applies) {
+            self.settings.insert(
+                key.into(),
+                Setting {
+                    default: default.into(),
+                    help: help.into(),
+                    file: None,
+                },
+            );
+        }
+        self
+    }
+
+    fn file_name(&self, ending: &str) -> String {
+        format!("{}.{ending}", self.file.as_ref().unwrap_or(&self.name))
+    }
+
+    /// The main file, the files that it includes, and all optional overrides.
+    pub fn files(&self) -> Vec<(String, &'static str)> {
+        let main = embedded(&self.file_name("yaml"));
+        let included = SHARED
+            .into_iter()
+            .filter(|name| main.contains(name))
+            .map(str::to_owned);
+        let overrides = self.settings.values().filter_map(|setting| setting.file.clone());
+        let others = included
+            .chain(self.sign_in.map(|_| self.file_name("sign-in.yaml")))
+            .chain(overrides);
+        let mut files = vec![("compose.yaml".to_owned(), main)];
+        files.extend(others.map(|name| (name.clone(), embedded(&name))));
+        files
+    }
+
+    pub fn check_settings(&self, changes: &[(String, String)]) -> Result<(), Failure> {
+        for (key, value) in changes {
+            if !self.settings.contains_key(key) {
+                let known = Vec::from_iter(self.settings.keys().map(String::as_str)).join(", ");
+                return Err(Failure::usage(format!("{} has no setting {key:?}", self.name))
+                    .next(format!("use one of {known}")));
+            }
+            if value.len() > MAX_VALUE_BYTES || value.contains(char::is_control) {
+                return Err(Failure::usage(format!(
+                    "{key} must be one line of at most {MAX_VALUE_BYTES} bytes"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Parses the template. Settings that `variables` lacks have their defaults; the environment has no effect.
+    pub fn load(
+        &self,
+        app: &str,
+        mut variables: Variables,
+        with_sign_in: bool,
+    ) -> Result<Application, Failure> {
+        let mut overrides =
+            Vec::from_iter(with_sign_in.then(|| PathBuf::from(self.file_name("sign-in.yaml"))));
+        for (key, setting) in &self.settings {
+            let value = variables
+                .entry(key.clone())
+                .or_insert_with(|| setting.default.clone());
+            overrides.extend(
+                setting
+                    .file
+                    .as_ref()
+                    .filter(|_| !value.is_empty())
+                    .map(PathBuf::from),
+            );
+        }
+        let read = |path: &Path| {
+            let file = FILES.iter().find(|(name, _)| path.ends_with(name));
+            Ok(file.map(|(_, text)| (*text).to_owned()))
+        };
+        let source = Source {
+            directory: Path::new("/"),
+            overrides: &overrides,
+            name: Some(app),
+            variables,
+            read: &read,
+        };
+        stead_compose::load_application(embedded(&self.file_name("yaml")), &source).map_err(|problem| {
+            Failure::new(codes::INVALID, format!("{}: {problem}", self.name))
+                .next("check --host and --set; nothing was changed")
+        })
+    }
+}
