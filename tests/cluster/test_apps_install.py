@@ -201,7 +201,8 @@ def test_imported_data_fails_over_and_host_data_keeps_its_node(hosts, tmp_path):
     victim.kill()
     victim.host.cut()
     survivor = hosts.running()[0]
-    wait_for(lambda: (app := json.loads(survivor.run("app", "show", "site", "--json", check=False).stdout or "{}")).get("phase") == "running" and home not in str(app), 120)
+    show = lambda: survivor.run("app", "show", "site", "--json", check=False).stdout
+    wait_for(lambda: '"phase":"running"' in (text := show()) and home not in text, 120)
     assert shell(survivor, "site", "c", "md5sum /one/big /two/f").stdout == expected and shell(survivor, "site", "a", "cat /conf").stdout == "text"
 
     # Without a quorum, a node still prints its own logs.

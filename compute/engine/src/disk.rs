@@ -1,6 +1,6 @@
 //! File systems with a size limit. Each is a sparse file on a loop device, so it needs no quota support on the node.
 
-use crate::{ignore_missing, is_mount_point, programs};
+use crate::{ext4, ignore_missing, is_mount_point, programs};
 use std::fs::{self, File};
 use std::io;
 use std::path::Path;
@@ -11,7 +11,7 @@ const MIN_BYTES: u64 = 16 << 20;
 /// An explicit size leaves this much of the node's disk free.
 const RESERVE_BYTES: u64 = 1 << 30;
 /// Nothing is written in advance, so formatting takes milliseconds.
-const FORMAT_OPTIONS: &str = "-q -F -m 0 -b 4096 -i 8192 -T default -O sparse_super2,^resize_inode \
+const FORMAT_OPTIONS: &str = "-i 8192 -T default -O sparse_super2,^resize_inode \
     -E lazy_itable_init=1,lazy_journal_init=1,nodiscard,num_backup_sb=0";
 
 fn size(wanted: Option<u64>, free: u64) -> u64 {
@@ -34,13 +34,11 @@ pub async fn mount(target: &Path, wanted: Option<u64>) -> io::Result<io::Result<
             return Ok(Err(io::Error::other("the node lacks the package e2fsprogs")));
         }
         File::create(&partial)?.set_len(size(wanted, stead_runtime::free_bytes(target)?))?;
-        let mut format = programs::command("mkfs.ext4", FORMAT_OPTIONS.split_whitespace());
-        programs::output(format.arg(&partial), "").await?;
+        programs::output(ext4::mkfs().args(FORMAT_OPTIONS.split_whitespace()).arg(&partial), "").await?;
         fs::rename(partial, &file)?;
     }
     // With `discard`, deleted files return their space to the node.
-    let options = "loop,discard,noinit_itable,errors=remount-ro";
-    match programs::run("mount", &[&"-t", &"ext4", &"-o", &options, &file, &target]).await {
+    match ext4::mount(&file, target, "discard,errors=remount-ro").await {
         Err(error) if is_new => ignore_missing(fs::remove_file(file)).map(|()| Err(error)),
         mounted => mounted.map(|_| Ok(())),
     }

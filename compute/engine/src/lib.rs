@@ -9,6 +9,7 @@ mod container;
 mod devices;
 mod disk;
 pub mod dockerfile;
+pub mod ext4;
 pub mod ignore;
 mod layers;
 pub mod logs;

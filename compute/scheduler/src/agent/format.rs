@@ -59,10 +59,8 @@ pub fn only_entry(directory: &Path) -> io::Result<PathBuf> {
 /// Creates a sparse file with a file system, which has the files in `content`.
 pub async fn create(image: &Path, size: u64, content: Option<&Path>) -> io::Result<()> {
     File::create(image)?.set_len(size)?;
-    let mut mkfs = command(
-        "mkfs.ext4",
-        ["-q", "-m0", "-b4096", "-Elazy_journal_init=1,lazy_itable_init=1"],
-    );
+    let mut mkfs = stead_engine::ext4::mkfs();
+    mkfs.arg("-Elazy_journal_init=1,lazy_itable_init=1");
     if size >= LARGE_BYTES {
         mkfs.args(["-Jsize=128", "-Osparse_super2"]);
     }

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_engine::programs::run;
-use stead_engine::{ignore_missing, list};
+use stead_engine::{ext4, ignore_missing, list};
 use stead_module::net::{Listener, listen};
 use stead_module::{Failure, codes};
 use stead_runtime::{TaskKind, blocking};
@@ -204,21 +204,9 @@ impl Agent {
             ],
         )
         .await?;
-        run(
-            "mount",
-            &[
-                &"-t",
-                &"ext4",
-                &"-o",
-                &"loop,noatime,nodev,nosuid,discard,noinit_itable,errors=remount-ro",
-                &disk,
-                &target,
-            ],
-        )
-        .await?;
+        let device = ext4::mount(&disk, &target, "noatime,nodev,nosuid,discard,errors=remount-ro").await?;
         // Follows a volume that has grown. Unlike an offline resize, this is safe in a crash.
-        let device = run("findmnt", &[&"--noheadings", &"--output=SOURCE", &target]).await?;
-        if let Err(error) = run("resize2fs", &[&device]).await {
+        if blocking(move || ext4::has_room_to_grow(&disk)).await? && let Err(error) = run("resize2fs", &[&device]).await {
             tracing::warn!(%error, path = %target.display(), "a volume's file system keeps its size");
         }
         Ok(())
