@@ -4,7 +4,9 @@ import gzip
 import json
 import os
 import shutil
+import signal
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -146,6 +148,25 @@ def test_a_bucket_is_mounted_and_outlives_a_restart_of_the_node(node, tmp_path):
     assert shell(node, "films", "viewer", "rm /media/a/one", check=False).returncode == 1
     stead(node, "app", "down", "films")
     assert "/buckets/" not in Path("/proc/self/mounts").read_text() and node.s3().list_objects_v2(Bucket="films")["KeyCount"] == 2
+
+
+def test_a_node_that_is_killed_while_its_volume_waits_starts_again(node, tmp_path):
+    install(node, project(tmp_path / "busy", {"web": {"volumes": ["./data:/data"]}}))
+    (file,) = Path(node.data).glob("compute/volumes/busy.*/pid")
+    daemon = int(file.read_text())
+    os.kill(daemon, signal.SIGSTOP)
+    try:
+        # The node's check of the volume is now waiting, but other apps can still be mounted.
+        time.sleep(6)
+        install(node, project(tmp_path / "other", {"web": {"volumes": ["./data:/data"]}}))
+        node.process.kill()
+        node.process.wait(30)
+    finally:
+        os.kill(daemon, signal.SIGCONT)
+    node.start()
+    for app in ("busy", "other"):
+        shell(node, app, "web", "touch /data/f && sync /data/f")
+        stead(node, "app", "down", app, "--volumes")
 
 
 def test_a_full_volume_is_reported(node, tmp_path):

@@ -1,5 +1,6 @@
 //! `stead compute`, and the parts that the commands of all kinds of workloads share.
 
+use crate::agent::file_task::FileTask;
 use crate::api::{NodeUsage, WorkloadDetails, WorkloadInfo, WorkloadLogs, base};
 use crate::{FAILED, NOT_FOUND};
 use clap::{Args, Subcommand};
@@ -37,9 +38,26 @@ pub(crate) enum Action {
     /// List each node's reservations, and what it lacks
     #[command(after_help = "Example:\n  stead compute nodes")]
     Nodes,
+    /// Work on a mounted volume for the node
+    #[command(hide = true)]
+    FileTask { task: String },
 }
 
-pub(crate) async fn run(global: &Global, Command::Compute(Action::Nodes): Command) -> Result<u8, Failure> {
+pub(crate) async fn run(global: &Global, Command::Compute(action): Command) -> Result<u8, Failure> {
+    match action {
+        Action::Nodes => nodes(global).await,
+        // The node passes the message on.
+        Action::FileTask { task } => Ok(FileTask::perform(&task).await.map_or_else(
+            |error| {
+                output::aside(error);
+                failure::FAILED
+            },
+            |()| failure::OK,
+        )),
+    }
+}
+
+async fn nodes(global: &Global) -> Result<u8, Failure> {
     let row = |usage: NodeUsage| {
         let Some(capacity) = &usage.node.capacity else {
             return vec![

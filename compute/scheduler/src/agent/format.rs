@@ -3,9 +3,9 @@
 use super::seeds;
 use bytes::Bytes;
 use rustix::fs::{SeekFrom, seek};
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use stead_engine::programs::{command, output};
 use stead_engine::{archive, list};
@@ -105,27 +105,21 @@ pub async fn create_volume(
     volumes.create_sparse(&mount.source, size, extents(&image)).await
 }
 
-/// Creates a directory in a mounted volume with the image's files at `target`, unless it exists.
-pub async fn create_from_image(directory: PathBuf, rootfs: PathBuf, target: String) -> io::Result<PathBuf> {
-    let (path, partial) = (directory.clone(), directory.with_extension("partial"));
-    if !blocking(move || path.exists()).await {
-        copy_from_image(&rootfs, &target, &partial, true).await?;
-        let path = directory.clone();
-        blocking(move || fs::rename(partial, path)).await?;
-    }
-    Ok(directory)
+/// Gives a path the owner and mode of another.
+pub fn copy_access(from: &Metadata, to: &Path) -> io::Result<()> {
+    std::os::unix::fs::chown(to, Some(from.uid()), Some(from.gid()))?;
+    fs::set_permissions(to, from.permissions())
 }
 
 /// Without `with_files`, it copies only the directory's owner and mode.
-async fn copy_from_image(rootfs: &Path, target: &str, data: &Path, with_files: bool) -> io::Result<()> {
-    let path = data.to_owned();
-    blocking(move || archive::create_public(&path)).await?;
+pub async fn copy_from_image(rootfs: &Path, target: &str, data: &Path, with_files: bool) -> io::Result<()> {
+    archive::create_public(data)?;
     let Ok(source) = archive::locate(rootfs, target.as_ref()) else {
         return Ok(());
     };
     match source.metadata()? {
         metadata if !metadata.is_dir() => Ok(()),
-        metadata if !with_files => super::mounts::copy_access(&metadata, data),
+        metadata if !with_files => copy_access(&metadata, data),
         _ => {
             let mut copy = command("cp", ["--archive", "--no-target-directory"]);
             output(

@@ -4,6 +4,7 @@ pub mod addresses;
 mod buckets;
 mod disks;
 mod dns;
+pub mod file_task;
 mod firewall;
 pub mod format;
 mod freeze;

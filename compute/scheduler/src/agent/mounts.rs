@@ -1,59 +1,34 @@
 //! Provides the sources of a container's mounts: volumes, paths inside them, seeds and buckets.
 
+use super::file_task::FileTask;
 use super::format::{Content, STATE};
 use super::seeds;
 use super::supervisor::{Assignment, StartError, Supervisor};
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata};
+use std::fs;
 use std::io;
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use stead_engine::list;
 use stead_engine::programs::run;
-use stead_engine::{archive, list};
 use stead_runtime::blocking;
 use stead_workload::{Mount, MountKind, Task, VolumeOrigin};
 
 /// In a lease's directory, the mount points of paths inside its volume.
 const BINDS: &str = "binds";
 
-/// Gives a path the owner and mode of another.
-pub fn copy_access(from: &Metadata, to: &Path) -> io::Result<()> {
-    std::os::unix::fs::chown(to, Some(from.uid()), Some(from.gid()))?;
-    fs::set_permissions(to, from.permissions())
-}
-
-/// Opens a path below `root`, and creates missing directories. No link leads outside the root.
-fn open_inside(root: &Path, path: &str) -> io::Result<File> {
-    let (mut current, mut walked) = (archive::locate(root, "".as_ref())?, PathBuf::new());
-    for part in path.split('/') {
-        walked.push(part);
-        let is_new = fs::create_dir(archive::proc_path(&current).join(part)).is_ok();
-        let next = archive::locate(root, &walked)?;
-        if is_new {
-            copy_access(&current.metadata()?, &archive::proc_path(&next))?;
-        }
-        current = next;
-    }
-    Ok(current)
-}
-
-/// Mounts an open path, so that a container cannot replace it with a link before the runtime uses it.
-async fn bind(lease: &Path, name: &str, source: File) -> io::Result<PathBuf> {
+/// Mounts a path inside a volume at a point of its own.
+async fn bind(lease: &Path, name: &str, root: PathBuf, subpath: String) -> io::Result<PathBuf> {
     unbind(lease, name).await?;
-    let point = lease.join(BINDS).join(name);
     fs::create_dir_all(lease.join(BINDS))?;
-    let (source, is_directory) =
-        blocking(move || source.metadata().map(|metadata| (source, metadata.is_dir()))).await?;
-    if is_directory {
-        fs::create_dir(&point)
-    } else {
-        fs::write(&point, "")
-    }?;
-    let path = format!("/proc/{}/fd/{}", std::process::id(), source.as_raw_fd());
-    run("mount", &[&"--no-canonicalize", &"--bind", &path, &point])
-        .await
-        .map(|_| point)
+    let point = lease.join(BINDS).join(name);
+    FileTask::Bind {
+        root,
+        subpath,
+        point: point.clone(),
+    }
+    .spawn()
+    .await
+    .map(|()| point)
 }
 
 /// Removes the mount points whose names have a prefix. It fails rather than delete anything inside them.
@@ -117,17 +92,22 @@ impl Supervisor {
                     .with_file_name(STATE)
                     .join(format!("replica-{}", instance.index + 1));
                 let (rootfs, target) = (self.container.rootfs(), mount.target.clone());
-                Ok(super::format::create_from_image(own, rootfs, target).await?)
+                Ok(FileTask::CopyFromImage {
+                    directory: own.clone(),
+                    rootfs,
+                    target,
+                }
+                .spawn()
+                .await
+                .map(|()| own)?)
             }
-            Some(subpath) => {
-                let source = blocking(move || open_inside(&data, &subpath)).await?;
-                Ok(bind(
-                    &self.agent.directory(&lease),
-                    &format!("{}.{number}.", self.id),
-                    source,
-                )
-                .await?)
-            }
+            Some(subpath) => Ok(bind(
+                &self.agent.directory(&lease),
+                &format!("{}.{number}.", self.id),
+                data,
+                subpath,
+            )
+            .await?),
             None => Ok(data),
         }
     }

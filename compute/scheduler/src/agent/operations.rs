@@ -1,30 +1,26 @@
 //! One-off commands, file copies and statistics. Commands and copies are [sessions](super::sessions).
 
 use super::Agent;
+use super::file_task::FileTask;
 use super::launch::Prepared;
 use super::sessions::{Streams, spawn};
 use super::supervisor::{Assignment, CANNOT_START, StartError, Supervisor};
-use crate::copy;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use rustix::fs::StatVfs;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
-use std::io::{self, Read, Write};
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
-use stead_runtime::{TaskKind, blocking};
 use stead_workload::State;
-use tokio::io::{AsyncWriteExt, duplex};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::io::SyncIoBridge;
 
 /// A one-off instance ends if no client starts its command within this time.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const PREPARE_TIMEOUT: Duration = Duration::from_secs(600);
-const PIPE_BYTES: usize = 256 << 10;
 const CPU_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A session that `exec` cannot provide.
@@ -171,31 +167,9 @@ impl Agent {
         ))
     }
 
-    /// Runs a blocking copy between a session and the root directory of a container.
-    async fn copy(
-        &self,
-        id: &str,
-        copy: impl FnOnce(PathBuf, &mut dyn Read, &mut dyn Write) -> io::Result<()> + Send + 'static,
-    ) -> io::Result<Streams> {
-        let root = PathBuf::from(format!("/proc/{}/root", self.engine.container(id).pid().await?));
-        let [(input, reader), (output, writer), (errors, mut error_writer)] =
-            [(); 3].map(|()| duplex(PIPE_BYTES));
-        let (mut reader, mut writer) = (SyncIoBridge::new(reader), SyncIoBridge::new(writer));
-        let task = self
-            .host()
-            .tasks()
-            .spawn(TaskKind::Background, "copy", async move {
-                let Err(error) = blocking(move || copy(root, &mut reader, &mut writer)).await else {
-                    return 0;
-                };
-                let _ = error_writer.write_all(error.to_string().as_bytes()).await;
-                1
-            });
-        Ok(Streams(
-            Box::new(input),
-            vec![Box::new(output), Box::new(errors)],
-            task.map(|code| code.unwrap_or(1)).boxed(),
-        ))
+    /// The root directory of a running container, with its mounts.
+    async fn root_of(&self, id: &str) -> io::Result<PathBuf> {
+        Ok(format!("/proc/{}/root", self.engine.container(id).pid().await?).into())
     }
 
     pub async fn operate(&self, owner: String, id: &str, operation: Operation) -> io::Result<String> {
@@ -205,18 +179,22 @@ impl Agent {
                 command,
                 terminal,
             } => self.run_command(id, entrypoint, command, terminal).await?,
-            Operation::Download(path) => {
-                self.copy(id, move |root, _, output| {
-                    copy::pack(&root, path.as_ref(), output)
-                })
-                .await?
-            }
-            Operation::Upload(path) => {
-                self.copy(id, move |root, input, _| {
-                    copy::unpack(input, &root, path.as_ref())
-                })
-                .await?
-            }
+            Operation::Download(path) => spawn(
+                FileTask::Pack {
+                    root: self.root_of(id).await?,
+                    path: path.into(),
+                }
+                .command()?,
+                None,
+            )?,
+            Operation::Upload(path) => spawn(
+                FileTask::Unpack {
+                    root: self.root_of(id).await?,
+                    path: path.into(),
+                }
+                .command()?,
+                None,
+            )?,
         };
         self.add_session(owner, &format!("{id}-"), streams)
     }

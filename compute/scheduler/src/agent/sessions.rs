@@ -145,7 +145,6 @@ async fn pump(
                 break;
             }
         }
-        let _ = writer.shutdown().await;
         drop((writer, input));
         std::future::pending().await
     };

@@ -4,21 +4,23 @@
 //! `qemu-storage-daemon` presents the volume as a file, which is mounted as ext4. The socket serves an export only
 //! while the log grants its lease to this node, so a stale page cache can never write to a volume that has moved.
 
+use super::file_task::FileTask;
 use super::format::{self, Content};
 use super::operations::VolumeSpace;
-use super::{Agent, mounts, seeds};
+use super::{Agent, mounts};
 use crate::Snapshot;
 use crate::rpc::Warning;
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::collections::HashMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_engine::programs::run;
+use stead_engine::programs::{command, run};
 use stead_engine::{ext4, ignore_missing, list};
 use stead_module::net::{Listener, listen};
 use stead_module::{Failure, codes};
@@ -55,11 +57,15 @@ fn daemon(directory: &Path) -> Option<Pid> {
     Pid::from_raw(pid.trim().parse().ok()?).filter(|_| is_ours)
 }
 
-/// False once ext4 has stopped writing after an I/O error, such as a full disk. Blocks while the volume does.
-fn is_writable(directory: &Path) -> bool {
-    File::open(directory.join("mount"))
-        .and_then(|root| root.sync_all())
-        .is_ok()
+/// False once ext4 has stopped writing after an I/O error, such as a full disk. It waits while the volume does, in a
+/// child process for the reason in [`file_task`](super::file_task).
+async fn is_writable(directory: &Path) -> bool {
+    let mut sync = command("sync", [directory.join("mount")]);
+    // A process that cannot be started says nothing about the volume.
+    sync.stderr(Stdio::null())
+        .status()
+        .await
+        .map_or(true, |status| status.success())
 }
 
 fn is_mounted(directory: &Path) -> bool {
@@ -206,7 +212,9 @@ impl Agent {
         .await?;
         let device = ext4::mount(&disk, &target, "noatime,nodev,nosuid,discard,errors=remount-ro").await?;
         // Follows a volume that has grown. Unlike an offline resize, this is safe in a crash.
-        if blocking(move || ext4::has_room_to_grow(&disk)).await? && let Err(error) = run("resize2fs", &[&device]).await {
+        if ext4::has_room_to_grow(&device).await?
+            && let Err(error) = run("resize2fs", &[&device]).await
+        {
             tracing::warn!(%error, path = %target.display(), "a volume's file system keeps its size");
         }
         Ok(())
@@ -234,9 +242,7 @@ impl Agent {
                     this.export(&lease, &user).map_err(failed)?,
                     directory.join("mount"),
                 );
-                // These calls can wait for this node's own NBD server, so they must not block its threads.
-                let path = directory.clone();
-                if !blocking(move || is_mounted(&path) && is_writable(&path)).await {
+                if !(is_mounted(&directory) && is_writable(&directory).await) {
                     let volumes = this.host().require::<Volumes>()?;
                     if !mount.external && !volumes.exists(&mount.source).await? {
                         format::create_volume(&volumes, &directory, &mount, &content).await?;
@@ -252,14 +258,12 @@ impl Agent {
                         ))
                     })?;
                 }
-                let refresh = move || {
-                    let seed = content
-                        .seed
-                        .iter()
-                        .try_for_each(|seed| seeds::refresh(&target, seed, &content.log));
-                    seed.map(|()| format::visible_path(target))
-                };
-                blocking(refresh).await.map_err(failed)
+                if let Some(seed) = &content.seed {
+                    FileTask::refresh(target.clone(), seed, content.log)
+                        .await
+                        .map_err(failed)?;
+                }
+                Ok(blocking(move || format::visible_path(target)).await)
             });
         task.await
             .map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?
@@ -290,9 +294,10 @@ impl Agent {
             .all(|(directory, first)| first.is_some() && daemon(directory) == *first)
         {
             tokio::time::sleep(POLL).await;
-            let directories = directories.clone();
-            if !blocking(move || directories.iter().all(|directory| is_writable(directory))).await {
-                return;
+            for directory in &directories {
+                if !is_writable(directory).await {
+                    return;
+                }
             }
             self.measure_volumes(user).await;
         }
