@@ -16,6 +16,7 @@ from compute import (
     digest,
     layer,
     load,
+    shell,
     stead,
     up,
     with_libraries,
@@ -214,3 +215,15 @@ def test_compose_paths_in_other_files(tmp_path):
     builds = json.loads(command("app", "config", "-f", tmp_path / "compose.yaml").stdout)["builds"]
     assert [builds[name]["context"] for name in ("api", "web")] == [f"{tmp_path}/api/src", f"{tmp_path}/shared"]
     assert (builds["web"]["args"], list(builds["web"]["secrets"])) == ({"A": "1", "B": "2"}, ["token"])
+
+
+def test_an_app_is_built_on_another_node_and_only_when_it_has_changed(lab, tmp_path):
+    for cluster in compute_cluster(["registry"], lab):
+        first = cluster.found()
+        Registry(first).push("base:1", [busybox()])
+        cluster.add("--enable", "apps")
+        services = {"web": {"build": {"dockerfile_inline": "FROM base:1\nCOPY page /\nRUN mv /page /www/index.html"}}}
+        for page, revision in [("a", 1), ("a", 1), ("b", 2)]:
+            write(tmp_path, {"page": page})
+            assert f"(revision {revision})" in up(first, tmp_path, "site", services).stdout
+            assert shell(first, "site", "web", "cat /www/index.html").stdout == page

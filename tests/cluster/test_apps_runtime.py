@@ -3,6 +3,7 @@
 import io
 import json
 import os
+import shutil
 import struct
 import subprocess
 import tarfile
@@ -15,6 +16,7 @@ from compute import (
     busybox,
     compute_cluster,
     layer,
+    remove_workloads,
     shell,
     stead,
     up,
@@ -176,3 +178,32 @@ def test_added_files_keep_the_links_and_directories_of_the_base(node, tmp_path):
     script = "cat /bin/first /bin/second /home/app/settings /tmp/deep/seed; stat -c ' %a:%u' /tmp /home/app; readlink /tools"
     assert stead(node, "job", "run", "added:1", "sh", "-c", f"echo $({script})").stdout.splitlines()[0].endswith("| xxxx 1777:0 700:70 bin")
     assert "is a directory" in build("file:/tmp", check=False).stderr and "not a directory" in build("file:/bin/sh/x", check=False).stderr
+
+
+@pytest.mark.full
+def test_a_container_restarts_after_a_full_disk_has_broken_its_layer(lab, tmp_path):
+    for cluster in compute_cluster(["apps", "registry"], lab):
+        node = cluster.found()
+        node.stop()
+        disk, file = Path(node.data) / "compute", tmp_path / "disk"
+        disk.mkdir(exist_ok=True)
+        subprocess.run(["sh", "-ec", 'truncate -s 700M "$0"; mkfs.ext4 -q -m 0 "$0"; mount -o loop "$0" "$1"', file, disk], check=True)
+        try:
+            Registry(node.start()).push("web:1", [busybox()])
+            up(node, tmp_path, "full", {"web": {"image": "web:1", "restart": "always"}})
+
+            def run(script, node=node):
+                return shell(node, "full", "web", script, check=False)
+
+            assert "No space left" in run("echo kept > /note; dd if=/dev/zero of=/big bs=1M; sync").stderr
+            assert shutil.disk_usage(disk).free > 300 << 20
+            run("rm /big; sync")
+            wait_for(lambda disk=disk: shutil.disk_usage(disk).free > 600 << 20)
+            subprocess.run(["fallocate", "--length", str(shutil.disk_usage(disk).free - (3 << 20)), disk / "filler"], check=True)
+            wait_for(lambda: "Read-only" in run("dd if=/dev/zero of=/big bs=1M count=60 conv=fsync; mkdir /$$; sync").stderr)
+            (disk / "filler").unlink()
+            wait_for(lambda: run("touch /new && cat /note").stdout == "kept\n", 120)
+        finally:
+            cluster.end()
+            remove_workloads(node)
+            subprocess.run(["umount", "--lazy", disk], check=True)

@@ -265,6 +265,7 @@ impl Supervisor {
         let problem = tokio::select! {
             biased;
             () = self.container.wait() => return self.container.exit_code().ok_or("its shim was killed"),
+            () = self.container.layer_failure() => "its writable layer has failed, because the disk was full",
             () = self.check_health(assignment) => "its health check has ended",
             () = self.agent.volume_failure(&self.id) => "its volume has failed; check the free disk space",
             () = self.bucket_failure() => "the mount of its bucket has ended",
