@@ -8,7 +8,7 @@ use stead_workload::units::parse_bytes;
 /// Valid keys without an effect here. They are reported, but never as a misspelling of a similar key.
 const IGNORED: &str = "annotations attach blkio_config cgroup cgroup_parent cpu_count cpu_percent cpu_period cpu_quota \
     cpu_rt_period cpu_rt_runtime cpu_shares credential_spec develop device_cgroup_rules isolation label_file logging \
-    mem_swappiness memswap_limit oom_kill_disable oom_score_adj pid post_start pre_stop stdin_open tty userns_mode uts";
+    mem_swappiness memswap_limit oom_kill_disable oom_score_adj pid post_start pre_stop stdin_open tty userns_mode";
 const MAX_GPUS: u32 = 64;
 const MAX_CORE: u32 = 8191;
 const MIN_LAYER_BYTES: u64 = 16 << 20;
