@@ -75,7 +75,7 @@ fn acknowledgement(from: SocketAddrV4, to: SocketAddrV4) -> Vec<u8> {
     let summed = [&addresses[..], &[0, 6, 0, 20], &segment].concat();
     let words = summed
         .chunks(2)
-        .map(|pair| u32::from(pair[0]) << 8 | u32::from(pair[1]));
+        .map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])));
     let checksum = !((words.sum::<u32>() % 0xffff) as u16);
     segment[16..18].copy_from_slice(&checksum.to_be_bytes());
     [
