@@ -67,26 +67,21 @@ impl Coordinator {
         Ok(())
     }
 
-    fn mark_lost(&mut self, survey: &mut Survey) -> Result<(), Failure> {
+    /// A node is absent from the first request that it misses, but is not lost while it takes part in consensus.
+    fn mark_lost(&mut self, survey: &mut Survey, asked: Instant) -> Result<(), Failure> {
         let limit = Duration::from_secs(self.scheduler.host.settings::<Settings>()?.failover_seconds);
         let before = std::mem::take(&mut self.absent);
-        for node in survey
-            .nodes
-            .iter_mut()
-            .filter(|node| !survey.slow.contains(&node.id))
-        {
+        for node in &mut survey.nodes {
             for module in Kind::ALL.map(Kind::module) {
                 if !node
                     .capacity
                     .as_ref()
                     .is_some_and(|capacity| capacity.engines.contains_key(module))
                 {
-                    let since = before
-                        .get(&(node.id.clone(), module))
-                        .copied()
-                        .unwrap_or_else(Instant::now);
+                    let since = before.get(&(node.id.clone(), module)).copied().unwrap_or(asked);
                     self.absent.insert((node.id.clone(), module), since);
-                    node.lost.extend((since.elapsed() >= limit).then_some(module));
+                    let is_lost = since.elapsed() >= limit && !survey.slow.contains(&node.id);
+                    node.lost.extend(is_lost.then_some(module));
                 }
             }
         }
@@ -163,11 +158,12 @@ impl Coordinator {
     }
 
     async fn step(&mut self, snapshot: &Snapshot) -> Result<(), Failure> {
+        let asked = Instant::now();
         let (mut survey, mut revision) = (
             self.scheduler.survey(snapshot.needed_paths()).await,
             snapshot.revision,
         );
-        self.mark_lost(&mut survey)?;
+        self.mark_lost(&mut survey, asked)?;
         let peer = |node: &stead_workload::Node| {
             survey
                 .peers
