@@ -1,5 +1,7 @@
 //! Runs the planner against simulated nodes.
 
+mod updates;
+
 use crate::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -63,7 +65,7 @@ impl Simulation {
     }
 
     /// Instances with the hash `bad` crash, and those of jobs succeed.
-    fn step(&mut self) -> bool {
+    fn report(&mut self) {
         for node in self.nodes.iter_mut().filter(|node| node.capacity.is_some()) {
             for instance in self
                 .workload
@@ -88,6 +90,10 @@ impl Simulation {
                 );
             }
         }
+    }
+
+    fn step(&mut self) -> bool {
+        self.report();
         let change = plan(&self.workload, &self.nodes, &Usage::default(), false);
         change.map(|change| self.workload.apply(change)).is_some()
     }
