@@ -11,8 +11,16 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("alerts", &["ntfy", "promtool"]),
     ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
     ("compatibility", &["nbdinfo", "oathtool"]),
-    ("apps_console", &["chromium"]),
+    ("apps_builds", &["buildah", "setcap"]),
+    (
+        "apps_console",
+        &["as", "chromium", "/usr/share/novnc/core/rfb.js"],
+    ),
+    ("apps_network", &["iptables", "pebble", "ufw"]),
+    ("apps_real", &["apache2", "buildah", "gitea"]),
+    ("apps_runtime", &["tini-static"]),
     ("apps_shutdown", &["/lib/nut/upsd", "/lib/nut/dummy-ups"]),
+    ("ci_forge", &["buildah", "gitea"]),
     ("compose", &["docker-compose"]),
     ("registry", &["docker-registry", "podman", "skopeo"]),
     ("database_docs", &["curl", "psql", "valkey-server"]),
@@ -36,6 +44,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("nfs", &["nfs-cp"]),
     ("offsite", &["minio"]),
     ("stores", &["minio"]),
+    ("vms_hardware", &["as", "xorriso", "/usr/share/ovmf/OVMF.fd"]),
     ("volumes", &["curl", "fio", "nbdinfo", "qemu-img"]),
     ("volume_failover", &["mkfs.ext4", "nbdinfo", "qemu-img"]),
     ("timeseries", &["curl", "promtool"]),
@@ -133,6 +142,18 @@ fn run(session: &Session) -> Outcome {
     if subject == "vms" && session.full {
         need(&super::tools::GUEST.map(|(program, _)| program))?;
         need(&["mformat", "syslinux"])?;
+    }
+    if subject == "apps_real" {
+        need(&super::tools::WORDPRESS.map(|(program, _)| program))?;
+    }
+    if subject == "vms_hardware" && session.full {
+        need(&super::tools::GUEST.map(|(program, _)| program))?;
+        need(&[
+            "efibootmgr",
+            "grub-mkimage",
+            "mformat",
+            "/usr/lib/grub/x86_64-efi/linux.mod",
+        ])?;
     }
     if ["apps_console", "functions", "matrix"].contains(&subject) {
         super::tools::wasm_tools()?;

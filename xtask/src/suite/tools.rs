@@ -17,10 +17,11 @@ pub fn lock(name: &str) -> Outcome<File> {
 
 /// Installs the tools ahead of time, during the build. Each step still checks for the ones it needs.
 pub fn install_all() -> Outcome {
-    // Ceph is large, and no default step needs it.
+    // Ceph and Gitea are large, and no default step needs them.
     let names = PACKAGES.iter().map(|(program, _)| *program);
     programs(&Vec::from_iter(names.filter(|name| !name.starts_with("ceph"))))?;
-    programs(&CONDA.iter().map(|(program, _)| *program).collect::<Vec<_>>())?;
+    let names = CONDA.iter().map(|(program, _)| *program);
+    programs(&Vec::from_iter(names.filter(|name| *name != "gitea")))?;
     clients::python()?;
     console::scripts()?;
     database_clients()?;
@@ -168,6 +169,38 @@ pub const APPLIANCE: [(&str, &str); 8] = [
     ("/usr/share/ovmf/OVMF.fd", "ovmf"),
 ];
 
+/// Installed only for the compute steps that need them.
+const COMPUTE: [(&str, &str); 11] = [
+    ("as", "binutils"),
+    ("buildah", "buildah"),
+    ("efibootmgr", "efibootmgr"),
+    ("grub-mkimage", "grub-common"),
+    ("/usr/lib/grub/x86_64-efi/linux.mod", "grub-efi-amd64-bin"),
+    ("iptables", "iptables"),
+    ("setcap", "libcap2-bin"),
+    ("tini-static", "tini"),
+    ("ufw", "ufw"),
+    ("xorriso", "xorriso"),
+    ("/usr/share/novnc/core/rfb.js", "novnc"),
+];
+
+/// The programs in the images of a real WordPress site. Installed only for `--full`.
+pub const WORDPRESS: [(&str, &str); 7] = [
+    ("mariadb", "mariadb-client-core"),
+    ("mariadbd", "mariadb-server-core"),
+    ("php", "php-cli"),
+    (
+        "/usr/share/doc/libapache2-mod-php/copyright",
+        "libapache2-mod-php",
+    ),
+    ("/usr/share/doc/php-mysql/copyright", "php-mysql"),
+    (
+        "/usr/share/wordpress/wp-content/themes/twentytwentythree/style.css",
+        "wordpress-theme-twentytwentythree",
+    ),
+    ("/usr/share/wordpress/index.php", "wordpress"),
+];
+
 /// The peer of the NFS benchmark.
 pub const GANESHA: [(&str, &str); 3] = [
     ("ganesha.nfsd", "nfs-ganesha"),
@@ -193,6 +226,7 @@ const CONDA: &[(&str, &str)] = &[
     ("minio", "minio-server=2025.01.20.14.49.07"),
     ("ntfy", "ntfy=2.21.0"),
     ("docker-compose", "docker-compose=5.5.1"),
+    ("gitea", "gitea=1.25.5"),
     ("ipfs", "kubo=0.40"),
     ("valkey-server", "valkey-server=9.1.0"),
 ];
@@ -249,6 +283,8 @@ fn package(program: &str) -> &str {
         .chain(&APPLIANCE)
         .chain(&GANESHA)
         .chain(&GUEST)
+        .chain(&COMPUTE)
+        .chain(&WORDPRESS)
         .find(|(own, _)| *own == program)
         .map_or(program, |(_, package)| package)
 }
