@@ -74,24 +74,39 @@ def test_a_project_is_imported_and_its_source_stays_untouched(node, tmp_path):
 
 
 def test_edits_apply_unless_the_app_has_changed_its_copy(node, tmp_path):
-    mounts = ["./ro:/ro:ro", "./large:/large:ro", "./untouched:/untouched", "./written:/written", "./single:/single"]
-    names = ["ro/f", "large/f", "untouched/f", "written/f", "single"]
+    mounts = ["./ro:/ro:ro", "./large:/large:ro", "./untouched:/untouched", "./written:/written", "./both:/both", "./single:/single", "/untouched/modules"]
+    names = ["ro/f", "large/f", "untouched/f", "written/f", "both/f", "both/g", "single"]
     site = project(tmp_path / "edits", {"web": {"volumes": mounts}}, dict.fromkeys(names, "1") | {"large/pad": os.urandom(3 << 20)})
     install(node, site)
-    shell(node, "edits", "web", "echo -n app > /written/g")
+    shell(node, "edits", "web", "echo -n app | tee /written/g /both/g")
     for name in names:
         (site / name).write_text("2")
-    install(node, site)
-    read = lambda: shell(node, "edits", "web", "cat /ro/f /large/f /untouched/f /single /written/f /written/g").stdout
-    assert read() == "22221app" and "keeping the volume's" in stead(node, "app", "logs", "edits").stdout
+    assert "volume edits.dir.both keeps its files, because g has changed" in install(node, site).stderr
+    read = lambda: shell(node, "edits", "web", "cat /ro/f /large/f /untouched/f /single /written/f /written/g /both/f /both/g").stdout
+    assert read() == "22222app1app"
+    (tmp_path / "new").write_text("2")
+    assert "Read-only" in stead(node, "app", "cp", "edits", tmp_path / "new", "web:/ro/f", check=False).stderr
+    stead(node, "app", "cp", "edits", tmp_path / "new", "web:/single")
+    assert " /single " in shell(node, "edits", "web", "cat /proc/mounts").stdout
     # The project may move, and lose the sources of its volumes.
     moved = site.rename(tmp_path / "moved")
-    for name in ("large", "untouched", "written"):
+    for name in ("large", "untouched", "written", "both"):
         shutil.rmtree(moved / name)
     (moved / "single").unlink()
     install(node, moved, "--name", "edits")
-    assert read() == "22221app"
+    assert read() == "22222app1app"
     stead(node, "app", "down", "edits", "--volumes")
+
+
+def test_sources_that_were_missing_arrive_with_the_next_install(node, tmp_path):
+    site = project(tmp_path / "late", {"web": {"volumes": ["./ro.conf:/ro.conf:ro", "./rw.conf:/rw.conf"]}})
+    install(node, site)
+    assert shell(node, "late", "web", "find /ro.conf /rw.conf -type d").stdout.split() == ["/ro.conf", "/rw.conf"]
+    for name in ("ro.conf", "rw.conf"):
+        (site / name).write_text(name)
+    install(node, site)
+    assert shell(node, "late", "web", "cat /ro.conf /rw.conf").stdout == "ro.confrw.conf"
+    stead(node, "app", "down", "late", "--volumes")
 
 
 def test_a_failed_import_changes_nothing(node, tmp_path):
@@ -121,6 +136,9 @@ def test_host_data_is_named_and_then_imported_while_the_app_is_stopped(node, tmp
     stead(node, "app", "stop", "legacy")
     install(node, site)
     assert shell(node, "legacy", "web", "cat /data/f").stdout == "kept" and node.json("cluster", "can-lose")["workloads"] == []
+    assert "whose current data is in volume legacy.dir.data" in stead(node, "app", "rollback", "legacy", check=False).stderr
+    assert node.json("app", "rollback", "legacy", "--keep-data")["phase"] == "running"
+    assert "has an earlier import" in install(node, site, check=False).stderr
     stead(node, "app", "down", "legacy", "--volumes")
 
 
@@ -187,6 +205,7 @@ def test_a_full_volume_is_reported(node, tmp_path):
         ({"devices": ["/dev/ttyUSB0"]}, True, False, "only on nodes that have /dev/ttyUSB0"),
         ({"volumes": ["/var/run/docker.sock:/var/run/docker.sock"]}, False, False, "instead of Watchtower"),
         ({"build": "./absent"}, True, True, ""),
+        ({"volumes": [{"type": "bind", "source": "./a", "target": "/a", "bind": {"create_host_path": False}}]}, False, False, "does not exist"),
         ({"volume": []}, False, False, "did you mean volumes?"),
     ],
 )

@@ -10,11 +10,11 @@ use stead_module::Failure;
 
 const TIMEOUT_SECS: u64 = 86_400;
 
-fn secret(name: &String) -> Result<(String, String), Failure> {
+fn secret(name: &str) -> Result<(String, String), Failure> {
     let variable = name.to_uppercase().replace(['-', '.'], "_");
     let value = std::env::var(&variable)
         .map_err(|_| Failure::usage(format!("the variable {variable} is not set")))?;
-    Ok((name.clone(), value))
+    Ok((name.to_owned(), value))
 }
 
 fn without_credentials(url: String) -> String {
@@ -72,7 +72,11 @@ pub async fn assignment(options: &RunOptions, workspace: &Path) -> Result<Assign
             timeout_secs: TIMEOUT_SECS,
             ..Pipeline::default()
         },
-        secrets: options.secret.iter().map(secret).collect::<Result<_, _>>()?,
+        secrets: options
+            .secret
+            .iter()
+            .map(|name| secret(name))
+            .collect::<Result<_, _>>()?,
         trigger: trigger(options, &branch, default_branch)?,
         engine: std::env::home_dir()
             .unwrap_or_default()

@@ -50,7 +50,13 @@ pub fn mounts(
                 }));
                 name_volume(context, &volume, &mut mount)?;
             }
-            MountKind::Bind => bind(context, &item, &mut mount),
+            MountKind::Bind => {
+                bind(context, &item, &mut mount);
+                let creates = item.section("bind")?.get("create_host_path");
+                if creates.exists() && !creates.flag()? {
+                    context.required_paths.borrow_mut().insert(mount.source.clone());
+                }
+            }
             MountKind::Tmpfs => {}
         }
         mounts.push(mount);

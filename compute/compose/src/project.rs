@@ -34,6 +34,8 @@ pub struct Application {
     pub builds: BTreeMap<String, Build>,
     /// The absolute form of the mounted host paths that were written as relative ones.
     pub relative_paths: BTreeSet<String>,
+    /// The mounted host paths that must not be created if they are missing.
+    pub required_paths: BTreeSet<String>,
     /// Every key that has no effect, and every variable that is not set.
     pub warnings: Vec<String>,
 }
@@ -45,6 +47,8 @@ pub struct Context<'a> {
     pub scope: Scope,
     /// See [`Application::relative_paths`].
     pub relative_paths: RefCell<BTreeSet<String>>,
+    /// See [`Application::required_paths`].
+    pub required_paths: RefCell<BTreeSet<String>>,
 }
 
 impl Context<'_> {
@@ -62,9 +66,12 @@ impl Context<'_> {
         own.is_empty()
             || enabled.any(|name| {
                 name == "*"
-                    || own
-                        .iter()
-                        .any(|profile| profile == name || profile.to_string() == name)
+                    || own.iter().any(|profile| {
+                        profile
+                            .as_str()
+                            .map_or_else(|| profile.to_string(), str::to_owned)
+                            == name
+                    })
             })
     }
 
@@ -157,6 +164,7 @@ pub fn load_application(text: &str, source: &Source<'_>) -> Result<Application> 
         name,
         scope,
         relative_paths: RefCell::default(),
+        required_paths: RefCell::default(),
     };
     let mut application = application(&context)?;
     application.deployment.normalize()?;
@@ -174,6 +182,7 @@ pub fn load_application(text: &str, source: &Source<'_>) -> Result<Application> 
     Ok(Application {
         name: context.name,
         relative_paths: context.relative_paths.take(),
+        required_paths: context.required_paths.take(),
         warnings,
         ..application
     })

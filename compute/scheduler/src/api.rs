@@ -538,10 +538,16 @@ pub(crate) fn find_instance<'a>(workload: &'a Workload, target: &str) -> Result<
         .filter(is_target)
         .min_by_key(|instance| !instance.ready);
     instance.ok_or_else(|| {
-        refusal(Failure::new(
-            NOT_FOUND,
-            format!("{} {} has no such running instance", workload.kind, workload.name),
-        ))
+        refusal(
+            Failure::new(
+                NOT_FOUND,
+                format!("{} {} has no such running instance", workload.kind, workload.name),
+            )
+            .next(format!(
+                "run `stead {0} show {1}`; if it is stopped, run `stead {0} start {1}`",
+                workload.kind, workload.name
+            )),
+        )
     })
 }
 

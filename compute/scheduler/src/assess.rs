@@ -23,6 +23,8 @@ const RISKS_PATH: &str = "/api/v1/compute/risks";
 pub struct Assessment {
     /// Why the app would be refused.
     pub refusal: Option<String>,
+    /// Whether the caller may upload an import.
+    pub may_import: bool,
     /// The nodes that run apps.
     pub nodes: usize,
     /// The services that fit on only one of several nodes, each with the reason.
@@ -45,6 +47,8 @@ pub struct HostData {
     pub path: String,
     /// The node's name, unless it is the one that responded.
     pub other_node: Option<String>,
+    /// Whether the current revision mounts it.
+    pub is_mounted: bool,
     /// Whether a container may be writing to it.
     pub in_use: bool,
 }
@@ -231,10 +235,16 @@ impl Scheduler {
             let node = members
                 .iter()
                 .find(|node| node.id == home.node && node.id != self.node());
-            host_data.extend(home.paths.into_iter().map(|path| HostData {
-                in_use: in_use.contains(&path),
-                other_node: node.map(|node| node.name().to_owned()),
-                path,
+            host_data.extend(home.paths.into_iter().map(|path| {
+                HostData {
+                    in_use: in_use.contains(&path),
+                    is_mounted: workload
+                        .iter()
+                        .flat_map(|one| one.services())
+                        .any(|(_, service)| service.needs.paths.contains(&path)),
+                    other_node: node.map(|node| node.name().to_owned()),
+                    path,
+                }
             }));
         }
         Ok(Assessment {
@@ -244,6 +254,7 @@ impl Scheduler {
                 .err()
                 .map(|failure| failure.message),
             single_node: single_node(spec, &nodes),
+            may_import: require_administrator(caller, "").is_ok(),
             nodes: nodes.len(),
             volumes: self
                 .host

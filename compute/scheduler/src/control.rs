@@ -117,7 +117,7 @@ impl Scheduler {
                     // A service that was deployed without replicas starts only if it is named.
                     (_, 0) => data
                         .stopped
-                        .get(&stopped_key(workload, &service))
+                        .get(&stopped_key(workload.status.current, &service))
                         .copied()
                         .unwrap_or(u32::from(!services.is_empty())),
                     (_, replicas) => replicas,

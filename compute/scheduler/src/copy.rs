@@ -1,6 +1,6 @@
 //! The archives of `stead app cp`. Both functions stay below a root directory that a container may be changing.
 
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatxAttributes, StatxFlags};
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, fchown};
@@ -72,6 +72,12 @@ fn refuse_kernel_files(file: File) -> io::Result<File> {
     }
 }
 
+/// Replacing a mount point from outside its container would detach the mount.
+fn is_mount_point(path: &Path) -> bool {
+    let status = rustix::fs::statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty());
+    status.is_ok_and(|status| status.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
 /// Replaces a file once all of its content has arrived. A file that is a mount point is overwritten.
 fn write_file(
     entry: &mut tar::Entry<'_, impl Read>,
@@ -79,26 +85,26 @@ fn write_file(
     path: &Path,
     owner: Option<(u32, u32)>,
 ) -> io::Result<()> {
-    let (mut file, size) = (tempfile::NamedTempFile::new_in(directory)?, entry.size());
-    if io::copy(entry, &mut file)? != size {
-        return Err(io::ErrorKind::UnexpectedEof.into());
+    let (size, mode, modified) = (entry.size(), entry.header().mode()?, entry.header().mtime()?);
+    let mut receive = |file: &mut File| match io::copy(entry, file)? == size {
+        true => file.rewind(),
+        false => Err(io::ErrorKind::UnexpectedEof.into()),
+    };
+    if is_mount_point(path) {
+        let mut content = tempfile::tempfile()?;
+        receive(&mut content)?;
+        let flags = OFlags::WRONLY | OFlags::TRUNC | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let mut mounted = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+        return io::copy(&mut content, &mut mounted).and_then(|_| mounted.sync_all());
     }
+    let mut file = tempfile::NamedTempFile::new_in(directory)?;
+    receive(file.as_file_mut())?;
     owner.map_or(Ok(()), |(uid, gid)| fchown(file.as_file(), Some(uid), Some(gid)))?;
     file.as_file()
-        .set_permissions(Permissions::from_mode(entry.header().mode()? & 0o777))?;
-    file.as_file().set_modified(
-        std::time::UNIX_EPOCH + std::time::Duration::from_secs(entry.header().mtime()?.min(1 << 40)),
-    )?;
-    match file.persist(path) {
-        Err(mut failure) if failure.error.kind() == io::ErrorKind::ResourceBusy => {
-            let flags =
-                OFlags::WRONLY | OFlags::TRUNC | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-            let mut mounted = File::from(rustix::fs::open(path, flags, Mode::empty())?);
-            failure.file.rewind()?;
-            io::copy(&mut failure.file, &mut mounted).and_then(|_| mounted.sync_all())
-        }
-        result => result.map_err(|failure| failure.error)?.sync_all(),
-    }
+        .set_permissions(Permissions::from_mode(mode & 0o777))?;
+    file.as_file()
+        .set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(modified.min(1 << 40)))?;
+    file.persist(path).map_err(|failure| failure.error)?.sync_all()
 }
 
 fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, root: &Path, path: &Path) -> io::Result<()> {
@@ -111,6 +117,9 @@ fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, root: &Path, path: &Path)
         .then(|| (metadata.uid(), metadata.gid()));
     match entry.header().entry_type() {
         EntryType::Regular => write_file(entry, &directory, &target, owner)?,
+        EntryType::Symlink if is_mount_point(&target) => {
+            return Err(io::Error::other("a link cannot replace a mount"));
+        }
         EntryType::Symlink => {
             stead_engine::ignore_missing(fs::remove_file(&target))?;
             std::os::unix::fs::symlink(entry.link_name()?.unwrap_or_default(), &target)?;

@@ -12,6 +12,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_cli::output::size;
 use stead_engine::programs::{self, command, run};
 use stead_log::Draft;
 use stead_module::auth::{BodyError, Caller};
@@ -42,12 +43,17 @@ pub struct Upload {
 }
 
 fn check_space(directory: &Path, bytes: u64) -> io::Result<()> {
-    match stead_runtime::free_bytes(directory)? >= bytes.saturating_add(RESERVE_BYTES) {
+    let (free, needed) = (
+        stead_runtime::free_bytes(directory)?,
+        bytes.saturating_add(RESERVE_BYTES),
+    );
+    match free >= needed {
         true => Ok(()),
-        false => Err(io::Error::new(
-            io::ErrorKind::StorageFull,
-            "the node needs free space for two copies of the files, and 512 MiB more",
-        )),
+        false => Err(io::Error::other(format!(
+            "the node has {} free, but needs {}",
+            size(free),
+            size(needed)
+        ))),
     }
 }
 

@@ -198,7 +198,7 @@ impl Resource for Workloads {
             let deployment = deployed(view, &workload)?.2;
             let mut item = Item::defined(
                 workload.name.clone(),
-                &declared(&workload.name, deployment.clone()),
+                declared(&workload.name, deployment.clone()),
             );
             item.manages = volumes(&deployment.spec)
                 .filter(|mount| !mount.external)

@@ -4,14 +4,14 @@
 
 use crate::rpc::Warning;
 use crate::service::{Snapshot, check_not_removing};
-use crate::state::{RestoreRequested, Restored, Rolled, SUBJECT, UpdateBegun, key};
+use crate::state::{RestoreRequested, Restored, Rolled, SUBJECT, Scaled, UpdateBegun, key, stopped_key};
 use crate::{NOT_FOUND, Scheduler};
 use std::collections::BTreeSet;
 use stead_module::auth::Caller;
 use stead_module::state::StateError;
 use stead_module::{Failure, codes};
 use stead_volumes::{ROLLBACK_SNAPSHOT_PREFIX, Volumes};
-use stead_workload::{AppData, DataSnapshot, Kind, Revision, Workload};
+use stead_workload::{AppData, DataSnapshot, Kind, Phase, Revision, VolumeOrigin, Workload};
 
 /// A busy volume can write a checkpoint between the preparation of an append and its commit.
 const MAX_ATTEMPTS: usize = 10;
@@ -48,6 +48,26 @@ pub fn check_data(data: &AppData, workload: &Workload, revision: &Revision) -> R
             "run `stead app rollback {name} --with-data`, or `--keep-data` if the data is intact"
         ))),
     }
+}
+
+/// Refuses a revision that would replace imported data with its old copy on the host.
+fn check_imports(workload: &Workload, revision: &Revision) -> Result<(), Failure> {
+    let mut volumes = workload.services().filter_map(|(name, new)| {
+        let old = revision.services.get(name).filter(|old| old.pinned)?;
+        new.volumes
+            .difference(&old.volumes)
+            .find(|volume| VolumeOrigin::Directory.matches(&workload.name, volume))
+    });
+    volumes.next().map_or(Ok(()), |volume| {
+        Err(Failure::new(
+            codes::CONFLICT,
+            format!(
+                "revision {} uses a host path, whose current data is in volume {volume}",
+                revision.number
+            ),
+        )
+        .next("install the earlier Compose file, or add --keep-data to use the old copy on the host"))
+    })
 }
 
 /// The revision for a rollback, and its snapshot if the data is restored.
@@ -116,7 +136,10 @@ impl Scheduler {
                 self.host
                     .require::<Volumes>()?
                     .require_snapshot(volume, &snapshot.name)
-                    .await?;
+                    .await
+                    .map_err(|failure| {
+                        failure.next("the snapshot or its volume was deleted; use --keep-data")
+                    })?;
             }
         }
         let change = self.change(caller, Kind::App, name, |state, workload, transaction| {
@@ -125,7 +148,7 @@ impl Scheduler {
             let (revision, snapshot) = target(workload, &data, to, mode)?;
             state.check_claims(Kind::App, name, revision)?;
             if mode == Data::CurrentIfSafe {
-                check_data(&data, workload, revision)?;
+                check_data(&data, workload, revision).and(check_imports(workload, revision))?;
             }
             transaction.append(
                 SUBJECT,
@@ -134,6 +157,27 @@ impl Scheduler {
                     revision: revision.number,
                 },
             )?;
+            // A revision that was stopped for its update runs again.
+            for (service, _) in revision
+                .services
+                .iter()
+                .filter(|(_, service)| service.replicas == 0)
+            {
+                if let Some(&replicas) = data
+                    .stopped
+                    .get(&stopped_key(revision.number, service))
+                    .filter(|_| workload.status.phase != Phase::Stopped)
+                {
+                    transaction.append(
+                        SUBJECT,
+                        &Scaled {
+                            key: key.clone(),
+                            service: service.clone(),
+                            replicas,
+                        },
+                    )?;
+                }
+            }
             if let Some(snapshot) = snapshot {
                 let replaced = if data.restore.is_some() {
                     data.replaced

@@ -120,8 +120,8 @@ fn change(
 }
 
 /// The key of [`AppData::stopped`].
-pub fn stopped_key(workload: &Workload, service: &str) -> String {
-    format!("{}/{service}", workload.status.current)
+pub fn stopped_key(revision: u32, service: &str) -> String {
+    format!("{revision}/{service}")
 }
 
 /// Removes the payloads of all revisions but `kept`.
@@ -234,8 +234,11 @@ pub fn schema() -> Schema {
         .on::<Stopping>(|tables, event| {
             change(tables, &event.data.key, |workload, data| {
                 let service = workload.services().find(|(name, _)| **name == event.data.service);
-                data.stopped
-                    .extend(service.map(|(name, service)| (stopped_key(workload, name), service.replicas)));
+                data.stopped.extend(
+                    service.map(|(name, service)| {
+                        (stopped_key(workload.status.current, name), service.replicas)
+                    }),
+                );
             })
         })
         .on::<UpdateBegun>(|tables, event| {

@@ -32,6 +32,12 @@ pub struct Selection {
     keep: Vec<PathBuf>,
 }
 
+impl Selection {
+    pub fn is_empty(&self) -> bool {
+        self.import.is_empty() && self.keep.is_empty()
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Action {
@@ -39,7 +45,7 @@ enum Action {
     Embed,
     /// Its volume exists.
     Keep,
-    /// The source is missing, so the volume starts empty.
+    /// The source is missing, so the app gets an empty directory.
     Create,
     /// The revision has the volume's initial content.
     Seed,
@@ -65,20 +71,24 @@ impl fmt::Display for Import {
             size(self.bytes),
         );
         match self.action {
-            Action::Embed => write!(formatter, "{path}: stored with the app ({bytes})"),
+            Action::Embed => write!(formatter, "{path}: is stored with the app ({bytes})"),
             Action::Keep if self.seed.is_some() => write!(
                 formatter,
-                "{path}: already in volume {volume}; edits apply unless the app has changed its copy"
+                "{path}: already in volume {volume}; edits apply unless the app has changed the same files"
             ),
             Action::Keep => write!(
                 formatter,
                 "{path}: already in volume {volume}, and not copied again"
             ),
+            Action::Create if self.volume.is_none() => write!(
+                formatter,
+                "{path}: does not exist, so the app gets an empty directory"
+            ),
             Action::Create => write!(
                 formatter,
                 "{path}: does not exist, so volume {volume} starts empty"
             ),
-            Action::Seed | Action::Upload => write!(formatter, "{path}: copied to volume {volume} ({bytes})"),
+            Action::Seed | Action::Upload => write!(formatter, "{path}: goes into volume {volume} ({bytes})"),
         }
     }
 }
@@ -230,6 +240,16 @@ impl Planner<'_> {
         let label = label(&path, self.directory);
         let own = VolumeOrigin::Directory.name(self.app, &label);
         if self.cluster.volumes.contains(&own) {
+            let mut host_data = self.cluster.host_data.iter();
+            if host_data.any(|data| data.is_mounted && Path::new(&data.path).starts_with(&path)) {
+                return Err(conflict(
+                    format!(
+                        "the app uses {} again, and volume {own} has an earlier import of it",
+                        path.display()
+                    ),
+                    "copy out what you need from that volume, and delete it",
+                ));
+            }
             // The source is no longer needed, so it may be large or unreadable.
             let listing = Listing::read(&path, true).await.ok().flatten();
             let seed = self
@@ -249,7 +269,7 @@ impl Planner<'_> {
             self.check_source(&path, &label)?;
         }
         let listing = Listing::read(&path, false).await?;
-        let seed = self.seed(&path, listing.as_ref(), mounts.len()).await?;
+        let mut seed = self.seed(&path, listing.as_ref(), mounts.len()).await?;
         let copies = format!(
             "{}{}-",
             VolumeOrigin::Copy.prefix(self.app),
@@ -263,7 +283,11 @@ impl Planner<'_> {
                 .find(|volume| volume.starts_with(&copies))
             {
                 Some(copy) => (Some(copy.clone()), Action::Keep),
-                None => (Some(own), Action::Create),
+                None if is_writable => (Some(own), Action::Create),
+                None => {
+                    seed = Some(pack::empty_seed()?);
+                    (None, Action::Create)
+                }
             },
             (_, Some(_)) if is_writable => (Some(own), Action::Seed),
             (_, Some(_)) => (None, Action::Embed),
@@ -315,6 +339,12 @@ fn sources<'a>(
     let existing = |path: &Path| {
         imported_ancestor(&application.name, path, directory, cluster).map(|(path, _)| path.to_owned())
     };
+    if let Some(path) = kept.iter().find(|path| existing(path).is_some()) {
+        return Err(conflict(
+            format!("{} is already imported", path.display()),
+            "copy its data out with `stead app cp`, and delete its volume",
+        ));
+    }
     let is_selected = |mount: &&Mount| {
         let path = Path::new(&mount.source);
         let is_own = application.relative_paths.contains(&mount.source)
@@ -368,7 +398,19 @@ pub async fn plan(
         };
         for (path, mounts) in sources(application, directory, selection, cluster)? {
             let members = Vec::from_iter(mounts.iter().map(|mount| mount.source.clone()));
-            imports.push((planner.import(path, &mounts).await?, members));
+            let import = planner.import(path, &mounts).await?;
+            let is_missing =
+                |path: &&String| application.required_paths.contains(*path) && !Path::new(path).exists();
+            if let Some(path) = members
+                .iter()
+                .find(is_missing)
+                .filter(|_| import.action != Action::Keep)
+            {
+                return Err(stead_scheduler::invalid(format!(
+                    "{path} does not exist, and create_host_path is false"
+                )));
+            }
+            imports.push((import, members));
         }
     }
     let deployment = &mut application.deployment;

@@ -2,7 +2,7 @@
 
 use super::catalogue;
 use super::import::{self, Import, Selection};
-use super::load::{FileOptions, load, warn};
+use super::load::{FileOptions, STRICT, load, warn};
 use clap::Args;
 use http::Method;
 use serde::Serialize;
@@ -235,6 +235,25 @@ async fn plan(
     };
     let before = check(application).await?.unwrap_or_default();
     let imports = import::plan(application, project, &before).await?;
+    if let Some(import) = imports
+        .iter()
+        .find(|import| import.needs_upload() && remote.is_some() && !before.may_import)
+    {
+        return Err(Failure::new(
+            codes::ACCESS_DENIED,
+            format!("a large import needs an administrator: {import}"),
+        )
+        .next("ask an administrator"));
+    }
+    let services = &application.deployment.spec.services;
+    let is_dropped = |volume: &&String| {
+        VolumeOrigin::Directory.matches(&application.name, volume)
+            && !services.values().any(|one| one.service.volumes.contains(*volume))
+    };
+    let dropped = before.mounted.iter().filter(is_dropped);
+    application
+        .warnings
+        .extend(dropped.map(|volume| format!("volume {volume} is no longer mounted; it keeps its data")));
     Ok((imports, check(application).await?))
 }
 
@@ -270,12 +289,7 @@ pub async fn preview(
             let Assessment {
                 refusal, single_node, ..
             } = assessment.unwrap_or_default();
-            let refusal = refusal.or(warn(
-                &preview.warnings[..usize::from(strict).min(preview.warnings.len())],
-                true,
-            )
-            .err()
-            .map(|failure| failure.message));
+            let refusal = refusal.or((strict && !preview.warnings.is_empty()).then(|| STRICT.to_owned()));
             preview.accepted = refusal.is_none();
             preview.reasons = refusal
                 .into_iter()
@@ -295,8 +309,8 @@ pub async fn submit(
     project: Option<(&Path, &Selection)>,
     strict: bool,
 ) -> Result<WorkloadInfo, Failure> {
-    warn(&application.warnings, strict)?;
     let (imports, assessment) = plan(Some(remote), &mut application, project).await?;
+    warn(&application.warnings, strict)?;
     let (assessment, name) = (assessment.unwrap_or_default(), application.name.clone());
     warn(
         &[immovable(&application.deployment.spec), assessment.single_node].concat(),
@@ -343,6 +357,12 @@ pub async fn submit(
 impl Install {
     pub async fn run(mut self, global: &Global) -> Result<u8, Failure> {
         if self.choices.select_template(&self.source, &self.options)? {
+            if self.options.selects_variables() || !self.selection.is_empty() {
+                return Err(Failure::usage(
+                    "--env-file, --profile, --import and --keep apply only to a directory",
+                )
+                .next("use --set"));
+            }
             let settings = catalogue::Settings {
                 name: self.options.name,
                 dry_run: self.dry_run,
@@ -459,7 +479,7 @@ impl Up {
         build(global, &mut application, &|line| output::aside(line)).await?;
         // Like Docker, create missing directories, but only within the project.
         let writable = binds(&application)
-            .filter(|(_, mount)| !mount.read_only)
+            .filter(|(_, mount)| !mount.read_only && !application.required_paths.contains(&mount.source))
             .map(|(_, mount)| Path::new(&mount.source));
         for path in writable.filter(|path| path.starts_with(&directory) && !path.exists()) {
             std::fs::create_dir_all(path).map_err(|error| Failure::io(path.display(), &error))?;

@@ -6,6 +6,8 @@ use stead_cli::read_text;
 use stead_compose::{Application, MAX_FILE_BYTES, Source};
 use stead_module::{Failure, codes};
 
+pub const STRICT: &str = "--strict allows no warnings";
+
 #[derive(Args)]
 pub struct FileOptions {
     /// The Compose file; repeat it to add overrides [default: compose.yaml and compose.override.yaml]
@@ -23,6 +25,12 @@ pub struct FileOptions {
     /// Also deploy the services of this profile; can be repeated
     #[arg(long)]
     profile: Vec<String>,
+}
+
+impl FileOptions {
+    pub fn selects_variables(&self) -> bool {
+        !self.env_file.is_empty() || !self.profile.is_empty()
+    }
 }
 
 /// Returns the project with its directory. Files are looked up in `base`.
@@ -99,12 +107,8 @@ pub fn warn(warnings: &[String], strict: bool) -> Result<(), Failure> {
     warnings
         .iter()
         .for_each(|warning| stead_cli::output::aside(format_args!("warning: {warning}")));
-    match warnings.first().filter(|_| strict) {
-        Some(first) => Err(Failure::new(
-            codes::INVALID,
-            format!("--strict allows no warnings, such as: {first}"),
-        )
-        .next("correct the file; nothing was changed")),
-        None => Ok(()),
+    match strict && !warnings.is_empty() {
+        true => Err(Failure::new(codes::INVALID, STRICT).next("correct the file; nothing was changed")),
+        false => Ok(()),
     }
 }

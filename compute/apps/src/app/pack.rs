@@ -160,6 +160,23 @@ pub async fn seed(path: &Path) -> Result<Seed, Failure> {
     Ok(seed)
 }
 
+/// A seed with an empty directory.
+pub fn empty_seed() -> Result<Seed, Failure> {
+    let (mut header, mut seed) = (tar::Header::new_gnu(), Seed::default());
+    header.set_entry_type(tar::EntryType::Directory);
+    header.set_mode(0o755);
+    header.set_size(0);
+    header.set_uid(0);
+    header.set_gid(0);
+    let mut archive = tar::Builder::new(flate2::write::GzEncoder::new(Vec::new(), Default::default()));
+    let packed = archive
+        .append_data(&mut header, "empty", io::empty())
+        .and_then(|()| archive.into_inner()?.finish());
+    seed.archive =
+        BASE64_STANDARD.encode(packed.map_err(|error| Failure::io("cannot pack a directory", &error))?);
+    Ok(seed)
+}
+
 pub async fn upload(remote: &Remote<'_>, url: Url, path: &Path) -> Result<(), Failure> {
     let before = Listing::read(path, false).await?;
     let mut command = tar(

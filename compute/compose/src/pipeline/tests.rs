@@ -195,7 +195,7 @@ fn string_operations_agree_with_bash() {
         )
         .unwrap();
         assert_eq!(
-            all[0].pipeline.steps[0].name[1..].as_bytes(),
+            &all[0].pipeline.steps[0].name.as_bytes()[1..],
             bash.unwrap().stdout,
             "{text}"
         );

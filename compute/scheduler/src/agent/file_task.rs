@@ -18,8 +18,8 @@ use tokio::process::Command;
 
 #[derive(Serialize, Deserialize)]
 pub enum FileTask {
-    /// Applies the seed on standard input.
-    Refresh { root: PathBuf, log: PathBuf },
+    /// Applies the seed on standard input, and prints the name of a file that prevents it.
+    Refresh { root: PathBuf },
     /// Mounts a path while it is open, so that a container cannot replace it with a link before the runtime uses it.
     Bind {
         root: PathBuf,
@@ -66,21 +66,22 @@ impl FileTask {
         output(&mut self.command()?, "").await.map(drop)
     }
 
-    /// Applies a changed seed to a mounted file system.
-    pub async fn refresh(root: PathBuf, seed: &Seed, log: PathBuf) -> io::Result<()> {
-        output(
-            &mut Self::Refresh { root, log }.command()?,
+    /// See [`seeds::refresh`].
+    pub async fn refresh(root: PathBuf, seed: &Seed) -> io::Result<Option<String>> {
+        let printed = output(
+            &mut Self::Refresh { root }.command()?,
             &serde_json::to_string(seed)?,
         )
-        .await
-        .map(drop)
+        .await?;
+        Ok(serde_json::from_str(&printed)?)
     }
 
     /// Performs the task of a [command](Self::command) in this process.
     pub async fn perform(text: &str) -> io::Result<()> {
         match serde_json::from_str(text)? {
-            Self::Refresh { root, log } => {
-                seeds::refresh(&root, &serde_json::from_reader(io::stdin().lock())?, &log)
+            Self::Refresh { root } => {
+                let conflict = seeds::refresh(&root, &serde_json::from_reader(io::stdin().lock())?)?;
+                Ok(serde_json::to_writer(io::stdout(), &conflict)?)
             }
             Self::Bind { root, subpath, point } => {
                 let source = open_inside(&root, &subpath)?;

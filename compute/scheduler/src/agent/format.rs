@@ -29,8 +29,6 @@ pub struct Content {
     /// Whether the image's files are copied. A directory of the project hides them, as a bind mount does.
     pub copies_image: bool,
     pub seed: Option<Seed>,
-    /// The directory of the instance's log.
-    pub log: PathBuf,
 }
 
 /// A file system that Stead did not create is used whole.

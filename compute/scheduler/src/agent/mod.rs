@@ -56,6 +56,8 @@ pub struct Agent {
     one_offs: operations::OneOffs,
     /// The last measurement of each mounted volume, by lease.
     space: Mutex<BTreeMap<String, operations::VolumeSpace>>,
+    /// By lease, why the edits of a project were not applied to the volume.
+    conflicts: Mutex<BTreeMap<String, Option<String>>>,
     pub suspension: suspend::Suspension,
 }
 
@@ -83,6 +85,7 @@ impl Agent {
             sessions: Default::default(),
             one_offs: Default::default(),
             space: Mutex::default(),
+            conflicts: Mutex::default(),
             suspension: Default::default(),
         });
         let this = agent.clone();
@@ -178,6 +181,7 @@ impl Agent {
                 .into_iter()
                 .map(|text| Warning { workload: None, text })
                 .chain(self.full_volumes())
+                .chain(self.seed_conflicts())
                 .collect(),
         }
     }

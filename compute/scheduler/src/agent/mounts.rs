@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use stead_engine::list;
 use stead_engine::programs::run;
 use stead_runtime::blocking;
+use stead_volumes::Volumes;
 use stead_workload::{Mount, MountKind, Task, VolumeOrigin};
 
 /// In a lease's directory, the mount points of paths inside its volume.
@@ -73,11 +74,25 @@ impl Supervisor {
             self.agent.lease(workload, instance, &mount.source),
             options.subpaths.get(&mount.target),
         );
+        // An empty volume would pass for the import.
+        if has_origin(VolumeOrigin::Copy)
+            && !self
+                .agent
+                .host()
+                .require::<Volumes>()?
+                .exists(&mount.source)
+                .await?
+        {
+            return Err(io::Error::other(format!(
+                "the files for {} are missing; run `stead app install`",
+                mount.target
+            ))
+            .into());
+        }
         let content = Content {
             rootfs: self.container.rootfs(),
             copies_image: subpath.is_none() && !has_origin(VolumeOrigin::Directory),
             seed: options.seeds.get(&mount.target).cloned(),
-            log: self.agent.log_directory(assignment),
         };
         let data = self
             .agent

@@ -92,7 +92,10 @@ impl VolumeSpace {
 
 /// The one-off instances on this node. Those that wait for their command have a value.
 #[derive(Default)]
-pub struct OneOffs(Mutex<HashMap<String, Option<(Prepared, oneshot::Sender<i32>)>>>);
+pub struct OneOffs(Mutex<HashMap<String, Option<Waiting>>>);
+
+/// An instance, and the receiver of its exit code.
+type Waiting = (Prepared, oneshot::Sender<i32>);
 
 impl Supervisor {
     /// Prepares the instance, and returns the exit code of the command that a session runs in it.

@@ -1,21 +1,23 @@
 //! Applies the small files of a project to a volume.
 //!
-//! A changed seed replaces the volume's content only while that still equals the previous seed, as dpkg treats
-//! configuration files. Whatever an app has written therefore stays.
+//! A changed seed replaces the volume's content while that still equals the previous seed, as dpkg treats configuration
+//! files. Otherwise, its new and changed files are copied if the app has touched none of them. Whatever an app has
+//! written therefore stays.
 
 use super::format::{DATA, STATE, only_entry};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use rustix::fs::{CWD, Mode, OFlags, RenameFlags, renameat_with};
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use stead_engine::{archive, ignore_missing, list, logs};
+use stead_engine::{archive, ignore_missing, list};
 use stead_workload::Seed;
 
-/// A seed that expands to more is refused, and larger content cannot equal one.
+/// A seed that expands to more is refused.
 const MAX_BYTES: u64 = 16 << 20;
-/// Holds the digests of the last seed and of the content that it produced.
 const RECORD: &str = "seed";
 
 /// Unpacks a seed into a new directory, and returns its file or directory.
@@ -35,82 +37,161 @@ pub fn unpack(seed: &Seed, directory: &Path) -> io::Result<PathBuf> {
     }
 }
 
-/// Covers names, links and content. Apps often change owners and times when they start.
-fn digest(content: &Path) -> io::Result<String> {
-    let (mut hash, mut budget) = (Sha256::new(), MAX_BYTES);
-    for entry in walkdir::WalkDir::new(content)
-        .follow_root_links(false)
-        .sort_by_file_name()
-    {
-        let (entry, mut bytes) = (entry?, Vec::new());
-        if entry.file_type().is_file() {
+/// The last seed, and the [fingerprints](fingerprint) of its entries by their paths.
+#[derive(Serialize, Deserialize)]
+struct Record {
+    seed: String,
+    entries: Entries,
+}
+
+type Entries = BTreeMap<String, String>;
+
+/// Describes a link or a file's content, but not owners and times, which apps often change when they start. It is empty
+/// for a directory, an empty file or a missing one.
+fn fingerprint(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    match path.symlink_metadata() {
+        Ok(own) if own.is_symlink() => return Ok(format!("link {:?}", fs::read_link(path)?)),
+        Ok(own) if own.is_file() => {
             let file = rustix::fs::open(
-                entry.path(),
+                path,
                 OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC,
                 Mode::empty(),
             )?;
-            File::from(file).take(budget).read_to_end(&mut bytes)?;
-        } else if entry.file_type().is_symlink() {
-            bytes = fs::read_link(entry.path())?.into_os_string().into_encoded_bytes();
+            File::from(file).take(MAX_BYTES).read_to_end(&mut bytes)?;
         }
-        let name = entry.path().strip_prefix(content).unwrap_or(entry.path());
-        hash.update(format!(
-            "{name:?} {} {} ",
-            entry.file_type().is_dir(),
-            bytes.len()
-        ));
-        hash.update(&bytes);
-        // Each entry of a tar archive has a header of this size.
-        budget = budget.saturating_sub(bytes.len() as u64 + 512);
-        if budget == 0 {
-            return Ok(String::new());
-        }
+        _ => {}
     }
-    Ok(hex::encode(hash.finalize()))
+    Ok(if bytes.is_empty() {
+        String::new()
+    } else {
+        hex::encode(Sha256::digest(bytes))
+    })
 }
 
-fn record(root: &Path, seed: &Seed) -> io::Result<()> {
-    let text = format!(
-        "{} {}",
-        hex::encode(Sha256::digest(&seed.archive)),
-        digest(&root.join(DATA))?
-    );
-    fs::write(root.join(STATE).join(RECORD), text)
+/// Each path at or below `content`, parents first, with its name relative to that.
+fn walk(content: &Path) -> impl Iterator<Item = io::Result<(PathBuf, String)>> {
+    let entries = walkdir::WalkDir::new(content)
+        .follow_root_links(false)
+        .into_iter();
+    entries.map(move |entry| {
+        let path = entry?.into_path();
+        let name = path
+            .strip_prefix(content)
+            .unwrap_or(&path)
+            .as_os_str()
+            .as_encoded_bytes()
+            .escape_ascii()
+            .to_string();
+        Ok((path, name))
+    })
+}
+
+impl Record {
+    fn of(seed: &Seed, content: &Path) -> io::Result<Self> {
+        let entries =
+            walk(content).map(|entry| entry.and_then(|(path, name)| Ok((name, fingerprint(&path)?))));
+        Ok(Self {
+            seed: hex::encode(Sha256::digest(&seed.archive)),
+            entries: entries.collect::<io::Result<_>>()?,
+        })
+    }
+
+    fn get(&self, name: &str) -> &str {
+        self.entries.get(name).map_or("", String::as_str)
+    }
+
+    fn store(&self, root: &Path) -> io::Result<()> {
+        stead_module::files::write_private(&root.join(STATE).join(RECORD), &serde_json::to_vec(self)?)
+    }
+
+    /// Whether `content` has exactly the recorded files.
+    fn matches(&self, content: &Path) -> io::Result<bool> {
+        let mut count = 0;
+        for entry in walk(content) {
+            let (path, name) = entry?;
+            if self.entries.get(&name) != Some(&fingerprint(&path)?) {
+                return Ok(false);
+            }
+            count += 1;
+        }
+        Ok(count == self.entries.len())
+    }
+
+    /// Whether the app has changed an entry to something other than `wanted`, or keeps a journal beside it, as SQLite does.
+    fn conflicts(&self, data: &Path, relative: &Path, name: &str, wanted: &str) -> io::Result<bool> {
+        let Ok(parent) = archive::locate(data, relative.parent().unwrap_or(relative)) else {
+            return Ok(!self.get(name).is_empty());
+        };
+        let beside = |suffix: &str| {
+            let mut own = relative.file_name().unwrap_or_default().to_owned();
+            own.push(suffix);
+            fingerprint(&archive::proc_path(&parent).join(own))
+        };
+        Ok(![self.get(name), wanted].contains(&beside("")?.as_str())
+            || !beside("-wal")?.is_empty()
+            || !beside("-journal")?.is_empty())
+    }
 }
 
 /// Fills the root of a new file system.
 pub fn install(root: &Path, seed: &Seed) -> io::Result<()> {
     fs::rename(unpack(seed, &root.join(STATE).join("other"))?, root.join(DATA))?;
-    record(root, seed)
+    Record::of(seed, &root.join(DATA))?.store(root)
 }
 
-/// Applies a changed seed to a mounted file system. The content that it replaces stays until the next change.
-pub fn refresh(root: &Path, seed: &Seed, log: &Path) -> io::Result<()> {
-    let recorded = fs::read_to_string(root.join(STATE).join(RECORD)).unwrap_or_default();
-    let Some((_, content)) = recorded
-        .split_once(' ')
-        .filter(|(old, _)| *old != hex::encode(Sha256::digest(&seed.archive)))
-    else {
-        return Ok(());
-    };
-    let (current, new) = (
-        digest(&root.join(DATA))?,
-        unpack(seed, &root.join(STATE).join("other"))?,
-    );
-    let wanted = digest(&new)?;
-    // An emptied source directory means that its user has cleaned up after the import.
-    if new.is_dir() && list(&new).is_empty() {
-        return Ok(());
-    }
-    if current != content && current != wanted {
-        if wanted != content {
-            logs::Writer::open(log)?
-                .line("stead: files have changed in the project and in their volume; keeping the volume's");
+/// Copies the entries that differ between two seeds. If the app has changed one, it copies none and returns its name.
+fn merge(data: &Path, content: &Path, old: &Record, new: &Record) -> io::Result<Option<String>> {
+    let mut changes = tar::Builder::new(Vec::new());
+    changes.follow_symlinks(false);
+    for entry in walk(content).skip(1) {
+        let (path, name) = entry?;
+        let relative = path.strip_prefix(content).unwrap_or(&path);
+        if old.entries.get(&name) != new.entries.get(&name) {
+            if old.conflicts(data, relative, &name, new.get(&name))? {
+                return Ok(Some(relative.display().to_string()));
+            }
+            changes.append_path_with_name(&path, relative)?;
         }
-        return Ok(());
     }
+    crate::copy::unpack(&changes.into_inner()?[..], data, ".".as_ref()).map(|()| None)
+}
+
+/// Applies a changed seed to a mounted file system. If the app has made a conflicting change, it returns that file's name.
+pub fn refresh(root: &Path, seed: &Seed) -> io::Result<Option<String>> {
+    let old = fs::read(root.join(STATE).join(RECORD))
+        .ok()
+        .and_then(|bytes| serde_json::from_slice::<Record>(&bytes).ok());
+    if old
+        .as_ref()
+        .is_some_and(|old| old.seed == hex::encode(Sha256::digest(&seed.archive)))
+    {
+        return Ok(None);
+    }
+    let (data, content) = (root.join(DATA), unpack(seed, &root.join(STATE).join("other"))?);
+    let new = Record::of(seed, &content)?;
     let sync = || Ok::<_, io::Error>(rustix::fs::syncfs(File::open(root)?)?);
-    sync()?;
-    renameat_with(CWD, &new, CWD, root.join(DATA), RenameFlags::EXCHANGE)?;
-    record(root, seed).and_then(|()| sync())
+    // An emptied source directory means that its user has cleaned up after the import.
+    if content.is_dir() && list(&content).is_empty() {
+        return Ok(None);
+    }
+    // Without a record, the source was missing or large at first.
+    let is_untouched = old
+        .as_ref()
+        .map_or(Ok(data.is_dir() && list(&data).is_empty()), |old| {
+            old.matches(&data)
+        })?;
+    if is_untouched || new.matches(&data)? {
+        sync()?;
+        renameat_with(CWD, &content, CWD, &data, RenameFlags::EXCHANGE)?;
+    } else if old.as_ref().is_none_or(|old| old.entries != new.entries) {
+        let conflict = match old.filter(|_| content.is_dir() && data.is_dir()) {
+            Some(old) => merge(&data, &content, &old, &new)?,
+            None => Some(content.file_name().unwrap_or_default().display().to_string()),
+        };
+        if conflict.is_some() {
+            return Ok(conflict);
+        }
+    }
+    sync().and_then(|()| new.store(root)).map(|()| None)
 }

@@ -72,6 +72,14 @@ fn is_mounted(directory: &Path) -> bool {
     daemon(directory).is_some() && stead_engine::is_mount_point(&directory.join("mount"))
 }
 
+/// A warning for the workload that has a lease.
+fn warning(lease: &str, text: String) -> Warning {
+    let workload = lease
+        .split_once('@')
+        .and_then(|(_, id)| id.split('-').next()?.parse().ok());
+    Warning { workload, text }
+}
+
 /// Ends the daemon, and detaches both mounts without waiting for their writes.
 async fn disconnect(directory: &Path) -> io::Result<()> {
     daemon(directory).map(|pid| kill_process(pid, Signal::KILL));
@@ -259,9 +267,11 @@ impl Agent {
                     })?;
                 }
                 if let Some(seed) = &content.seed {
-                    FileTask::refresh(target.clone(), seed, content.log)
-                        .await
-                        .map_err(failed)?;
+                    let conflict = FileTask::refresh(target.clone(), seed).await.map_err(failed)?;
+                    let text = conflict.map(|name| {
+                        format!("volume {} keeps its files, because {name:.200} has changed both there and in the project; use `stead app cp`", mount.source)
+                    });
+                    this.conflicts.lock().insert(lease, text);
                 }
                 Ok(blocking(move || format::visible_path(target)).await)
             });
@@ -325,15 +335,25 @@ impl Agent {
     }
 
     pub fn full_volumes(&self) -> Vec<Warning> {
-        let warn = |(lease, space): (&String, &VolumeSpace)| {
-            (space.used_percent >= FULL_PERCENT).then(|| Warning {
-                workload: lease
-                    .split_once('@')
-                    .and_then(|(_, id)| id.split('-').next()?.parse().ok()),
-                text: format!("volume {} is {}% full", space.volume, space.used_percent),
-            })
-        };
-        self.space.lock().iter().filter_map(warn).collect()
+        let space = self.space.lock();
+        let full = space
+            .iter()
+            .filter(|(_, space)| space.used_percent >= FULL_PERCENT);
+        full.map(|(lease, space)| {
+            warning(
+                lease,
+                format!("volume {} is {}% full", space.volume, space.used_percent),
+            )
+        })
+        .collect()
+    }
+
+    pub(super) fn seed_conflicts(&self) -> Vec<Warning> {
+        self.conflicts
+            .lock()
+            .iter()
+            .filter_map(|(lease, text)| Some(warning(lease, text.clone()?)))
+            .collect()
     }
 
     pub(super) fn has_volumes(&self) -> bool {
@@ -386,6 +406,7 @@ impl Agent {
             disconnect(&directory).await?;
             fs::remove_dir_all(directory)?;
             self.space.lock().remove(&lease);
+            self.conflicts.lock().remove(&lease);
         }
         Ok(())
     }
