@@ -141,7 +141,15 @@ impl Workload {
 impl AppData {
     /// Whether the rollout must wait for a snapshot.
     pub fn needs_snapshot(&self, workload: &Workload) -> bool {
-        self.update.is_none()
+        // A rollout that began before every member was upgraded may already have changed the data.
+        let has_begun = workload.instances.iter().any(|instance| {
+            instance.revision == workload.status.current
+                && workload
+                    .service_of(instance)
+                    .is_some_and(|own| workload.changes(&instance.service, own))
+        });
+        !has_begun
+            && self.update.is_none()
             && self.restore.is_none()
             && workload.status.phase != Phase::Removing
             && workload

@@ -100,6 +100,16 @@ impl Scheduler {
                     },
                 )?;
             }
+            let remembered = |service: &str| {
+                data.stopped
+                    .get(&stopped_key(workload.status.current, service))
+                    .copied()
+            };
+            // A service that was deployed without replicas starts only if it is named, or if nothing else would.
+            let starts_any = !services.is_empty()
+                || selected
+                    .iter()
+                    .all(|(name, own)| own.replicas == 0 && remembered(name).is_none());
             for (service, Service { replicas, .. }) in selected {
                 let (key, service) = (key.clone(), service.clone());
                 let replicas = match (control, *replicas) {
@@ -114,12 +124,7 @@ impl Scheduler {
                         )?;
                         0
                     }
-                    // A service that was deployed without replicas starts only if it is named.
-                    (_, 0) => data
-                        .stopped
-                        .get(&stopped_key(workload.status.current, &service))
-                        .copied()
-                        .unwrap_or(u32::from(!services.is_empty())),
+                    (_, 0) => remembered(&service).unwrap_or(starts_any.into()),
                     (_, replicas) => replicas,
                 };
                 transaction.append(

@@ -175,6 +175,13 @@ impl Workloads {
             }
         }
         for options in deployment.options.values_mut() {
+            for network in std::mem::take(&mut options.networks) {
+                backup.note(format!("app/{copy} is not on the shared network {network}"));
+            }
+            for mount in options.buckets.values_mut().filter(|mount| !mount.read_only) {
+                mount.read_only = true;
+                backup.note(format!("app/{copy} mounts bucket {} read-only", mount.bucket));
+            }
             if let Some(bridge) = options.hardware.bridge.take() {
                 backup.note(format!(
                     "vm/{copy} is not on the bridge {bridge}, where it would duplicate an address"

@@ -262,7 +262,9 @@ pub fn schema() -> Schema {
             })
         })
         .on::<Deleted>(|tables, event| {
-            change(tables, &event.data.key, |workload, data| data.uninstall(workload))?;
+            if tables.get(&WORKLOADS, &event.data.key)?.is_some() {
+                change(tables, &event.data.key, |workload, data| data.uninstall(workload))?;
+            }
             prune(tables, &event.data.key, &[])?;
             tables.remove(&WORKLOADS, event.data.key)
         })
