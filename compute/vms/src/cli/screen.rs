@@ -4,15 +4,17 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
 use serde_json::json;
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use stead_cli::client::Url;
 use stead_cli::output::{self, report};
 use stead_module::Failure;
+use stead_module::net::listen::{ListenOptions, Listener, Peer, Runtime, serve_raw_tcp};
+use stead_runtime::{Clock, Tasks};
 use stead_scheduler::api::{SessionInput, SessionOutput, SessionRequest};
 use stead_scheduler::cli::Remote;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc::{self, Sender};
 
 /// The state of an established connection in `/proc/net/tcp`. A closed one no longer shows its owner.
 const ESTABLISHED: &str = "01";
@@ -61,14 +63,27 @@ fn is_own_user(uid: u32) -> bool {
         || (own.is_root() && std::env::var("SUDO_UID").is_ok_and(|sudo| sudo == uid.to_string()))
 }
 
-async fn accept(listener: &TcpListener) -> io::Result<TcpStream> {
-    loop {
-        let (stream, client) = listener.accept().await?;
-        if owner(client, listener.local_addr()?.port()).is_some_and(is_own_user) {
-            return stream.set_nodelay(true).map(|()| stream);
+/// Passes on the connections of the command's own user. Never returns.
+async fn listen(listener: Listener, port: u16, viewers: Sender<TcpStream>) {
+    let runtime = Runtime {
+        clock: Clock::system(),
+        tasks: Tasks::new(),
+        metrics: Default::default(),
+    };
+    let handler = move |stream, peer: Peer| {
+        let viewers = viewers.clone();
+        async move {
+            match peer
+                .remote
+                .and_then(|client| owner(client, port))
+                .is_some_and(is_own_user)
+            {
+                true => drop(viewers.send(stream).await),
+                false => output::aside("refused a connection that is not from your user"),
+            }
         }
-        output::aside("refused a connection that is not from your user");
-    }
+    };
+    serve_raw_tcp(listener, ListenOptions::new("screen"), runtime, handler).await;
 }
 
 /// Returns the session's id.
@@ -124,11 +139,11 @@ async fn relay(remote: &Remote<'_>, name: &str, viewer: TcpStream) -> Result<(),
 
 /// Serves one viewer at a time, until the process is interrupted.
 pub async fn offer(remote: &Remote<'_>, ScreenOptions { name, port }: &ScreenOptions) -> Result<(), Failure> {
-    let failed = |error| Failure::io("cannot listen on 127.0.0.1", &error);
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port.unwrap_or(0)))
+    let wanted = SocketAddr::from((Ipv4Addr::LOCALHOST, port.unwrap_or(0)));
+    let listener = Listener::bind(wanted)
         .await
-        .map_err(failed)?;
-    let address = listener.local_addr().map_err(failed)?;
+        .map_err(|error| Failure::io("cannot listen on 127.0.0.1", &error))?;
+    let address = listener.address().unwrap_or(wanted);
     // Reports a stopped machine or a missing right before a viewer connects.
     let session = session_url(remote, name, &open(remote, name).await?);
     remote
@@ -142,18 +157,23 @@ pub async fn offer(remote: &Remote<'_>, ScreenOptions { name, port }: &ScreenOpt
             address.port()
         ));
     });
-    let mut viewer = accept(&listener).await.map_err(failed)?;
-    loop {
-        let serve = async {
-            if let Err(failure) = relay(remote, name, viewer).await {
-                output::aside(format_args!("disconnected the viewer: {}", failure.message));
-            }
-            std::future::pending().await
-        };
-        // A new viewer replaces the previous one.
-        viewer = tokio::select! {
-            next = accept(&listener) => next.map_err(failed)?,
-            never = serve => never,
-        };
-    }
+    let (sender, mut viewers) = mpsc::channel(1);
+    let relay_all = async {
+        let mut next = viewers.recv().await;
+        while let Some(viewer) = next {
+            let serve = async {
+                if let Err(failure) = relay(remote, name, viewer).await {
+                    output::aside(format_args!("disconnected the viewer: {}", failure.message));
+                }
+                std::future::pending().await
+            };
+            // A new viewer replaces the previous one.
+            next = tokio::select! {
+                next = viewers.recv() => next,
+                never = serve => never,
+            };
+        }
+    };
+    tokio::join!(listen(listener, address.port(), sender), relay_all);
+    Ok(())
 }
