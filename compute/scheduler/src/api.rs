@@ -1,14 +1,18 @@
 //! The API routes that all kinds of workloads share. A role needs `TAG:Read` or `TAG:Write` on the workload's name.
 
-pub use crate::agent::sessions::{SessionInput, SessionOutput, SessionRequest};
+mod logs;
+mod sessions;
 
-use crate::agent::sessions::POLL_TIMEOUT;
-use crate::rpc::{ComputeExchange, ComputeLogs, ComputeOpen, Warning};
-use crate::service::{check_access, no_such_service};
+pub use crate::agent::sessions::{SessionInput, SessionOutput, SessionRequest};
+pub use logs::{WorkloadLine, WorkloadLogs};
+pub(crate) use sessions::{find_instance, owner};
+
+use crate::rpc::Warning;
 use crate::{NO_NODE, NOT_FOUND, Scheduler, Submission, invalid};
-use futures::future::join_all;
+use logs::{LogQuery, local_logs, logs};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use sessions::{exchange, open};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,36 +114,6 @@ pub(crate) struct NodeUsage {
     pub reserved_cpu_millis: u64,
     pub reserved_memory_bytes: u64,
     pub reserved_milliwatts: u64,
-}
-
-/// Log lines in the order of their nodes' clocks.
-#[derive(Serialize, Deserialize, JsonSchema)]
-pub struct WorkloadLogs {
-    /// The lines.
-    pub lines: Vec<WorkloadLine>,
-    /// Pass this to get the lines that follow.
-    pub cursor: String,
-    /// Nodes with instances whose logs are missing, because they are offline.
-    pub offline: Vec<String>,
-}
-
-/// A line of standard output or standard error.
-#[derive(Serialize, Deserialize, JsonSchema)]
-pub struct WorkloadLine {
-    /// Microseconds since the Unix epoch.
-    pub micros: i64,
-    /// `SERVICE.REPLICA`.
-    pub instance: String,
-    /// The text.
-    pub text: String,
-}
-
-#[derive(Deserialize, JsonSchema)]
-struct LogQuery {
-    /// A service, or one replica as `SERVICE.N`.
-    service: Option<String>,
-    /// From the previous response, or `start`. Without it, the response has the latest lines.
-    cursor: Option<String>,
 }
 
 /// Gives a failure its HTTP status.
@@ -432,176 +406,4 @@ async fn remove(
         .await
         .map(|()| StatusCode::ACCEPTED)
         .map_err(refusal)
-}
-
-async fn logs(
-    State(scope): State<Scope>,
-    Path(name): Name,
-    Query(query): Query<LogQuery>,
-) -> Reply<WorkloadLogs> {
-    read_logs(scope, name, query, false).await
-}
-
-async fn local_logs(
-    State(scope): State<Scope>,
-    Path(name): Name,
-    Query(query): Query<LogQuery>,
-) -> Reply<WorkloadLogs> {
-    read_logs(scope, name, query, true).await
-}
-
-async fn read_logs(scope: Scope, name: String, query: LogQuery, is_local: bool) -> Reply<WorkloadLogs> {
-    let (scheduler, workload) = (scope.scheduler()?, scope.workload(&name)?);
-    if let Some(service) = query.service.as_ref().filter(|wanted| {
-        !workload
-            .services()
-            .any(|(name, _)| wanted.starts_with(name.as_str()))
-    }) {
-        return Err(refusal(no_such_service(&workload, service)));
-    }
-    let parse = |pair: &str| {
-        pair.split_once('-')
-            .and_then(|(serial, offset)| serial.parse().ok().zip(offset.parse().ok()))
-    };
-    let offsets: Option<BTreeMap<u32, u64>> = query
-        .cursor
-        .map(|cursor| cursor.split('.').filter_map(parse).collect());
-    let (members, mut requests) = (scheduler.host.cluster().nodes().await, Vec::new());
-    for member in members.iter().filter(|member| {
-        if is_local {
-            member.node.0 == scheduler.node()
-        } else {
-            member.up != Some(false)
-        }
-    }) {
-        let request = ComputeLogs {
-            workload: workload.id,
-            service: query.service.clone(),
-            offsets: offsets.clone(),
-        };
-        requests.push(async {
-            (
-                &member.node.0,
-                scheduler.request(&member.node.0, request, TIMEOUT).await,
-            )
-        });
-    }
-    let (mut offsets, mut lines, mut online) = (offsets.unwrap_or_default(), Vec::new(), Vec::new());
-    for (node, excerpts) in join_all(requests).await {
-        online.extend(excerpts.is_ok().then_some(node));
-        for excerpt in excerpts.unwrap_or_default() {
-            offsets.insert(excerpt.serial, excerpt.next);
-            lines.extend(excerpt.lines.into_iter().map(|(micros, text)| WorkloadLine {
-                micros,
-                instance: excerpt.label.clone(),
-                text,
-            }));
-        }
-    }
-    lines.sort_by_key(|line| line.micros);
-    let is_missing = |node: &String| {
-        !online.contains(&node) && workload.instances.iter().any(|instance| instance.node == *node)
-    };
-    let offline = members
-        .iter()
-        .filter(|member| is_missing(&member.node.0))
-        .map(|member| member.label.clone())
-        .collect();
-    let cursor = offsets
-        .iter()
-        .fold("start".to_owned(), |cursor, (serial, offset)| {
-            format!("{cursor}.{serial}-{offset}")
-        });
-    Ok(Json(WorkloadLogs {
-        lines,
-        cursor,
-        offline,
-    }))
-}
-
-/// Binds a session to its caller and its workload.
-pub(crate) fn owner(caller: &Caller, workload: &Workload) -> Result<String, ApiError> {
-    check_access(caller, workload)?;
-    Ok(format!("{}/{}", workload.id, caller.identity.principal.0))
-}
-
-/// A running instance of a service, or the one with this label. An empty target selects any.
-pub(crate) fn find_instance<'a>(workload: &'a Workload, target: &str) -> Result<&'a Instance, ApiError> {
-    let is_target = |instance: &&Instance| {
-        let is_named = instance.label() == target
-            || (!instance.is_one_off() && ["", &instance.service].contains(&target));
-        instance.is_live() && !instance.stopping && is_named
-    };
-    let instance = workload
-        .instances
-        .iter()
-        .filter(is_target)
-        .min_by_key(|instance| !instance.ready);
-    instance.ok_or_else(|| {
-        refusal(
-            Failure::new(
-                NOT_FOUND,
-                format!("{} {} has no such running instance", workload.kind, workload.name),
-            )
-            .next(format!(
-                "run `stead {0} show {1}`; if it is stopped, run `stead {0} start {1}`",
-                workload.kind, workload.name
-            )),
-        )
-    })
-}
-
-async fn open(
-    State(scope): State<Scope>,
-    Extension(caller): Extension<Caller>,
-    Path(name): Name,
-    JsonBody(request): JsonBody<SessionRequest>,
-) -> Reply<String> {
-    let workload = scope.workload(&name)?;
-    let instance = find_instance(&workload, &request.target)?;
-    tracing::info!(
-        user = caller.identity.principal.0,
-        workload = name,
-        instance = instance.label(),
-        "opened a session"
-    );
-    let request = ComputeOpen {
-        owner: owner(&caller, &workload)?,
-        kind: scope.1,
-        instance: workload.instance_id(instance),
-        request,
-    };
-    Ok(Json(format!(
-        "{}.{}",
-        instance.node,
-        scope
-            .scheduler()?
-            .request(&instance.node, request, TIMEOUT)
-            .await?
-    )))
-}
-
-async fn exchange(
-    State(scope): State<Scope>,
-    Extension(caller): Extension<Caller>,
-    Path((name, session)): Path<(String, String)>,
-    JsonBody(input): JsonBody<SessionInput>,
-) -> Reply<SessionOutput> {
-    let (owner, (node, session)) = (
-        owner(&caller, &scope.workload(&name)?)?,
-        session
-            .split_once('.')
-            .ok_or_else(|| invalid("invalid session"))?,
-    );
-    let request = ComputeExchange {
-        owner,
-        session: session.to_owned(),
-        input,
-    };
-    Ok(Json(
-        scope
-            .scheduler()?
-            .request(node, request, TIMEOUT + POLL_TIMEOUT)
-            .await?,
-    ))
 }
