@@ -12,7 +12,7 @@ def test_the_document_is_valid_and_the_router_has_every_operation(nobody, local)
     sample = {"bucket": "no-such-bucket", "key": "k", "upload": "0" * 32, "number": "1", "id": "none", "position": "1"}
     sample |= {"access_key": "SDNOBODY", "code": "STEAD-0001", "node": "nobody", "name": "no-lock", "guide": "outage", "revision": "1"}
     sample |= {"project": "none", "job": "check", "kind": "db"}
-    sample |= dict.fromkeys(["snapshot", "table", "cid", "user", "group", "role", "tenant", "provider", "client", "session", "stream"], "none")
+    sample |= dict.fromkeys(["snapshot", "table", "cid", "user", "group", "role", "tenant", "provider", "client", "session", "stream", "volume"], "none")
     methods = {"get", "put", "post", "delete", "patch"}
     for path, item in document["paths"].items():
         url = re.sub(r"\{(\w+)\}", lambda found: sample[found[1]], path)

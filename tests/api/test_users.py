@@ -151,7 +151,7 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home, local):
     names = {"bucket": home, "key": "k", "*key": "k", "upload": upload, "number": "1", "id": "none",
              "position": str(position), "access_key": KEY[0], "code": "STEAD-0101", "node": "nobody", "revision": "1"}
     names |= {"name": "none", "project": "none", "job": "check", "kind": "db"}
-    names |= dict.fromkeys(["snapshot", "table", "cid", "user", "group", "role", "tenant", "provider", "session", "stream"], "none")
+    names |= dict.fromkeys(["snapshot", "table", "cid", "user", "group", "role", "tenant", "provider", "session", "stream", "volume"], "none")
     ana.post("/api/v1/databases/none", {})
     ana.post("/api/v1/databases/deleted", {})
     ana.ok("DELETE", "/api/v1/databases/deleted")

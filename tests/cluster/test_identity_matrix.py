@@ -114,6 +114,7 @@ def request_for(node, method, path):
     names |= {"access_key": node.ready["access_key"], "code": "STEAD-0101", "guide": "outage"}
     query = f"time=2020-01-01T00%3A00%3A00Z&bucket=box&key=key&path=box%2Fkey&stream=bucket%2Fbox&format=csv&user=box&action=s3%3AListBucket&resource=box&of=box%2Fkey&fencing_token={node.lock}"
     bodies = {
+        "builds": {"tag": "box:built", "context": f"sha256:{'0' * 64}", "dockerfile": "FROM scratch"},
         "copy": {"source_bucket": "box", "source_key": "key", "bucket": "box", "key": "copy"},
         "zip": {"bucket": "box", "keys": ["key"], "prefixes": []},
         "uploads/{upload}": {"parts": [[1, "x"]]},
@@ -138,6 +139,8 @@ def request_for(node, method, path):
         "ipfs/unpublish": {"bucket": "box", "prefix": ""},
         **dict.fromkeys(["undelete", "presign", "uploads"], place),
     }
+    if method == "PUT" and path.startswith("/api/v1/images/"):
+        query += f"&reference=box%40sha256%3A{'0' * 64}"
     body = bodies.get(path.removeprefix("/api/v1/"), {}) if method in ("POST", "PUT") else None
     return re.sub(r"\{(\w+)\}", lambda found: names.get(found[1], "box"), path) + "?" + query, body
 

@@ -71,7 +71,7 @@ extensible! {
 
 /// A workload's services with their options.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
-#[schemars(rename = "WorkloadDeployment")]
+#[schemars(rename = "WorkloadSpec")]
 #[non_exhaustive]
 pub struct Deployment {
     /// The services.

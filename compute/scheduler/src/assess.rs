@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use stead_cli::client::{Client, Url};
-use stead_module::Failure;
 use stead_module::api::{Access, ApiError, Endpoint, Json, Service, get};
 use stead_module::auth::Caller;
+use stead_module::{Failure, codes};
 use stead_volumes::Volumes;
 use stead_workload::{Deployment, Kind, Needs, Node, Phase, Revision, Spec, Usage, obstacle_to_move, place};
 
@@ -69,10 +69,10 @@ pub struct WorkloadRisk {
     pub reason: String,
 }
 
-/// Asks a node what the cluster cannot protect. A release without the route reports nothing.
-pub async fn workload_risks(client: &Client) -> Result<Vec<WorkloadRisk>, Failure> {
+/// Asks a node what the cluster cannot protect. `None` if the caller may not know, or if the node's release cannot tell.
+pub async fn workload_risks(client: &Client) -> Result<Option<Vec<WorkloadRisk>>, Failure> {
     match client.get(Url::new(RISKS_PATH)).await {
-        Err(failure) if failure.is(stead_module::codes::INVALID) => Ok(Vec::new()),
+        Err(failure) if failure.is(codes::INVALID) || failure.is(codes::ACCESS_DENIED) => Ok(None),
         result => result,
     }
 }

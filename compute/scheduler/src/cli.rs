@@ -39,7 +39,7 @@ pub(crate) enum Action {
     #[command(after_help = "Example:\n  stead compute nodes")]
     Nodes,
     /// Work on a mounted volume for the node
-    #[command(hide = true)]
+    #[command(hide = true, after_help = "Example:\n  stead compute file-task JSON")]
     FileTask { task: String },
 }
 

@@ -460,8 +460,13 @@ async fn can_lose(global: &Global) -> Result<u8, Failure> {
         return Ok(failure::OK);
     }
     output::line(format!("fault tolerance: {}", spare(&cluster)));
-    losses(&cluster.losses, &risks).print();
-    for risk in &risks {
+    losses(&cluster.losses, risks.as_deref().unwrap_or_default()).print();
+    if risks.is_none() {
+        output::aside(
+            "apps and virtual machines were not checked; that needs `compute:Read` and an upgraded node",
+        );
+    }
+    for risk in risks.iter().flatten() {
         let (workload, service, node) = (&risk.workload, &risk.service, &risk.node);
         output::line(match Vec::from_iter(risk.host_data.iter().cloned()).join(", ") {
             paths if paths.is_empty() => format!(

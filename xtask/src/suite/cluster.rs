@@ -200,6 +200,7 @@ mod tests {
         let all = catalog::steps().expect("the suite is there");
         let selection = Selection {
             only: vec!["cluster".to_owned()],
+            full: true,
             ..Selection::default()
         };
         let chosen = selection.plan(&all).expect("there are such steps").steps;
