@@ -162,7 +162,7 @@ def measure_pgbench(node: Node, directory: Path) -> None:
     clients = {}
     for name, app, mount in [("pgbench", "volume", "./data:/data"), ("peer pgbench", "disk", f"{directory}/host:/data")]:
         install(node, directory, app, {"image": "db:1", "user": "postgres", "volumes": [mount], "healthcheck": {"test": "psql -h 127.0.0.1 -c ''", "retries": 9}})
-        clients[name] = [f"{compute.POSTGRES}/bin/pgbench", "-U", "postgres", "-h", node.json("app", "show", app)["instances"][0]["address"]]
+        clients[name] = [f"{compute.POSTGRES}/bin/pgbench", "-U", "postgres", "-h", node.json("app", "show", app)["instances"][0]["address"], "postgres"]
         run(*clients[name], "-i", "-s", 10)
     for _ in range(ROUNDS):
         for name, client in clients.items():

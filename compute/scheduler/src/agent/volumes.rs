@@ -203,7 +203,8 @@ impl Agent {
         let (disk, target) = (directory.join("disk"), directory.join("mount"));
         disconnect(directory).await?;
         fs::write(&disk, "").and(fs::create_dir(&target))?;
-        let client = json!({ "driver": "nbd", "node-name": "disk", "server": { "type": "unix", "path": self.socket() }, "export": export, "reconnect-delay": u32::MAX, "discard": "unmap" });
+        // Each write is durable when it is acknowledged, so a flush would only add a round trip.
+        let client = json!({ "driver": "nbd", "node-name": "disk", "server": { "type": "unix", "path": self.socket() }, "export": export, "reconnect-delay": u32::MAX, "discard": "unmap", "cache": { "no-flush": true } });
         let file = json!({ "type": "fuse", "id": "file", "node-name": "disk", "mountpoint": disk, "writable": true, "allow-other": "off" });
         run(
             "qemu-storage-daemon",
@@ -219,6 +220,10 @@ impl Agent {
         )
         .await?;
         let device = ext4::mount(&disk, &target, "noatime,nodev,nosuid,discard,errors=remount-ro").await?;
+        // Without this, every block is copied into a second page cache.
+        if let Err(error) = run("losetup", &[&"--direct-io=on", &device]).await {
+            tracing::debug!(%error, "a volume uses buffered I/O");
+        }
         // Follows a volume that has grown. Unlike an offline resize, this is safe in a crash.
         if ext4::has_room_to_grow(&device).await?
             && let Err(error) = run("resize2fs", &[&device]).await
