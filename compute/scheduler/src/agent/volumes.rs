@@ -219,11 +219,8 @@ impl Agent {
             ],
         )
         .await?;
+        // The loop device must stay buffered: direct I/O sends concurrent writes, which QEMU's FUSE export can corrupt.
         let device = ext4::mount(&disk, &target, "noatime,nodev,nosuid,discard,errors=remount-ro").await?;
-        // Without this, every block is copied into a second page cache.
-        if let Err(error) = run("losetup", &[&"--direct-io=on", &device]).await {
-            tracing::debug!(%error, "a volume uses buffered I/O");
-        }
         // Follows a volume that has grown. Unlike an offline resize, this is safe in a crash.
         if ext4::has_room_to_grow(&device).await?
             && let Err(error) = run("resize2fs", &[&device]).await
