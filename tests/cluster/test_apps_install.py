@@ -7,6 +7,7 @@ import shutil
 import signal
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -185,6 +186,17 @@ def test_a_node_that_is_killed_while_its_volume_waits_starts_again(node, tmp_pat
     for app in ("busy", "other"):
         shell(node, app, "web", "touch /data/f && sync /data/f")
         stead(node, "app", "down", app, "--volumes")
+
+
+def test_concurrent_writes_reach_a_volume_intact(node, tmp_path):
+    install(node, project(tmp_path / "parallel", {name: {"volumes": ["./data:/data"]} for name in ("web", "worker")}))
+    write = "for n in 1 2 3 4; do (head -c 8000000 /dev/urandom > /data/$HOSTNAME$n; sync /data/$HOSTNAME$n) & done; wait"
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda service: shell(node, "parallel", service, write), ["web", "worker"]))
+    cached = shell(node, "parallel", "web", "md5sum /data/*").stdout
+    stead(node, "app", "stop", "parallel")
+    assert stead(node, "app", "run", "parallel", "web", "sh", "-c", "md5sum /data/*", input="").stdout == cached and cached.count("\n") == 8
+    stead(node, "app", "down", "parallel", "--volumes")
 
 
 def test_a_full_volume_is_reported(node, tmp_path):
