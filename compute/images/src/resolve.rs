@@ -24,7 +24,7 @@ pub struct Variant {
     pub configuration: Value,
 }
 
-/// What an image declares, for one architecture.
+/// The metadata of an image for one architecture.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Summary {
