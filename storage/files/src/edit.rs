@@ -1,9 +1,9 @@
 //! Builds one atomic change to a tree, and retries it if another writer was first.
 
-use crate::attributes::{self, Posix};
 use crate::state::{Moved, RootChanged};
 use crate::tree::{Entry, IMPLICIT, Tree};
-use crate::{Change, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
+use crate::versions::content_type;
+use crate::{ErrorKind, Node, Result, Share};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,10 +20,10 @@ pub struct Edit<'a> {
     pub md5: Option<[u8; 16]>,
     batch: Batch,
     /// The content of directory markers.
-    empty: Content,
+    pub empty: Content,
     /// The new keys of inodes.
     rows: BTreeMap<u64, Vec<String>>,
-    root: Option<TextMap>,
+    pub root: Option<TextMap>,
     is_empty: bool,
 }
 
@@ -99,57 +99,6 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Creates an inode.
-    pub fn create(&mut self, key: &str, new: &NewFile, mut version: Version) -> Result<()> {
-        let now = self.tree.share.files.now();
-        let mut stat = Stat {
-            node: Node::ROOT,
-            kind: new.kind,
-            mode: None,
-            uid: None,
-            gid: None,
-            device: new.device,
-            links: 1,
-            size: 0,
-            atime: now,
-            mtime: now,
-            ctime: now,
-            etag: String::new(),
-            token: None,
-        };
-        new.attributes.apply(&mut stat, now);
-        stat.token = new.token;
-        if new.kind == Kind::File && !version.headers.contains_key("content-type") {
-            version
-                .headers
-                .extend(content_type(key).map(|kind| ("content-type".into(), kind)));
-        }
-        self.encode(key, &stat, None, &mut version.metadata);
-        self.put(key, version)
-    }
-
-    /// Writes a new version under every name of an inode.
-    pub fn update(&mut self, links: &[Entry], change: &Change, content: Option<&Content>) -> Result<()> {
-        let mut stat = self.tree.stat(&links[0])?;
-        change.apply(&mut stat, self.tree.share.files.now());
-        for entry in links {
-            let mut version = self.version(entry, &entry.key, &stat)?;
-            attributes::change_xattrs(&mut version.metadata, &change.xattrs)?;
-            if let Some(content) = content {
-                version.content = content.clone();
-                crate::checksum::replace(&mut version, self.md5);
-            }
-            if entry.key.is_empty() {
-                self.tree.authorize_write("")?;
-                self.root = Some(version.metadata);
-            } else {
-                self.expect(entry);
-                self.put(&entry.key, version)?;
-            }
-        }
-        Ok(())
-    }
-
     /// Gives an inode another name.
     pub fn link(&mut self, entry: &Entry, key: &str) -> Result<()> {
         if let Some(record) = &entry.record {
@@ -202,34 +151,12 @@ impl<'a> Edit<'a> {
         Ok(self.rows.entry(entry.inode).or_default())
     }
 
-    fn version(&self, entry: &Entry, key: &str, stat: &Stat) -> Result<Version> {
-        let mut version = entry
-            .record
-            .as_ref()
-            .map_or_else(|| Ok(Version::new(self.empty.clone())), Version::of)?;
-        version.metadata = entry.metadata.clone();
-        let moved = !entry.keys.is_empty() || self.rows.contains_key(&entry.inode);
-        self.encode(key, stat, Some((entry.inode, moved)), &mut version.metadata);
-        Ok(version)
+    /// Whether an inode has a row in the table of moved inodes, or gets one in this change.
+    pub fn is_moved(&self, entry: &Entry) -> bool {
+        !entry.keys.is_empty() || self.rows.contains_key(&entry.inode)
     }
 
-    fn encode(&self, key: &str, stat: &Stat, inode: Option<(u64, bool)>, metadata: &mut TextMap) {
-        let posix = Posix {
-            kind: stat.kind,
-            mode: stat.mode,
-            uid: stat.uid,
-            gid: stat.gid,
-            device: Some(stat.device).filter(|device| *device != (0, 0)),
-            atime: Some(stat.atime),
-            inode: inode.map(|(inode, _)| inode),
-            moved: inode.is_some_and(|(_, moved)| moved),
-            token: stat.token,
-        };
-        posix.encode(metadata, &self.tree.signer(key));
-        attributes::set_mtime(metadata, stat.mtime);
-    }
-
-    fn put(&mut self, key: &str, version: Version) -> Result<()> {
+    pub fn put(&mut self, key: &str, version: Version) -> Result<()> {
         self.is_empty = false;
         Ok(self.batch.put(key, version)?)
     }
@@ -265,8 +192,4 @@ impl<'a> Edit<'a> {
             Ok(self.batch.commit().await.map(drop)?)
         })
     }
-}
-
-fn content_type(key: &str) -> Option<String> {
-    mime_guess::from_path(key).first_raw().map(str::to_owned)
 }

@@ -14,18 +14,22 @@ mod edit;
 mod error;
 mod flush;
 mod locks;
+mod names;
 mod namespace;
 mod pending;
 mod share;
+mod stat;
 mod state;
 mod transfer;
 mod tree;
+mod versions;
 pub mod wire;
 
 pub use attributes::{Change, Kind, NewFile, Node, Stat, Time, Xattrs};
 pub use error::{Error, ErrorKind, Result};
 pub use locks::{LOCK_LEASE, LockRange, LockRequest};
-pub use namespace::{MAX_LINKS, MAX_NAME_BYTES};
+pub use names::{MAX_NAME_BYTES, decode_name, encode_name};
+pub use namespace::MAX_LINKS;
 pub use share::{DirEntry, MAX_IO_BYTES, Share, Usage};
 pub use transfer::{Download, Upload};
 

@@ -1,19 +1,17 @@
 //! Creating, removing, linking and renaming. Each operation is atomic, and durable when it returns.
 
 use crate::edit::{Edit, writable};
+use crate::names::check_name;
 use crate::tree::{Entry, Tree};
 use crate::{Change, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
 use stead_objects::Version;
 
-/// The longest name, in bytes of UTF-8.
-pub const MAX_NAME_BYTES: usize = 255;
 /// The most names of one file. Each is an object, and a write updates all of them.
 pub const MAX_LINKS: usize = 127;
 const MAX_TARGET_BYTES: usize = 4095;
 /// A directory is renamed in one Raft entry, which is limited to 16 MiB.
 const MAX_RENAME_ENTRIES: usize = 10_000;
 const MAX_RENAME_BYTES: usize = 14 << 20;
-const SETGID: u32 = 0o2000;
 
 /// The destinations that a rename may replace.
 #[derive(Clone, Copy, PartialEq)]
@@ -22,15 +20,6 @@ enum Replace {
     /// A file with a file, or an empty directory with a directory.
     SameKind,
     Anything,
-}
-
-pub(crate) fn check_name(name: &str) -> Result<()> {
-    match name {
-        _ if name.len() > MAX_NAME_BYTES => Err(ErrorKind::NameTooLong.into()),
-        "" | "." | ".." => Err(ErrorKind::Invalid.with("invalid file name")),
-        _ if name.contains(['/', '\0']) => Err(ErrorKind::Invalid.with("invalid file name")),
-        _ => Ok(()),
-    }
 }
 
 impl Share {
@@ -45,14 +34,11 @@ impl Share {
             .edit(|edit| {
                 let directory = edit.tree.directory(directory)?;
                 let key = claim(edit, &directory, name, new.kind == Kind::Directory)?;
-                let (parent, mut new) = (edit.tree.stat(&directory)?, new.clone());
-                if parent.mode.is_some_and(|mode| mode & SETGID != 0) {
-                    new.attributes.gid = parent.gid;
-                    if new.kind == Kind::Directory {
-                        new.attributes.mode = new.attributes.mode.map(|mode| mode | SETGID);
-                    }
-                }
-                edit.create(&key, &new, Version::new(content.clone()))?;
+                edit.create(
+                    &key,
+                    &edit.inherit(&directory, new)?,
+                    Version::new(content.clone()),
+                )?;
                 Ok(key)
             })
             .await?;

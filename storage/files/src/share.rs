@@ -1,7 +1,7 @@
 //! A caller's view of a bucket, and the operations that change nothing.
 
 use crate::attributes::{self, nanos};
-use crate::namespace::check_name;
+use crate::names::check_name;
 use crate::pending::overlay;
 use crate::tree::{Entry, Tree, parent};
 use crate::{ErrorKind, Files, Kind, Node, Result, Stat, Xattrs};

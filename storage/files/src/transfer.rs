@@ -1,7 +1,8 @@
 //! Reading one version of a file, and replacing a file as a whole.
 
 use crate::edit::writable;
-use crate::namespace::{check_name, claim};
+use crate::names::check_name;
+use crate::namespace::claim;
 use crate::pending::MAX_DIRTY_LEAVES;
 use crate::tree::{Entry, Tree, parent};
 use crate::{Change, ErrorKind, MAX_IO_BYTES, NewFile, Node, Result, Share, Stat, Time};

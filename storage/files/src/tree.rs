@@ -1,9 +1,9 @@
 //! One consistent state of a bucket as a tree of files. Only the `authorize` methods check access.
 
-use crate::attributes::{self, Posix, Signer, nanos};
-use crate::namespace::check_name;
+use crate::attributes::{Posix, Signer};
+use crate::names::check_name;
 use crate::state::{MOVED, ROOTS, row};
-use crate::{ErrorKind, Kind, Node, Result, Share, Stat};
+use crate::{ErrorKind, Node, Result, Share};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use stead_event::{Body, Position, TextMap, Timestamp};
@@ -62,7 +62,7 @@ pub struct Entry {
     pub event: (Position, Timestamp),
     /// The keys in the inode's row, if it has one.
     pub keys: Vec<String>,
-    posix: Posix,
+    pub posix: Posix,
 }
 
 impl Entry {
@@ -89,7 +89,7 @@ pub struct Tree<'a> {
     pub bucket: BucketRecord,
     pub at: Position,
     pub names: Names,
-    state: Reader,
+    pub state: Reader,
 }
 
 impl Share {
@@ -364,52 +364,29 @@ impl Tree<'_> {
         }
     }
 
-    /// The committed attributes of an entry.
-    pub fn stat(&self, entry: &Entry) -> Result<Stat> {
-        let (files, posix) = (&self.share.files, &entry.posix);
+    /// Caches the key of an inode that a client is about to learn.
+    pub fn remember(&self, entry: &Entry) {
         if entry.keys.is_empty() {
-            files.keys.insert(self.bucket.id, entry.inode, &entry.key);
+            self.share
+                .files
+                .keys
+                .insert(self.bucket.id, entry.inode, &entry.key);
         }
-        let mut ctime = nanos(entry.event.1);
-        let mut mtime = attributes::mtime(&entry.metadata).unwrap_or(ctime);
-        let atime = posix.atime.unwrap_or(mtime);
-        if entry.is_directory() && self.at == 0 {
-            let times = files
-                .changes
-                .lock()
-                .get(files.host.context(), &self.share.bucket, &entry.key)?;
-            ctime = ctime.max(times.ctime);
-            mtime = times
-                .modified
-                .filter(|(position, _)| *position > entry.event.0)
-                .map_or(mtime, |(_, time)| time);
-        }
-        let file = entry.file().ok();
-        Ok(Stat {
-            node: Node {
-                at: self.at,
-                inode: entry.inode,
-            },
-            kind: if file.is_some() {
-                posix.kind
-            } else {
-                Kind::Directory
-            },
-            mode: posix.mode,
-            uid: posix.uid,
-            gid: posix.gid,
-            device: posix.device.unwrap_or_default(),
-            links: if entry.keys.len() > 1 {
-                self.links(entry.inode)?.len() as u32
-            } else {
-                1
-            },
-            size: file.map_or(0, |record| record.size),
-            atime,
-            mtime,
-            ctime,
-            etag: file.map(|record| record.etag.clone()).unwrap_or_default(),
-            token: posix.token,
+    }
+
+    pub fn directory_times(&self, entry: &Entry) -> Result<crate::changes::Times> {
+        let files = &self.share.files;
+        files
+            .changes
+            .lock()
+            .get(files.host.context(), &self.share.bucket, &entry.key)
+    }
+
+    pub fn link_count(&self, entry: &Entry) -> Result<u32> {
+        Ok(if entry.keys.len() > 1 {
+            self.links(entry.inode)?.len() as u32
+        } else {
+            1
         })
     }
 
