@@ -88,6 +88,9 @@ impl Module for FilesModule {
                 "",
                 &[
                     ("moved", "~recorded the new names of moved or linked files"),
+                    ("extents_used", "~started to store small writes as extents"),
+                    ("directory_renamed", "~recorded the rename of a directory"),
+                    ("linked", "~recorded the names of a linked file"),
                     ("root_changed", "changed the attributes of a root directory"),
                 ],
             )

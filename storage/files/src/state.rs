@@ -9,6 +9,9 @@ pub const MOVED: Table<Vec<String>> = Table::new("moved");
 /// The metadata of each root directory, with the position and time of its last change.
 pub const ROOTS: Table<(TextMap, Position, Timestamp)> = Table::new("roots");
 
+/// Has a row with the empty key once files may be stored as extents.
+pub const EXTENTS: Table<()> = Table::new("extents");
+
 pub fn row(bucket: u64, inode: u64) -> Vec<u8> {
     [bucket.to_be_bytes(), inode.to_be_bytes()].concat()
 }
@@ -34,8 +37,17 @@ impl EventKind for RootChanged {
     const KIND: &'static str = "root_changed";
 }
 
+/// Keeps out the releases that cannot read extents.
+#[derive(Serialize, Deserialize)]
+pub struct ExtentsUsed {}
+
+impl EventKind for ExtentsUsed {
+    const KIND: &'static str = "extents_used";
+}
+
 pub fn schema() -> Schema {
     Schema::new(1)
+        .on::<ExtentsUsed>(|tables, _| tables.put(&EXTENTS, b"", &()))
         .on::<Moved>(|tables, event| {
             let Moved { bucket, inodes } = event.data;
             inodes.iter().try_for_each(|(inode, keys)| match keys.is_empty() {

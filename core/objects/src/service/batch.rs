@@ -1,82 +1,17 @@
 //! Atomic changes to several keys of one bucket, from content that is already stored.
 
+mod content;
+
+pub use content::{Content, Version};
+
 use super::{Expect, Lock, ObjectError, Objects, rules};
 use bytes::Bytes;
+use std::collections::HashSet;
 use stead_auth::Caller;
 use stead_auth::access::{Action, Wanted};
-use stead_event::body::{Checksum, Encryption, Grant, ObjectDeleted, ObjectPut, Part};
-use stead_event::{Body, Cid, Position, TextMap};
+use stead_event::body::{ObjectDeleted, ObjectPut};
+use stead_event::{Body, Cid, Position};
 use stead_log::{Draft, Precondition};
-use stead_view::ObjectRecord;
-
-/// The stored bytes of an object.
-#[derive(Clone, Debug)]
-pub struct Content {
-    /// The ETag, without quotes.
-    pub etag: String,
-    pub(super) cid: Cid,
-    pub(super) size: u64,
-    pub(super) checksum: Option<Checksum>,
-    pub(super) parts: Vec<Part>,
-    pub(super) encryption: Option<Encryption>,
-    pub(super) stripes: Option<Cid>,
-    /// The only block, if it is sent with the event.
-    pub(super) inline: Option<Bytes>,
-}
-
-/// A version to write.
-#[derive(Clone, Debug)]
-pub struct Version {
-    /// The bytes.
-    pub content: Content,
-    /// `content-type` and similar headers.
-    pub headers: TextMap,
-    /// User metadata. The caller limits its size.
-    pub metadata: TextMap,
-    /// The `bucket/key` that it was copied or renamed from.
-    pub source: Option<String>,
-    tags: TextMap,
-    acl: Vec<Grant>,
-}
-
-impl Version {
-    /// A private version without metadata.
-    pub fn new(content: Content) -> Self {
-        Self {
-            content,
-            headers: TextMap::new(),
-            metadata: TextMap::new(),
-            source: None,
-            tags: TextMap::new(),
-            acl: Vec::new(),
-        }
-    }
-
-    /// A copy of an existing version, without its locks.
-    ///
-    /// The caller must be authorized to read it. A precondition must also keep it referenced until the batch commits.
-    pub fn of(record: &ObjectRecord) -> Result<Self, ObjectError> {
-        let content = Content {
-            cid: record
-                .cid
-                .ok_or_else(|| ObjectError::Damaged("an object without a CID".into()))?,
-            size: record.size,
-            etag: record.etag.clone(),
-            checksum: record.checksum.clone(),
-            parts: record.parts.clone(),
-            encryption: record.encryption.clone(),
-            stripes: record.stripes,
-            inline: None,
-        };
-        Ok(Self {
-            headers: record.headers.clone(),
-            metadata: record.metadata.clone(),
-            tags: record.tags.clone(),
-            acl: record.acl.clone(),
-            ..Self::new(content)
-        })
-    }
-}
 
 /// Puts and deletes that commit together or not at all. Each is authorized when it is added.
 #[must_use = "nothing is written until the batch commits"]
@@ -87,6 +22,8 @@ pub struct Batch {
     require: Vec<Precondition>,
     events: Vec<Draft>,
     blocks: Vec<(Cid, Bytes)>,
+    /// The CIDs of `blocks`.
+    inline: HashSet<Cid>,
     sizes: Vec<(String, Option<u64>)>,
 }
 
@@ -100,6 +37,7 @@ impl Objects {
             require: vec![Precondition::BucketExists(bucket.to_owned())],
             events: Vec::new(),
             blocks: Vec::new(),
+            inline: HashSet::new(),
             sizes: Vec::new(),
         }
     }
@@ -135,7 +73,7 @@ impl Batch {
         let belongs = with_acl
             .flatten()
             .map_or_else(|| authorize(&Wanted::Unsaid), Ok)?;
-        let at = objects.context().now();
+        let (at, inline) = (objects.context().now(), content.inline_blocks());
         let put = ObjectPut {
             acl: belongs.acl,
             bucket: bucket.clone(),
@@ -161,10 +99,8 @@ impl Batch {
             at,
             ..objects.draft(who, put)
         });
-        if self.blocks.last().is_none_or(|(last, _)| *last != content.cid) {
-            self.blocks
-                .extend(content.inline.map(|bytes| (content.cid, bytes)));
-        }
+        let new = inline.into_iter().filter(|(cid, _)| self.inline.insert(*cid));
+        self.blocks.extend(new);
         self.sizes.push((key.to_owned(), Some(content.size)));
         Ok(())
     }
