@@ -175,6 +175,10 @@ fn run(session: &Session) -> Outcome {
     if subject == "offsite" && session.full {
         super::tools::cargo_install("--features server iroh-relay@1.4.1")?;
     }
+    if subject == "nfs_locks" && session.full {
+        need(&super::tools::GUEST.map(|(program, _)| program))?;
+        need(&super::tools::NFS_CLIENT.map(|(program, _)| program))?;
+    }
     if subject == "posix" && session.full {
         need(&super::tools::GUEST.map(|(program, _)| program))?;
         super::tools::cargo_install("pjdfstest@0.2.2")?;

@@ -208,6 +208,9 @@ pub const GANESHA: [(&str, &str); 3] = [
     ("rpcbind", "rpcbind"),
 ];
 
+/// The lock services of an NFS client. Installed only for `--full`, because rpcbind can take port 111.
+pub const NFS_CLIENT: [(&str, &str); 2] = [("rpcbind", "rpcbind"), ("rpc.statd", "nfs-common")];
+
 /// Runs a Linux guest for the kernel's clients. Installed only for `--full`.
 pub const GUEST: [(&str, &str); 6] = [
     ("nbd-client", "nbd-client"),
@@ -283,6 +286,7 @@ fn package(program: &str) -> &str {
         .chain(&APPLIANCE)
         .chain(&GANESHA)
         .chain(&GUEST)
+        .chain(&NFS_CLIENT)
         .chain(&COMPUTE)
         .chain(&WORDPRESS)
         .find(|(own, _)| *own == program)
