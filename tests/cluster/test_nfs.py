@@ -74,7 +74,7 @@ def test_errors(node):  # noqa: F811
     assert errno_of(nfs.rename, root, "replaced", root, "a") == errno.EISDIR
     assert errno_of(nfs.remove, root, "a", True) == NOT_EMPTY
     assert errno_of(nfs.create, root, "n" * 256) == NAME_TOO_LONG
-    assert errno_of(nfs.create, root, b"\xff") == errno_of(nfs.create, root, "x/y") == errno.EINVAL
+    assert errno_of(nfs.create, root, b"x\0y") == errno_of(nfs.create, root, "x/y") == errno.EINVAL
     assert errno_of(nfs.create, root, "a") == errno.EEXIST and errno_of(nfs.lookup, file, "x") == errno.ENOTDIR
     assert errno_of(nfs.write, file, 2**64 - 1, b"xx") == errno.EFBIG
     assert keys(node) == ["a/b/file", "replaced"]

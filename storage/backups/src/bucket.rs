@@ -21,6 +21,8 @@ use stead_view::{Names, OBJECT_LOCK, ObjectRecord, VersionQuery};
 
 const BATCH_EVENTS: usize = 200;
 const BATCH_BYTES: u64 = 256 << 20;
+/// Extended attributes can make an event large, and an append is limited to 16 MiB.
+const BATCH_METADATA_BYTES: usize = 4 << 20;
 const MAX_LISTED: usize = 100;
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
@@ -70,6 +72,7 @@ struct Batch {
     /// Each with the storage class that a lifecycle rule had given its object.
     events: Vec<(Body, Option<String>)>,
     usage: Usage,
+    metadata_bytes: usize,
 }
 
 impl<'a> BucketRestore<'a> {
@@ -226,6 +229,7 @@ impl<'a> BucketRestore<'a> {
             require: vec![Precondition::BucketExists(self.into.to_owned())],
             events: Vec::new(),
             usage: Usage::default(),
+            metadata_bytes: 0,
         }
     }
 
@@ -262,6 +266,7 @@ impl<'a> BucketRestore<'a> {
                     .extend((report.failed_keys.len() < MAX_LISTED).then(|| key.to_owned()));
                 return Ok(());
             }
+            batch.metadata_bytes += record.metadata.values().map(String::len).sum::<usize>();
             events.push((self.event(key, record, is_locking), class));
         }
         (report.restored, report.bytes) = (report.restored + 1, report.bytes + bytes);
@@ -272,7 +277,10 @@ impl<'a> BucketRestore<'a> {
             expect: Expect::Absent,
         });
         batch.events.extend(events);
-        if batch.events.len() >= BATCH_EVENTS || batch.usage.bytes >= BATCH_BYTES {
+        if batch.events.len() >= BATCH_EVENTS
+            || batch.usage.bytes >= BATCH_BYTES
+            || batch.metadata_bytes >= BATCH_METADATA_BYTES
+        {
             self.commit(std::mem::replace(batch, self.batch())).await?;
         }
         Ok(())

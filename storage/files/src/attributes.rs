@@ -1,7 +1,7 @@
 //! File attributes, and their encoding in object metadata.
 
-use crate::{ErrorKind, Result};
-use base64::prelude::{BASE64_STANDARD, Engine};
+pub(crate) use crate::xattrs::xattrs;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -10,10 +10,7 @@ use stead_module::auth::SecretBox;
 
 /// Seconds with a fraction, as rclone and s3fs store them.
 const MTIME: &str = "mtime";
-const POSIX: &str = "stead-posix";
-const XATTRS: &str = "stead-xattrs";
-/// S3 returns the attributes in a header, which must fit the buffers of common proxies.
-const MAX_XATTR_BYTES: usize = 3 << 10;
+pub(crate) const POSIX: &str = "stead-posix";
 const NANOS: i64 = 1_000_000_000;
 
 /// Extended attributes by name.
@@ -64,7 +61,7 @@ pub enum Kind {
 pub struct Stat {
     pub node: Node,
     pub kind: Kind,
-    /// Permissions and owner are unset on files from S3 and WebDAV.
+    /// Permissions and owner are unset on files from S3 and WebDAV, unless the bucket has defaults.
     pub mode: Option<u32>,
     pub uid: Option<u32>,
     pub gid: Option<u32>,
@@ -100,7 +97,7 @@ pub struct Change {
     pub size: Option<u64>,
     pub atime: Option<Time>,
     pub mtime: Option<Time>,
-    /// Extended attributes to set, or with `None` to remove, in order.
+    /// Extended attributes to set, or with `None` to remove, in order. An access ACL overrides `mode`.
     pub xattrs: Vec<(String, Option<Bytes>)>,
 }
 
@@ -240,38 +237,6 @@ pub(crate) fn set_mtime(metadata: &mut TextMap, time: i64) {
             format!("{sign}{}.{:09}", time / NANOS as u64, time % NANOS as u64),
         );
     }
-}
-
-pub(crate) fn xattrs(metadata: &TextMap) -> Xattrs {
-    let bytes = metadata
-        .get(XATTRS)
-        .and_then(|text| BASE64_STANDARD.decode(text).ok());
-    bytes
-        .and_then(|bytes| serde_ipld_dagcbor::from_slice(&bytes).ok())
-        .unwrap_or_default()
-}
-
-pub(crate) fn change_xattrs(metadata: &mut TextMap, changes: &[(String, Option<Bytes>)]) -> Result<()> {
-    if changes.is_empty() {
-        return Ok(());
-    }
-    let mut all = xattrs(metadata);
-    for (name, value) in changes {
-        match value {
-            Some(value) => all.insert(name.clone(), value.clone()),
-            None => all.remove(name),
-        };
-    }
-    let bytes =
-        serde_ipld_dagcbor::to_vec(&all).map_err(|error| ErrorKind::Invalid.with(error.to_string()))?;
-    if bytes.len() > MAX_XATTR_BYTES {
-        return Err(ErrorKind::NoSpace.with("the extended attributes of a file are limited to 3 KiB"));
-    }
-    match all.is_empty() {
-        true => metadata.remove(XATTRS),
-        false => metadata.insert(XATTRS.into(), BASE64_STANDARD.encode(bytes)),
-    };
-    Ok(())
 }
 
 #[cfg(test)]

@@ -6,10 +6,12 @@
 //!
 //! A [`Share`] authorizes each call under the bucket's policy. POSIX permissions are left to the gateways.
 
+mod acl;
 mod api;
 mod attributes;
 mod changes;
 mod checksum;
+mod defaults;
 mod edit;
 mod error;
 mod flush;
@@ -17,6 +19,7 @@ mod locks;
 mod names;
 mod namespace;
 mod pending;
+mod restore;
 mod share;
 mod stat;
 mod state;
@@ -24,14 +27,18 @@ mod transfer;
 mod tree;
 mod versions;
 pub mod wire;
+mod xattrs;
 
+pub use acl::Acl;
 pub use attributes::{Change, Kind, NewFile, Node, Stat, Time, Xattrs};
 pub use error::{Error, ErrorKind, Result};
 pub use locks::{LOCK_LEASE, LockRange, LockRequest};
 pub use names::{MAX_NAME_BYTES, decode_name, encode_name};
 pub use namespace::MAX_LINKS;
+pub use restore::Comparison;
 pub use share::{DirEntry, MAX_IO_BYTES, Share, Usage};
 pub use transfer::{Download, Upload};
+pub use xattrs::MAX_XATTR_VALUE_BYTES;
 
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -83,7 +90,7 @@ pub struct FilesModule;
 #[async_trait]
 impl Module for FilesModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("files", "Buckets as file systems")
+        defaults::declare(Manifest::new("files", "Buckets as file systems"))
             .sentences(
                 "",
                 &[

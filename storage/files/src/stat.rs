@@ -1,6 +1,7 @@
 //! Derives the attributes that clients see from a stored entry.
 
 use crate::attributes::{self, nanos};
+use crate::defaults::FileDefaults;
 use crate::tree::{Entry, Tree};
 use crate::{Kind, Node, Result, Stat};
 
@@ -9,8 +10,9 @@ impl Tree<'_> {
     pub fn stat(&self, entry: &Entry) -> Result<Stat> {
         let posix = &entry.posix;
         self.remember(entry);
-        let mut ctime = nanos(entry.event.1);
-        let mut mtime = attributes::mtime(&entry.metadata).unwrap_or(ctime);
+        let (links, changed) = self.link_state(entry)?;
+        let mut ctime = nanos(changed);
+        let mut mtime = attributes::mtime(&entry.metadata).unwrap_or(nanos(entry.event.1));
         let atime = posix.atime.unwrap_or(mtime);
         if entry.is_directory() && self.at == 0 {
             let times = self.directory_times(entry)?;
@@ -21,21 +23,22 @@ impl Tree<'_> {
                 .map_or(mtime, |(_, time)| time);
         }
         let file = entry.file().ok();
+        let kind = file.map_or(Kind::Directory, |_| posix.kind);
+        let defaults = match [posix.mode, posix.uid, posix.gid].contains(&None) {
+            true => FileDefaults::read(&self.names, &self.share.bucket)?,
+            false => FileDefaults::default(),
+        };
         Ok(Stat {
             node: Node {
                 at: self.at,
                 inode: entry.inode,
             },
-            kind: if file.is_some() {
-                posix.kind
-            } else {
-                Kind::Directory
-            },
-            mode: posix.mode,
-            uid: posix.uid,
-            gid: posix.gid,
+            kind,
+            mode: posix.mode.or(defaults.mode(kind)),
+            uid: posix.uid.or(defaults.uid),
+            gid: posix.gid.or(defaults.gid),
             device: posix.device.unwrap_or_default(),
-            links: self.link_count(entry)?,
+            links,
             size: file.map_or(0, |record| record.size),
             atime,
             mtime,

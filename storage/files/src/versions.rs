@@ -3,6 +3,7 @@
 use crate::attributes::{self, Posix};
 use crate::edit::Edit;
 use crate::tree::Entry;
+use crate::xattrs::{self, ACCESS_ACL, DEFAULT_ACL};
 use crate::{Change, Kind, NewFile, Node, Result, Stat};
 use stead_event::TextMap;
 use stead_objects::{Content, Version};
@@ -18,6 +19,24 @@ impl Edit<'_> {
             if new.kind == Kind::Directory {
                 new.attributes.mode = new.attributes.mode.map(|mode| mode | SETGID);
             }
+        }
+        if let Some(default) = xattrs::default_acl(&directory.metadata).filter(|_| new.kind != Kind::Symlink)
+        {
+            let is_directory = new.kind == Kind::Directory;
+            let requested = new
+                .attributes
+                .mode
+                .unwrap_or(if is_directory { 0o777 } else { 0o666 });
+            let access = default.clone().with_mode(default.mode() & requested);
+            let mut inherited = vec![(ACCESS_ACL.to_owned(), Some(access.to_bytes().into()))];
+            if is_directory {
+                inherited.push((DEFAULT_ACL.to_owned(), Some(default.to_bytes().into())));
+                new.attributes.mode = new.attributes.mode.or(parent.mode.map(|mode| mode & SETGID));
+            }
+            // Without an owner, every NFS user would count as one and bypass the ACL.
+            new.attributes.uid = new.attributes.uid.or(parent.uid);
+            new.attributes.gid = new.attributes.gid.or(parent.gid);
+            new.attributes.xattrs.splice(..0, inherited);
         }
         Ok(new)
     }
@@ -42,12 +61,14 @@ impl Edit<'_> {
         };
         new.attributes.apply(&mut stat, now);
         stat.token = new.token;
+        let files = &self.tree.share.files;
+        files.change_xattrs(&mut version.metadata, &new.attributes.xattrs, &mut stat)?;
         if new.kind == Kind::File && !version.headers.contains_key("content-type") {
             version
                 .headers
                 .extend(content_type(key).map(|kind| ("content-type".into(), kind)));
         }
-        self.encode(key, &stat, None, &mut version.metadata);
+        self.encode(key, &stat, None, &mut version.metadata)?;
         self.put(key, version)
     }
 
@@ -55,9 +76,22 @@ impl Edit<'_> {
     pub fn update(&mut self, links: &[Entry], change: &Change, content: Option<&Content>) -> Result<()> {
         let mut stat = self.tree.stat(&links[0])?;
         change.apply(&mut stat, self.tree.share.files.now());
+        let mut metadata = links[0].metadata.clone();
+        self.tree
+            .share
+            .files
+            .change_xattrs(&mut metadata, &change.xattrs, &mut stat)?;
+        if change.xattrs.iter().any(|(_, value)| value.is_some()) {
+            xattrs::check_links(&metadata, links.len())?;
+        }
+        let sets_permissions = change.mode.or(change.uid).or(change.gid).is_some()
+            || change.xattrs.iter().any(|(name, _)| name == ACCESS_ACL);
+        match sets_permissions {
+            true => xattrs::follow_mode(&mut metadata, stat.mode),
+            false => stat = without_defaults(&links[0], &stat),
+        }
         for entry in links {
-            let mut version = self.version(entry, &entry.key, &stat)?;
-            attributes::change_xattrs(&mut version.metadata, &change.xattrs)?;
+            let mut version = self.version_with(entry, &entry.key, &stat, metadata.clone())?;
             if let Some(content) = content {
                 version.content = content.clone();
                 crate::checksum::replace(&mut version, self.md5);
@@ -73,18 +107,29 @@ impl Edit<'_> {
         Ok(())
     }
 
+    /// An entry's version for another key, with the same permissions.
     pub fn version(&self, entry: &Entry, key: &str, stat: &Stat) -> Result<Version> {
+        self.version_with(entry, key, &without_defaults(entry, stat), entry.metadata.clone())
+    }
+
+    fn version_with(&self, entry: &Entry, key: &str, stat: &Stat, metadata: TextMap) -> Result<Version> {
         let mut version = entry
             .record
             .as_ref()
             .map_or_else(|| Ok(Version::new(self.empty.clone())), Version::of)?;
-        version.metadata = entry.metadata.clone();
+        version.metadata = metadata;
         let moved = self.is_moved(entry);
-        self.encode(key, stat, Some((entry.inode, moved)), &mut version.metadata);
+        self.encode(key, stat, Some((entry.inode, moved)), &mut version.metadata)?;
         Ok(version)
     }
 
-    fn encode(&self, key: &str, stat: &Stat, inode: Option<(u64, bool)>, metadata: &mut TextMap) {
+    fn encode(
+        &self,
+        key: &str,
+        stat: &Stat,
+        inode: Option<(u64, bool)>,
+        metadata: &mut TextMap,
+    ) -> Result<()> {
         let posix = Posix {
             kind: stat.kind,
             mode: stat.mode,
@@ -96,8 +141,19 @@ impl Edit<'_> {
             moved: inode.is_some_and(|(_, moved)| moved),
             token: stat.token,
         };
-        posix.encode(metadata, &self.tree.signer(key));
+        posix.encode(metadata, &self.tree.signer(&self.tree.locate(key)?));
         attributes::set_mtime(metadata, stat.mtime);
+        Ok(())
+    }
+}
+
+/// A file follows its bucket's defaults until a client sets its permissions.
+fn without_defaults(entry: &Entry, stat: &Stat) -> Stat {
+    Stat {
+        mode: entry.posix.mode,
+        uid: entry.posix.uid,
+        gid: entry.posix.gid,
+        ..stat.clone()
     }
 }
 

@@ -1,11 +1,11 @@
 //! One client connection: record marking, limits, and concurrent requests.
 
+use crate::nlm::Client;
 use crate::request::{self, Call};
 use crate::xdr::Writer;
 use crate::{NAME, Server};
 use bytes::Bytes;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_files::MAX_IO_BYTES;
@@ -19,13 +19,19 @@ use tokio::time::timeout;
 const MAX_REQUESTS: usize = 8;
 /// The largest record from an address that no export admits, and the overhead of the largest write.
 const SMALL_RECORD: usize = 8 << 10;
-const LAST_FRAGMENT: u32 = 1 << 31;
+pub const LAST_FRAGMENT: u32 = 1 << 31;
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Clients reconnect when they need to.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(360);
 
 pub async fn serve(server: Arc<Server>, stream: TcpStream, peer: Peer) {
-    let Some(client) = peer.remote else { return };
+    let (Some(client), Ok(local)) = (peer.remote, stream.local_addr()) else {
+        return;
+    };
+    let ends = Client {
+        address: client,
+        server: local.ip(),
+    };
     let _ = stream.set_nodelay(true);
     let (input, mut output) = stream.into_split();
     let (replies, mut queue) = mpsc::unbounded_channel();
@@ -62,7 +68,7 @@ pub async fn serve(server: Arc<Server>, stream: TcpStream, peer: Peer) {
                 .host
                 .tasks()
                 .spawn(TaskKind::Connection, "nfs-request", async move {
-                    let _ = replies.send((handler.reply(client, id, call).await, own, shared));
+                    let _ = replies.send((handler.reply(ends, id, call).await, own, shared));
                 });
         }
     };
@@ -78,7 +84,7 @@ pub async fn serve(server: Arc<Server>, stream: TcpStream, peer: Peer) {
     }
 }
 
-async fn read_record(input: &mut (impl AsyncRead + Unpin), max: usize) -> io::Result<Bytes> {
+pub async fn read_record(input: &mut (impl AsyncRead + Unpin), max: usize) -> io::Result<Bytes> {
     let mut record = Vec::new();
     loop {
         let (header, start) = (input.read_u32().await?, record.len());
@@ -95,18 +101,18 @@ async fn read_record(input: &mut (impl AsyncRead + Unpin), max: usize) -> io::Re
 }
 
 impl Server {
-    async fn reply(&self, client: SocketAddr, id: u32, call: Call) -> Vec<u8> {
+    async fn reply(self: &Arc<Self>, ends: Client, id: u32, call: Call) -> Vec<u8> {
+        let client = ends.address;
         let mut reply = Writer::default();
         // The record mark, the id, and the type of a reply. An accepted reply continues with no verifier and success.
-        reply
-            .words(&[0, id, 1])
-            .words(if let Call::Refused(words) = call {
-                words
-            } else {
-                &[0; 4]
-            });
+        reply.words(&[0, id, 1]).words(match call {
+            Call::Refused(words) => words,
+            Call::GetPort(_) | Call::Rebooted { .. } => request::PROGRAM_UNAVAILABLE,
+            _ => &[0; 4],
+        });
         match call {
-            Call::Empty | Call::Refused(_) => {}
+            Call::Empty | Call::Refused(_) | Call::GetPort(_) | Call::Rebooted { .. } => {}
+            Call::Lock(call) => self.lock_call(ends, *call, &mut reply).await,
             Call::ListMounts => _ = reply.words(&[0]),
             Call::ListExports => self.list_exports(client, &mut reply),
             Call::Mount(path) => self.mount(client, &path, &mut reply).await,

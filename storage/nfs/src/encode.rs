@@ -49,8 +49,9 @@ impl From<Error> for Status {
     }
 }
 
-pub fn name(bytes: &[u8]) -> Result<&str, Status> {
-    str::from_utf8(bytes).map_err(|_| ErrorKind::Invalid.into())
+/// The key segment of a name.
+pub fn name(bytes: &[u8]) -> Result<String, Status> {
+    Ok(stead_files::encode_name(bytes)?)
 }
 
 impl Writer {

@@ -72,7 +72,7 @@ impl Export {
     }
 }
 
-fn node() -> Caller {
+pub fn node() -> Caller {
     Caller::new(Identity::local("node"), Default::default())
 }
 

@@ -1,4 +1,4 @@
-//! NFS version 3 and its mount protocol (RFC 1813) on one TCP port, over the filesystem layer.
+//! NFS version 3 with its mount and lock protocols (RFC 1813) on one TCP port, over the filesystem layer.
 //!
 //! An export admits networks. Their requests act as the export's access key, and within its rights as the Unix user that
 //! the client names.
@@ -9,7 +9,9 @@ mod connection;
 mod encode;
 mod exports;
 mod mount;
+mod nlm;
 mod permissions;
+mod portmapper;
 mod procedures;
 mod request;
 mod resource;
@@ -26,10 +28,20 @@ const MAX_CONNECTIONS: usize = 1024;
 /// Requests in progress from all clients. Each holds up to 2 MiB.
 const MAX_REQUESTS: usize = 32;
 
+stead_module::settings! {
+    /// The NFS server.
+    struct Settings in "nfs" {
+        /// Serves a portmapper on TCP and UDP port 111, which clients need to lock files ([nfs.md](nfs.md#locks)).
+        local portmapper: bool = false;
+    }
+}
+
 struct Server {
     host: Host,
     files: Arc<Files>,
     requests: Arc<Semaphore>,
+    holders: nlm::Holders,
+    monitor: nlm::Monitor,
 }
 
 /// Serves exported buckets over NFSv3.
@@ -40,7 +52,8 @@ impl Module for NfsModule {
     fn manifest(&self) -> Manifest {
         resource::declare(Manifest::new(NAME, "Exported buckets over NFSv3"))
             .listen_without_tls("nfs", 2049)
-            .state(exports::schema())
+            .settings::<Settings>()
+            .state(nlm::with_events(exports::schema()))
             .routes(api::routes())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
     }
@@ -50,19 +63,25 @@ impl Module for NfsModule {
             host: host.clone(),
             files: host.require()?,
             requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
+            holders: nlm::Holders::default(),
+            monitor: nlm::Monitor::new(u32::from_le_bytes(host.context().rng.bytes()).into()),
         });
         host.provide(server.clone());
         let checked = server.clone();
         host.health_check(move || checked.health());
+        host.spawn("nfs-lock-renewal", server.clone().renew_locks());
+        let listener = host.listener()?;
+        if host.settings::<Settings>()?.portmapper
+            && let Some(address) = listener.address()
+        {
+            portmapper::start(&server, address, listener.allow_list().clone()).await;
+        }
         let options = ListenOptions {
             max_connections: MAX_CONNECTIONS,
             ..host.listen_options()
         };
         let handler = move |stream, peer| connection::serve(server.clone(), stream, peer);
-        host.serve(
-            NAME,
-            serve_raw_tcp(host.listener()?, options, host.runtime(), handler),
-        );
+        host.serve(NAME, serve_raw_tcp(listener, options, host.runtime(), handler));
         Ok(())
     }
 }

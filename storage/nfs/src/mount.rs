@@ -43,17 +43,18 @@ impl Server {
                 .caught_up()
                 .await
                 .map_err(stead_files::Error::from)?;
-            let mut path = name(path)?.split('/').filter(|name| !name.is_empty());
+            let mut path = path.split(|byte| *byte == b'/').filter(|name| !name.is_empty());
             let (bucket, exports) = (path.next(), self.exports().map_err(stead_files::Error::from)?);
             let export = exports
                 .iter()
-                .find(|export| Some(&*export.bucket) == bucket)
+                .find(|export| Some(export.bucket.as_bytes()) == bucket)
                 .ok_or(ErrorKind::Denied)?;
             let (share, _) = self.open(export.id, client).await?;
             let mut stat = share.stat(Node::ROOT).await?;
-            for name in path {
-                User::nobody().require(&stat, EXECUTE)?;
-                stat = share.lookup(stat.node, name).await?;
+            for child in path {
+                let (user, directory) = (User::nobody(), stat.node);
+                user.require(&user.with_acl(&share, stat)?, EXECUTE)?;
+                stat = share.lookup(directory, &name(child)?).await?;
             }
             match stat.kind {
                 Kind::Directory => Ok(self.handle(export.id, stat.node)),

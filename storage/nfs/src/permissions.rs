@@ -1,6 +1,6 @@
 //! POSIX permission checks for the user that a client names. Every user counts as the owner of a file that has none.
 
-use stead_files::{Change, ErrorKind, Kind, Stat, Time};
+use stead_files::{Acl, Change, ErrorKind, Kind, Share, Stat, Time};
 
 pub const NOBODY: u32 = 65534;
 pub const READ: u32 = 4;
@@ -12,11 +12,25 @@ const SETUID: u32 = 0o4000;
 
 type Check = Result<(), ErrorKind>;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct User {
     pub uid: u32,
     pub gid: u32,
     pub groups: Vec<u32>,
+}
+
+/// A file's attributes, and its ACL if that applies to the user.
+pub struct File {
+    pub stat: Stat,
+    acl: Option<Acl>,
+}
+
+impl std::ops::Deref for File {
+    type Target = Stat;
+
+    fn deref(&self) -> &Stat {
+        &self.stat
+    }
 }
 
 pub fn mode(stat: &Stat) -> u32 {
@@ -61,7 +75,16 @@ impl User {
         self.is_root() || self.gid == gid || self.groups.contains(&gid)
     }
 
-    pub fn can(&self, stat: &Stat, bits: u32) -> bool {
+    /// Prepares a permission check. The mode alone decides for the owner.
+    pub fn with_acl(&self, share: &Share, stat: Stat) -> stead_files::Result<File> {
+        let acl = if self.owns(&stat) { None } else { share.acl(&stat)? };
+        Ok(File { stat, acl })
+    }
+
+    pub fn can(&self, stat: &File, bits: u32) -> bool {
+        if let Some(acl) = &stat.acl {
+            return acl.grants(self.uid, |gid| self.is_in(gid), stat.gid, bits);
+        }
         let granted = match () {
             () if self.is_root() => {
                 READ | WRITE | u32::from(stat.kind == Kind::Directory || mode(stat) & 0o111 != 0)
@@ -74,7 +97,7 @@ impl User {
     }
 
     /// Checks access to a directory.
-    pub fn require(&self, stat: &Stat, bits: u32) -> Check {
+    pub fn require(&self, stat: &File, bits: u32) -> Check {
         match stat.kind {
             Kind::Directory => self.can(stat, bits).then_some(()).ok_or(ErrorKind::Denied),
             _ => Err(ErrorKind::NotDirectory),
@@ -82,7 +105,7 @@ impl User {
     }
 
     /// Checks a read or write. The owner may have opened the file before a chmod, and executing a file reads it.
-    pub fn require_io(&self, stat: &Stat, bit: u32) -> Check {
+    pub fn require_io(&self, stat: &File, bit: u32) -> Check {
         let allowed = self.owns(stat) || self.can(stat, bit) || bit == READ && self.can(stat, EXECUTE);
         allowed.then_some(()).ok_or(ErrorKind::Denied)
     }
@@ -93,7 +116,7 @@ impl User {
     }
 
     /// Checks a change of attributes, and removes the privileges that it must not keep.
-    pub fn check_change(&self, stat: &Stat, change: &mut Change) -> Check {
+    pub fn check_change(&self, stat: &File, change: &mut Change) -> Check {
         let (owns, times) = (self.owns(stat), [change.atime, change.mtime]);
         let sets_time = times.iter().any(|time| matches!(time, Some(Time::At(_))));
         let gives_away = change.uid.is_some_and(|uid| !self.is_root() && uid != self.uid);

@@ -2,14 +2,14 @@
 
 use crate::encode::{Status, name};
 use crate::exports::Rule;
-use crate::permissions::{EXECUTE, READ, User, WRITE, unprivileged};
+use crate::permissions::{EXECUTE, File, READ, User, WRITE, unprivileged};
 use crate::request::{Operation, PROCEDURES};
 use crate::xdr::Writer;
 use crate::{NAME, Server};
 use std::net::SocketAddr;
 use stead_files::{
     Change, DirEntry, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, MAX_LINKS, MAX_NAME_BYTES, NewFile,
-    Node, Share, Stat,
+    Node, Share, Stat, decode_name,
 };
 use stead_metrics::Answered;
 
@@ -85,6 +85,7 @@ impl Request<'_> {
         } = self;
         if let Operation::Read { offset, count } = operation {
             let (data, stat) = share.read(node, offset, count as usize).await?;
+            let stat = user.with_acl(share, stat)?;
             user.require_io(&stat, READ)?;
             let is_end = offset.saturating_add(data.len() as u64) >= stat.size;
             reply
@@ -93,12 +94,12 @@ impl Request<'_> {
                 .opaque(&data);
             return Ok(());
         }
-        let stat = share.stat(node).await?;
+        let stat = user.with_acl(share, share.stat(node).await?)?;
         match operation {
             Operation::GetAttributes => reply.attributes(*bucket, &stat),
             Operation::Lookup(child) => {
                 user.require(&stat, EXECUTE)?;
-                let child = share.lookup(node, name(&child)?).await?;
+                let child = share.lookup(node, &name(&child)?).await?;
                 reply
                     .opaque(&self.server.handle(*bucket, child.node))
                     .after(*bucket, &child)
@@ -154,7 +155,7 @@ impl Request<'_> {
         Ok(())
     }
 
-    async fn change(&self, stat: Stat, operation: Operation, reply: &mut Writer) -> Result<()> {
+    async fn change(&self, stat: File, operation: Operation, reply: &mut Writer) -> Result<()> {
         let (
             Self {
                 share, user, bucket, ..
@@ -189,7 +190,7 @@ impl Request<'_> {
                         .await?;
                 }
                 let (mut stat, verifier) = match data.is_empty() {
-                    true => (stat, share.sync(node).await?),
+                    true => (stat.stat, share.sync(node).await?),
                     false => share.write(node, offset, data).await?,
                 };
                 if stable {
@@ -213,7 +214,7 @@ impl Request<'_> {
                 new,
                 unchecked,
             } => {
-                let child = self.create(&stat, name(&child)?, new, unchecked).await?;
+                let child = self.create(&stat, &name(&child)?, new, unchecked).await?;
                 reply
                     .words(&[1])
                     .opaque(&self.server.handle(*bucket, child.node))
@@ -224,8 +225,8 @@ impl Request<'_> {
                 name: child,
                 is_directory,
             } => {
-                self.check_removal(&stat, name(&child)?).await?;
-                share.remove(node, name(&child)?, is_directory).await?;
+                self.check_removal(&stat, &name(&child)?).await?;
+                share.remove(node, &name(&child)?, is_directory).await?;
                 reply.words(&NO_CHANGE_DATA)
             }
             Operation::Rename {
@@ -234,9 +235,11 @@ impl Request<'_> {
                 to_name,
             } => {
                 let (from_name, to, to_name) = (name(&from_name)?, self.other(&to).await?, name(&to_name)?);
-                self.check_removal(&stat, from_name).await?;
-                self.check_removal(&to, to_name).await?;
-                share.rename((node, from_name), (to.node, to_name), true).await?;
+                self.check_removal(&stat, &from_name).await?;
+                self.check_removal(&to, &to_name).await?;
+                share
+                    .rename((node, &from_name), (to.node, &to_name), true)
+                    .await?;
                 reply.words(&NO_CHANGE_DATA).words(&NO_CHANGE_DATA)
             }
             Operation::Link {
@@ -246,7 +249,7 @@ impl Request<'_> {
                 let directory = self.other(&directory).await?;
                 user.require(&directory, WRITE | EXECUTE)?;
                 reply
-                    .after(*bucket, &share.link(node, directory.node, name(&link)?).await?)
+                    .after(*bucket, &share.link(node, directory.node, &name(&link)?).await?)
                     .words(&NO_CHANGE_DATA)
             }
             _ => return Err(Status::BAD_TYPE),
@@ -255,14 +258,16 @@ impl Request<'_> {
     }
 
     /// The attributes behind a request's second handle.
-    async fn other(&self, handle: &[u8]) -> Result<Stat> {
+    async fn other(&self, handle: &[u8]) -> Result<File> {
         match self.server.parse_handle(handle)? {
-            (bucket, node) if bucket == self.bucket => Ok(self.share.stat(node).await?),
+            (bucket, node) if bucket == self.bucket => {
+                Ok(self.user.with_acl(&self.share, self.share.stat(node).await?)?)
+            }
             _ => Err(ErrorKind::CrossDevice.into()),
         }
     }
 
-    async fn access(&self, stat: &Stat) -> Result<u32> {
+    async fn access(&self, stat: &File) -> Result<u32> {
         let (readable, writable) = self.share.permits(stat.node).await?;
         let is_directory = stat.kind == Kind::Directory;
         let rights = [
@@ -284,7 +289,7 @@ impl Request<'_> {
             .sum())
     }
 
-    async fn set(&self, stat: &Stat, mut change: Change) -> Result<Stat> {
+    async fn set(&self, stat: &File, mut change: Change) -> Result<Stat> {
         self.user.check_change(stat, &mut change)?;
         let (stat, verifier) = self.share.set(stat.node, &change, true).await?;
         match verifier {
@@ -296,7 +301,7 @@ impl Request<'_> {
         }
     }
 
-    async fn create(&self, directory: &Stat, name: &str, mut new: NewFile, unchecked: bool) -> Result<Stat> {
+    async fn create(&self, directory: &File, name: &str, mut new: NewFile, unchecked: bool) -> Result<Stat> {
         let Self { share, user, .. } = self;
         user.require(directory, WRITE | EXECUTE)?;
         if matches!(new.kind, Kind::Block | Kind::Character) && !user.is_root() {
@@ -330,7 +335,7 @@ impl Request<'_> {
         match size.filter(|size| *size != stat.size) {
             Some(size) => {
                 self.set(
-                    &stat,
+                    &user.with_acl(share, stat)?,
                     Change {
                         size: Some(size),
                         ..Change::default()
@@ -342,7 +347,7 @@ impl Request<'_> {
         }
     }
 
-    async fn check_removal(&self, directory: &Stat, name: &str) -> Result<()> {
+    async fn check_removal(&self, directory: &File, name: &str) -> Result<()> {
         self.user.require(directory, WRITE | EXECUTE)?;
         if !self.user.is_restricted_in(directory) {
             return Ok(());
@@ -356,7 +361,7 @@ impl Request<'_> {
 
     async fn list(
         &self,
-        directory: &Stat,
+        directory: &File,
         cookie: u64,
         max_bytes: usize,
         plus: bool,
@@ -369,7 +374,7 @@ impl Request<'_> {
                 .share
                 .lookup(directory.node, name)
                 .await
-                .unwrap_or_else(|_| directory.clone());
+                .unwrap_or_else(|_| directory.stat.clone());
             entries.push(DirEntry {
                 name: name.into(),
                 cookie: own,
@@ -394,7 +399,7 @@ impl Request<'_> {
             reply
                 .words(&[1])
                 .u64(entry.stat.node.number())
-                .opaque(entry.name.as_bytes())
+                .opaque(&decode_name(&entry.name))
                 .u64(entry.cookie);
             if plus && self.user.can(directory, EXECUTE) {
                 reply

@@ -1,13 +1,16 @@
-//! Parses RPC calls (RFC 5531) to the NFS and mount programs.
+//! Parses RPC calls (RFC 5531) to the NFS, mount, lock, status and portmapper programs.
 
+use crate::nlm::{self, LockCall};
 use crate::permissions::User;
+use crate::portmapper::{self, GET_PORT, NOTIFY, STATUS_PROGRAM, STATUS_VERSION};
 use crate::xdr::Reader;
 use bytes::Bytes;
 use stead_files::{Change, Kind, NewFile, Time};
 
-const NFS: u32 = 100_003;
-const MOUNT: u32 = 100_005;
+pub const NFS: u32 = 100_003;
+pub const MOUNT: u32 = 100_005;
 const AUTH_SYS: u32 = 1;
+pub const PROGRAM_UNAVAILABLE: &[u32] = &[0, 0, 0, 1];
 
 /// Each NFS procedure's name, and the number of absent attributes in its error reply.
 pub const PROCEDURES: [(&str, usize); 22] = [
@@ -47,6 +50,14 @@ pub enum Call {
         user: User,
         handle: Bytes,
         operation: Box<Operation>,
+    },
+    Lock(Box<LockCall>),
+    /// A program, its version and a transport protocol.
+    GetPort([u32; 3]),
+    /// A client's status monitor reports its new boot counter.
+    Rebooted {
+        host: Bytes,
+        state: u32,
     },
     /// The words of the reply that refuses the call, after the message type.
     Refused(&'static [u32]),
@@ -117,27 +128,40 @@ pub fn parse(record: Bytes) -> Option<(u32, Call)> {
 }
 
 fn call(input: &mut Reader) -> Option<Call> {
-    let (program, version, procedure) = (input.u32()?, input.u32()?, input.u32()? as usize);
+    let (program, version, procedure) = (input.u32()?, input.u32()?, input.u32()?);
     let (flavor, credentials, _, _verifier) = (input.u32()?, input.opaque()?, input.u32()?, input.opaque()?);
-    Some(match (program, version, procedure) {
-        _ if flavor > AUTH_SYS => Call::Refused(&[1, 1, 2]), // AUTH_REJECTEDCRED
-        (NFS, 3, 0) | (MOUNT, 3, 0 | 3 | 4) => Call::Empty,
-        (NFS, 3, 1..=21) => Call::Nfs {
-            procedure,
-            user: if flavor == AUTH_SYS {
-                user(&mut Reader(credentials))?
-            } else {
-                User::nobody()
-            },
+    let caller = || match flavor {
+        AUTH_SYS => user(&mut Reader(credentials)),
+        _ => Some(User::nobody()),
+    };
+    // The served version, and the PROG_MISMATCH reply that names it.
+    let (served, mismatch): (u32, &'static [u32]) = match program {
+        _ if flavor > AUTH_SYS => return Some(Call::Refused(&[1, 1, 2])), // AUTH_REJECTEDCRED
+        NFS | MOUNT => (3, &[0, 0, 0, 2, 3, 3]),
+        nlm::PROGRAM => (nlm::VERSION, &[0, 0, 0, 2, 4, 4]),
+        portmapper::PROGRAM => (portmapper::VERSION, &[0, 0, 0, 2, 2, 2]),
+        STATUS_PROGRAM => (STATUS_VERSION, &[0, 0, 0, 2, 1, 1]),
+        _ => return Some(Call::Refused(PROGRAM_UNAVAILABLE)),
+    };
+    Some(match (program, procedure) {
+        _ if version != served => Call::Refused(mismatch),
+        (_, 0) | (MOUNT, 3 | 4) => Call::Empty,
+        (NFS, 1..=21) => Call::Nfs {
+            procedure: procedure as usize,
+            user: caller()?,
             handle: input.opaque()?,
-            operation: Box::new(operation(procedure, input)?),
+            operation: Box::new(operation(procedure as usize, input)?),
         },
-        (MOUNT, 3, 1) => Call::Mount(input.opaque()?),
-        (MOUNT, 3, 2) => Call::ListMounts,
-        (MOUNT, 3, 5) => Call::ListExports,
-        (NFS | MOUNT, 3, _) => Call::Refused(&[0, 0, 0, 3]), // PROC_UNAVAIL
-        (NFS | MOUNT, _, _) => Call::Refused(&[0, 0, 0, 2, 3, 3]), // PROG_MISMATCH
-        _ => Call::Refused(&[0, 0, 0, 1]),                   // PROG_UNAVAIL
+        (MOUNT, 1) => Call::Mount(input.opaque()?),
+        (MOUNT, 2) => Call::ListMounts,
+        (MOUNT, 5) => Call::ListExports,
+        (nlm::PROGRAM, 1..=4 | 6..=9) => Call::Lock(Box::new(nlm::parse(procedure, caller()?, input)?)),
+        (portmapper::PROGRAM, GET_PORT) => Call::GetPort([input.u32()?, input.u32()?, input.u32()?]),
+        (STATUS_PROGRAM, NOTIFY) => Call::Rebooted {
+            host: input.opaque()?,
+            state: input.u32()?,
+        },
+        _ => Call::Refused(&[0, 0, 0, 3]), // PROC_UNAVAIL
     })
 }
 

@@ -15,6 +15,10 @@ use stead_module::resources::{
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new("bucket.nfs", Stage::Data, Exports))
+        .sentences("", &[
+            ("monitored?process", "~started to serve the locks of NFS client {client} at {server}"),
+            ("monitored", "~stopped serving the locks of NFS client {client} at {server}"),
+        ])
         .sentences("bucket/{subject}", &[
             ("exported", "set the NFS export of bucket {subject}"),
             ("unexported", "removed the NFS export of bucket {subject}"),

@@ -5,11 +5,17 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use stead_event::Position;
+use stead_files::{Files, Share};
+use stead_module::Failure;
 use stead_module::auth::{Caller, ObjectError};
 use stead_objects::{Expect, Version};
 use stead_view::{ListQuery, ObjectRecord};
 
 const PAGE: usize = 500;
+/// Limits the keys and metadata of a page, which is one append.
+const PAGE_BYTES: usize = 3 << 20;
+/// Starts the cursor of a restore that has only hard links left to join. No key contains a NUL.
+const LINKS_CURSOR: &str = "\0links/";
 
 /// How a key differs from the snapshot.
 #[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
@@ -39,11 +45,20 @@ type State<'a> = (&'a str, Option<Position>);
 /// The records of each key that differs.
 type Differences = BTreeMap<String, [Option<ObjectRecord>; 2]>;
 
+/// Whether a key needs no change.
+type IsSame<'a> = &'a dyn Fn(&str, &ObjectRecord, &ObjectRecord) -> stead_files::Result<bool>;
+
 impl Snapshots {
+    fn share(&self, caller: &Caller, bucket: &str) -> Result<Share> {
+        self.bucket_id(bucket)?;
+        Ok(self.host.require::<Files>()?.share(bucket, caller.clone()))
+    }
+
     fn differences(
         &self,
         caller: &Caller,
         states: [State<'_>; 2],
+        is_same: IsSame<'_>,
         after: Option<String>,
     ) -> Result<(Differences, Option<String>)> {
         let (objects, query) = (
@@ -66,11 +81,21 @@ impl Snapshots {
             }
         }
         let end = ends.into_iter().min();
-        keys.retain(|key, records| {
-            let is_same = matches!(records, [Some(a), Some(b)] if (a.cid, &a.metadata, &a.headers, &a.tags) == (b.cid, &b.metadata, &b.headers, &b.tags));
-            !is_same && end.as_ref().is_none_or(|end| key <= end)
-        });
-        Ok((keys, end))
+        let (mut differences, mut bytes) = (Differences::new(), 0);
+        for (key, records) in keys {
+            match &records {
+                _ if end.as_ref().is_some_and(|end| key > *end) => break,
+                [Some(a), Some(b)] if is_same(&key, a, b).map_err(Failure::from)? => continue,
+                [Some(old), _] => bytes += old.metadata.values().map(String::len).sum::<usize>(),
+                _ => {}
+            }
+            bytes += key.len();
+            differences.insert(key.clone(), records);
+            if bytes > PAGE_BYTES {
+                return Ok((differences, Some(key)));
+            }
+        }
+        Ok((differences, end))
     }
 
     /// The changes from a snapshot to another, or to the present.
@@ -87,7 +112,12 @@ impl Snapshots {
             to.map(|to| self.find(bucket, to)).transpose()?,
         );
         let states = [(bucket, Some(from.position)), (bucket, to.map(|to| to.position))];
-        self.differences(caller, states, after).map(report)
+        let share = self.share(caller, bucket)?;
+        let files = share
+            .compare(from.position, &share, states[1].1.unwrap_or(0))
+            .map_err(Failure::from)?;
+        self.differences(caller, states, &|key, a, b| files.is_same(key, a, b), after)
+            .map(report)
     }
 
     /// Makes one page of `target` equal to a snapshot, and returns the changes that it undid.
@@ -98,7 +128,38 @@ impl Snapshots {
         target: &str,
         after: Option<String>,
     ) -> Result<SnapshotDiff> {
-        self.find(bucket, name)?;
+        let position = self.find(bucket, name)?.position;
+        let (source, destination) = (self.share(caller, bucket)?, self.share(caller, target)?);
+        let links_after = after
+            .as_ref()
+            .and_then(|cursor| cursor.strip_prefix(LINKS_CURSOR)?.parse().ok());
+        let mut page = match links_after {
+            Some(_) => SnapshotDiff::default(),
+            None => self.restore_keys(caller, (bucket, name), target, after).await?,
+        };
+        if page.next.is_none() {
+            let finish = async {
+                self.host.context().authorize_administrator(&caller.identity)?;
+                source.restore_root(position, &destination).await?;
+                source
+                    .restore_links(position, &destination, links_after.unwrap_or(0))
+                    .await
+            };
+            page.next = finish
+                .await
+                .map_err(Failure::from)?
+                .map(|inode| format!("{LINKS_CURSOR}{inode}"));
+        }
+        Ok(page)
+    }
+
+    async fn restore_keys(
+        &self,
+        caller: &Caller,
+        (bucket, name): (&str, &str),
+        target: &str,
+        after: Option<String>,
+    ) -> Result<SnapshotDiff> {
         let mut batch = self
             .guarded(
                 caller,
@@ -110,8 +171,16 @@ impl Snapshots {
             )
             .await?;
         let position = self.find(bucket, name)?.position;
-        let (differences, next) =
-            self.differences(caller, [(bucket, Some(position)), (target, None)], after)?;
+        let (source, destination) = (self.share(caller, bucket)?, self.share(caller, target)?);
+        let files = source.compare(position, &destination, 0).map_err(Failure::from)?;
+        let (differences, next) = self.differences(
+            caller,
+            [(bucket, Some(position)), (target, None)],
+            &|key, old, current| {
+                Ok(files.is_same(key, old, current)? && !files.is_relinked(key, old, current)?)
+            },
+            after,
+        )?;
         for (key, [old, current]) in &differences {
             batch.expect(
                 key,
@@ -122,6 +191,9 @@ impl Snapshots {
             match old {
                 Some(old) => {
                     let mut version = Version::of(old)?;
+                    version.metadata = files
+                        .metadata_for_target(key, &old.metadata)
+                        .map_err(Failure::from)?;
                     version.source = Some(format!("{bucket}/{key}"));
                     batch.put(key, version)?;
                 }

@@ -61,7 +61,7 @@ pub struct Entry(pub String, pub Metadata);
 
 impl DavDirEntry for Entry {
     fn name(&self) -> Vec<u8> {
-        self.0.clone().into_bytes()
+        stead_files::decode_name(&self.0)
     }
 
     fn metadata(&self) -> FsFuture<'_, Box<dyn DavMetaData>> {

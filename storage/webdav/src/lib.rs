@@ -5,6 +5,7 @@ mod locks;
 mod overwrite;
 mod server;
 mod session;
+mod times;
 
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
 

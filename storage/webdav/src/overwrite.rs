@@ -14,18 +14,14 @@ pub struct Overwrite {
     postponed: Mutex<Deletions>,
 }
 
-fn owned(path: &[&str]) -> Vec<String> {
-    path.iter().map(ToString::to_string).collect()
-}
-
 impl Overwrite {
-    pub fn protect(&self, destination: &[&str]) {
-        self.destination.get_or_init(|| owned(destination));
+    pub fn protect(&self, destination: &[String]) {
+        self.destination.get_or_init(|| destination.to_vec());
     }
 
     /// Returns false for a path outside the destination.
-    pub fn postpone(&self, path: &[&str], is_directory: bool) -> bool {
-        let path = owned(path);
+    pub fn postpone(&self, path: &[String], is_directory: bool) -> bool {
+        let path = path.to_vec();
         let is_protected = self
             .destination
             .get()
@@ -36,18 +32,18 @@ impl Overwrite {
     }
 
     /// Cancels the deletion of an entry of this type, so that it is replaced in place. Returns whether there was one.
-    pub fn reuse(&self, path: &[&str], is_directory: bool) -> bool {
-        let (path, mut postponed) = (owned(path), self.postponed());
+    pub fn reuse(&self, path: &[String], is_directory: bool) -> bool {
+        let (path, mut postponed) = (path.to_vec(), self.postponed());
         postponed.get(&path) == Some(&is_directory) && postponed.remove(&path).is_some()
     }
 
-    pub fn contains(&self, path: &[&str]) -> bool {
-        self.postponed().contains_key(&owned(path))
+    pub fn contains(&self, path: &[String]) -> bool {
+        self.postponed().contains_key(path)
     }
 
     /// Also deletes this file once the request has succeeded.
-    pub fn add_file(&self, path: &[&str]) {
-        self.postponed().insert(owned(path), false);
+    pub fn add_file(&self, path: &[String]) {
+        self.postponed().insert(path.to_vec(), false);
     }
 
     pub fn take(&self) -> Deletions {

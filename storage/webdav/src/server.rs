@@ -2,6 +2,7 @@
 
 use crate::NAME;
 use crate::session::{Context, Session, segments};
+use crate::times;
 
 use bytes::Bytes;
 use dav_server::DavHandler;
@@ -43,7 +44,7 @@ const MAX_XML_BYTES: usize = 64 << 10;
 const MAX_XML_TAGS: usize = 400;
 const READ_BYTES: usize = 256 << 10;
 
-type Refusal = (StatusCode, String);
+pub type Refusal = (StatusCode, String);
 
 #[derive(Clone)]
 pub struct Server {
@@ -155,7 +156,14 @@ impl Server {
         let response = match method.as_str() {
             "PUT" | "PATCH" => {
                 let is_waiting = parts.headers.contains_key(header::EXPECT);
-                let response = handler.handle(Request::from_parts(parts, &mut body)).await;
+                let (mtime, uri) = (times::of_upload(&parts.headers)?, parts.uri.clone());
+                let mut response = handler.handle(Request::from_parts(parts, &mut body)).await;
+                if let Some(mtime) = mtime.filter(|_| response.status().is_success()) {
+                    set_mtime(&session, &uri, mtime).await?;
+                    response
+                        .headers_mut()
+                        .insert(times::HEADER, HeaderValue::from_static("accepted"));
+                }
                 // A client that is still sending does not read the error.
                 if !response.status().is_success() && !is_waiting {
                     stead_module::api::body::drain(
@@ -166,6 +174,7 @@ impl Server {
                 }
                 response
             }
+            "PROPPATCH" => patch_properties(&session, &handler, parts, read_xml(body).await?).await?,
             _ => {
                 handler
                     .handle(Request::from_parts(parts, Full::new(read_xml(body).await?)))
@@ -206,6 +215,41 @@ impl Server {
             None => Ok(response.map(BodyExt::boxed_unsync)),
         }
     }
+}
+
+/// Sets the time only after the library has checked the request's locks, conditions and other properties.
+async fn patch_properties(
+    session: &Session,
+    handler: &DavHandler,
+    parts: Parts,
+    xml: Bytes,
+) -> Result<Response<Body>, Refusal> {
+    let (mtime, uri) = (times::of_patch(&xml)?, parts.uri.clone());
+    let response = handler.handle(Request::from_parts(parts, Full::new(xml))).await;
+    let Some(mtime) = mtime.filter(|_| response.status() == StatusCode::MULTI_STATUS) else {
+        return Ok(response);
+    };
+    let (head, body) = response.into_parts();
+    let statuses = BodyExt::collect(body)
+        .await
+        .map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
+        .to_bytes();
+    if times::is_applied(&statuses) {
+        set_mtime(session, &uri, mtime).await?;
+    }
+    Ok(Response::from_parts(head, statuses.into()))
+}
+
+async fn set_mtime(session: &Session, uri: &Uri, nanos: i64) -> Result<(), Refusal> {
+    let path = DavPath::new(uri.path()).map_err(|_| (StatusCode::BAD_REQUEST, "Invalid path".to_owned()))?;
+    session.set_mtime(&path, nanos).await.map_err(|error| {
+        let refusal = (
+            StatusCode::FORBIDDEN,
+            format!("Cannot set the modification time: {error}"),
+        );
+        session.report(error);
+        session.0.failure.get().cloned().unwrap_or(refusal)
+    })
 }
 
 async fn read_xml(body: listen::Body) -> Result<Bytes, Refusal> {

@@ -13,7 +13,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
 use http::request::Parts;
 use std::sync::{Arc, OnceLock};
-use stead_files::{Change, Error, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
+use stead_files::{Change, Error, ErrorKind, Kind, NewFile, Node, Result, Share, Stat, Time, encode_name};
 use stead_module::auth::{Caller, ObjectError};
 
 /// Dead properties are extended attributes named `user.dav.{NAMESPACE}NAME`.
@@ -60,9 +60,14 @@ impl std::fmt::Debug for Session {
     }
 }
 
-pub fn segments(path: &DavPath) -> Result<Vec<&str>> {
-    let text = str::from_utf8(path.as_bytes()).map_err(|_| ErrorKind::Invalid.with("paths must be UTF-8"))?;
-    Ok(text.split('/').filter(|name| !name.is_empty()).collect())
+/// The key segments of a path, starting with the bucket.
+pub fn segments(path: &DavPath) -> Result<Vec<String>> {
+    let names = path.as_bytes().split(|byte| *byte == b'/');
+    names.filter(|name| !name.is_empty()).map(encode_name).collect()
+}
+
+fn borrowed(names: &[String]) -> Vec<&str> {
+    names.iter().map(String::as_str).collect()
 }
 
 impl Session {
@@ -112,7 +117,7 @@ impl Session {
     }
 
     /// The bucket of a path, and the path within it.
-    fn split<'a>(&self, path: &'a DavPath) -> Result<(Share, Vec<&'a str>)> {
+    fn split(&self, path: &DavPath) -> Result<(Share, Vec<String>)> {
         let names = segments(path)?;
         let (bucket, names) = names.split_first().ok_or(ErrorKind::NotPermitted)?;
         Ok((
@@ -123,7 +128,7 @@ impl Session {
 
     async fn resolve(&self, path: &DavPath) -> Result<(Share, Stat)> {
         let (share, names) = self.split(path)?;
-        let stat = share.resolve(&names).await?;
+        let stat = share.resolve(&borrowed(&names)).await?;
         Ok((share, stat))
     }
 
@@ -131,16 +136,29 @@ impl Session {
         Ok(self.resolve(path).await?.1)
     }
 
+    pub async fn set_mtime(&self, path: &DavPath, nanos: i64) -> Result<()> {
+        let (share, stat) = self.resolve(path).await?;
+        let change = Change {
+            mtime: Some(Time::At(nanos)),
+            ..Change::default()
+        };
+        if stat.mtime != nanos {
+            share.set(stat.node, &change, false).await?;
+        }
+        Ok(())
+    }
+
     /// The directory of a path, and the name in it.
-    async fn parent<'a>(&self, path: &'a DavPath) -> Result<(Share, Node, &'a str)> {
+    async fn parent(&self, path: &DavPath) -> Result<(Share, Node, String)> {
         let (share, mut names) = self.split(path)?;
         let name = names.pop().ok_or(ErrorKind::NotPermitted)?;
-        let node = share.resolve(&names).await?.node;
+        let node = share.resolve(&borrowed(&names)).await?.node;
         Ok((share, node, name))
     }
 
     async fn open_for_writing(&self, path: &DavPath, options: OpenOptions) -> Result<File> {
         let (share, names) = self.split(path)?;
+        let names = borrowed(&names);
         let upload = share
             .upload(&names, !options.truncate, self.0.is_conditional)
             .await?;
@@ -163,6 +181,7 @@ impl Session {
     async fn copy_file(&self, from: &DavPath, to: &DavPath) -> Result<()> {
         let ((source, stat), (destination, names)) = (self.resolve(from).await?, self.split(to)?);
         let (content, path) = (source.download(stat.node).await?, segments(to)?);
+        let names = borrowed(&names);
         match !self.0.destination.reuse(&path, false) && self.0.destination.contains(&path) {
             true => destination.copy_behind_directory(content, &names).await,
             false => destination.copy(content, &names, self.0.overwrite).await,
@@ -175,11 +194,11 @@ impl Session {
         let id = u32::from_le_bytes(self.0.server.host.context().rng.bytes());
         let aside = format!("{}.replaced-{id:08x}", &name[..name.floor_char_boundary(200)]);
         share
-            .rename((directory, name), (directory, &aside), false)
+            .rename((directory, &name), (directory, &aside), false)
             .await?;
         let mut path = segments(path)?;
         path.pop();
-        path.push(&aside);
+        path.push(aside);
         self.0.destination.add_file(&path);
         Ok(())
     }
@@ -192,20 +211,19 @@ impl Session {
         }
     }
 
-    async fn remove_now(&self, path: &[&str], is_directory: bool) -> Result<()> {
+    async fn remove_now(&self, path: &[String], is_directory: bool) -> Result<()> {
         let [bucket, parents @ .., name] = path else {
             return Err(ErrorKind::NotPermitted.into());
         };
         let share = self.0.server.files.share(bucket, self.0.caller.clone());
         share
-            .remove(share.resolve(parents).await?.node, name, is_directory)
+            .remove(share.resolve(&borrowed(parents)).await?.node, name, is_directory)
             .await
     }
 
     /// Deletes the entries of the old destination that were not replaced.
     pub async fn remove_postponed(&self) -> Result<()> {
         for (path, is_directory) in self.0.destination.take().into_iter().rev() {
-            let path: Vec<_> = path.iter().map(String::as_str).collect();
             match self.remove_now(&path, is_directory).await {
                 // An implicit directory can vanish with its last entry.
                 Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::NotDirectory) => {}
@@ -311,7 +329,7 @@ impl DavFileSystem for Session {
             if self.stat(path).await.is_ok() {
                 return Err(ErrorKind::Exists.into());
             }
-            if let [bucket] = names[..] {
+            if let [bucket] = &names[..] {
                 return match self
                     .0
                     .server
@@ -333,7 +351,7 @@ impl DavFileSystem for Session {
             share
                 .create(
                     directory,
-                    name,
+                    &name,
                     &NewFile {
                         kind: Kind::Directory,
                         ..NewFile::default()
@@ -356,7 +374,7 @@ impl DavFileSystem for Session {
         self.run(async move {
             if segments(from)?.first() != segments(to)?.first() {
                 let (source, names) = self.split(from)?;
-                source.check_delete(&names).await?;
+                source.check_delete(&borrowed(&names)).await?;
                 self.copy_file(from, to).await?;
                 return self.remove(from, false).await;
             }
@@ -365,10 +383,10 @@ impl DavFileSystem for Session {
             match self.0.destination.take().is_empty() {
                 true => {
                     share
-                        .rename((from, from_name), (to, to_name), self.0.overwrite)
+                        .rename((from, &from_name), (to, &to_name), self.0.overwrite)
                         .await
                 }
-                false => share.rename_over((from, from_name), (to, to_name)).await,
+                false => share.rename_over((from, &from_name), (to, &to_name)).await,
             }
         })
     }

@@ -255,10 +255,11 @@ impl Objects {
     }
 }
 
-/// User metadata within the limit.
+/// Checks the size of user metadata. A `stead:` name cannot come from a header; the file service limits those.
 pub(super) fn check_metadata(limits: &Limits, metadata: &TextMap) -> Result<(), ObjectError> {
     let bytes: usize = metadata
         .iter()
+        .filter(|(name, _)| !name.starts_with("stead:"))
         .map(|(name, value)| name.len() + value.len())
         .sum();
     if bytes > limits.metadata_bytes {

@@ -157,7 +157,10 @@ impl S3Gateway {
             ));
         }
         let metadata = match headers::of_copy(&record.headers, &described) {
-            _ if new_metadata => Some((described.headers, described.metadata)),
+            _ if new_metadata => Some((
+                described.headers,
+                with_file_attributes(described.metadata, &record.metadata),
+            )),
             Some(headers) => Some((headers, record.metadata.clone())),
             None if same => Some((record.headers.clone(), record.metadata.clone())),
             None => None,
@@ -320,6 +323,16 @@ fn copy_range(text: &str, size: u64) -> S3Result<(u64, u64)> {
              zero-based offsets of the first and last bytes to copy"
         )),
     }
+}
+
+/// A client cannot see a file's ACLs and large attributes, whose names have a colon. It keeps them by sending back the
+/// file's other attributes, as rclone does when it sets a time.
+fn with_file_attributes(mut new: stead_event::TextMap, old: &stead_event::TextMap) -> stead_event::TextMap {
+    if new.get("stead-posix") == old.get("stead-posix") {
+        let hidden = old.iter().filter(|(name, _)| name.starts_with("stead:"));
+        new.extend(hidden.map(|(name, value)| (name.clone(), value.clone())));
+    }
+    new
 }
 
 #[cfg(test)]

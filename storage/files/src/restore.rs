@@ -1,0 +1,208 @@
+//! What the restore of a snapshot must know about files.
+//!
+//! Attributes are signed for one location in one bucket, so they are verified in the snapshot and signed again for the
+//! destination. Each key is first restored as a file of its own; hard links are joined afterwards.
+
+use crate::attributes::{POSIX, Posix};
+use crate::tree::{Entry, Tree};
+use crate::{Result, Share};
+use std::collections::BTreeMap;
+use stead_event::{Position, TextMap};
+use stead_view::ObjectRecord;
+
+const SCAN_PAGE: usize = 500;
+/// The linked files that one call joins. Each call scans the snapshot.
+const FILES_PER_CALL: usize = 5000;
+/// Keeps an append below its size limit, even with the largest attributes and keys.
+const LINKS_PER_EDIT: usize = 64;
+
+/// Two states of buckets, for comparing their objects as files.
+pub struct Comparison<'a> {
+    source: Tree<'a>,
+    target: Tree<'a>,
+}
+
+impl Comparison<'_> {
+    /// Whether a key has the same content and attributes in both states.
+    pub fn is_same(&self, key: &str, source: &ObjectRecord, target: &ObjectRecord) -> Result<bool> {
+        Ok(
+            (source.cid, &source.headers, &source.tags) == (target.cid, &target.headers, &target.tags)
+                && self.has_same_attributes(key, &source.metadata, &target.metadata)?,
+        )
+    }
+
+    fn has_same_attributes(&self, key: &str, source: &TextMap, target: &TextMap) -> Result<bool> {
+        let is_unsigned = |(name, _): &(&String, &String)| *name != POSIX;
+        Ok(source
+            .iter()
+            .filter(is_unsigned)
+            .eq(target.iter().filter(is_unsigned))
+            && self.source.portable(key, source)? == self.target.portable(key, target)?)
+    }
+
+    /// Whether the target's key has become a hard link to another file than it was in the source.
+    pub fn is_relinked(&self, key: &str, source: &ObjectRecord, target: &ObjectRecord) -> Result<bool> {
+        if source.event == target.event || !Posix::is_update(&target.metadata) {
+            return Ok(false);
+        }
+        let current = self.target.entry(key.to_owned(), target.clone())?;
+        let old = self.source.entry(key.to_owned(), source.clone())?;
+        Ok(current.keys.len() > 1 && current.inode != past_inode(&old))
+    }
+
+    /// The metadata that gives a key in the target the attributes that it has in the source.
+    pub fn metadata_for_target(&self, key: &str, source: &TextMap) -> Result<TextMap> {
+        let (mut metadata, location) = (source.clone(), self.target.locate(key)?);
+        let is_in_place =
+            self.source.bucket.id == self.target.bucket.id && self.source.locate(key)? == location;
+        if !is_in_place && let Some(posix) = self.source.portable(key, source)? {
+            posix.encode(&mut metadata, &self.target.signer(&location));
+        }
+        Ok(metadata)
+    }
+}
+
+/// The inode that an entry of a past state had at the time.
+fn past_inode(entry: &Entry) -> u64 {
+    entry.posix.inode.unwrap_or(entry.inode)
+}
+
+impl Tree<'_> {
+    /// The verified attributes, without those that belong to one inode.
+    fn portable(&self, key: &str, metadata: &TextMap) -> Result<Option<Posix>> {
+        if !metadata.contains_key(POSIX) {
+            return Ok(None);
+        }
+        let posix = Posix::decode(metadata, &self.signer(&self.locate(key)?));
+        Ok(Some(Posix {
+            inode: None,
+            moved: false,
+            token: None,
+            ..posix
+        }))
+    }
+
+    fn for_each_file(&self, mut visit: impl FnMut(Entry)) -> Result<()> {
+        let mut after = None;
+        loop {
+            let page = self.list("", after, false, SCAN_PAGE)?;
+            for (key, record) in page.objects.into_iter().filter(|(key, _)| !key.ends_with('/')) {
+                visit(self.entry(key, record)?);
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// The keys of the next inodes above `after` that have several names in this past state.
+    fn linked_files(&self, after: u64) -> Result<BTreeMap<u64, Vec<String>>> {
+        let mut inodes = Vec::new();
+        self.for_each_file(|entry| inodes.push(past_inode(&entry)))?;
+        inodes.sort_unstable();
+        let linked = inodes
+            .chunk_by(|a, b| a == b)
+            .filter(|same| same.len() > 1 && same[0] > after);
+        let mut files: BTreeMap<_, _> = linked
+            .take(FILES_PER_CALL)
+            .map(|same| (same[0], Vec::new()))
+            .collect();
+        if !files.is_empty() {
+            self.for_each_file(|entry| {
+                if let Some(keys) = files.get_mut(&past_inode(&entry)) {
+                    keys.push(entry.key);
+                }
+            })?;
+        }
+        Ok(files)
+    }
+
+    /// Whether a key was a name of the inode. An undeleted version also claims the inode that it once had.
+    fn was_link(&self, present: &Tree<'_>, key: &str, inode: u64) -> Result<bool> {
+        Ok(match (self.get(key)?, present.get(key)?) {
+            (Some(old), Some(current)) if old.event == current.event => current.inode == inode,
+            _ => true,
+        })
+    }
+}
+
+impl Share {
+    /// Compares a snapshot with a state of this bucket or another. Position 0 is the present.
+    pub fn compare<'a>(
+        &'a self,
+        at: Position,
+        target: &'a Share,
+        target_at: Position,
+    ) -> Result<Comparison<'a>> {
+        Ok(Comparison {
+            source: self.local_tree(at)?,
+            target: target.local_tree(target_at)?,
+        })
+    }
+
+    /// Gives `target` the attributes that the root directory had in a snapshot.
+    pub async fn restore_root(&self, at: Position, target: &Share) -> Result<()> {
+        target
+            .edit(|edit| {
+                let states = self.compare(at, target, 0)?;
+                if let (Some(old), Some(current)) = (states.source.get("")?, states.target.get("")?)
+                    && !states.has_same_attributes("", &old.metadata, &current.metadata)?
+                {
+                    states.source.authorize_list("")?;
+                    edit.tree.authorize_write("")?;
+                    edit.root = Some(states.metadata_for_target("", &old.metadata)?);
+                }
+                Ok(())
+            })
+            .await
+    }
+
+    /// Joins the restored keys of `target` that were hard links in a snapshot. Start with 0, and repeat with the result.
+    pub async fn restore_links(&self, at: Position, target: &Share, after: u64) -> Result<Option<u64>> {
+        let files = tokio::task::block_in_place(|| {
+            let (past, present) = (self.local_tree(at)?, self.local_tree(0)?);
+            past.authorize_list("")?;
+            let mut files = past.linked_files(after)?;
+            for (inode, keys) in &mut files {
+                for key in std::mem::take(keys) {
+                    keys.extend(past.was_link(&present, &key, *inode)?.then_some(key));
+                }
+            }
+            Result::Ok(files)
+        })?;
+        for keys in files.values() {
+            let Some((first, others)) = keys.split_first() else {
+                continue;
+            };
+            for others in others.chunks(LINKS_PER_EDIT) {
+                target.join(first, others).await?;
+            }
+        }
+        Ok(files
+            .keys()
+            .next_back()
+            .copied()
+            .filter(|_| files.len() == FILES_PER_CALL))
+    }
+
+    /// Replaces the other keys with links to the first, where they have its content.
+    async fn join(&self, first: &str, others: &[String]) -> Result<()> {
+        self.edit(|edit| {
+            let Some(first) = edit.tree.get(first)? else {
+                return Ok(());
+            };
+            for key in others {
+                if let Some(other) = edit.tree.get(key)?
+                    && other.inode != first.inode
+                    && other.file()?.cid == first.file()?.cid
+                {
+                    edit.unlink(&other)?;
+                    edit.link(&first, key)?;
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+}
