@@ -29,7 +29,8 @@ def test_attributes_links_and_open_files(node, box):  # noqa: F811
     shell("mkdir d; echo one >d/f; echo two >>d/f; ln d/f hard; ln -s d/f soft; mkfifo pipe; chmod 4750 hard; chmod 700 .", box)
     os.utime(box / "hard", ns=(1, 1_500_000_000_123_456_789))
     os.setxattr(box / "hard", "user.é", b"\0\xff")
-    assert errno_of(os.setxattr, box / "hard", "user.large", bytes(4000)) == errno.ENOSPC
+    os.setxattr(box / "hard", "user.large", bytes(65_536))
+    assert errno_of(os.setxattr, box / "hard", "user.larger", bytes(65_536)) == errno.ENOSPC
     inode = (box / "d/f").stat().st_ino
     (box / "d").rename(box / "e")
     node.stop()

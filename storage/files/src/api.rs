@@ -1,6 +1,9 @@
 //! The API route that serves [`wire`] requests.
 
-use crate::wire::{self, Request, encode};
+mod batch;
+mod describe;
+
+use crate::wire::{self, Extension, Request, encode};
 use crate::{ErrorKind, Files, Node, Result, Share, Stat};
 use bytes::Bytes;
 use schemars::JsonSchema;
@@ -19,6 +22,19 @@ const LIST_PAGE: usize = 128;
 struct FileProtocols {
     /// The addresses of this node's running `nfs` and `webdav` servers.
     endpoints: BTreeMap<String, String>,
+}
+
+enum Message {
+    Basic(Request),
+    Extension(Extension),
+}
+
+impl Message {
+    fn decode(bytes: &[u8]) -> Result<Self> {
+        wire::decode(bytes)
+            .map(Self::Basic)
+            .or_else(|error| wire::decode(bytes).map(Self::Extension).map_err(|_| error))
+    }
 }
 
 pub fn routes() -> [Endpoint; 2] {
@@ -47,7 +63,7 @@ pub fn routes() -> [Endpoint; 2] {
 
 async fn protocols(Service(files): Service<Files>) -> Json<FileProtocols> {
     let mut endpoints = files.host.registry().endpoints();
-    endpoints.retain(|name, _| ["nfs", "webdav"].contains(&name.as_str()));
+    endpoints.retain(|name, _| ["nfs", "smb", "webdav"].contains(&name.as_str()));
     Json(FileProtocols { endpoints })
 }
 
@@ -55,6 +71,7 @@ async fn call(
     Service(files): Service<Files>,
     caller: Caller,
     Path(bucket): Path<String>,
+    gateway: Option<stead_module::api::Extension<Via>>,
     headers: HeaderMap,
     body: Body,
 ) -> std::result::Result<Bytes, ApiError> {
@@ -66,12 +83,13 @@ async fn call(
     if let Err(denied @ ObjectError::Denied { .. }) = files.objects.list(&caller.identity, &bucket, &root) {
         return Err(denied.into());
     }
-    let request = wire::decode(&body::whole(&headers, body).await?)
+    let request = Message::decode(&body::whole(&headers, body).await?)
         .map_err(|error| ApiError::invalid(error.message))?;
     let caller = Caller::new(
         caller.identity,
         Via {
-            protocol: "fuse".into(),
+            // Only a gateway in this process can add a request extension.
+            protocol: gateway.map_or_else(|| "fuse".into(), |via| via.0.protocol),
             agent: None,
             request: None,
             ..caller.via
@@ -86,7 +104,10 @@ async fn call(
         .host
         .tasks()
         .spawn(TaskKind::Connection, "file-operation", async move {
-            run(&share, request).await
+            match request {
+                Message::Basic(request) => run(&share, request).await,
+                Message::Extension(request) => Box::pin(run_extension(&share, request)).await,
+            }
         });
     let response = task
         .await
@@ -116,6 +137,31 @@ async fn run(share: &Share, request: Request) -> Result<Bytes> {
             encode(&share.rename((from.0, &from.1), (to.0, &to.1), replace).await)
         }
         Request::Lock(node, request) => encode(&share.lock(node, request).await),
+    }
+}
+
+async fn run_extension(share: &Share, request: Extension) -> Result<Bytes> {
+    match request {
+        Extension::Describe(node) => encode(&describe::one(share, share.stat(node).await)),
+        Extension::DescribeName(directory, name) => {
+            encode(&describe::one(share, share.lookup(directory, &name).await))
+        }
+        Extension::DescribePage(directory, cookie) => encode(&describe::page(share, directory, cookie).await),
+        Extension::ReadFiles(directory, names) => encode(&describe::files(share, directory, names).await),
+        Extension::Punch(node, offset, len) => encode(&share.punch(node, offset, len).await),
+        Extension::Seek(node, offset, for_data) => encode(&share.seek(node, offset, for_data).await),
+        Extension::CreateAll(entries) => encode(&batch::create_all(share, &entries).await),
+        Extension::SetAll(changes) => encode(&batch::set_all(share, &changes).await),
+    }
+}
+
+fn check_batch_size(entries: usize) -> Result<()> {
+    match entries <= wire::MAX_BATCH_ENTRIES {
+        true => Ok(()),
+        false => Err(ErrorKind::Invalid.with(format!(
+            "a request can name at most {} entries",
+            wire::MAX_BATCH_ENTRIES
+        ))),
     }
 }
 

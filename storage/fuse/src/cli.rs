@@ -2,7 +2,7 @@
 
 use crate::dispatch::Dispatcher;
 use crate::locks::signal_mask;
-use crate::mount::Mount;
+use crate::mount::{Mount, Options};
 use clap::Subcommand;
 use fuser::{Config, MountOption, Session, SessionACL};
 use std::os::unix::fs::MetadataExt;
@@ -21,6 +21,7 @@ pub enum Command {
     /// Mount a bucket as a directory, until it is unmounted or the command is interrupted
     #[command(after_help = "Examples:
   stead mount photos ~/Photos
+  stead mount photos ~/Photos --write-back
   stead mount photos /mnt/yesterday --at 1d
   stead --context home mount photos ~/Photos")]
     Mount {
@@ -40,6 +41,12 @@ pub enum Command {
         /// Let every user change the objects that have no mode, such as S3 uploads
         #[arg(long, requires = "allow_other")]
         shared: bool,
+        /// Commit new files in batches, about a second after they are written; only fsync makes them durable at once
+        #[arg(long)]
+        write_back: bool,
+        /// Cache no file contents, so that every read sees the latest writes of other mounts
+        #[arg(long, conflicts_with = "write_back")]
+        direct_io: bool,
     },
 }
 
@@ -65,30 +72,21 @@ async fn serve(
         read_only,
         allow_other,
         shared,
+        write_back,
+        direct_io,
     }: Command,
 ) -> Result<u8, Failure> {
     let at = when::at(at.as_deref())?;
     check_directory(&dir)?;
     stead_runtime::keep_large_buffers();
     let read_only = read_only || at.is_some();
-    let mount = Mount::connect(find(global, Needs::Node).await?, &bucket, at, shared).await?;
-    let mut config = Config::default();
-    config.acl = if allow_other {
-        SessionACL::All
-    } else {
-        SessionACL::Owner
+    let options = Options {
+        shared,
+        write_back,
+        direct_io,
     };
-    config.mount_options = vec![
-        MountOption::FSName(bucket.clone()),
-        MountOption::Subtype("stead".into()),
-        MountOption::DefaultPermissions,
-        MountOption::NoAtime,
-        if read_only {
-            MountOption::RO
-        } else {
-            MountOption::RW
-        },
-    ];
+    let mount = Mount::connect(find(global, Needs::Node).await?, &bucket, at, options).await?;
+    let config = config(&bucket, allow_other, read_only);
     let mut signals = StopSignals::listen()?;
     // Under nohup the mount outlives its terminal.
     let mut hangup = listen(if signal_mask(std::process::id(), "SigIgn:") & 1 == 0 {
@@ -102,7 +100,9 @@ async fn serve(
     })?;
     let _ = mount.notifier.set(session.notifier());
     let mut unmounter = session.unmount_callable();
-    mount.runtime.spawn(mount.clone().renew_locks());
+    mount.spawn(mount.clone().renew_locks());
+    mount.spawn(mount.clone().expire_caches());
+    mount.spawn(mount.clone().write_back());
     match global.json {
         true => output::json(&serde_json::json!({"bucket": bucket, "dir": dir, "read_only": read_only})),
         false => output::line(format_args!(
@@ -119,15 +119,47 @@ async fn serve(
     if unmounter.unmount().is_err() {
         let _ = rustix::mount::unmount(&dir, rustix::mount::UnmountFlags::DETACH);
     }
+    let saved = mount.clone().exclusive(save(&mount)).await;
     ended.map_err(|error| Failure::io("the FUSE session failed", &error))?;
-    match mount.flush_all().await {
-        true => Ok(failure::OK),
-        false => Err(Failure::new(
+    saved.map(|()| failure::OK)
+}
+
+/// Commits everything that the mount still holds.
+async fn save(mount: &Mount) -> Result<(), Failure> {
+    match (mount.finish_write_back().await, mount.flush_all().await) {
+        (0, true) => Ok(()),
+        (0, false) => Err(Failure::new(
             codes::UNAVAILABLE,
             "writes to files that were still open could not be saved",
         )
         .next("check those files")),
+        (count, _) => Err(Failure::new(
+            codes::UNAVAILABLE,
+            format!("{count} of the mount's changes could not be saved as they were made"),
+        )
+        .next("see the errors above, and copy those files again")),
     }
+}
+
+fn config(bucket: &str, allow_other: bool, read_only: bool) -> Config {
+    let mut config = Config::default();
+    config.acl = if allow_other {
+        SessionACL::All
+    } else {
+        SessionACL::Owner
+    };
+    config.mount_options = vec![
+        MountOption::FSName(bucket.to_owned()),
+        MountOption::Subtype("stead".into()),
+        MountOption::DefaultPermissions,
+        MountOption::NoAtime,
+        if read_only {
+            MountOption::RO
+        } else {
+            MountOption::RW
+        },
+    ];
+    config
 }
 
 fn check_directory(dir: &Path) -> Result<(), Failure> {

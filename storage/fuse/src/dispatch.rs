@@ -1,12 +1,13 @@
 //! The kernel's requests. Each runs in its own task.
 
+use crate::attributes::Process;
 use crate::locks::Lock;
-use crate::mount::{Mount, Result, TTL, file_type};
+use crate::mount::{Mount, Result, TTL};
 use bytes::Bytes;
 use fuser::{
     BsdFileFlags, Errno, FileHandle, Filesystem, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
-    LockOwner, OpenAccMode, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyEmpty, ReplyEntry, ReplyLock, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request as Call,
+    LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectoryPlus, ReplyEmpty,
+    ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request as Call,
     TimeOrNow, WriteFlags,
 };
 use std::ffi::OsStr;
@@ -15,9 +16,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use stead_files::wire::{MAX_WRITE_BYTES, Request};
-use stead_files::{
-    Change, DirEntry, Kind, LockRange, MAX_NAME_BYTES, NewFile, Node, Stat, Time, Usage, Xattrs,
-};
+use stead_files::{Change, Kind, LockRange, MAX_NAME_BYTES, NewFile, Stat, Time, Usage, encode_name};
+
+const MAX_TARGET_BYTES: u32 = 4095;
 
 pub struct Dispatcher(pub Arc<Mount>);
 
@@ -25,7 +26,7 @@ pub struct Dispatcher(pub Arc<Mount>);
 macro_rules! respond {
     ($self:ident, $reply:ident, |$mount:ident| $work:expr, |$value:pat_param| $ok:expr) => {{
         let $mount = $self.0.clone();
-        $self.0.runtime.spawn(async move {
+        $self.0.start(async move {
             let result: Result<_> = async { $work }.await;
             match result {
                 Ok($value) => $ok,
@@ -35,16 +36,33 @@ macro_rules! respond {
     }};
 }
 
+/// The key segment of a name.
 fn text(name: &OsStr) -> Result<String> {
-    name.to_str().map(str::to_owned).ok_or(Errno::EILSEQ)
+    match name.len() <= MAX_NAME_BYTES {
+        true => encode_name(name.as_bytes()).map_err(|_| Errno::EILSEQ),
+        false => Err(Errno::ENAMETOOLONG),
+    }
 }
 
-/// The kernel asks for other namespaces on every write, and Stead does not enforce them.
-fn xattr_name(name: &OsStr) -> Result<String> {
-    text(name)
-        .ok()
-        .filter(|name| name.starts_with("user."))
-        .ok_or(Errno::ENOTSUP)
+fn process(call: &Call) -> Process {
+    Process {
+        uid: call.uid(),
+        gid: call.gid(),
+        pid: call.pid(),
+    }
+}
+
+fn lock(owner: LockOwner, pid: u32, start: u64, end: u64, kind: i32) -> Lock {
+    let exclusive = kind == libc::F_WRLCK;
+    Lock {
+        owner: owner.0,
+        pid,
+        range: LockRange {
+            start,
+            end,
+            exclusive,
+        },
+    }
 }
 
 fn time(time: TimeOrNow) -> Time {
@@ -81,59 +99,47 @@ fn send_xattr(reply: ReplyXattr, size: u32, bytes: &[u8]) {
 }
 
 impl Mount {
-    async fn set_xattr(&self, node: Node, name: String, value: Option<Bytes>, flags: i32) -> Result<()> {
-        if flags != 0 {
-            match (
-                self.call::<Xattrs>(Request::Xattrs(node))
-                    .await?
-                    .contains_key(&name),
-                flags,
-            ) {
-                (true, libc::XATTR_CREATE) => return Err(Errno::EEXIST),
-                (false, libc::XATTR_REPLACE) => return Err(Errno::NO_XATTR),
-                _ => {}
-            }
+    fn send_entry(&self, reply: ReplyEntry, stat: Stat) {
+        self.remember(stat.node);
+        let ttl = self.attribute_ttl(stat.node);
+        let is_name_kept = self.is_write_back || stat.kind == Kind::Directory;
+        let name_ttl = if is_name_kept { ttl } else { Duration::ZERO };
+        reply.entry_with_ttls(&ttl, &name_ttl, &self.attributes(stat), Generation(0));
+    }
+
+    fn open_flags(&self) -> FopenFlags {
+        match self.is_direct {
+            true => FopenFlags::FOPEN_DIRECT_IO,
+            false => FopenFlags::empty(),
         }
-        self.set(
-            node,
-            Change {
-                xattrs: vec![(name, value)],
-                ..Change::default()
-            },
-        )
-        .await
-        .map(drop)
     }
 }
 
 impl Dispatcher {
-    fn entry(&self, request: Result<Request>, reply: ReplyEntry) {
-        respond!(self, reply, |mount| mount.call::<Stat>(request?).await, |stat| {
-            mount.remember(stat.node);
-            mount.forget_stat(stat.node);
-            let name_ttl = if stat.kind == Kind::Directory {
-                TTL
-            } else {
-                Duration::ZERO
-            };
-            reply.entry_with_ttls(&TTL, &name_ttl, &mount.attributes(stat), Generation(0));
-        })
-    }
-
-    fn make(&self, parent: INodeNo, name: &OsStr, new: NewFile, reply: ReplyEntry) {
-        self.entry(
-            text(name).map(|name| Request::Create(self.0.node(parent), name, new)),
+    fn make(&self, parent: INodeNo, name: &OsStr, new: NewFile, umask: u32, reply: ReplyEntry) {
+        let name = text(name);
+        respond!(
+            self,
             reply,
-        );
+            |mount| mount.create(parent, name?, new, umask).await,
+            |stat| mount.send_entry(reply, stat)
+        )
     }
 }
 
 impl Filesystem for Dispatcher {
     fn init(&mut self, _: &Call, config: &mut KernelConfig) -> std::io::Result<()> {
-        let wanted = InitFlags::FUSE_POSIX_LOCKS
+        let mut wanted = InitFlags::FUSE_POSIX_LOCKS
             | InitFlags::FUSE_FLOCK_LOCKS
             | InitFlags::FUSE_AUTO_INVAL_DATA
+            | InitFlags::FUSE_DO_READDIRPLUS
             | InitFlags::FUSE_PARALLEL_DIROPS;
+        if self.0.has_extensions {
+            wanted |= InitFlags::FUSE_POSIX_ACL | InitFlags::FUSE_DONT_MASK;
+        }
+        if self.0.is_direct {
+            wanted |= config.capabilities() & InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
+        }
         config
             .add_capabilities(wanted)
             .map_err(|missing| std::io::Error::other(format!("the kernel lacks {missing:?}")))?;
@@ -144,10 +150,10 @@ impl Filesystem for Dispatcher {
     }
 
     fn lookup(&self, _: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        self.entry(
-            text(name).map(|name| Request::Lookup(self.0.node(parent), name)),
-            reply,
-        );
+        let name = text(name);
+        respond!(self, reply, |mount| mount.lookup(parent, &name?).await, |stat| {
+            mount.send_entry(reply, stat)
+        })
     }
 
     fn forget(&self, _: &Call, ino: INodeNo, lookups: u64) {
@@ -155,8 +161,8 @@ impl Filesystem for Dispatcher {
     }
 
     fn getattr(&self, _: &Call, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        respond!(self, reply, |mount| mount.stat(mount.node(ino)).await, |stat| {
-            reply.attr(&TTL, &mount.attributes(stat))
+        respond!(self, reply, |mount| mount.stat(ino).await, |stat| {
+            reply.attr(&mount.attribute_ttl(stat.node), &mount.attributes(stat))
         })
     }
 
@@ -190,7 +196,10 @@ impl Filesystem for Dispatcher {
         respond!(
             self,
             reply,
-            |mount| mount.set(mount.node(ino), change).await,
+            |mount| {
+                mount.check_name_is_current(ino).await?;
+                mount.change(ino, change).await
+            },
             |stat| reply.attr(&TTL, &mount.attributes(stat))
         )
     }
@@ -199,10 +208,8 @@ impl Filesystem for Dispatcher {
         respond!(
             self,
             reply,
-            |mount| mount
-                .call::<(Bytes, Stat)>(Request::Read(mount.node(ino), 0, 4095))
-                .await,
-            |(target, _)| reply.data(&target)
+            |mount| mount.read(ino, 0, MAX_TARGET_BYTES).await,
+            |target| reply.data(&target)
         )
     }
 
@@ -212,7 +219,7 @@ impl Filesystem for Dispatcher {
         parent: INodeNo,
         name: &OsStr,
         mode: u32,
-        _: u32,
+        umask: u32,
         device: u32,
         reply: ReplyEntry,
     ) {
@@ -231,12 +238,13 @@ impl Filesystem for Dispatcher {
                 device,
                 ..new_file(call, kind, mode)
             },
+            umask,
             reply,
         );
     }
 
-    fn mkdir(&self, call: &Call, parent: INodeNo, name: &OsStr, mode: u32, _: u32, reply: ReplyEntry) {
-        self.make(parent, name, new_file(call, Kind::Directory, mode), reply);
+    fn mkdir(&self, call: &Call, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, reply: ReplyEntry) {
+        self.make(parent, name, new_file(call, Kind::Directory, mode), umask, reply);
     }
 
     fn symlink(&self, call: &Call, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
@@ -248,25 +256,27 @@ impl Filesystem for Dispatcher {
                 target,
                 ..new_file(call, Kind::Symlink, 0o777)
             },
+            0,
             reply,
         );
     }
 
     fn link(&self, _: &Call, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        self.entry(
-            text(name).map(|name| Request::Link(self.0.node(ino), self.0.node(parent), name)),
-            reply,
-        );
-    }
-
-    fn unlink(&self, _: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let (parent, name) = (self.0.node(parent), text(name));
+        let name = text(name);
         respond!(
             self,
             reply,
-            |mount| mount
-                .keeping_open(parent, &name.clone()?, Request::Remove(parent, name?, false))
-                .await,
+            |mount| mount.link(ino, parent, name?).await,
+            |stat| mount.send_entry(reply, stat)
+        )
+    }
+
+    fn unlink(&self, _: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        let name = text(name);
+        respond!(
+            self,
+            reply,
+            |mount| mount.remove(parent, name?, false).await,
             |()| reply.ok()
         )
     }
@@ -276,7 +286,7 @@ impl Filesystem for Dispatcher {
         respond!(
             self,
             reply,
-            |mount| mount.call(Request::Remove(mount.node(parent), name?, true)).await,
+            |mount| mount.remove(parent, name?, true).await,
             |()| reply.ok()
         )
     }
@@ -294,44 +304,23 @@ impl Filesystem for Dispatcher {
         if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
             return reply.error(Errno::EINVAL);
         }
-        let (from, to, name, new_name) = (
-            self.0.node(parent),
-            self.0.node(new_parent),
-            text(name),
-            text(new_name),
-        );
-        let request = name.and_then(|name| {
-            Ok(Request::Rename(
-                (from, name),
-                (to, new_name.clone()?),
-                flags.is_empty(),
-            ))
-        });
+        let (name, new_name) = (text(name), text(new_name));
         respond!(
             self,
             reply,
-            |mount| mount.keeping_open(to, &new_name?, request?).await,
+            |mount| mount
+                .rename((parent, name?), (new_parent, new_name?), flags.is_empty())
+                .await,
             |()| reply.ok()
         )
     }
 
     fn open(&self, _: &Call, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
-        let (node, for_writing) = (self.0.node(ino), flags.acc_mode() != OpenAccMode::O_RDONLY);
         respond!(
             self,
             reply,
-            |mount| mount.call::<(bool, bool)>(Request::Permits(node)).await,
-            |(readable, writable)| {
-                if for_writing && !writable || !readable && flags.acc_mode() != OpenAccMode::O_WRONLY {
-                    return reply.error(if for_writing && node.at != 0 {
-                        Errno::EROFS
-                    } else {
-                        Errno::EACCES
-                    });
-                }
-
-                reply.opened(mount.opened(node, for_writing), FopenFlags::empty());
-            }
+            |mount| mount.open_file(ino, flags.0).await,
+            |handle| reply.opened(handle, mount.open_flags())
         )
     }
 
@@ -341,12 +330,11 @@ impl Filesystem for Dispatcher {
         parent: INodeNo,
         name: &OsStr,
         mode: u32,
-        _: u32,
+        umask: u32,
         flags: i32,
         reply: ReplyCreate,
     ) {
-        let request = text(name)
-            .map(|name| Request::Create(self.0.node(parent), name, new_file(call, Kind::File, mode)));
+        let (name, new) = (text(name), new_file(call, Kind::File, mode));
         // If another client was first, a stale error makes the kernel look the name up again and open that file.
         let retry = move |errno: Errno| {
             if errno.code() == libc::EEXIST && flags & libc::O_EXCL == 0 {
@@ -358,15 +346,16 @@ impl Filesystem for Dispatcher {
         respond!(
             self,
             reply,
-            |mount| mount.call::<Stat>(request?).await.map_err(retry),
+            |mount| mount.create(parent, name?, new, umask).await.map_err(retry),
             |stat| {
                 let handle = mount.opened(stat.node, true);
+                let ttl = if mount.is_write_back { TTL } else { Duration::ZERO };
                 reply.created(
-                    &Duration::ZERO,
+                    &ttl,
                     &mount.attributes(stat),
                     Generation(0),
                     handle,
-                    FopenFlags::empty(),
+                    mount.open_flags(),
                 );
             }
         )
@@ -383,14 +372,9 @@ impl Filesystem for Dispatcher {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        respond!(
-            self,
-            reply,
-            |mount| mount
-                .call::<(Bytes, Stat)>(Request::Read(mount.node(ino), offset, size))
-                .await,
-            |(data, _)| reply.data(&data)
-        )
+        respond!(self, reply, |mount| mount.read(ino, offset, size).await, |data| {
+            reply.data(&data)
+        })
     }
 
     fn write(
@@ -407,15 +391,10 @@ impl Filesystem for Dispatcher {
     ) {
         let (data, len) = (Bytes::copy_from_slice(data), data.len() as u32);
         let appends = flags.0 & libc::O_APPEND != 0 && !write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
-        respond!(
-            self,
-            reply,
-            |mount| match appends {
-                true => mount.append(mount.node(ino), data).await,
-                false => mount.write(mount.node(ino), offset, data).await,
-            },
-            |()| reply.written(len)
-        )
+        let offset = (!appends).then_some(offset);
+        respond!(self, reply, |mount| mount.write(ino, offset, data).await, |()| {
+            reply.written(len)
+        })
     }
 
     fn fallocate(
@@ -428,24 +407,21 @@ impl Filesystem for Dispatcher {
         mode: i32,
         reply: ReplyEmpty,
     ) {
-        if mode != 0 {
-            return reply.error(Errno::ENOTSUP);
-        }
-        let (node, end) = (self.0.node(ino), offset.saturating_add(length));
-        let extend = async move |mount: &Mount| match mount.stat(node).await?.size < end {
-            true => mount
-                .set(
-                    node,
-                    Change {
-                        size: Some(end),
-                        ..Change::default()
-                    },
-                )
-                .await
-                .map(drop),
-            false => Ok(()),
-        };
-        respond!(self, reply, |mount| extend(&mount).await, |()| reply.ok())
+        respond!(
+            self,
+            reply,
+            |mount| mount.allocate(ino, offset, length, mode).await,
+            |()| reply.ok()
+        )
+    }
+
+    fn lseek(&self, _: &Call, ino: INodeNo, _: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
+        respond!(
+            self,
+            reply,
+            |mount| mount.seek(ino, offset, whence).await,
+            |found| reply.offset(found)
+        )
     }
 
     fn flush(&self, _: &Call, ino: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
@@ -462,13 +438,8 @@ impl Filesystem for Dispatcher {
     }
 
     fn fsync(&self, _: &Call, ino: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        let node = self.0.node(ino);
-        respond!(
-            self,
-            reply,
-            |mount| mount.sync(node, handle).await.and(mount.check_locks(node)),
-            |()| reply.ok()
-        )
+        respond!(self, reply, |mount| mount.sync(ino, handle).await, |()| reply
+            .ok())
     }
 
     fn release(
@@ -482,8 +453,8 @@ impl Filesystem for Dispatcher {
         reply: ReplyEmpty,
     ) {
         let node = self.0.node(ino);
-        self.0.closed(node, handle);
         let release = async move |mount: &Mount| {
+            mount.closed(node, handle);
             if let Some(owner) = flock_owner {
                 let _ = mount.unlock(node, owner.0, 0, u64::MAX).await;
             }
@@ -492,36 +463,36 @@ impl Filesystem for Dispatcher {
         respond!(self, reply, |mount| release(&mount).await, |()| reply.ok())
     }
 
-    fn readdir(&self, _: &Call, ino: INodeNo, _: FileHandle, cookie: u64, mut reply: ReplyDirectory) {
+    fn opendir(&self, _: &Call, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+        reply.opened(self.0.listings.open(), FopenFlags::empty());
+    }
+
+    fn readdirplus(
+        &self,
+        _: &Call,
+        ino: INodeNo,
+        handle: FileHandle,
+        cookie: u64,
+        mut reply: ReplyDirectoryPlus,
+    ) {
         respond!(
             self,
             reply,
-            |mount| mount
-                .call::<(Vec<DirEntry>, bool)>(Request::List(mount.node(ino), cookie))
-                .await,
-            |(entries, _)| {
-                let dots = [(1, "."), (2, "..")]
-                    .into_iter()
-                    .filter(|(own, _)| *own > cookie)
-                    .map(|(own, name)| (ino, own, Kind::Directory, name));
-                let mut all = dots.chain(entries.iter().map(|entry| {
-                    (
-                        mount.number(entry.stat.node),
-                        entry.cookie,
-                        entry.stat.kind,
-                        &*entry.name,
-                    )
-                }));
-                let _is_full =
-                    all.any(|(ino, cookie, kind, name)| reply.add(ino, cookie, file_type(kind), name));
+            |mount| mount.list(ino, handle, cookie).await,
+            |(page, range)| {
+                mount.fill(&mut reply, ino, cookie, &page, range);
                 reply.ok();
             }
         )
     }
 
-    /// Changes to directories are durable when they return.
-    fn fsyncdir(&self, _: &Call, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+    fn releasedir(&self, _: &Call, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
+        self.0.listings.release(handle);
         reply.ok();
+    }
+
+    fn fsyncdir(&self, _: &Call, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+        respond!(self, reply, |mount| mount.sync_directory().await, |()| reply.ok())
     }
 
     fn statfs(&self, _: &Call, _: INodeNo, reply: ReplyStatfs) {
@@ -550,7 +521,7 @@ impl Filesystem for Dispatcher {
 
     fn setxattr(
         &self,
-        _: &Call,
+        call: &Call,
         ino: INodeNo,
         name: &OsStr,
         value: &[u8],
@@ -558,60 +529,44 @@ impl Filesystem for Dispatcher {
         _: u32,
         reply: ReplyEmpty,
     ) {
-        let (name, value) = (xattr_name(name), Bytes::copy_from_slice(value));
+        let Some(name) = self.0.xattr_name(name) else {
+            return reply.error(Errno::ENOTSUP);
+        };
+        let (process, value) = (process(call), Some(Bytes::copy_from_slice(value)));
         respond!(
             self,
             reply,
-            |mount| mount.set_xattr(mount.node(ino), name?, Some(value), flags).await,
+            |mount| mount.set_xattr(process, ino, name, value, flags).await,
             |()| reply.ok()
         )
     }
 
-    fn removexattr(&self, _: &Call, ino: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let name = xattr_name(name);
+    fn removexattr(&self, call: &Call, ino: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        let Some(name) = self.0.xattr_name(name) else {
+            return reply.error(Errno::ENOTSUP);
+        };
+        let (process, flags) = (process(call), libc::XATTR_REPLACE);
         respond!(
             self,
             reply,
-            |mount| mount
-                .set_xattr(mount.node(ino), name?, None, libc::XATTR_REPLACE)
-                .await,
+            |mount| mount.set_xattr(process, ino, name, None, flags).await,
             |()| reply.ok()
         )
     }
 
     fn getxattr(&self, _: &Call, ino: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr) {
-        let Ok(name) = xattr_name(name) else {
+        let Some(name) = self.0.xattr_name(name) else {
             return reply.error(Errno::NO_XATTR);
         };
-        let request = Request::Xattrs(self.0.node(ino));
-        respond!(
-            self,
-            reply,
-            |mount| mount
-                .call::<Xattrs>(request)
-                .await?
-                .remove(&name)
-                .ok_or(Errno::NO_XATTR),
-            |value| send_xattr(reply, size, &value)
-        )
+        respond!(self, reply, |mount| mount.get_xattr(ino, &name).await, |value| {
+            send_xattr(reply, size, &value)
+        })
     }
 
     fn listxattr(&self, _: &Call, ino: INodeNo, size: u32, reply: ReplyXattr) {
-        respond!(
-            self,
-            reply,
-            |mount| mount.call::<Xattrs>(Request::Xattrs(mount.node(ino))).await,
-            |all| {
-                let names = all
-                    .into_keys()
-                    .filter(|name| name.starts_with("user.") && !name.contains('\0'));
-                send_xattr(
-                    reply,
-                    size,
-                    names.map(|name| name + "\0").collect::<String>().as_bytes(),
-                );
-            }
-        )
+        respond!(self, reply, |mount| mount.list_xattrs(ino).await, |names| {
+            send_xattr(reply, size, names.as_bytes())
+        })
     }
 
     fn getlk(
@@ -626,20 +581,13 @@ impl Filesystem for Dispatcher {
         pid: u32,
         reply: ReplyLock,
     ) {
-        let lock = Lock {
-            owner: owner.0,
-            pid,
-            range: LockRange {
-                start,
-                end,
-                exclusive: kind == libc::F_WRLCK,
-            },
-        };
-        let thread = call.pid();
+        let (lock, thread) = (lock(owner, pid, start, end, kind), call.pid());
         respond!(
             self,
             reply,
-            |mount| mount.try_lock(mount.node(ino), lock, false, thread).await,
+            |mount| mount
+                .try_lock(mount.settle(ino).await?, lock, false, thread)
+                .await,
             |conflict| match conflict {
                 Some(Lock { range, pid, .. }) => reply.locked(
                     range.start,
@@ -669,27 +617,21 @@ impl Filesystem for Dispatcher {
         wait: bool,
         reply: ReplyEmpty,
     ) {
-        let (node, thread) = (self.0.node(ino), call.pid());
-        let lock = Lock {
-            owner: owner.0,
-            pid,
-            range: LockRange {
-                start,
-                end,
-                exclusive: kind == libc::F_WRLCK,
-            },
-        };
+        let (lock, thread) = (lock(owner, pid, start, end, kind), call.pid());
         match kind {
             libc::F_UNLCK => respond!(
                 self,
                 reply,
-                |mount| mount.unlock(node, owner.0, start, end).await,
+                |mount| mount.unlock(mount.node(ino), owner.0, start, end).await,
                 |()| reply.ok()
             ),
             _ => respond!(
                 self,
                 reply,
-                |mount| mount.lock(node, lock, wait, thread).await,
+                |mount| {
+                    mount.barrier().await?;
+                    mount.lock(mount.node(ino), lock, wait, thread).await
+                },
                 |()| { reply.ok() }
             ),
         }

@@ -1,10 +1,17 @@
 //! `stead mount`: a bucket as a FUSE file system. It is a client of a node's API, so it also runs outside the cluster.
 
+mod attributes;
+mod buffer;
+mod cache;
 mod cli;
+mod content;
 mod dispatch;
+mod listing;
 mod locks;
 mod mount;
+mod namespace;
 mod open;
+mod write_back;
 
 use stead_module::{Manifest, Module};
 

@@ -160,7 +160,6 @@ impl Mount {
                 true => tokio::time::sleep(POLL).await,
             }
         }
-        self.forget_stat(node);
         self.invalidate(node).await;
         Ok(())
     }
@@ -173,7 +172,7 @@ impl Mount {
         if !file.held.lock().await.iter().any(|lock| lock.owner == owner) {
             return Ok(());
         }
-        let flushed = self.flush(node).await;
+        let flushed = self.barrier().await.and(self.flush(node).await);
         let mut held = file.held.lock().await;
         *held = without(
             &held,
@@ -197,7 +196,7 @@ impl Mount {
             files.retain(|_, file| Arc::strong_count(file) > 1 || file.valid_until.lock().is_some());
             for (node, file) in files.clone() {
                 let mount = self.clone();
-                self.runtime.spawn(async move { mount.renew(node, &file).await });
+                self.spawn(async move { mount.renew(node, &file).await });
             }
         }
     }

@@ -1,17 +1,24 @@
 //! The state of a mount, its requests to the node, and the translation of their results.
 
+use crate::attributes::ACCESS_ACL;
+use crate::buffer::{Buffer, Now};
+use crate::cache::Cache;
+use crate::listing::Listings;
 use crate::locks::Locks;
 use crate::open::OpenFile;
+use crate::write_back::WriteBack;
 use fuser::{Errno, FileAttr, FileType, INodeNo, Notifier};
 use http::Method;
 use parking_lot::Mutex;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
+use std::task::{Context, Waker};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use stead_cli::client::{self, Client, Url};
 use stead_cli::output;
-use stead_files::wire::{self, Request};
+use stead_files::wire::{self, Description, Extension, Request};
 use stead_files::{Error, ErrorKind, Kind, Node, Stat};
 use stead_module::{Failure, codes};
 use stead_runtime::{Clock, Rng};
@@ -19,12 +26,27 @@ use tokio::runtime::Handle;
 
 pub type Result<T> = std::result::Result<T, Errno>;
 
-/// How long attributes and the names of directories are cached. A file's name is not, so that opening it never reaches
-/// a file that was renamed elsewhere.
+/// How long attributes, extended attributes and names are cached. Without write-back, a file's name is confirmed before
+/// it is opened, so that a program never reaches a file that was renamed elsewhere.
 pub const TTL: Duration = Duration::from_secs(1);
 /// How long a request is repeated while the node or its quorum is unavailable.
 const TIMEOUT: Duration = Duration::from_secs(60);
 pub const RETRY: Duration = Duration::from_millis(250);
+
+/// The command's flags.
+#[derive(Clone, Copy)]
+pub struct Options {
+    pub shared: bool,
+    pub write_back: bool,
+    pub direct_io: bool,
+}
+
+/// The provisional numbers of committed inodes, in both directions. The kernel and programs keep using them.
+#[derive(Default)]
+struct Aliases {
+    inodes: HashMap<u64, u64>,
+    numbers: HashMap<u64, u64>,
+}
 
 pub struct Mount {
     client: Client,
@@ -34,13 +56,24 @@ pub struct Mount {
     umask: u32,
     /// The nodes of snapshots that the kernel knows, with their lookup counts. Other numbers are the inodes themselves.
     past: Mutex<HashMap<u64, (Node, u64)>>,
+    aliases: Mutex<Aliases>,
     last_error: Mutex<String>,
+    /// Held while a task of the mount runs, so that only an `await` lets another one change the state.
+    turn: Mutex<()>,
+    /// Whether the node knew the extended protocol when the mount started.
+    pub has_extensions: bool,
+    pub is_write_back: bool,
+    pub is_direct: bool,
     pub runtime: Handle,
     pub clock: Clock,
     pub session: u64,
     pub notifier: OnceLock<Notifier>,
-    pub open: Mutex<HashMap<Node, OpenFile>>,
+    pub open: Mutex<HashMap<INodeNo, OpenFile>>,
     pub locks: Locks,
+    pub cache: Mutex<Cache>,
+    pub listings: Listings,
+    pub buffer: Mutex<Buffer>,
+    pub writer: WriteBack,
 }
 
 impl Mount {
@@ -48,15 +81,35 @@ impl Mount {
         client: Client,
         bucket: &str,
         at: Option<String>,
-        is_shared: bool,
+        options: Options,
     ) -> std::result::Result<Arc<Self>, Failure> {
         let url = Url::new("/api/v1/files").segment(bucket);
         let root: Stat = send(&client, &url, &Request::Root(at)).await??;
+        let has_extensions = match send::<Description>(&client, &url, &Extension::Describe(root.node)).await {
+            Err(failure) if failure.message.contains(wire::INVALID_MESSAGE) => false,
+            described => described?.map(|_| true)?,
+        };
+        if options.write_back && !has_extensions {
+            output::aside(format_args!(
+                "warning: the node is too old for --write-back, so each change is sent at once; upgrade it"
+            ));
+        }
+        let mut buffer = Buffer::default();
+        buffer.is_enabled = options.write_back && has_extensions;
         Ok(Arc::new(Self {
+            has_extensions,
+            is_write_back: buffer.is_enabled,
+            is_direct: options.direct_io,
+            buffer: Mutex::new(buffer),
+            writer: WriteBack::default(),
+            cache: Mutex::default(),
+            listings: Listings::default(),
+            aliases: Mutex::default(),
+            turn: Mutex::default(),
             client,
             url,
             root: root.node,
-            umask: if is_shared { 0 } else { 0o022 },
+            umask: if options.shared { 0 } else { 0o022 },
             past: Mutex::default(),
             last_error: Mutex::default(),
             runtime: Handle::current(),
@@ -68,28 +121,130 @@ impl Mount {
         }))
     }
 
+    /// Wraps a task, so that it never runs at the same time as another.
+    pub fn exclusive<F: Future>(self: Arc<Self>, work: F) -> impl Future<Output = F::Output> + Unpin {
+        let mut work = Box::pin(work);
+        std::future::poll_fn(move |context| {
+            let _turn = self.turn.lock();
+            work.as_mut().poll(context)
+        })
+    }
+
+    pub fn spawn(self: &Arc<Self>, work: impl Future<Output = ()> + Send + 'static) {
+        self.runtime.spawn(self.clone().exclusive(work));
+    }
+
+    /// Runs a task on the calling thread until it has to wait. A cached result therefore costs no context switch.
+    pub fn start(self: &Arc<Self>, work: impl Future<Output = ()> + Send + 'static) {
+        let (mut task, _runtime) = (self.clone().exclusive(work), self.runtime.enter());
+        if std::pin::Pin::new(&mut task)
+            .poll(&mut Context::from_waker(Waker::noop()))
+            .is_pending()
+        {
+            self.runtime.spawn(task);
+        }
+    }
+
+    /// Frees expired cache entries, for as long as the mount lives.
+    pub async fn expire_caches(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(2 * TTL).await;
+            self.cache.lock().expire(self.clock.instant());
+            self.open
+                .lock()
+                .values_mut()
+                .for_each(|file| file.reader.expire());
+        }
+    }
+
+    pub fn now(&self) -> Now {
+        Now {
+            instant: self.clock.instant(),
+            nanos: self.clock.now_micros().saturating_mul(1000),
+        }
+    }
+
     /// Sends a request once.
-    pub async fn try_call<T: DeserializeOwned>(&self, request: &Request) -> stead_files::Result<T> {
+    pub async fn try_call<T: DeserializeOwned>(
+        &self,
+        request: &(impl Serialize + Sync),
+    ) -> stead_files::Result<T> {
         match tokio::time::timeout(TIMEOUT, send(&self.client, &self.url, request)).await {
             Ok(result) => result.unwrap_or_else(|failure| Err(kind_of(&failure).with(failure.message))),
             Err(_) => Err(ErrorKind::Unavailable.with("the node did not respond")),
         }
     }
 
-    /// Sends a request. It is repeated during an outage, unless that could apply it twice.
-    pub async fn call<T: DeserializeOwned>(&self, request: Request) -> Result<T> {
-        let is_repeatable = !matches!(
-            request,
-            Request::Create(..) | Request::Link(..) | Request::Remove(..) | Request::Rename(..)
-        );
+    /// Sends a request, and repeats it during an outage.
+    pub async fn retrying<T: DeserializeOwned>(
+        &self,
+        request: &(impl Serialize + Sync),
+    ) -> stead_files::Result<T> {
         let started = self.clock.instant();
         loop {
-            match self.try_call(&request).await {
-                Err(error) if is_repeatable && self.should_retry(&error, started) => {
-                    tokio::time::sleep(RETRY).await
-                }
-                result => return result.map_err(|error| self.report(error)),
+            match self.try_call(request).await {
+                Err(error) if self.should_retry(&error, started) => {}
+                result => return result,
             }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    /// Sends a request. It is repeated during an outage, unless that could apply it twice.
+    pub async fn call<T: DeserializeOwned>(&self, request: Request) -> Result<T> {
+        let result = match request {
+            Request::Create(..) | Request::Link(..) | Request::Remove(..) | Request::Rename(..) => {
+                self.try_call(&request).await
+            }
+            _ => self.retrying(&request).await,
+        };
+        self.forget_changed(&request);
+        result.map_err(|error| self.report(error))
+    }
+
+    /// Sends a request of the extended protocol. Returns `None` if the node is too old for it.
+    pub async fn extension<T: DeserializeOwned>(&self, request: Extension) -> Result<Option<T>> {
+        if !self.has_extensions {
+            return Ok(None);
+        }
+        match self.retrying(&request).await {
+            Err(error) if is_unsupported(&error) => Ok(None),
+            result => result.map(Some).map_err(|error| self.report(error)),
+        }
+    }
+
+    /// Drops the cached state that a request may have changed, even if it failed.
+    fn forget_changed(&self, request: &Request) {
+        let (mut cache, now) = (self.cache.lock(), self.clock.instant());
+        let names = match request {
+            Request::Write(node, ..) | Request::Sync(node) => return cache.stats.invalidate(*node, now),
+            Request::Set(node, change, _) => {
+                let may_have_acl = cache
+                    .xattrs
+                    .get(*node, now)
+                    .is_none_or(|all| all.contains_key(ACCESS_ACL));
+                if !change.xattrs.is_empty() || change.mode.is_some() && may_have_acl {
+                    cache.xattrs.invalidate(*node, now);
+                }
+                return cache.stats.invalidate(*node, now);
+            }
+            Request::Create(directory, name, _) => {
+                cache.learn_name(*directory, name, None, now);
+                return cache.stats.invalidate(*directory, now);
+            }
+            Request::Link(_, directory, name) | Request::Remove(directory, name, _) => {
+                vec![(directory, name)]
+            }
+            Request::Rename(from, to, _) => {
+                cache.permits.clear(now);
+                vec![(&from.0, &from.1), (&to.0, &to.1)]
+            }
+            _ => return,
+        };
+        // These requests change inodes that they do not name.
+        cache.stats.clear(now);
+        for (directory, name) in names {
+            cache.learn_name(*directory, name, None, now);
         }
     }
 
@@ -119,16 +274,24 @@ impl Mount {
             Some((node, _)) => *node,
             None => Node {
                 at: 0,
-                inode: number.0,
+                inode: *self.aliases.lock().inodes.get(&number.0).unwrap_or(&number.0),
             },
         }
+    }
+
+    /// Records the inode that the node has given to a buffered entry.
+    pub fn alias(&self, number: INodeNo, node: Node) {
+        let mut aliases = self.aliases.lock();
+        aliases.inodes.insert(number.0, node.inode);
+        aliases.numbers.insert(node.inode, number.0);
     }
 
     pub fn number(&self, node: Node) -> INodeNo {
         if node == self.root {
             INodeNo::ROOT
         } else {
-            INodeNo(node.number())
+            let number = node.number();
+            INodeNo(*self.aliases.lock().numbers.get(&number).unwrap_or(&number))
         }
     }
 
@@ -148,10 +311,12 @@ impl Mount {
 
     /// A file without an owner belongs to the user who mounted it.
     pub fn attributes(&self, mut stat: Stat) -> FileAttr {
-        self.overlay(&mut stat);
+        let number = self.number(stat.node);
+        self.overlay(number, &mut stat);
+        self.buffer.lock().overlay(number, &mut stat);
         let (major, minor) = stat.device;
         FileAttr {
-            ino: self.number(stat.node),
+            ino: number,
             size: stat.size,
             blocks: stat.size.div_ceil(512),
             atime: time(stat.atime),
@@ -176,7 +341,7 @@ impl Mount {
 async fn send<T: DeserializeOwned>(
     client: &Client,
     url: &Url,
-    request: &Request,
+    request: &(impl Serialize + Sync),
 ) -> std::result::Result<stead_files::Result<T>, Failure> {
     let response = client
         .send(client::request(
@@ -186,6 +351,11 @@ async fn send<T: DeserializeOwned>(
         )?)
         .await?;
     Ok(wire::decode(&client::bytes_of(response).await?)?)
+}
+
+/// Whether the node is too old for a request.
+pub fn is_unsupported(error: &Error) -> bool {
+    error.message.starts_with(wire::INVALID_MESSAGE)
 }
 
 fn kind_of(failure: &Failure) -> ErrorKind {
@@ -207,7 +377,7 @@ fn kind_of(failure: &Failure) -> ErrorKind {
     }
 }
 
-fn errno(kind: ErrorKind) -> i32 {
+pub fn errno(kind: ErrorKind) -> i32 {
     match kind {
         ErrorKind::NotFound => libc::ENOENT,
         ErrorKind::Exists => libc::EEXIST,
@@ -229,7 +399,28 @@ fn errno(kind: ErrorKind) -> i32 {
     }
 }
 
-pub fn file_type(kind: Kind) -> FileType {
+/// Attributes that only say that an inode is a directory.
+pub fn blank_directory(number: INodeNo) -> FileAttr {
+    FileAttr {
+        ino: number,
+        size: 0,
+        blocks: 0,
+        atime: UNIX_EPOCH,
+        mtime: UNIX_EPOCH,
+        ctime: UNIX_EPOCH,
+        crtime: UNIX_EPOCH,
+        kind: FileType::Directory,
+        perm: 0,
+        nlink: 1,
+        uid: 0,
+        gid: 0,
+        rdev: 0,
+        blksize: 0,
+        flags: 0,
+    }
+}
+
+fn file_type(kind: Kind) -> FileType {
     match kind {
         Kind::File => FileType::RegularFile,
         Kind::Directory => FileType::Directory,

@@ -1,12 +1,12 @@
 //! Open files: whether their writes are safe, and keeping them readable after they are unlinked.
 
+use crate::content::Reader;
 use crate::mount::{Mount, Result, TTL};
-use bytes::Bytes;
-use fuser::{Errno, FileHandle};
+use fuser::{Errno, FileHandle, INodeNo};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::time::Instant;
-use stead_files::wire::Request;
+use stead_files::wire::{Extension, Request};
 use stead_files::{Change, Node, Stat, Time};
 use stead_runtime::{Rng, blocking};
 
@@ -22,7 +22,13 @@ pub struct OpenFile {
     /// Attribute changes that wait for the flush. Archivers make several to each file.
     change: Change,
     /// The temporary name that keeps an unlinked file.
-    hidden: Option<(Node, String)>,
+    hidden: Option<(INodeNo, String)>,
+    pub reader: Reader,
+}
+
+/// A name for a file that was unlinked while it is open.
+pub fn hidden_name() -> String {
+    format!(".fuse_hidden{}", hex::encode(Rng::system().bytes::<8>()))
 }
 
 /// One `open` call. Child processes and duplicated descriptors share it.
@@ -53,9 +59,56 @@ impl OpenFile {
 }
 
 impl Mount {
+    /// Handles `open`. `flags` are those of the system call.
+    pub async fn open_file(&self, number: INodeNo, flags: i32) -> Result<FileHandle> {
+        self.revalidate(number).await?;
+        let (reads, writes) = (
+            flags & libc::O_ACCMODE != libc::O_WRONLY,
+            flags & libc::O_ACCMODE != libc::O_RDONLY,
+        );
+        let ((readable, writable), node) = (self.permits(number).await?, self.node(number));
+        if writes && node.at != 0 {
+            return Err(Errno::EROFS);
+        }
+        if writes && !writable || reads && !readable {
+            return Err(Errno::EACCES);
+        }
+        Ok(self.opened(node, writes))
+    }
+
+    pub fn is_open(&self, number: INodeNo) -> bool {
+        self.open
+            .lock()
+            .get(&number)
+            .is_some_and(|file| !file.handles.is_empty())
+    }
+
+    /// Records the temporary name of an open file.
+    pub fn hide(&self, number: INodeNo, directory: INodeNo, name: String) {
+        self.open
+            .lock()
+            .entry(number)
+            .and_modify(|file| file.hidden = Some((directory, name)));
+    }
+
+    /// Makes the next `fsync` of each of a file's handles fail.
+    pub fn fail_handles(&self, number: INodeNo, error: Errno) {
+        self.open.lock().entry(number).and_modify(|file| file.fail(error));
+    }
+
     pub fn opened(&self, node: Node, for_writing: bool) -> FileHandle {
+        let version = self
+            .cache
+            .lock()
+            .stats
+            .get(node, self.clock.instant())
+            .map(Into::into);
         let mut open = self.open.lock();
-        let file = open.entry(node).or_default();
+        let file = open.entry(self.number(node)).or_default();
+        match version {
+            Some(version) => file.reader.observe(version),
+            None => file.reader = Reader::default(),
+        }
         file.last_handle += 1;
         file.handles.insert(
             file.last_handle,
@@ -69,7 +122,7 @@ impl Mount {
 
     /// Counts a close at once, so that a following unlink does not take the file for open.
     pub fn closed(&self, node: Node, handle: FileHandle) {
-        if let Some(file) = self.open.lock().get_mut(&node) {
+        if let Some(file) = self.open.lock().get_mut(&self.number(node)) {
             file.handles.remove(&handle.0);
         }
     }
@@ -82,7 +135,7 @@ impl Mount {
     ) -> Result<T> {
         let mut open = self.open.lock();
         let handle = open
-            .get_mut(&node)
+            .get_mut(&self.number(node))
             .and_then(|file| file.handles.get_mut(&handle.0));
         handle.map(action).ok_or(Errno::EBADF)
     }
@@ -94,10 +147,13 @@ impl Mount {
     }
 
     /// Handles `fsync`. It fails if writes were lost since the handle's last one.
-    pub async fn sync(&self, node: Node, handle: FileHandle) -> Result<()> {
+    pub async fn sync(&self, number: INodeNo, handle: FileHandle) -> Result<()> {
+        self.barrier().await?;
+        let node = self.node(number);
         let flushed = self.flush(node).await;
         self.with_handle(node, handle, |handle| handle.error.take())?
             .map_or(flushed, Err)
+            .and(self.check_locks(node))
     }
 
     /// Handles the `close` of one descriptor.
@@ -113,68 +169,103 @@ impl Mount {
     /// Commits what memory maps wrote after the last close, and removes a temporary name.
     pub async fn release(&self, node: Node) -> Result<()> {
         let flushed = self.flush(node).await;
-        let hidden = match self.open.lock().entry(node) {
+        let hidden = match self.open.lock().entry(self.number(node)) {
             Entry::Occupied(file) if file.get().handles.is_empty() => file.remove().hidden,
             _ => None,
         };
         if let Some((directory, name)) = hidden {
-            self.call::<()>(Request::Remove(directory, name, false)).await?;
+            self.remove_hidden(directory, name).await?;
         }
         flushed
     }
 
+    async fn remove_hidden(&self, directory: INodeNo, name: String) -> Result<()> {
+        let buffered = self
+            .buffer
+            .lock()
+            .child(directory, &name)
+            .map(|entry| INodeNo(entry.stat.node.inode));
+        if let Some(result) = buffered.and_then(|number| self.buffer.lock().remove(number, self.now())) {
+            return result;
+        }
+        self.barrier().await?;
+        self.call(Request::Remove(self.node(directory), name, false))
+            .await
+    }
+
     /// Adds what only this mount knows about an open file.
-    pub fn overlay(&self, stat: &mut Stat) {
-        if let Some(file) = self.open.lock().get(&stat.node) {
+    pub fn overlay(&self, number: INodeNo, stat: &mut Stat) {
+        if let Some(file) = self.open.lock().get_mut(&number) {
+            file.reader.observe((&*stat).into());
             file.change.apply(stat, stat.ctime);
             stat.links -= u32::from(file.hidden.is_some());
         }
     }
 
-    pub async fn stat(&self, node: Node) -> Result<Stat> {
-        let recent = self
-            .open
+    /// The attributes that a recent write returned.
+    pub fn written_stat(&self, node: Node) -> Option<Stat> {
+        self.open
             .lock()
-            .get(&node)
-            .and_then(|file| file.recent(self.clock.instant()));
-        match recent {
-            Some(stat) => Ok(stat),
-            None => self.call(Request::Stat(node)).await,
-        }
+            .get(&self.number(node))?
+            .recent(self.clock.instant())
     }
 
     /// Stops answering from the attributes of the last write.
-    pub fn forget_stat(&self, node: Node) {
-        self.open.lock().entry(node).and_modify(|file| file.stat = None);
+    pub fn forget_written_stat(&self, node: Node) {
+        self.open
+            .lock()
+            .entry(self.number(node))
+            .and_modify(|file| file.stat = None);
     }
 
-    pub async fn write(&self, node: Node, offset: u64, data: Bytes) -> Result<()> {
+    /// Drops the data that was read ahead, and the cached attributes.
+    fn forget_content(&self, node: Node) {
+        self.cache.lock().stats.invalidate(node, self.clock.instant());
+        self.open
+            .lock()
+            .entry(self.number(node))
+            .and_modify(|file| file.reader = Reader::default());
+    }
+
+    /// Sends a write.
+    pub async fn modify(&self, node: Node, request: Request) -> Result<()> {
         self.check_locks(node)?;
         self.send_change(node, true).await?;
-        let (mut stat, verifier): (Stat, u64) = self.call(Request::Write(node, offset, data)).await?;
+        let written = self.call(request).await;
+        self.modified(node, written)
+    }
+
+    pub async fn punch(&self, node: Node, offset: u64, len: u64) -> Result<()> {
+        self.check_locks(node)?;
+        self.send_change(node, true).await?;
+        let punched = self.extension(Extension::Punch(node, offset, len)).await;
+        self.modified(node, punched.and_then(|result| result.ok_or(Errno::ENOTSUP)))
+    }
+
+    fn modified(&self, node: Node, result: Result<(Stat, u64)>) -> Result<()> {
+        self.forget_content(node);
+        let (mut stat, verifier) = result?;
         // Concurrent writes can return in any order.
-        let earlier = self
-            .open
-            .lock()
-            .get(&node)
-            .and_then(|file| file.recent(self.clock.instant()));
-        stat.size = stat.size.max(earlier.map_or(0, |earlier| earlier.size));
+        stat.size = stat
+            .size
+            .max(self.written_stat(node).map_or(0, |earlier| earlier.size));
         self.wrote(stat, verifier);
         Ok(())
     }
 
-    /// Writes at the end of the file. The kernel's offset is a cached size, which misses the appends of other mounts.
-    /// The request still names an offset, so it is safe to repeat.
-    pub async fn append(&self, node: Node, data: Bytes) -> Result<()> {
-        self.write(node, self.stat(node).await?.size, data).await
-    }
-
-    pub async fn set(&self, node: Node, change: Change) -> Result<Stat> {
-        let is_plain = change.size.is_none()
+    /// Changes the attributes of a committed inode. With `can_wait`, an open file's change may wait for its flush.
+    pub async fn set(&self, node: Node, change: Change, can_wait: bool) -> Result<Stat> {
+        let is_plain = can_wait
+            && change.size.is_none()
             && change.xattrs.is_empty()
             && ![change.atime, change.mtime].contains(&Some(Time::Now));
         let mut is_open = false;
-        if let Some(file) = self.open.lock().get_mut(&node).filter(|file| file.has_writer()) {
+        if let Some(file) = self
+            .open
+            .lock()
+            .get_mut(&self.number(node))
+            .filter(|file| file.has_writer())
+        {
             if let Some(stat) = file.recent(self.clock.instant()).filter(|_| is_plain) {
                 file.change.merge(&change, 0);
                 return Ok(stat);
@@ -182,13 +273,21 @@ impl Mount {
             (is_open, file.stat) = (true, None);
         }
         self.send_change(node, true).await?;
-        let (stat, verifier): (Stat, Option<u64>) = self.call(Request::Set(node, change, is_open)).await?;
+        let changed = self.call(Request::Set(node, change, is_open)).await;
+        self.forget_content(node);
+        let (stat, verifier): (Stat, Option<u64>) = changed?;
         match verifier.filter(|_| is_open) {
             Some(verifier) => self.wrote(stat.clone(), verifier),
-            None => self.forget_stat(node),
+            None => self.forget_written_stat(node),
         }
         // Releases arrive asynchronously. If the last writer's overtook this request, nothing else would flush it.
-        if is_open && !self.open.lock().get(&node).is_some_and(OpenFile::has_writer) {
+        if is_open
+            && !self
+                .open
+                .lock()
+                .get(&self.number(node))
+                .is_some_and(OpenFile::has_writer)
+        {
             self.release(node).await?;
         }
         Ok(stat)
@@ -199,7 +298,7 @@ impl Mount {
         let Some(change) = self
             .open
             .lock()
-            .get(&node)
+            .get(&self.number(node))
             .map(|file| file.change.clone())
             .filter(|change| *change != Change::default())
         else {
@@ -211,7 +310,7 @@ impl Mount {
         if let Some(file) = self
             .open
             .lock()
-            .get_mut(&node)
+            .get_mut(&self.number(node))
             .filter(|file| file.change == change)
         {
             (file.change, file.stat) = (Change::default(), None);
@@ -225,7 +324,7 @@ impl Mount {
     /// Records an uncommitted write.
     fn wrote(&self, stat: Stat, verifier: u64) {
         let mut open = self.open.lock();
-        let file = open.entry(stat.node).or_default();
+        let file = open.entry(self.number(stat.node)).or_default();
         if file
             .verifier
             .replace(verifier)
@@ -240,11 +339,11 @@ impl Mount {
     /// Makes this mount's writes to a file durable, or fails if some were lost.
     pub async fn flush(&self, node: Node) -> Result<()> {
         // Without the attributes, no further change is left waiting.
-        self.forget_stat(node);
+        self.forget_written_stat(node);
         let state = self
             .open
             .lock()
-            .get(&node)
+            .get(&self.number(node))
             .and_then(|file| Some((file.verifier?, file.writes)));
         let committed = self.send_change(node, false).await?;
         let Some((expected, writes)) = state else {
@@ -255,7 +354,7 @@ impl Mount {
             None => self.call(Request::Sync(node)).await?,
         };
         let mut open = self.open.lock();
-        let Some(file) = open.get_mut(&node) else {
+        let Some(file) = open.get_mut(&self.number(node)) else {
             return Ok(());
         };
         file.verifier = file.verifier.filter(|_| file.writes != writes);
@@ -267,7 +366,7 @@ impl Mount {
 
     /// Flushes and releases all files. Returns whether that succeeded.
     pub async fn flush_all(&self) -> bool {
-        let nodes: Vec<_> = self.open.lock().keys().copied().collect();
+        let nodes: Vec<_> = self.open.lock().keys().map(|number| self.node(*number)).collect();
         let mut succeeded = true;
         for node in nodes {
             succeeded &= self.flush(node).await.is_ok();
@@ -276,14 +375,14 @@ impl Mount {
                     .values()
                     .any(|handle| handle.for_writing && handle.error.is_some())
             };
-            succeeded &= !self.open.lock().get(&node).is_some_and(has_error);
+            succeeded &= !self.open.lock().get(&self.number(node)).is_some_and(has_error);
             let hidden = self
                 .open
                 .lock()
-                .get_mut(&node)
+                .get_mut(&self.number(node))
                 .and_then(|file| file.hidden.take());
             if let Some((directory, name)) = hidden {
-                let _ = self.call::<()>(Request::Remove(directory, name, false)).await;
+                let _ = self.remove_hidden(directory, name).await;
             }
         }
         succeeded
@@ -301,10 +400,10 @@ impl Mount {
             && self
                 .open
                 .lock()
-                .get(&stat.node)
+                .get(&self.number(stat.node))
                 .is_some_and(|file| !file.handles.is_empty() && file.hidden.is_none())
         {
-            let temporary = format!(".fuse_hidden{}", hex::encode(Rng::system().bytes::<8>()));
+            let temporary = hidden_name();
             // A full quota must not prevent the removal.
             let linked = self
                 .call::<Stat>(Request::Link(stat.node, directory, temporary.clone()))
@@ -316,9 +415,9 @@ impl Mount {
             let is_kept = self
                 .open
                 .lock()
-                .get_mut(&node)
+                .get_mut(&self.number(node))
                 .filter(|file| !file.handles.is_empty() && removed.is_ok())
-                .map(|file| file.hidden = Some((directory, name.clone())));
+                .map(|file| file.hidden = Some((self.number(directory), name.clone())));
             if is_kept.is_none() {
                 self.call::<()>(Request::Remove(directory, name, false)).await?;
             }
@@ -326,8 +425,10 @@ impl Mount {
         removed
     }
 
-    /// Drops the kernel's attributes and pages of a file.
+    /// Drops the attributes and data of a file, here and in the kernel.
     pub async fn invalidate(&self, node: Node) {
+        self.forget_written_stat(node);
+        self.forget_content(node);
         if let Some(notifier) = self.notifier.get().cloned() {
             let number = self.number(node);
             // It fails if the kernel has nothing cached.

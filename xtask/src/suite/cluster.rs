@@ -26,6 +26,8 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("database_docs", &["curl", "psql", "valkey-server"]),
     ("deploy", &["minio", "runc", "systemd-analyze"]),
     ("fuse", &["flock", "git"]),
+    ("mount_attributes", &["setfacl", "setpriv"]),
+    ("mount_write_back", &["rsync", "setfacl"]),
     ("identity", &["oathtool"]),
     ("identity_cluster", &["oathtool"]),
     ("identity_ldap", &["ldapsearch", "oathtool", "slapd"]),

@@ -1,0 +1,151 @@
+//! Commits many independent changes of a write-back mount in one append. A refused change does not affect the others.
+
+use super::{check_batch_size, describe};
+use crate::edit::{Edit, writable};
+use crate::names::check_name;
+use crate::namespace::claim;
+use crate::tree::Tree;
+use crate::wire::Description;
+use crate::{Change, Error, ErrorKind, Kind, NewFile, Node, Result, Share};
+use futures::{StreamExt, stream};
+use std::collections::HashSet;
+use stead_objects::{Content, Editor, Version};
+
+const PARALLEL_WRITES: usize = 16;
+const MAX_TARGET_BYTES: usize = 4095;
+const SETGID: u32 = 0o2000;
+
+type NewEntry = (Node, String, NewFile);
+
+/// Plans and commits the changes with indexes below `count`. It fails as a whole only if the cluster is unavailable.
+async fn commit_each(
+    share: &Share,
+    count: usize,
+    plan: impl Fn(&mut Edit<'_>, usize) -> Result<()>,
+) -> Result<Vec<Result<()>>> {
+    let (mut results, mut ranges) = (Vec::new(), Vec::new());
+    ranges.push(0..count);
+    while let Some(range) = ranges.pop() {
+        let plan_range =
+            |edit: &mut Edit<'_>| Ok(range.clone().map(|index| plan(edit, index)).collect::<Vec<_>>());
+        match share.edit(plan_range).await {
+            Ok(planned) => results.extend(planned),
+            Err(error) if error.kind == ErrorKind::Unavailable => return Err(error),
+            Err(error) if range.len() <= 1 => results.push(Err(error)),
+            // A quota or a bucket's type refuses the whole append, so bisection finds the changes that it accepts.
+            Err(_) => {
+                let middle = range.start.midpoint(range.end);
+                ranges.extend([middle..range.end, range.start..middle]);
+            }
+        }
+    }
+    let outage = results.iter().find_map(|result| {
+        result
+            .as_ref()
+            .err()
+            .filter(|error| error.kind == ErrorKind::Unavailable)
+    });
+    outage.cloned().map_or(Ok(results), Err)
+}
+
+pub async fn create_all(share: &Share, entries: &[NewEntry]) -> Result<Vec<Result<Description>>> {
+    check_batch_size(entries.len())?;
+    let mut names = HashSet::new();
+    if !entries
+        .iter()
+        .all(|(directory, name, _)| names.insert((*directory, name)))
+    {
+        return Err(ErrorKind::Invalid.with("a batch contains a name twice"));
+    }
+    let tree = share.tree(0).await?;
+    let stores: Vec<_> = entries.iter().map(|entry| store(&tree, entry)).collect();
+    let contents: Vec<_> = stream::iter(stores).buffered(PARALLEL_WRITES).collect().await;
+    drop(tree);
+    let results = commit_each(share, entries.len(), |edit, index| {
+        let (content, _) = contents[index].as_ref().map_err(Error::clone)?;
+        create(edit, &entries[index], content)
+    })
+    .await?;
+    let tree = share.local_tree(0)?;
+    let outcome = |((directory, name, new), result): (&NewEntry, Result<()>)| {
+        let described = result.and_then(|()| {
+            let entry = tree.child(&tree.directory(*directory)?, name)?;
+            let entry = entry.filter(|entry| entry.is_directory() || entry.posix.token == new.token);
+            let entry = entry.ok_or_else(|| ErrorKind::Stale.with("another client changed it at once"))?;
+            Ok(describe::entry(&tree, &entry, tree.stat(&entry)?))
+        });
+        described.map_err(|error| with_path(&tree, *directory, name, error))
+    };
+    Ok(entries.iter().zip(results).map(outcome).collect())
+}
+
+/// Stores the content of an authorized entry. The editor protects its blocks until the commit.
+async fn store(tree: &Tree<'_>, (directory, name, new): &NewEntry) -> Result<(Content, Editor)> {
+    writable(*directory)?;
+    check_name(name)?;
+    match new.kind {
+        Kind::File => {}
+        Kind::Symlink if new.target.len() > MAX_TARGET_BYTES => return Err(ErrorKind::NameTooLong.into()),
+        Kind::Symlink => {}
+        _ if !new.target.is_empty() => return Err(ErrorKind::Invalid.with("only a file can have content")),
+        _ => {}
+    }
+    let suffix = if new.kind == Kind::Directory { "/" } else { "" };
+    tree.authorize_write(&format!("{}{name}{suffix}", tree.directory(*directory)?.key))?;
+    let share = tree.share;
+    let mut editor = share.files.objects.editor(&share.bucket, None).await?;
+    editor.write(0, &new.target).await?;
+    Ok((editor.finish().await?, editor))
+}
+
+fn create(edit: &mut Edit<'_>, (directory, name, new): &NewEntry, content: &Content) -> Result<()> {
+    let (directory, is_directory) = (edit.tree.directory(*directory)?, new.kind == Kind::Directory);
+    let key = match claim(edit, &directory, name, is_directory) {
+        Err(error) if error.kind == ErrorKind::Exists => {
+            let existing = edit.tree.child(&directory, name)?.ok_or(ErrorKind::Exists)?;
+            return match existing.is_directory() {
+                true if is_directory => edit.tree.authorize_stat(&existing),
+                false if new.token.is_some() && existing.posix.token == new.token => {
+                    edit.tree.authorize_write(&existing.key)
+                }
+                _ => Err(ErrorKind::Exists.with("another client created it first")),
+            };
+        }
+        key => key?,
+    };
+    // The mount has applied the directory's group itself, and a program may have changed it since.
+    let (mut inherited, sent) = (edit.inherit(&directory, new)?, &new.attributes);
+    inherited.attributes.gid = sent.gid.or(inherited.attributes.gid);
+    if let Some((mode, sent)) = inherited.attributes.mode.as_mut().zip(sent.mode) {
+        *mode = *mode & !SETGID | sent & SETGID;
+    }
+    edit.create(&key, &inherited, Version::new(content.clone()))
+}
+
+pub async fn set_all(share: &Share, changes: &[(Node, Change)]) -> Result<Vec<Result<()>>> {
+    check_batch_size(changes.len())?;
+    let results = commit_each(share, changes.len(), |edit, index| {
+        let (node, change) = &changes[index];
+        writable(*node)?;
+        if *node == Node::ROOT || change.size.is_some() {
+            return Err(ErrorKind::Invalid.with("a batch can change only the attributes of subdirectories"));
+        }
+        edit.update(&[edit.tree.directory(*node)?], change, None)
+    })
+    .await?;
+    let tree = share.local_tree(0)?;
+    let outcome = |((node, _), result): (&(Node, Change), Result<()>)| {
+        result.map_err(|error| with_path(&tree, *node, "", error))
+    };
+    Ok(changes.iter().zip(results).map(outcome).collect())
+}
+
+/// Names the entry in an error, because a mount knows no paths.
+fn with_path(tree: &Tree<'_>, directory: Node, name: &str, error: Error) -> Error {
+    let directory = tree
+        .directory(directory)
+        .ok()
+        .filter(|entry| tree.authorize_stat(entry).is_ok());
+    let prefix = directory.map(|entry| entry.key).unwrap_or_default();
+    error.kind.with(format!("{:?}: {error}", prefix + name))
+}
