@@ -45,8 +45,8 @@ pub use error::ViewError;
 pub use keys::{KeyRecord, Keys};
 pub use locks::{LockRecord, Locks};
 pub use names::{
-    BucketRecord, Counts, ListQuery, Names, OBJECT_LOCK, ObjectRecord, Page, PartRecord, UploadPage,
-    UploadQuery, UploadRecord, VersionEntry, VersionPage, VersionQuery,
+    BucketRecord, Counts, DirectoryRename, ListQuery, Locations, Names, OBJECT_LOCK, ObjectRecord, Page,
+    PartRecord, UploadPage, UploadQuery, UploadRecord, VersionEntry, VersionPage, VersionQuery,
 };
 pub use projection::Projection;
 pub use published::{Pinned, Publication, Published};

@@ -12,6 +12,7 @@ use stead_module::auth::Caller;
 use stead_objects::{GetRequest, ObjectError};
 
 pub const CAUSATION: &str = "causation-id";
+pub const DIRECTORY_RENAMED: &str = "directory.renamed";
 const CORRELATION: &str = "correlation-id";
 const MAX_CAUSES: usize = 100;
 
@@ -24,16 +25,26 @@ pub struct Causes {
 }
 
 impl Streams {
-    /// A put or delete as an event, unless a policy denies the caller that object.
+    /// A put, delete or rename as an event, unless a policy denies the caller that object.
     pub fn object_event(&self, caller: &Caller, event: Event) -> Result<Option<StreamEvent>, ApiError> {
         let id = event_id(event.seq, event.at);
+        let mut kind = event.body.kind();
         let (data, metadata) = match &event.body {
             Body::ObjectPut(put) => (
                 json!({ "bucket": put.bucket, "key": put.key, "size": put.size, "etag": put.etag, "cid": put.cid.to_string() }),
                 Some(&put.metadata),
             ),
             Body::ObjectDeleted(deleted) => (json!({ "bucket": deleted.bucket, "key": deleted.key }), None),
-            _ => return Ok(None),
+            body => {
+                let Some(rename) = stead_view::DirectoryRename::of(body) else {
+                    return Ok(None);
+                };
+                kind = DIRECTORY_RENAMED;
+                (
+                    json!({ "bucket": rename.bucket, "from": rename.from, "to": rename.to }),
+                    None,
+                )
+            }
         };
         if !Authorizer::for_caller(self.host.context().read_only(), caller).sees_event(&event)? {
             return Ok(None);
@@ -53,7 +64,7 @@ impl Streams {
             stream: event.stream,
             version: None,
             position: event.seq,
-            r#type: event.body.kind().into(),
+            r#type: kind.into(),
             data: to_raw_value(&data).map_err(|error| ApiError::internal(error.to_string()))?,
             schema: text("stead-schema"),
             causation_id,

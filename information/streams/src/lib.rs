@@ -138,6 +138,15 @@ impl Module for StreamsModule {
             .state(state::schema())
             .routes(api::routes())
             .declare(PolicyActions(&[READ, WRITE]))
+            .declare(stead_module::FollowsKeys::new(|context, bucket| {
+                let source = format!("bucket/{bucket}");
+                let tables = context.views.module(NAME, &context.tenant);
+                let all = tables.and_then(|tables| tables.scan(&state::SUBSCRIPTIONS, b"", None, usize::MAX));
+                let all = all.map_err(|error| stead_objects::ObjectError::State(error.to_string()))?;
+                Ok(all
+                    .iter()
+                    .any(|(_, subscription)| subscription.definition.source == source))
+            }))
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
             .declare(ConsolePage {
                 title: "Streams",

@@ -95,9 +95,14 @@ impl Streams {
             .iter()
             .try_for_each(|own| match selection.bucket() {
                 None => self.types.check_event_type(&selection.source, own),
-                Some(_) if ["object.put", "object.deleted"].contains(&own.as_str()) => Ok(()),
+                Some(_)
+                    if ["object.put", "object.deleted", crate::causes::DIRECTORY_RENAMED]
+                        .contains(&own.as_str()) =>
+                {
+                    Ok(())
+                }
                 Some(_) => Err(crate::invalid(
-                    "the event types of a bucket are object.put and object.deleted",
+                    "the event types of a bucket are object.put, object.deleted and directory.renamed",
                 )),
             })
     }

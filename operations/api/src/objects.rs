@@ -84,7 +84,11 @@ pub(crate) fn describe(bucket: &str, key: &str, record: &ObjectRecord) -> wire::
         position: record.seq,
         version: record.version_id().to_owned(),
         headers: record.headers.clone(),
-        metadata: record.metadata.clone(),
+        // File protocols keep ACLs and large attributes under these names.
+        metadata: (record.metadata.iter())
+            .filter(|(name, _)| !name.starts_with("stead:"))
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect(),
         marker: record.marker,
         latest: None,
     }

@@ -84,6 +84,15 @@ pub(crate) async fn history(
         states(&shared, &known)?
     };
     let mut facts = with_versions(facts, &names, &bucket, &known)?;
+    if let Some(oldest) = known.iter().map(|state| state.seq).min() {
+        if full {
+            // States from before the rename of a folder were logged under another key.
+            facts.extend(states(&shared, &known)?);
+        }
+        facts.extend(renames(&shared, &may, &names, (&bucket, &key), oldest)?);
+        facts.sort_by_key(|fact| fact.position);
+        facts.dedup_by_key(|fact| fact.position);
+    }
     let visible: HashSet<Position> = known.iter().map(|state| state.seq).collect();
     facts.retain(|fact| fact.position >= first || visible.contains(&fact.position));
     if facts.is_empty() {
@@ -164,7 +173,16 @@ fn why_key(
 ) -> Result<wire::Why, ApiError> {
     let at = position(shared, which.at.as_deref())?;
     let names = shared.context().views.names()?;
-    let all = names.versions(bucket, key)?;
+    // History moves with a renamed folder.
+    let moved = match at
+        .map(|at| names.locations(bucket, Some(at)))
+        .transpose()?
+        .flatten()
+    {
+        Some(past) => past.at(Position::MAX).key(&past.locate(key)?)?,
+        None => key.to_owned(),
+    };
+    let all = names.versions(bucket, &moved)?;
     let meant = |record: &&ObjectRecord| match (&which.version, at) {
         (Some(version), _) => record.version_id() == version.as_str() && record.listed,
         (None, Some(at)) => record.seq <= at,
@@ -196,12 +214,15 @@ fn why_key(
         .filter(|record| record.seq > chosen.seq)
         .cloned()
         .collect();
+    let mut after = with_versions(states(shared, &newer)?, &names, bucket, &newer)?;
+    after.extend(renames(shared, may, &names, (bucket, &moved), chosen.seq)?);
+    after.sort_by_key(|fact| fact.position);
     Ok(wire::Why {
         subject: format!("{bucket}/{key}"),
         object: Some(describe(bucket, key, chosen)),
         fact: fact_at(shared, chosen.seq)?,
         before: with_versions(states(shared, &older)?, &names, bucket, &older)?,
-        after: with_versions(states(shared, &newer)?, &names, bucket, &newer)?,
+        after,
         also: Vec::new(),
     })
 }
@@ -249,6 +270,39 @@ fn why_cid(shared: &Shared, cid: &Cid) -> Result<wire::Why, ApiError> {
         after: Vec::new(),
         also: facts,
     })
+}
+
+/// The last rename of each folder above a key, if it follows a position and the caller may see it.
+fn renames(
+    shared: &Shared,
+    may: &Authorizer,
+    names: &Names,
+    (bucket, key): (&str, &str),
+    after: Position,
+) -> Result<Vec<wire::Fact>, ApiError> {
+    let Some(locations) = names.locations(bucket, None)? else {
+        return Ok(Vec::new());
+    };
+    let (context, mut facts) = (shared.context(), Vec::new());
+    for position in locations
+        .renames("", key)?
+        .into_iter()
+        .filter(|position| *position > after)
+    {
+        let lines = context
+            .tail
+            .read(shared.tenant(), position, 1)
+            .map_err(ApiError::log_damaged)?;
+        let event = lines
+            .first()
+            .map(|line| line.event())
+            .transpose()
+            .map_err(ApiError::log_damaged)?;
+        if event.is_some_and(|event| may.event(bucket, &event).is_ok()) {
+            facts.push(fact_at(shared, position)?);
+        }
+    }
+    Ok(facts)
 }
 
 /// The events that made these states, oldest first.

@@ -53,12 +53,17 @@ pub(crate) async fn undelete(
         return Err(ObjectError::NoSuchKey { bucket, key }.into());
     }
     may.read_past(&bucket, &key, last)?;
+    let source_key = shared
+        .context()
+        .views
+        .names()?
+        .original_key(&bucket, &key, last.seq)?;
     let request = CopyRequest {
         protect: crate::objects::protection_of(last),
         source_customer_key: None,
         as_one: false,
         source_bucket: bucket.clone(),
-        source_key: key.clone(),
+        source_key,
         source_version: None,
         source_at: Some(last.seq),
         source_etag: None,

@@ -8,12 +8,13 @@ use crate::{ErrorKind, Result};
 use std::collections::HashMap;
 use stead_event::{Body, Position};
 use stead_objects::ReadContext;
+use stead_view::DirectoryRename;
 
 /// The most events that one call reads, and the most directories that are remembered.
 const WINDOW: u64 = 4096;
 const MAX_DIRECTORIES: usize = 100_000;
 /// These protocols create and remove directories explicitly. Others can do so with any key.
-const FILE_PROTOCOLS: [&str; 3] = ["nfs", "webdav", "fuse"];
+const FILE_PROTOCOLS: [&str; 4] = ["nfs", "webdav", "fuse", "smb"];
 
 #[derive(Clone, Copy, Default)]
 pub struct Times {
@@ -65,6 +66,9 @@ impl Changes {
             let lines = lines.map_err(|error| ErrorKind::Io.with(error.to_string()))?;
             self.position = lines.last().map_or(head, |line| line.seq);
             for event in lines.iter().filter_map(|line| line.event().ok()) {
+                if let Some(rename) = DirectoryRename::of(&event.body) {
+                    self.rename(&rename, (event.seq, nanos(event.at)));
+                }
                 let (bucket, key, via) = match &event.body {
                     Body::ObjectPut(put) => (&put.bucket, &put.key, &put.via),
                     Body::ObjectDeleted(deleted) => (&deleted.bucket, &deleted.key, &deleted.via),
@@ -89,21 +93,42 @@ impl Changes {
                     }
                     self.renamed = Some(key.clone()).filter(|key| key.ends_with('/'));
                 }
-                let (mut directory, mut modified) = (parent(key), Some((event.seq, nanos(event.at))));
-                loop {
-                    let times = self
-                        .directories
-                        .entry((bucket.clone(), directory.to_owned()))
-                        .or_default();
-                    times.ctime = nanos(event.at).max(times.ctime.max(self.floor) + 1);
-                    times.modified = modified.take().or(times.modified);
-                    if is_explicit || directory.is_empty() {
-                        break;
-                    }
-                    directory = parent(directory);
-                }
+                self.touch(bucket, key, (event.seq, nanos(event.at)), !is_explicit);
             }
         }
         Ok(())
+    }
+
+    /// Records a change of a key in its directory, and with `recursive` in all directories above.
+    fn touch(&mut self, bucket: &str, key: &str, event: (Position, i64), recursive: bool) {
+        let (mut directory, mut modified) = (parent(key), Some(event));
+        loop {
+            let times = self
+                .directories
+                .entry((bucket.to_owned(), directory.to_owned()))
+                .or_default();
+            times.ctime = event.1.max(times.ctime.max(self.floor) + 1);
+            times.modified = modified.take().or(times.modified);
+            if !recursive || directory.is_empty() {
+                return;
+            }
+            directory = parent(directory);
+        }
+    }
+
+    fn rename(&mut self, DirectoryRename { bucket, from, to, .. }: &DirectoryRename, event: (Position, i64)) {
+        self.directories
+            .retain(|(own, key), _| own != bucket || !key.starts_with(to));
+        let moved = self
+            .directories
+            .extract_if(|(own, key), _| own == bucket && key.starts_with(from));
+        let moved = Vec::from_iter(
+            moved.map(|((own, key), times)| ((own, format!("{to}{}", &key[from.len()..])), times)),
+        );
+        self.directories.extend(moved);
+        let times = self.directories.entry((bucket.clone(), to.clone())).or_default();
+        times.ctime = event.1.max(times.ctime + 1);
+        self.touch(bucket, from, event, false);
+        self.touch(bucket, to, event, false);
     }
 }

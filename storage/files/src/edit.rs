@@ -1,6 +1,6 @@
 //! Builds one atomic change to a tree, and retries it if another writer was first.
 
-use crate::state::{Moved, RootChanged};
+use crate::state::{DirectoryRenamed, Linked, Moved, RootChanged};
 use crate::tree::{Entry, IMPLICIT, Tree};
 use crate::versions::content_type;
 use crate::{ErrorKind, Node, Result, Share};
@@ -8,11 +8,14 @@ use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_event::TextMap;
+use stead_module::state::EventKind;
 use stead_objects::{Batch, Content, Expect, Version};
 
 pub const MAX_ATTEMPTS: u64 = 30;
 /// Keeps an event of moved inodes below the size limit of a transaction.
-const INODES_PER_EVENT: usize = 100;
+const MOVED_BYTES_PER_EVENT: usize = 32 << 10;
+/// A row with more locations is changed by a difference.
+const MAX_REPEATED_LOCATIONS: usize = 4;
 
 pub struct Edit<'a> {
     pub tree: &'a Tree<'a>,
@@ -25,6 +28,7 @@ pub struct Edit<'a> {
     rows: BTreeMap<u64, Vec<String>>,
     pub root: Option<TextMap>,
     is_empty: bool,
+    renames_directory: bool,
 }
 
 /// Fails for snapshots and past states.
@@ -76,6 +80,7 @@ impl<'a> Edit<'a> {
             root: None,
             md5: None,
             is_empty: true,
+            renames_directory: false,
         })
     }
 
@@ -89,14 +94,47 @@ impl<'a> Edit<'a> {
     }
 
     /// Requires that a directory still exists, and has neither a file nor a directory with this name.
-    pub fn expect_free(&mut self, directory: &Entry, name: &str) {
+    pub fn expect_free(&mut self, directory: &Entry, name: &str) -> Result<()> {
         if directory.record.is_some() {
-            self.batch.expect(&directory.key, Expect::Present);
+            self.expect(directory);
+        } else if !directory.key.is_empty()
+            && let Some((first, _)) = self.tree.list(&directory.key, None, false, 1)?.objects.pop()
+        {
+            self.batch.expect(&first, Expect::Present);
         }
         for suffix in ["", "/"] {
             self.batch
                 .expect(&format!("{}{name}{suffix}", directory.key), Expect::Absent);
         }
+        Ok(())
+    }
+
+    /// Renames a directory with one event, if the bucket and the caller allow that. The `replaced` keys at the destination
+    /// must already be deleted.
+    pub fn redirect(&mut self, source: &Entry, to: &str, replaced: usize) -> Result<bool> {
+        let (share, host) = (self.tree.share, &self.tree.share.files.host);
+        for (_, follows) in host.registry().declared::<stead_module::FollowsKeys>() {
+            if (follows.0)(host.context(), &share.bucket)? {
+                return Ok(false);
+            }
+        }
+        if self.tree.supports::<DirectoryRenamed>()
+            && self.batch.rename_directory(&source.key, to, replaced as u64)?
+        {
+            self.expect(source);
+            (self.renames_directory, self.is_empty) = (true, false);
+        }
+        Ok(self.renames_directory)
+    }
+
+    /// Requires that no other client adds a key to either directory of a rename that moves `keys` one by one.
+    pub fn expect_directories(&mut self, from: &str, to: &str, replaced: usize, keys: usize) -> Result<()> {
+        if self.tree.supports::<DirectoryRenamed>() {
+            self.batch
+                .expect_directories(from, to, replaced as u64, keys as u64)?;
+            self.renames_directory = true;
+        }
+        Ok(())
     }
 
     /// Gives an inode another name.
@@ -164,32 +202,72 @@ impl<'a> Edit<'a> {
     pub fn commit(mut self) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let (share, bucket) = (self.tree.share, self.tree.bucket.id);
-            let transaction = || share.files.host.state().transaction(&share.caller);
-            if let Some(metadata) = self.root {
-                let mut transaction = transaction();
+            if let Some(metadata) = self.root.take() {
+                let mut transaction = share.files.host.state().transaction(&share.caller);
                 transaction.append(&share.bucket, &RootChanged { bucket, metadata })?;
                 return Ok(transaction.commit().await.map(drop)?);
             }
             if self.is_empty {
                 return Ok(());
             }
-            // Removing the row of an implicit directory would renumber a later one at its original key.
-            let rows = self
-                .rows
-                .into_iter()
-                .filter(|(inode, keys)| inode & IMPLICIT == 0 || !keys.is_empty());
-            for inodes in rows.collect::<Vec<_>>().chunks(INODES_PER_EVENT) {
-                let mut transaction = transaction();
-                transaction.append(
-                    &share.bucket,
-                    &Moved {
-                        bucket,
-                        inodes: inodes.to_vec(),
-                    },
-                )?;
-                self.batch.attach(transaction.into_events().await?);
+            if self.renames_directory && !self.tree.state.has_kind(DirectoryRenamed::KIND) {
+                self.attach(&DirectoryRenamed {}).await?;
             }
+            self.attach_rows().await?;
             Ok(self.batch.commit().await.map(drop)?)
         })
+    }
+
+    async fn attach(&mut self, event: &impl EventKind) -> Result<()> {
+        let share = self.tree.share;
+        let mut transaction = share.files.host.state().transaction(&share.caller);
+        transaction.append(&share.bucket, event)?;
+        self.batch.attach(transaction.into_events().await?);
+        Ok(())
+    }
+
+    async fn attach_rows(&mut self) -> Result<()> {
+        let (tree, bucket) = (self.tree, self.tree.bucket.id);
+        let (mut moved, mut bytes) = (Vec::new(), 0);
+        for (inode, keys) in std::mem::take(&mut self.rows) {
+            let mut locations = keys
+                .iter()
+                .map(|key| tree.locate(key))
+                .collect::<Result<Vec<_>>>()?;
+            if locations.len() > MAX_REPEATED_LOCATIONS && tree.supports::<Linked>() {
+                let stored = tree.row(inode)?;
+                let removed = Vec::from_iter(stored.iter().filter(|old| !locations.contains(old)).cloned());
+                locations.retain(|new| !stored.contains(new));
+                self.attach(&Linked {
+                    bucket,
+                    inode,
+                    added: locations,
+                    removed,
+                })
+                .await?;
+            // Removing the row of an implicit directory would renumber a later one at its original key.
+            } else if inode & IMPLICIT == 0 || !locations.is_empty() {
+                bytes += 32 + locations.iter().map(String::len).sum::<usize>();
+                moved.push((inode, locations));
+            }
+            if bytes > MOVED_BYTES_PER_EVENT {
+                bytes = 0;
+                self.attach(&Moved {
+                    bucket,
+                    inodes: std::mem::take(&mut moved),
+                })
+                .await?;
+            }
+        }
+        match moved.is_empty() {
+            true => Ok(()),
+            false => {
+                self.attach(&Moved {
+                    bucket,
+                    inodes: moved,
+                })
+                .await
+            }
+        }
     }
 }

@@ -2,14 +2,20 @@
 
 use crate::edit::{Edit, writable};
 use crate::names::check_name;
+use crate::state::Linked;
 use crate::tree::{Entry, Tree};
 use crate::{Change, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
 use stead_objects::Version;
 
 /// The most names of one file. Each is an object, and a write updates all of them.
-pub const MAX_LINKS: usize = 127;
+pub const MAX_LINKS: usize = 1000;
+/// The limit while a member needs all names in every event.
+const MAX_LINKS_IN_EVENT: usize = 127;
 const MAX_TARGET_BYTES: usize = 4095;
-/// A directory is renamed in one Raft entry, which is limited to 16 MiB.
+/// A directory with up to this many keys is renamed key by key. That leaves no redirect for later listings to follow, which
+/// matters for programs that rename many temporary directories.
+const SMALL_DIRECTORY_KEYS: usize = 64;
+/// A rename that moves each key is one Raft entry, which is limited to 16 MiB.
 const MAX_RENAME_ENTRIES: usize = 10_000;
 const MAX_RENAME_BYTES: usize = 14 << 20;
 
@@ -30,19 +36,23 @@ impl Share {
             return Err(ErrorKind::NameTooLong.into());
         }
         let content = self.small_content(&new.target).await?;
-        let key = self
-            .edit(|edit| {
-                let directory = edit.tree.directory(directory)?;
-                let key = claim(edit, &directory, name, new.kind == Kind::Directory)?;
-                edit.create(
-                    &key,
-                    &edit.inherit(&directory, new)?,
-                    Version::new(content.clone()),
-                )?;
-                Ok(key)
-            })
-            .await?;
-        self.committed(&key)
+        self.edit(|edit| {
+            let directory = edit.tree.directory(directory)?;
+            let key = claim(edit, &directory, name, new.kind == Kind::Directory)?;
+            edit.create(
+                &key,
+                &edit.inherit(&directory, new)?,
+                Version::new(content.clone()),
+            )
+        })
+        .await?;
+        // The directory may have been renamed since.
+        let tree = self.local_tree(0)?;
+        tree.stat(
+            &tree
+                .child(&tree.directory(directory)?, name)?
+                .ok_or(ErrorKind::Stale)?,
+        )
     }
 
     /// The attributes of a key that the caller has just written.
@@ -58,12 +68,19 @@ impl Share {
         self.edit(|edit| {
             let (links, directory) = (edit.tree.links(node.inode)?, edit.tree.directory(directory)?);
             let key = claim(edit, &directory, name, false)?;
+            let max = if edit.tree.supports::<Linked>() {
+                MAX_LINKS
+            } else {
+                MAX_LINKS_IN_EVENT
+            };
+            crate::xattrs::check_links(&links[0].metadata, links.len() + 1)?;
             match &links[0] {
                 entry if entry.is_directory() => return Err(ErrorKind::NotPermitted.into()),
-                _ if links.len() >= MAX_LINKS => return Err(ErrorKind::TooManyLinks.into()),
+                _ if links.len() >= max => return Err(ErrorKind::TooManyLinks.into()),
                 entry => edit.link(entry, &key)?,
             }
-            edit.update(&links, &Change::default(), None)
+            // A concurrent write would miss the new name, so it must conflict.
+            edit.update(&links[..1], &Change::default(), None)
         })
         .await?;
         self.stat(node).await
@@ -142,20 +159,16 @@ impl Share {
                 Some(old) => {
                     check_removable(tree, &old, source.is_directory())?;
                     release(edit, &old)?;
+                    if old.is_directory() {
+                        edit.delete(&old)?;
+                    }
                     old.key
                 }
                 None => claim(edit, &to_directory, to.1, source.is_directory())?,
             };
-            let mut rename = |entries: Vec<Entry>| {
-                entries.iter().try_for_each(|entry| {
-                    edit.link(entry, &format!("{key}{}", &entry.key[source.key.len()..]))?;
-                    edit.unlink(entry)?;
-                    edit.delete(entry)
-                })
-            };
             match source.is_directory() {
-                true => tokio::task::block_in_place(|| rename(subtree(tree, &source, key.len())?))?,
-                false => rename(vec![source.clone()])?,
+                true => tokio::task::block_in_place(|| move_directory(edit, &source, &key))?,
+                false => move_entry(edit, &source, &key)?,
             }
             match to_directory.key.starts_with(&from_directory.key) {
                 true => Ok(()),
@@ -164,6 +177,32 @@ impl Share {
         })
         .await
     }
+}
+
+fn move_entry(edit: &mut Edit<'_>, entry: &Entry, key: &str) -> Result<()> {
+    edit.link(entry, key)?;
+    edit.unlink(entry)?;
+    edit.delete(entry)
+}
+
+/// Moves a directory to a key whose contents the edit already deletes.
+fn move_directory(edit: &mut Edit<'_>, source: &Entry, key: &str) -> Result<()> {
+    let tree = edit.tree;
+    tree.authorize_list(&source.key)?;
+    let replaced = tree.list(key, None, false, MAX_RENAME_ENTRIES + 1)?.objects.len();
+    let is_small = tree
+        .list(&source.key, None, false, SMALL_DIRECTORY_KEYS)?
+        .next
+        .is_none();
+    if !is_small && edit.redirect(source, key, replaced)? {
+        return Ok(());
+    }
+    let entries = subtree(tree, source, key.len())?;
+    let keys = entries.iter().filter(|entry| entry.record.is_some()).count();
+    edit.expect_directories(&source.key, key, replaced, keys)?;
+    entries
+        .iter()
+        .try_for_each(|entry| move_entry(edit, entry, &format!("{key}{}", &entry.key[source.key.len()..])))
 }
 
 fn existing(tree: &Tree<'_>, directory: &Entry, name: &str) -> Result<Entry> {
@@ -201,7 +240,7 @@ pub(crate) fn claim(
     if edit.tree.child(directory, name)?.is_some() {
         return edit.tree.authorize_write(&key).and(Err(ErrorKind::Exists.into()));
     }
-    edit.expect_free(directory, name);
+    edit.expect_free(directory, name)?;
     Ok(key)
 }
 
@@ -221,14 +260,14 @@ fn check_removable(tree: &Tree<'_>, entry: &Entry, is_directory: bool) -> Result
     }
 }
 
-/// Takes a name from its inode, and updates the ctime of its other names.
+/// Takes a name from its inode, and updates its ctime through one of the others.
 fn release(edit: &mut Edit<'_>, entry: &Entry) -> Result<()> {
     edit.unlink(entry)?;
     if entry.keys.len() > 1 {
         let mut others = edit.tree.links(entry.inode)?;
         others.retain(|other| other.key != entry.key);
         if !others.is_empty() {
-            edit.update(&others, &Change::default(), None)?;
+            edit.update(&others[..1], &Change::default(), None)?;
         }
     }
     Ok(())
@@ -248,7 +287,7 @@ fn keep_directory(edit: &mut Edit<'_>, directory: &Entry) -> Result<()> {
 /// A directory and everything below it, including its implicit directories.
 fn subtree(tree: &Tree<'_>, root: &Entry, new_key_bytes: usize) -> Result<Vec<Entry>> {
     tree.authorize_list(&root.key)?;
-    let too_large = || ErrorKind::CrossDevice.with("the directory is too large for an atomic rename");
+    let too_large = || ErrorKind::CrossDevice.with("the directory has too many keys to move one by one");
     let page = tree.list(&root.key, None, false, MAX_RENAME_ENTRIES + 1)?;
     if page.next.is_some() {
         return Err(too_large());

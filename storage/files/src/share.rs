@@ -8,6 +8,7 @@ use crate::{ErrorKind, Files, Kind, Node, Result, Stat, Xattrs};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use stead_event::Position;
 use stead_module::auth::Caller;
 use stead_objects::Quota;
 
@@ -87,7 +88,7 @@ impl Share {
                     .names
                     .snapshots(&self.bucket)?
                     .into_iter()
-                    .find(|snapshot| snapshot.name == name);
+                    .find(|snapshot| self.snapshot_name(snapshot) == name);
                 return self
                     .stat(Node {
                         at: snapshot.ok_or(ErrorKind::NotFound)?.position,
@@ -105,6 +106,19 @@ impl Share {
         };
         self.found(&tree, &format!("{}{name}", directory.key), found)
             .await
+    }
+
+    /// Samba offers a snapshot as a Previous Version only if its name is a time: `@GMT-2026.01.31-23.59.00`.
+    fn snapshot_name(&self, snapshot: &stead_view::names::SnapshotRecord) -> String {
+        if self.caller.via.protocol != "smb" {
+            return snapshot.name.clone();
+        }
+        let time = snapshot
+            .created
+            .to_string()
+            .replace(['-', ':'], ".")
+            .replace('T', "-");
+        format!("@GMT-{time:.19}")
     }
 
     /// Finds a path from the root. It needs no access to the directories on the way.
@@ -157,7 +171,7 @@ impl Share {
                 if past.authorize_list("").is_ok() {
                     let stat = past.stat(&past.directory(Node::ROOT)?)?;
                     entries.push(DirEntry {
-                        name: snapshot.name,
+                        name: self.snapshot_name(&snapshot),
                         cookie: snapshot.position + RESERVED_COOKIES,
                         stat,
                     });
@@ -167,24 +181,16 @@ impl Share {
         }
         let prefix = tree.directory(directory)?.key;
         tree.authorize_list(&prefix)?;
-        let mut after = match position {
-            0 => None,
-            _ => Some(
-                tree.key_at(position)?
-                    .ok_or_else(|| ErrorKind::Invalid.with("invalid directory cookie"))?,
-            ),
-        };
-        // After a rename of the directory, the cookie still names the old key.
-        if after.as_ref().is_some_and(|key| !key.starts_with(&prefix)) {
-            return Err(ErrorKind::Invalid.with("the directory was renamed during the listing"));
-        }
+        let mut after = (position != 0)
+            .then(|| key_of_cookie(&tree, &prefix, position))
+            .transpose()?;
         loop {
             let page = tree.list(&prefix, after, true, max.clamp(1, 1000))?;
             for entry in visible(&tree, &prefix, page.objects, page.prefixes)? {
                 let stat = self.refresh(tree.stat(&entry)?).await?;
                 entries.push(DirEntry {
                     name: entry.name().to_owned(),
-                    cookie: entry.event.0 + RESERVED_COOKIES,
+                    cookie: naming_event(&tree, &entry)? + RESERVED_COOKIES,
                     stat,
                 });
             }
@@ -219,7 +225,8 @@ impl Share {
         let tree = self.tree(node.at).await?;
         let entry = tree.inode(node.inode)?;
         tree.authorize_read(&entry)?;
-        Ok(attributes::xattrs(&entry.metadata))
+        self.with_pending_mode(node, attributes::xattrs(&entry.metadata))
+            .await
     }
 
     /// Whether the policy lets the caller read and change a node.
@@ -258,6 +265,34 @@ impl Share {
                 .map_or(u32::MAX.into(), |quota| quota.saturating_sub(counts.objects)),
         })
     }
+}
+
+/// The position of an event that has the entry's present name in its key.
+fn naming_event(tree: &Tree<'_>, entry: &Entry) -> Result<Position> {
+    let mut position = entry.event.0;
+    if entry.is_directory() && tree.locations.is_redirected() {
+        for (first, _) in tree.list(&entry.key, None, false, 1)?.objects {
+            let renames = tree.locations.renames(parent(&entry.key), &first)?;
+            position = renames.into_iter().fold(position, Position::max);
+        }
+    }
+    Ok(position)
+}
+
+/// The key after which a listing continues. The directory may have had another path at the cookie's position.
+fn key_of_cookie(tree: &Tree<'_>, directory: &str, position: Position) -> Result<String> {
+    let key = tree.key_at(position)?;
+    let key = key.ok_or_else(|| ErrorKind::Invalid.with("invalid directory cookie"))?;
+    let (location, past) = (tree.locate(directory)?, tree.locations.at(position));
+    for end in [0]
+        .into_iter()
+        .chain(key.match_indices('/').map(|(slash, _)| slash + 1))
+    {
+        if past.locate(&key[..end])? == location {
+            return Ok(format!("{directory}{}", &key[end..]));
+        }
+    }
+    Err(ErrorKind::Invalid.with("the directory was renamed during the listing"))
 }
 
 /// The entries of a page in key order, without those that have no valid name or that a directory hides.

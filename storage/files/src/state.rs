@@ -4,11 +4,13 @@ use serde::{Deserialize, Serialize};
 use stead_event::{Position, TextMap, Timestamp};
 use stead_module::state::{EventKind, Schema, Table};
 
-/// The keys of each inode that was renamed or linked. S3 may have deleted or replaced them since.
+/// The [locations](stead_view::Locations) of each inode that was renamed or linked. S3 may have deleted or replaced them since.
 pub const MOVED: Table<Vec<String>> = Table::new("moved");
 /// The metadata of each root directory, with the position and time of its last change.
 pub const ROOTS: Table<(TextMap, Position, Timestamp)> = Table::new("roots");
 
+/// Every state of [`ROOTS`], by bucket and descending position.
+pub const PAST_ROOTS: Table<(TextMap, Position, Timestamp)> = Table::new("past-roots");
 /// Has a row with the empty key once files may be stored as extents.
 pub const EXTENTS: Table<()> = Table::new("extents");
 
@@ -19,7 +21,7 @@ pub fn row(bucket: u64, inode: u64) -> Vec<u8> {
 #[derive(Serialize, Deserialize)]
 pub struct Moved {
     pub bucket: u64,
-    /// An inode without keys was deleted.
+    /// An inode without locations was deleted.
     pub inodes: Vec<(u64, Vec<String>)>,
 }
 
@@ -37,6 +39,27 @@ impl EventKind for RootChanged {
     const KIND: &'static str = "root_changed";
 }
 
+/// Changes the row of an inode that has many names.
+#[derive(Serialize, Deserialize)]
+pub struct Linked {
+    pub bucket: u64,
+    pub inode: u64,
+    pub added: Vec<String>,
+    pub removed: Vec<String>,
+}
+
+impl EventKind for Linked {
+    const KIND: &'static str = "linked";
+}
+
+/// Keeps out the releases that would ignore the rename of a directory.
+#[derive(Serialize, Deserialize)]
+pub struct DirectoryRenamed {}
+
+impl EventKind for DirectoryRenamed {
+    const KIND: &'static str = "directory_renamed";
+}
+
 /// Keeps out the releases that cannot read extents.
 #[derive(Serialize, Deserialize)]
 pub struct ExtentsUsed {}
@@ -46,8 +69,21 @@ impl EventKind for ExtentsUsed {
 }
 
 pub fn schema() -> Schema {
-    Schema::new(1)
+    Schema::new(2)
         .on::<ExtentsUsed>(|tables, _| tables.put(&EXTENTS, b"", &()))
+        .on::<DirectoryRenamed>(|_, _| Ok(()))
+        .on::<Linked>(|tables, event| {
+            let Linked {
+                bucket,
+                inode,
+                added,
+                removed,
+            } = event.data;
+            let mut locations = tables.get(&MOVED, row(bucket, inode))?.unwrap_or_default();
+            locations.retain(|location| !removed.contains(location));
+            locations.extend(added);
+            tables.put(&MOVED, row(bucket, inode), &locations)
+        })
         .on::<Moved>(|tables, event| {
             let Moved { bucket, inodes } = event.data;
             inodes.iter().try_for_each(|(inode, keys)| match keys.is_empty() {
@@ -56,10 +92,8 @@ pub fn schema() -> Schema {
             })
         })
         .on::<RootChanged>(|tables, event| {
-            tables.put(
-                &ROOTS,
-                event.data.bucket.to_be_bytes(),
-                &(event.data.metadata, event.position, event.at),
-            )
+            let (bucket, root) = (event.data.bucket, (event.data.metadata, event.position, event.at));
+            tables.put(&PAST_ROOTS, row(bucket, !event.position), &root)?;
+            tables.put(&ROOTS, bucket.to_be_bytes(), &root)
         })
 }

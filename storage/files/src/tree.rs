@@ -2,17 +2,18 @@
 
 use crate::attributes::{Posix, Signer};
 use crate::names::check_name;
-use crate::state::{MOVED, ROOTS, row};
+use crate::state::{MOVED, PAST_ROOTS, ROOTS, row};
 use crate::{ErrorKind, Node, Result, Share};
 use parking_lot::Mutex;
 use std::collections::HashMap;
+use std::sync::Arc;
 use stead_event::{Body, Position, TextMap, Timestamp};
 use stead_module::auth::access::{Action, Ask, Object};
-use stead_module::state::Reader;
-use stead_view::{BucketRecord, ListQuery, Names, ObjectRecord, Page};
+use stead_module::state::{EventKind, Reader, feature};
+use stead_view::{BucketRecord, DirectoryRename, ListQuery, Locations, Names, ObjectRecord, Page};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Marks the inode of a directory that has no marker object. The other bits are a hash of its key.
+/// Marks the inode of a directory that has no marker object. The other bits are a hash of its location.
 pub const IMPLICIT: u64 = 1 << 62;
 /// Other inodes are a log position in the low bits, and a hash of its event's id. A cluster that was restored from a
 /// backup reuses positions, and an old handle must not reach another file.
@@ -27,7 +28,7 @@ pub fn parent(key: &str) -> &str {
     &key[..name.rfind('/').map_or(0, |slash| slash + 1)]
 }
 
-/// The last seen keys of inodes, by bucket and inode. Files cannot evict implicit directories, which are costly to find.
+/// The last seen locations of inodes, by bucket and inode. Files cannot evict implicit directories, which are costly to find.
 #[derive(Default)]
 pub struct KeyCache {
     keys: [Mutex<HashMap<(u64, u64), String>>; 2],
@@ -54,6 +55,8 @@ impl KeyCache {
 #[derive(Clone)]
 pub struct Entry {
     pub key: String,
+    /// The key that the view stores it under, which the rename of a large directory does not change.
+    pub location: String,
     pub inode: u64,
     /// Absent for the root and for implicit directories.
     pub record: Option<ObjectRecord>,
@@ -61,7 +64,7 @@ pub struct Entry {
     /// An event whose key is this one or lies below it, and its time.
     pub event: (Position, Timestamp),
     /// The keys in the inode's row, if it has one.
-    pub keys: Vec<String>,
+    pub keys: Arc<[String]>,
     pub posix: Posix,
 }
 
@@ -89,7 +92,9 @@ pub struct Tree<'a> {
     pub bucket: BucketRecord,
     pub at: Position,
     pub names: Names,
+    pub locations: Locations,
     pub state: Reader,
+    last_row: Mutex<Option<(u64, Arc<[String]>)>>,
 }
 
 impl Share {
@@ -122,7 +127,8 @@ impl Share {
         } else {
             names.bucket_at(&self.bucket, at)?
         };
-        let bucket = bucket
+        let (bucket, locations) = bucket
+            .zip(names.locations(&self.bucket, (at != 0).then_some(at))?)
             .ok_or_else(|| ErrorKind::NotFound.with(format!("bucket {} does not exist", self.bucket)))?;
         if at != 0
             && !self.any_position
@@ -138,17 +144,20 @@ impl Share {
             bucket,
             at,
             names,
+            locations,
             state,
+            last_row: Mutex::default(),
         })
     }
 }
 
 impl Tree<'_> {
-    pub fn signer<'a>(&'a self, key: &'a str) -> Signer<'a> {
+    /// Signs attributes for a [location](Self::locate).
+    pub fn signer<'a>(&'a self, location: &'a str) -> Signer<'a> {
         Signer {
             secrets: &self.share.files.host.context().secrets,
             bucket: self.bucket.id,
-            key,
+            key: location,
         }
     }
 
@@ -171,20 +180,15 @@ impl Tree<'_> {
         if key.is_empty() {
             return self.root().map(Some);
         }
-        let record = match (key.ends_with('/'), self.at) {
-            (true, _) => match self.list(key, None, false, 1)?.objects.pop() {
-                Some((first, record)) if first != key => {
-                    return self.implicit(key, (record.seq, record.at)).map(Some);
-                }
-                marker => marker.map(|(_, record)| record),
-            },
-            (false, 0) => self.names.object(&self.share.bucket, key)?,
-            (false, at) => self.names.object_at(&self.share.bucket, key, at)?,
+        let found = match key.ends_with('/') {
+            true => self.list(key, None, false, 1)?.objects.pop(),
+            false => self.object(key)?.map(|record| (key.to_owned(), record)),
         };
-        record
-            .filter(|record| !record.marker)
-            .map(|record| self.entry(key.to_owned(), record))
-            .transpose()
+        let entry = |(first, record): (String, ObjectRecord)| match first == key {
+            true => self.entry(first, record),
+            false => self.implicit(key, (record.seq, record.at)),
+        };
+        found.map(entry).transpose()
     }
 
     /// The entry at a path without a trailing slash. A directory hides a file of the same name.
@@ -201,26 +205,40 @@ impl Tree<'_> {
     }
 
     fn root(&self) -> Result<Entry> {
-        let stored = self.state.get(&ROOTS, self.bucket.id.to_be_bytes())?;
+        let (bucket, after) = (
+            self.bucket.id.to_be_bytes(),
+            row(self.bucket.id, !self.at.saturating_add(1)),
+        );
+        let stored = match self.at {
+            0 => self.state.get(&ROOTS, bucket)?,
+            _ => self
+                .state
+                .scan(&PAST_ROOTS, &bucket, Some(&after), 1)?
+                .pop()
+                .map(|(_, root)| root),
+        };
         let (metadata, position, time) =
             stored.unwrap_or((TextMap::new(), self.bucket.id, self.bucket.created));
         Ok(Entry {
             key: String::new(),
+            location: String::new(),
             inode: Node::ROOT.inode,
             record: None,
             posix: Posix::decode(&metadata, &self.signer("")),
             metadata,
             event: (position, time),
-            keys: Vec::new(),
+            keys: Arc::default(),
         })
     }
 
     pub fn implicit(&self, key: &str, event: (Position, Timestamp)) -> Result<Entry> {
+        let location = self.locate(key)?;
         let (inode, keys) = self.first_free(key, |attempt| {
-            xxh3_64_with_seed(key.as_bytes(), attempt) >> 2 | IMPLICIT
+            xxh3_64_with_seed(location.as_bytes(), attempt) >> 2 | IMPLICIT
         })?;
         Ok(Entry {
             key: key.to_owned(),
+            location,
             inode,
             record: None,
             metadata: TextMap::new(),
@@ -231,7 +249,8 @@ impl Tree<'_> {
     }
 
     pub fn entry(&self, key: String, record: ObjectRecord) -> Result<Entry> {
-        let posix = Posix::decode(&record.metadata, &self.signer(&key));
+        let location = self.locate(&key)?;
+        let posix = Posix::decode(&record.metadata, &self.signer(&location));
         let mut stored = None;
         if let Some(inode) = posix.inode.filter(|_| self.at == 0) {
             let keys = self.moved(inode)?;
@@ -242,6 +261,7 @@ impl Tree<'_> {
         let own = |attempt| hash(attempt) << POSITION_BITS | (record.seq + RESERVED);
         let (inode, keys) = stored.map_or_else(|| self.first_free(&key, own), Ok)?;
         Ok(Entry {
+            location,
             key,
             inode,
             metadata: record.metadata.clone(),
@@ -253,7 +273,7 @@ impl Tree<'_> {
     }
 
     /// The first candidate that has not moved to another key, and the keys in its row.
-    fn first_free(&self, key: &str, candidate: impl Fn(u64) -> u64) -> Result<(u64, Vec<String>)> {
+    fn first_free(&self, key: &str, candidate: impl Fn(u64) -> u64) -> Result<(u64, Arc<[String]>)> {
         let mut attempt = 0;
         loop {
             let inode = candidate(attempt);
@@ -265,7 +285,8 @@ impl Tree<'_> {
         }
     }
 
-    fn moved(&self, inode: u64) -> Result<Vec<String>> {
+    /// The locations in an inode's row.
+    pub fn row(&self, inode: u64) -> Result<Vec<String>> {
         match self.at {
             0 => Ok(self
                 .state
@@ -275,15 +296,39 @@ impl Tree<'_> {
         }
     }
 
+    /// The keys in an inode's row. The last row is cached, because each of its keys leads back to it.
+    fn moved(&self, inode: u64) -> Result<Arc<[String]>> {
+        if let Some((_, keys)) = self.last_row.lock().as_ref().filter(|(last, _)| *last == inode) {
+            return Ok(keys.clone());
+        }
+        let keys = self
+            .row(inode)?
+            .into_iter()
+            .map(|location| self.locations.key(&location));
+        let keys: Arc<[String]> = keys.collect::<std::result::Result<_, _>>()?;
+        *self.last_row.lock() = Some((inode, keys.clone()));
+        Ok(keys)
+    }
+
+    fn object(&self, key: &str) -> Result<Option<ObjectRecord>> {
+        let record = match self.at {
+            0 => self.names.object(&self.share.bucket, key)?,
+            at => self.names.object_at(&self.share.bucket, key, at)?,
+        };
+        Ok(record.filter(|record| !record.marker))
+    }
+
     /// All names of an inode; at least one.
     pub fn links(&self, inode: u64) -> Result<Vec<Entry>> {
         let mut keys = self.moved(inode)?;
-        if keys.is_empty() {
-            keys.extend(self.original_key(inode)?);
+        if keys.is_empty()
+            && let Some(location) = self.original_location(inode)?
+        {
+            keys = [self.locations.key(&location)?].into();
         }
         let mut links = Vec::new();
-        for key in keys {
-            links.extend(self.get(&key)?.filter(|entry| entry.inode == inode));
+        for key in &*keys {
+            links.extend(self.get(key)?.filter(|entry| entry.inode == inode));
         }
         match links.is_empty() {
             true => Err(ErrorKind::Stale.with("the file was deleted or replaced")),
@@ -302,14 +347,17 @@ impl Tree<'_> {
             .ok_or_else(|| ErrorKind::NotDirectory.into())
     }
 
-    fn original_key(&self, inode: u64) -> Result<Option<String>> {
+    fn original_location(&self, inode: u64) -> Result<Option<String>> {
         let cache = &self.share.files.keys;
         let cached = || cache.of(inode).lock().get(&(self.bucket.id, inode)).cloned();
         let key = match cached() {
             _ if inode == Node::ROOT.inode => return Ok(Some(String::new())),
             Some(key) => return Ok(Some(key)),
             None if inode & IMPLICIT == 0 => {
-                self.key_at((inode % (1 << POSITION_BITS)).saturating_sub(RESERVED))?
+                let position = (inode % (1 << POSITION_BITS)).saturating_sub(RESERVED);
+                let key = self.key_at(position)?;
+                key.map(|key| self.locations.at(position).locate(&key))
+                    .transpose()?
             }
             None => tokio::task::block_in_place(|| {
                 let _one_scan = cache.scan.lock();
@@ -319,7 +367,7 @@ impl Tree<'_> {
         Ok(key.inspect(|key| cache.insert(self.bucket.id, inode, key)))
     }
 
-    /// The key that the event at a position stored in this bucket.
+    /// The key that the event at a position stored in this bucket, or renamed a directory to.
     pub fn key_at(&self, position: Position) -> Result<Option<String>> {
         if position <= self.bucket.id || position > self.names.position()? {
             return Ok(None);
@@ -336,7 +384,10 @@ impl Tree<'_> {
                 .map(|event| event.body)
             {
                 Some(Body::ObjectPut(put)) if put.bucket == self.share.bucket => Some(put.key),
-                _ => None,
+                Some(body) => DirectoryRename::of(&body)
+                    .filter(|rename| rename.bucket == self.share.bucket)
+                    .map(|rename| rename.to),
+                None => None,
             },
         )
     }
@@ -349,10 +400,13 @@ impl Tree<'_> {
             for (key, record) in page.objects {
                 let directories = key.match_indices('/').map(|(slash, _)| &key[..=slash]);
                 for directory in directories.filter(|directory| !previous.starts_with(directory)) {
-                    let found = self.implicit(directory, (record.seq, record.at))?.inode;
-                    self.share.files.keys.insert(self.bucket.id, found, directory);
-                    if found == inode {
-                        return Ok(Some(directory.to_owned()));
+                    let found = self.implicit(directory, (record.seq, record.at))?;
+                    self.share
+                        .files
+                        .keys
+                        .insert(self.bucket.id, found.inode, &found.location);
+                    if found.inode == inode {
+                        return Ok(Some(found.location));
                     }
                 }
                 previous = key;
@@ -364,13 +418,13 @@ impl Tree<'_> {
         }
     }
 
-    /// Caches the key of an inode that a client is about to learn.
+    /// Caches the location of an inode that a client is about to learn.
     pub fn remember(&self, entry: &Entry) {
         if entry.keys.is_empty() {
             self.share
                 .files
                 .keys
-                .insert(self.bucket.id, entry.inode, &entry.key);
+                .insert(self.bucket.id, entry.inode, &entry.location);
         }
     }
 
@@ -382,12 +436,28 @@ impl Tree<'_> {
             .get(files.host.context(), &self.share.bucket, &entry.key)
     }
 
-    pub fn link_count(&self, entry: &Entry) -> Result<u32> {
-        Ok(if entry.keys.len() > 1 {
-            self.links(entry.inode)?.len() as u32
-        } else {
-            1
-        })
+    pub fn locate(&self, key: &str) -> Result<String> {
+        Ok(self.locations.locate(key)?)
+    }
+
+    /// The number of an entry's names, and the time at which one of them was last written.
+    pub fn link_state(&self, entry: &Entry) -> Result<(u32, Timestamp)> {
+        if entry.keys.len() < 2 {
+            return Ok((1, entry.event.1));
+        }
+        let links = self.links(entry.inode)?;
+        let changed = links.iter().map(|link| link.event.1).max();
+        Ok((links.len() as u32, changed.unwrap_or(entry.event.1)))
+    }
+
+    /// Whether all members can apply an event of this kind.
+    pub fn supports<E: EventKind>(&self) -> bool {
+        let host = &self.share.files.host;
+        self.state.has_kind(E::KIND)
+            || host
+                .cluster()
+                .members_lacking(&feature(host.name(), E::KIND))
+                .is_empty()
     }
 
     pub fn authorize_list(&self, directory: &str) -> Result<()> {

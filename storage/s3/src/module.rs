@@ -25,6 +25,15 @@ impl Module for S3Module {
             .always_on()
             .per_tenant()
             .listen("http", 7300)
+            // Webhooks report each key, and a moved object must not expire by the age that it had elsewhere.
+            .declare(stead_module::FollowsKeys::new(|context, bucket| {
+                let documents = context.views.names()?.config_names(bucket)?;
+                let follows = [
+                    crate::notify::document::DOCUMENT,
+                    crate::lifecycle::rules::DOCUMENT,
+                ];
+                Ok(documents.iter().any(|name| follows.contains(&name.as_str())))
+            }))
             .settings::<S3Settings>()
             .settings::<WebhookSettings>()
     }

@@ -243,7 +243,7 @@ impl Access {
     }
 
     /// Puts a request as a policy sees it.
-    fn put_to<T>(
+    pub(super) fn put_to<T>(
         &self,
         ask: &Ask<'_>,
         owner: &str,

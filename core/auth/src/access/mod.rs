@@ -24,6 +24,7 @@ mod permit;
 pub mod policy;
 mod publishing;
 mod rights;
+mod subtree;
 mod users;
 mod values;
 

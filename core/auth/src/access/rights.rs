@@ -81,6 +81,14 @@ impl Rights {
         self.rule(Ok(action), &format!("arn:aws:s3:::{resource}"), (values, true))
     }
 
+    /// Whether a role may treat the objects below `BUCKET/PREFIX` less favourably than the prefix itself.
+    pub(super) fn splits(&self, action: Action, prefix: &str, values: &dyn Values) -> bool {
+        let arn = format!("arn:aws:s3:::{prefix}");
+        self.roles
+            .iter()
+            .any(|(_, policy)| policy.splits(action, &arn, values))
+    }
+
     /// Whether the caller may list some part of a bucket.
     pub(super) fn may_list(&self, who: &Identity, bucket: &str) -> bool {
         let values = CallerValues(who, &self.clock);

@@ -212,7 +212,10 @@ impl Body {
             Self::ConfigSet(_) => "config".into(),
             Self::NodeStarted(NodeStarted { node, .. }) => format!("node/{node}"),
             Self::LogSealed(LogSealed { tenant, .. }) => format!("log/{tenant}"),
-            Self::Ext(Ext { owner, .. }) => format!("ext/{owner}"),
+            Self::Ext(ext) => match ext.renamed_bucket() {
+                Some(bucket) => format!("bucket/{bucket}"),
+                None => format!("ext/{}", ext.owner),
+            },
         }
     }
 }

@@ -48,6 +48,19 @@ impl Ext {
         !Self::CORE_OWNERS.contains(&self.owner.as_str())
     }
 
+    /// The bucket in which the event renames a directory, if it does.
+    pub fn renamed_bucket(&self) -> Option<&str> {
+        let Ipld::Map(fields) = &self.body else {
+            return None;
+        };
+        match fields.get("bucket") {
+            Some(Ipld::String(bucket)) if self.owner == "names" && fields.contains_key("from") => {
+                Some(bucket)
+            }
+            _ => None,
+        }
+    }
+
     /// Decodes a module's event. Returns `None` for a core event or an unknown format.
     pub fn envelope(&self) -> Option<Envelope> {
         if !self.is_module() || self.version != Envelope::VERSION {

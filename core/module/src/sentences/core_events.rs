@@ -44,6 +44,7 @@ pub const RULES: &[(&str, &str, super::Rules)] = &[
         ("log.sealed", "~sealed positions {first} to {last} of the log of {tenant}"),
     ]),
     ("names", "", &[
+        ("*?from", "renamed the folder {bucket}/{from} to {to}"),
         ("*?prune_before", "~dropped the object history from before {prune_before}"),
         ("*?closed", "closed the log of a deleted tenant"),
         ("*?as", "~gave bucket {as} its history back"),

@@ -1,6 +1,7 @@
 //! Atomic changes to several keys of one bucket, from content that is already stored.
 
 mod content;
+mod rename;
 
 pub use content::{Content, Version};
 
@@ -64,7 +65,7 @@ impl Batch {
             tags,
             acl,
         } = version;
-        rules::key(key)?;
+        rules::path(key)?;
         let authorize = |acl: &Wanted| {
             objects.authorize_put(who, bucket, key, &tags, Lock::default(), acl)?;
             objects.context().access().belongs(who, bucket, acl)

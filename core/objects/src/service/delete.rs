@@ -130,7 +130,7 @@ impl Objects {
             expect,
             bypass,
         } = target;
-        rules::key(key)?;
+        rules::path(key)?;
         let current = match version {
             Some(version) => names.version(bucket, key, version)?,
             None => names.object(bucket, key)?,

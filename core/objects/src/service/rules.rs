@@ -8,6 +8,8 @@ const RESERVED_SUFFIXES: &[&str] = &["-s3alias", "--ol-s3", ".mrap", "--x-s3", "
 
 /// The longest key, in bytes of UTF-8.
 pub const KEY_MAX: usize = 1024;
+/// The longest key that a file protocol can create, in bytes of UTF-8.
+pub const PATH_MAX: usize = 8192;
 
 /// The name of a bucket to be made, by AWS's rules for general purpose buckets
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/bucketnamingrules.html>).
@@ -55,10 +57,18 @@ fn bucket_fault(name: &str) -> Option<&'static str> {
 /// root. Empty and `.` segments lead nowhere and so do not make up for a `..`; that is stricter than a
 /// URL's normalisation, and what a file system would do with the key.
 pub fn key(key: &str) -> Result<(), ObjectError> {
+    match key.len() > KEY_MAX {
+        true => Err(ObjectError::KeyTooLong { bytes: key.len() }),
+        false => path(key),
+    }
+}
+
+/// Like [`key`], with the longer limit of file systems.
+pub fn path(key: &str) -> Result<(), ObjectError> {
     if key.is_empty() {
         return Err(ObjectError::KeyName { why: "it is empty" });
     }
-    if key.len() > KEY_MAX {
+    if key.len() > PATH_MAX {
         return Err(ObjectError::KeyTooLong { bytes: key.len() });
     }
     if key.contains('\0') {

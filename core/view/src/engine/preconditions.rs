@@ -27,6 +27,9 @@ pub(super) fn first_failing(
             if let Some(locked) = names::lock_against(read, draft)? {
                 return Ok(Some(locked));
             }
+            if let Some(conflict) = names::rename_conflict(read, &draft.body)? {
+                return Ok(Some(conflict));
+            }
         }
     }
     Ok(None)

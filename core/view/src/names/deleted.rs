@@ -1,8 +1,10 @@
 //! Deleted buckets and objects that history still holds, and the events that restore or purge such a bucket.
 
+use super::locations::Layout;
 use super::merge::Merge;
+use super::scan::{Directory, Scan};
 use super::stored::StoredBucket;
-use super::{BucketRecord, Names, OWNER, ObjectRecord, listing, rows};
+use super::{BucketRecord, Names, OWNER, ObjectRecord, listing, read, rename, rows};
 use crate::error::ViewError;
 use crate::tables::{Read, TableId, Tables};
 use ipld_core::ipld::Ipld;
@@ -47,6 +49,7 @@ pub(super) fn fold(tables: &mut Tables<'_>, ext: &Ext) -> Result<(), ViewError> 
         bucket.deleted = None;
         return tables.set(TableId::Buckets, new_name.as_bytes(), &bucket);
     }
+    rename::forget(tables, bucket.id)?;
     // Pruning removes the matching rows of `names.superseded`.
     loop {
         let states = tables.keys(TableId::History, &bucket.id.to_be_bytes(), 4096)?;
@@ -94,21 +97,27 @@ impl Names {
         max: usize,
     ) -> Result<(Vec<DeletedObject>, Option<String>), ViewError> {
         let (mut found, mut examined) = (Vec::new(), None);
-        let Some(id) = self.id(bucket)? else {
+        let Some(bucket) = read::bucket(&*self.snapshot, bucket)? else {
             return Ok((found, None));
         };
-        let mut merge = Merge::begin(
-            &*self.snapshot,
-            id,
-            &[TableId::Versions, TableId::History],
-            &listing::start(prefix, after, None),
-        )?;
+        let (layout, start) = (
+            Layout::new(&*self.snapshot, &bucket),
+            listing::start(prefix, after, None),
+        );
+        let mut merge = Merge::begin(layout, &[TableId::Versions, TableId::History], prefix, &start)?;
+        for location in layout.replaced_directories()? {
+            let key = layout.key(&location)?.into_owned();
+            let scan = Scan::below(
+                Directory { key, location },
+                layout,
+                TableId::History,
+                prefix,
+                &start,
+            )?;
+            merge.add(TableId::History, scan)?;
+        }
         for _ in 0..max {
-            let Some(key) = merge
-                .peek()
-                .filter(|key| key.starts_with(prefix))
-                .map(str::to_owned)
-            else {
+            let Some(key) = merge.peek().map(str::to_owned) else {
                 return Ok((found, None));
             };
             let (mut last, mut deleted) = (None::<ObjectRecord>, Timestamp::default());
@@ -127,7 +136,11 @@ impl Names {
             }
             if self
                 .snapshot
-                .get(TableId::Current, &rows::current(id, &key), |_| Ok(()))?
+                .get(
+                    TableId::Current,
+                    &rows::current(bucket.id, &layout.locate(&key)?),
+                    |_| Ok(()),
+                )?
                 .is_none()
             {
                 found.extend(last.map(|last| DeletedObject {

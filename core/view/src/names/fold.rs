@@ -2,7 +2,7 @@
 
 use super::states::to_history;
 use super::stored::{StoredBucket, StoredCounts, StoredObject, StoredPart, StoredUpload};
-use super::{SNAPSHOT_DOCUMENT, prune_moment, rows, snapshots, tenants};
+use super::{DirectoryRename, SNAPSHOT_DOCUMENT, prune_moment, rename, rows, snapshots, tenants};
 
 use crate::error::ViewError;
 use crate::projection::Projection;
@@ -84,6 +84,10 @@ impl Projection for NamesFold {
                 Some(bucket) => close_upload(tables, bucket.id, &aborted.key, &aborted.upload),
                 None => Ok(()),
             },
+            Body::Ext(ext) if ext.renamed_bucket().is_some() => {
+                self.buckets.clear();
+                DirectoryRename::of(&event.body).map_or(Ok(()), |rename| rename.fold(tables, event.seq))
+            }
             Body::Ext(ext) if tenants::is_close(ext) => tenants::close(tables),
             Body::Ext(ext) if super::deleted::is_event(ext) => {
                 self.buckets.clear();
@@ -322,12 +326,16 @@ fn prune(tables: &mut Tables<'_>, before: Timestamp, now: Timestamp) -> Result<(
     let mut gone = Vec::new();
     for row in tables.rows(TableId::GoneBuckets, &[], None)? {
         let row = row?;
-        let deleted = row.value::<StoredBucket>()?.deleted;
-        if deleted.is_some_and(|(_, micros)| micros < before.as_micros()) {
-            gone.push(row.key().to_vec());
+        let bucket = row.value::<StoredBucket>()?;
+        if bucket
+            .deleted
+            .is_some_and(|(_, micros)| micros < before.as_micros())
+        {
+            gone.push((row.key().to_vec(), bucket.id));
         }
     }
-    for row in gone {
+    for (row, bucket) in gone {
+        rename::forget(tables, bucket)?;
         tables.remove(TableId::GoneBuckets, &row)?;
     }
     let pruned = super::pruned_before(tables)?;

@@ -1,8 +1,10 @@
 //! What was: every state of a key that is still kept, and buckets as of a past position.
 
 use super::listing::{rolled_up, start};
-use super::merge::{Merge, Start};
+use super::locations::Layout;
+use super::merge::Merge;
 use super::read::Names;
+use super::scan::Start;
 use super::stored::{StoredBucket, StoredObject};
 use super::{BucketRecord, ListQuery, ObjectRecord, Page, rows};
 use crate::error::ViewError;
@@ -45,7 +47,11 @@ fn shown((table, state): (TableId, StoredObject)) -> Option<ObjectRecord> {
 }
 
 impl Names {
-    fn bucket_then(&self, name: &str, position: Position) -> Result<Option<StoredBucket>, ViewError> {
+    pub(super) fn bucket_then(
+        &self,
+        name: &str,
+        position: Position,
+    ) -> Result<Option<StoredBucket>, ViewError> {
         // Deleted buckets come first: a restored one is older than those that had its name in between.
         let prefix = [name.as_bytes(), &[0]].concat();
         for row in self.snapshot.prefixed(TableId::GoneBuckets, &prefix)? {
@@ -70,20 +76,39 @@ impl Names {
     }
 
     /// Every state of a key that is still kept, newest first: current, versions, and history. Where the
-    /// bucket is gone, of the last bucket of that name.
+    /// bucket is gone, of the last bucket of that name. History moves with a renamed directory.
     pub fn versions(&self, bucket: &str, key: &str) -> Result<Vec<ObjectRecord>, ViewError> {
         let prefix = [bucket.as_bytes(), &[0]].concat();
-        let id = match self.id(bucket)? {
-            Some(id) => id,
+        let bucket = match super::read::bucket(&*self.snapshot, bucket)? {
+            Some(bucket) => bucket,
             None => match self.snapshot.prefixed(TableId::GoneBuckets, &prefix)?.next() {
-                Some(row) => row?.value::<StoredBucket>()?.id,
+                Some(row) => row?.value()?,
                 None => return Ok(Vec::new()),
             },
         };
-        let states = states(&self.snapshot, id, key)?.into_iter();
-        Ok(states
-            .map(|(table, state)| state.record(table != TableId::History))
-            .collect())
+        let mut all = Vec::new();
+        let layers = Layout::new(&*self.snapshot, &bucket).layers(key)?;
+        for location in &layers {
+            let states = states(&self.snapshot, bucket.id, location)?.into_iter();
+            all.extend(states.map(|(table, state)| state.record(table != TableId::History)));
+        }
+        // A current object can be older than the history of a directory that it replaced.
+        all.sort_by_key(|record| std::cmp::Reverse((layers.len() > 1 && record.listed, record.seq)));
+        Ok(all)
+    }
+
+    /// The key under which one of a key's [states](Self::versions) was written.
+    pub fn original_key(&self, bucket: &str, key: &str, position: Position) -> Result<String, ViewError> {
+        if let Some(bucket) = super::read::bucket(&*self.snapshot, bucket)? {
+            let layout = Layout::new(&*self.snapshot, &bucket);
+            for location in layout.layers(key)? {
+                let states = states(&self.snapshot, bucket.id, &location)?;
+                if states.iter().any(|(_, state)| state.seq == position) {
+                    return Ok(layout.at(position).key(&location)?.into_owned());
+                }
+            }
+        }
+        Ok(key.to_owned())
     }
 
     /// The newest listed state of a key as of `position`: an object, or a delete marker.
@@ -96,7 +121,8 @@ impl Names {
         let Some(bucket) = self.bucket_then(bucket, position)? else {
             return Ok(None);
         };
-        let states = states(&self.snapshot, bucket.id, key)?;
+        let location = Layout::new(&*self.snapshot, &bucket).at(position).locate(key)?;
+        let states = states(&self.snapshot, bucket.id, &location)?;
         Ok(states
             .into_iter()
             .find(|(_, state)| state.stood_at(position))
@@ -114,9 +140,10 @@ impl Names {
         }
         let delimiter = query.delimiter.as_deref();
         let begin = start(&query.prefix, query.after.as_deref(), delimiter);
-        let mut merge = Merge::begin(&*self.snapshot, bucket.id, &TABLES, &begin)?;
+        let layout = Layout::new(&*self.snapshot, &bucket).at(position);
+        let mut merge = Merge::begin(layout, &TABLES, &query.prefix, &begin)?;
         let mut last = None;
-        while let Some((key, record)) = next_then(&mut merge, &query.prefix, position)? {
+        while let Some((key, record)) = next_then(&mut merge, position)? {
             if page.objects.len() + page.prefixes.len() == query.max {
                 page.next = last;
                 return Ok(page);
@@ -124,7 +151,7 @@ impl Names {
             if let Some(common) = rolled_up(&key, &query.prefix, delimiter) {
                 page.prefixes.push(common.to_owned());
                 let behind = Start::BehindPrefix(common.to_owned());
-                merge = Merge::begin(&*self.snapshot, bucket.id, &TABLES, &behind)?;
+                merge = Merge::begin(layout, &TABLES, &query.prefix, &behind)?;
                 last = Some(common.to_owned());
             } else {
                 last = Some(key.clone());
@@ -135,13 +162,9 @@ impl Names {
     }
 }
 
-/// The next key with the prefix that was an object at `position`.
-fn next_then(
-    merge: &mut Merge<'_>,
-    prefix: &str,
-    position: Position,
-) -> Result<Option<(String, ObjectRecord)>, ViewError> {
-    while let Some(key) = merge.peek().filter(|key| key.starts_with(prefix)) {
+/// The next key that was an object at `position`.
+fn next_then(merge: &mut Merge<'_>, position: Position) -> Result<Option<(String, ObjectRecord)>, ViewError> {
+    while let Some(key) = merge.peek() {
         let key = key.to_owned();
         let mut best = None;
         while merge.peek() == Some(&key)

@@ -1,11 +1,13 @@
 //! Listings: prefix, delimiter and paging, by seeking rather than by reading what is not asked for.
 
-use super::merge::{Merge, Start};
-use super::read::Names;
-use super::stored::StoredObject;
+use super::locations::Layout;
+use super::merge::Merge;
+use super::read::{self, Names};
+use super::scan::{Scan, Start};
+use super::stored::{StoredBucket, StoredObject};
 use super::{ListQuery, Page, VersionEntry, VersionPage, VersionQuery, rows};
 use crate::error::ViewError;
-use crate::tables::{Read, TableId, successor};
+use crate::tables::{Read, TableId};
 
 /// What of a key stands for it in a listing: itself, or the common prefix that it is rolled up into.
 pub(super) fn rolled_up<'k>(key: &'k str, prefix: &str, delimiter: Option<&str>) -> Option<&'k str> {
@@ -30,40 +32,30 @@ impl Names {
     /// Current objects, by key. A bucket that is not there is empty.
     pub fn list(&self, bucket: &str, query: &ListQuery) -> Result<Page, ViewError> {
         let mut page = Page::default();
-        let Some(bucket) = self.id(bucket)? else {
+        let Some(bucket) = read::bucket(&*self.snapshot, bucket)? else {
             return Ok(page);
         };
         if query.max == 0 {
             return Ok(page);
         }
         let delimiter = query.delimiter.as_deref();
-        let end = successor(&rows::current(bucket, &query.prefix));
-        let mut from = match start(&query.prefix, query.after.as_deref(), delimiter) {
-            Start::BehindPrefix(prefix) => successor(&rows::current(bucket, &prefix)),
-            Start::Behind(key) | Start::Within(key, _) => {
-                Some([&rows::current(bucket, &key)[..], &[0]].concat())
-            }
-            Start::At(key) => Some(rows::current(bucket, &key)),
-        };
+        let layout = Layout::new(&*self.snapshot, &bucket);
+        let seek = |start| Scan::new(layout, TableId::Current, &query.prefix, &start);
+        let mut scan = seek(start(&query.prefix, query.after.as_deref(), delimiter))?;
         let mut last = String::new();
-        'seek: while let Some(begin) = from.take() {
-            for row in self.snapshot.rows(TableId::Current, &begin, end.as_deref())? {
-                let row = row?;
-                if page.objects.len() + page.prefixes.len() == query.max {
-                    page.next = Some(last);
-                    return Ok(page);
-                }
-                let key = rows::key_of_current(row.key())?;
-                if let Some(common) = rolled_up(key, &query.prefix, delimiter) {
-                    last = common.to_owned();
-                    page.prefixes.push(last.clone());
-                    from = successor(&rows::current(bucket, common));
-                    continue 'seek;
-                }
-                last.clear();
-                last.push_str(key);
+        while let Some((key, row)) = scan.next()? {
+            if page.objects.len() + page.prefixes.len() == query.max {
+                page.next = Some(last);
+                break;
+            }
+            if let Some(common) = rolled_up(&key, &query.prefix, delimiter) {
+                last = common.to_owned();
+                page.prefixes.push(last.clone());
+                scan = seek(Start::BehindPrefix(last.clone()))?;
+            } else {
+                last.clone_from(&key);
                 page.objects
-                    .push((key.to_owned(), row.value::<StoredObject>()?.record(true)));
+                    .push((key, row.value::<StoredObject>()?.record(true)));
             }
         }
         Ok(page)
@@ -72,7 +64,7 @@ impl Names {
     /// Listed versions and delete markers, by key, newest first.
     pub fn list_versions(&self, bucket: &str, query: &VersionQuery) -> Result<VersionPage, ViewError> {
         let mut page = VersionPage::default();
-        let Some(bucket) = self.id(bucket)? else {
+        let Some(bucket) = read::bucket(&*self.snapshot, bucket)? else {
             return Ok(page);
         };
         if query.max == 0 {
@@ -80,21 +72,21 @@ impl Names {
         }
         let delimiter = query.delimiter.as_deref();
         const TABLES: [TableId; 2] = [TableId::Current, TableId::Versions];
-        let begin = self.versions_start(bucket, query)?;
+        let begin = self.versions_start(&bucket, query)?;
+        let layout = Layout::new(&*self.snapshot, &bucket);
         // Within a key, what comes first is the newest only where all that were newer are deleted.
         let mut before = match &begin {
             Start::Within(key, seq) => {
-                let newest =
-                    Merge::begin(&*self.snapshot, bucket, &TABLES, &Start::At(key.clone()))?.next()?;
+                let newest = Merge::begin(layout, &TABLES, &query.prefix, &Start::At(key.clone()))?.next()?;
                 newest
                     .filter(|(found, _, state)| found == key && state.seq >= *seq)
                     .map(|(found, ..)| found)
             }
             _ => None,
         };
-        let mut merge = Merge::begin(&*self.snapshot, bucket, &TABLES, &begin)?;
+        let mut merge = Merge::begin(layout, &TABLES, &query.prefix, &begin)?;
         let mut last = None;
-        while let Some(key) = merge.peek().filter(|key| key.starts_with(&query.prefix)) {
+        while let Some(key) = merge.peek() {
             if page.versions.len() + page.prefixes.len() == query.max {
                 page.next = last;
                 return Ok(page);
@@ -104,7 +96,7 @@ impl Names {
                 page.prefixes.push(common.clone());
                 last = Some((common.clone(), None));
                 let behind = Start::BehindPrefix(common);
-                merge = Merge::begin(&*self.snapshot, bucket, &TABLES, &behind)?;
+                merge = Merge::begin(layout, &TABLES, &query.prefix, &behind)?;
                 continue;
             }
             let Some((key, _, state)) = merge.next()? else {
@@ -119,7 +111,7 @@ impl Names {
         Ok(page)
     }
 
-    fn versions_start(&self, bucket: u64, query: &VersionQuery) -> Result<Start, ViewError> {
+    fn versions_start(&self, bucket: &StoredBucket, query: &VersionQuery) -> Result<Start, ViewError> {
         let begin = start(
             &query.prefix,
             query.key_marker.as_deref(),
@@ -130,7 +122,7 @@ impl Names {
         };
         // The marker may have been deleted since the page that ended with it; the history still says where
         // it was. Where even that is gone, the key's other versions are passed over.
-        let seq = match super::read::version(&*self.snapshot, bucket, key, version)? {
+        let seq = match read::version(&*self.snapshot, bucket, key, version)? {
             Some(state) => Some(state.seq),
             None => self.superseded_version(bucket, key, version)?,
         };
@@ -140,10 +132,16 @@ impl Names {
         })
     }
 
-    fn superseded_version(&self, bucket: u64, key: &str, version: &str) -> Result<Option<u64>, ViewError> {
+    fn superseded_version(
+        &self,
+        bucket: &StoredBucket,
+        key: &str,
+        version: &str,
+    ) -> Result<Option<u64>, ViewError> {
+        let location = Layout::new(&*self.snapshot, bucket).locate(key)?;
         for row in self
             .snapshot
-            .prefixed(TableId::History, &rows::of_key(bucket, key))?
+            .prefixed(TableId::History, &rows::of_key(bucket.id, &location))?
         {
             let state: StoredObject = row?.value()?;
             if state.is_version(version) {

@@ -85,7 +85,7 @@ fn state(
     id: Option<&str>,
 ) -> Result<Option<StoredObject>, ViewError> {
     match id {
-        Some(id) => version(read, bucket.id, key, id),
+        Some(id) => version(read, bucket, key, id),
         None => newest(read, bucket, key),
     }
 }

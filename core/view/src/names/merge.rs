@@ -1,110 +1,72 @@
 //! Several tables of states, read as one in order of keys.
 
-use super::rows;
+use super::locations::Layout;
+use super::scan::{Scan, Start};
 use super::stored::StoredObject;
 use crate::error::ViewError;
-use crate::tables::{Read, Row, Rows, TableId, successor};
-use std::cmp::Ordering;
-
-/// Where to begin.
-#[derive(Clone, Debug)]
-pub(super) enum Start {
-    /// At this key or, where it is not there, the next.
-    At(String),
-    /// Behind every state of this key.
-    Behind(String),
-    /// Behind every key that begins so.
-    BehindPrefix(String),
-    /// At the states of this key that are older than this position.
-    Within(String, u64),
-}
+use crate::tables::{Row, Snapshot, TableId};
 
 struct Source<'a> {
     table: TableId,
-    rows: Rows<'a>,
+    scan: Scan<'a, Snapshot>,
     head: Option<(String, Row<'a>)>,
 }
 
 impl<'a> Source<'a> {
-    fn begin(
-        read: &'a impl Read,
-        bucket: u64,
-        table: TableId,
-        start: &Start,
-    ) -> Result<Option<Self>, ViewError> {
-        let from = match (table, start) {
-            (TableId::Current, Start::At(key) | Start::Within(key, _)) => Some(rows::current(bucket, key)),
-            (TableId::Current, Start::Behind(key)) => Some([&rows::current(bucket, key)[..], &[0]].concat()),
-            (TableId::Current, Start::BehindPrefix(prefix)) => successor(&rows::current(bucket, prefix)),
-            (_, Start::At(key)) => Some(rows::of_key(bucket, key)),
-            (_, Start::Behind(key)) => successor(&rows::of_key(bucket, key)),
-            (_, Start::BehindPrefix(prefix)) => successor(&rows::escaped(bucket, prefix.as_bytes())),
-            (_, Start::Within(key, seq)) => Some([&rows::state(bucket, key, *seq)[..], &[0]].concat()),
-        };
-        let Some(from) = from else { return Ok(None) };
-        let end = successor(&bucket.to_be_bytes());
-        let mut source = Self {
-            table,
-            rows: read.rows(table, &from, end.as_deref())?,
-            head: None,
-        };
-        source.advance()?;
-        // An older state has become the current one where all that were newer are deleted.
-        if let (TableId::Current, Start::Within(key, seq)) = (table, start)
-            && let Some((found, row)) = &source.head
-            && found == key
-            && row.value::<StoredObject>()?.seq >= *seq
-        {
-            source.advance()?;
-        }
-        Ok(Some(source))
-    }
-
     fn advance(&mut self) -> Result<Option<(String, Row<'a>)>, ViewError> {
-        let next = match self.rows.next() {
-            Some(row) => {
-                let row = row?;
-                let key = match self.table {
-                    TableId::Current => rows::key_of_current(row.key())?.to_owned(),
-                    _ => rows::key_of_escaped(row.key(), 8)?,
-                };
-                Some((key, row))
-            }
-            None => None,
-        };
-        Ok(std::mem::replace(&mut self.head, next))
+        Ok(std::mem::replace(&mut self.head, self.scan.next()?))
     }
 }
 
 /// States by key; those of one key in the order of the tables, and within one newest first.
+#[derive(Default)]
 pub(super) struct Merge<'a> {
     sources: Vec<Source<'a>>,
 }
 
 impl<'a> Merge<'a> {
+    /// The states of the keys with a prefix.
     pub(super) fn begin(
-        read: &'a impl Read,
-        bucket: u64,
+        layout: Layout<'a, Snapshot>,
         tables: &[TableId],
+        prefix: &str,
         start: &Start,
     ) -> Result<Self, ViewError> {
-        let sources = tables
-            .iter()
-            .filter_map(|table| Source::begin(read, bucket, *table, start).transpose());
-        Ok(Self {
-            sources: sources.collect::<Result<_, _>>()?,
-        })
+        let mut merge = Self::default();
+        for table in tables {
+            let source = merge.add(*table, Scan::new(layout, *table, prefix, start)?)?;
+            // An older state has become the current one where all that were newer are deleted.
+            if let (TableId::Current, Start::Within(key, seq)) = (table, start)
+                && let Some(source) = source.map(|index| &mut merge.sources[index])
+                && let Some((found, row)) = &source.head
+                && found == key
+                && row.value::<StoredObject>()?.seq >= *seq
+            {
+                source.advance()?;
+            }
+        }
+        Ok(merge)
+    }
+
+    /// Adds a scan, and returns its index unless it is empty.
+    pub(super) fn add(
+        &mut self,
+        table: TableId,
+        mut scan: Scan<'a, Snapshot>,
+    ) -> Result<Option<usize>, ViewError> {
+        let Some(head) = scan.next()? else { return Ok(None) };
+        self.sources.push(Source {
+            table,
+            scan,
+            head: Some(head),
+        });
+        Ok(Some(self.sources.len() - 1))
     }
 
     fn first(&self) -> Option<usize> {
-        let mut first: Option<(usize, &str)> = None;
-        for (at, source) in self.sources.iter().enumerate() {
-            let Some((key, _)) = &source.head else { continue };
-            if first.is_none_or(|(_, least)| key.as_bytes().cmp(least.as_bytes()) == Ordering::Less) {
-                first = Some((at, key));
-            }
-        }
-        first.map(|(at, _)| at)
+        let heads = self.sources.iter().enumerate();
+        let heads = heads.filter_map(|(index, source)| Some((&source.head.as_ref()?.0, index)));
+        heads.min().map(|(_, index)| index)
     }
 
     /// The key of the next state.

@@ -2,10 +2,10 @@
 
 use super::read::{bucket, newest, version};
 use super::stored::StoredPart;
-use super::{rows, uploads};
+use super::{DirectoryRename, rows, uploads};
 use crate::error::ViewError;
 use crate::tables::{Read, TableId};
-use stead_event::EventId;
+use stead_event::{Body, EventId};
 use stead_log::{Expect, Precondition};
 
 /// Whether a precondition holds; one that is not about names does.
@@ -23,7 +23,7 @@ pub(crate) fn holds(read: &impl Read, precondition: &Precondition) -> Result<boo
             key,
             version: id,
         } => match bucket(read, name)? {
-            Some(bucket) => version(read, bucket.id, key, id)?.is_some(),
+            Some(bucket) => version(read, &bucket, key, id)?.is_some(),
             None => false,
         },
         Precondition::UploadOpen {
@@ -36,6 +36,18 @@ pub(crate) fn holds(read: &impl Read, precondition: &Precondition) -> Result<boo
         },
         Precondition::UploadParts { upload, parts } => parts_match(read, upload, parts)?,
         _ => true,
+    })
+}
+
+/// The failed precondition of a directory's rename, if the event is one and the directories have changed.
+pub(crate) fn rename_conflict(read: &impl Read, body: &Body) -> Result<Option<Precondition>, ViewError> {
+    Ok(match DirectoryRename::decode(body) {
+        Some(rename) if !rename.holds(read)? => Some(Precondition::Object {
+            bucket: rename.bucket,
+            key: rename.from,
+            expect: Expect::Present,
+        }),
+        _ => None,
     })
 }
 

@@ -1,5 +1,6 @@
 //! Single buckets and objects, as of now.
 
+use super::locations::Layout;
 use super::states::{find_version, newest_version};
 use super::stored::{StoredBucket, StoredCounts, StoredObject};
 use super::{BucketRecord, Counts, ObjectRecord, rows};
@@ -33,6 +34,7 @@ pub(super) fn newest(
     bucket: &StoredBucket,
     key: &str,
 ) -> Result<Option<StoredObject>, ViewError> {
+    let key = &Layout::new(read, bucket).locate(key)?;
     let current = read.value(TableId::Current, &rows::current(bucket.id, key))?;
     if current.is_some() || bucket.versioning == Versioning::Off {
         return Ok(current);
@@ -43,10 +45,11 @@ pub(super) fn newest(
 /// A listed state, by its version id.
 pub(super) fn version(
     read: &impl Read,
-    bucket: u64,
+    bucket: &StoredBucket,
     key: &str,
     id: &str,
 ) -> Result<Option<StoredObject>, ViewError> {
+    let (key, bucket) = (&Layout::new(read, bucket).locate(key)?, bucket.id);
     let current = read.value::<StoredObject>(TableId::Current, &rows::current(bucket, key))?;
     match current {
         Some(state) if state.is_version(id) => Ok(Some(state)),
@@ -138,10 +141,10 @@ impl Names {
 
     /// A listed version (`null` names the null version).
     pub fn version(&self, bucket: &str, key: &str, id: &str) -> Result<Option<ObjectRecord>, ViewError> {
-        let Some(bucket) = self.id(bucket)? else {
+        let Some(bucket) = self::bucket(&*self.snapshot, bucket)? else {
             return Ok(None);
         };
-        Ok(version(&*self.snapshot, bucket, key, id)?.map(|state| state.record(true)))
+        Ok(version(&*self.snapshot, &bucket, key, id)?.map(|state| state.record(true)))
     }
 
     /// The last position whose event is not younger than `time`; zero where all are.

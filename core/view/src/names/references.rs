@@ -1,11 +1,12 @@
 //! The list of all references to stored blocks. Garbage collection, replication, health checks, recovery reports and
 //! backups all read it.
 
+use super::locations::Layout;
 use super::stored::{StoredBucket, StoredObject, StoredPart, StoredUpload};
 use super::{Names, rows, snapshots};
 use crate::error::ViewError;
 use crate::segments::StoredSegment;
-use crate::tables::{AnyTable, Read, Row, TableId, scope};
+use crate::tables::{AnyTable, Read, Row, Snapshot, TableId, scope};
 use crate::{modules, published};
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};
@@ -240,17 +241,18 @@ impl Names {
                     return Ok(Some(ReferenceCursor { table: index, from }));
                 }
                 let bucket = rows::bucket_of(row.key()).and_then(|id| buckets.get(&id));
-                let bucket = bucket.map_or("", String::as_str);
+                let layout = bucket.map(|(_, bucket)| Layout::new(&*self.snapshot, bucket));
+                let bucket = bucket.map_or("", |(name, _)| name);
                 match kind {
                     ReferenceKind::Upload => page.extend(self.upload_references(bucket, &row)?),
                     ReferenceKind::History if retained.contains(&*self.snapshot, row.key())? => {
-                        let history = decode((table, kind), bucket, &row)?;
+                        let history = decode((table, kind), bucket, layout, &row)?;
                         page.extend(history.map(|history| Reference {
                             superseded: None,
                             ..history
                         }));
                     }
-                    _ => page.extend(decode((table, kind), bucket, &row)?),
+                    _ => page.extend(decode((table, kind), bucket, layout, &row)?),
                 }
             }
         }
@@ -307,13 +309,14 @@ impl Names {
         Ok(!names.is_closed()? && names.snapshot.get(*table, key, |bytes| Ok(hash(bytes)))? == Some(*value))
     }
 
-    /// Bucket names by id, including deleted buckets.
-    fn bucket_names(&self) -> Result<HashMap<u64, String>, ViewError> {
+    /// Buckets and their names by id, including deleted buckets.
+    fn bucket_names(&self) -> Result<HashMap<u64, (String, StoredBucket)>, ViewError> {
         let mut names = HashMap::new();
         for table in [TableId::Buckets, TableId::GoneBuckets] {
             for row in self.snapshot.rows(table, &[], None)? {
                 let row = row?;
-                names.insert(row.value::<StoredBucket>()?.id, split_key(&row).0);
+                let bucket = row.value::<StoredBucket>()?;
+                names.insert(bucket.id, (split_key(&row).0, bucket));
             }
         }
         Ok(names)
@@ -344,6 +347,7 @@ impl Names {
 fn decode(
     origin: (TableId, ReferenceKind),
     bucket: &str,
+    layout: Option<Layout<'_, Snapshot>>,
     row: &Row<'_>,
 ) -> Result<Option<Reference>, ViewError> {
     let new = |name, root| reference(origin, row, name, root);
@@ -365,6 +369,10 @@ fn decode(
             let key = match kind {
                 ReferenceKind::Object => rows::key_of_current(row.key())?.to_owned(),
                 _ => rows::key_of_escaped(row.key(), 8)?,
+            };
+            let key = match layout.filter(|layout| layout.is_redirected) {
+                Some(layout) => layout.key(&key)?.into_owned(),
+                None => key,
             };
             let stored = row.value::<StoredObject>()?;
             let superseded = stored

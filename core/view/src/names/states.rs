@@ -3,8 +3,10 @@
 //!
 //! Three tables hold the states of a key. `current`: its newest listed state, where that is an object.
 //! `versions`: its other listed states, delete markers among them. `history`: what S3 no longer sees.
+//! Rows are stored under the key's [location](super::locations), which is what `key` means once an event is located.
 
 use super::fold::{NamesFold, close_upload};
+use super::locations::Layout;
 use super::rows;
 use super::stored::{StoredBucket, StoredObject};
 use crate::error::ViewError;
@@ -23,8 +25,9 @@ impl NamesFold {
             return Ok(());
         };
         let null = bucket.versioning != Versioning::Enabled;
-        self.make_way(tables, &bucket, event, &put.key, null)?;
-        self.set_current(tables, bucket.id, &put.key, &StoredObject::put(event, put, null))?;
+        let location = Layout::new(tables, &bucket).locate(&put.key)?;
+        self.make_way(tables, &bucket, event, &location, null)?;
+        self.set_current(tables, bucket.id, &location, &StoredObject::put(event, put, null))?;
         match &put.upload {
             Some(upload) => close_upload(tables, bucket.id, &put.key, upload),
             None => Ok(()),
@@ -64,15 +67,16 @@ impl NamesFold {
         let Some(bucket) = self.bucket(tables, &deleted.bucket)? else {
             return Ok(());
         };
+        let key = &Layout::new(tables, &bucket).locate(&deleted.key)?;
         match (&deleted.version, bucket.versioning) {
-            (None, Versioning::Off) => self.delete_version(tables, &bucket, event, deleted, "null"),
+            (None, Versioning::Off) => self.delete_version(tables, &bucket, event, deleted, (key, "null")),
             (None, versioning) => {
                 let null = versioning == Versioning::Suspended;
-                self.make_way(tables, &bucket, event, &deleted.key, null)?;
+                self.make_way(tables, &bucket, event, key, null)?;
                 let marker = StoredObject::marker(event, deleted, null);
-                self.add_version(tables, bucket.id, &deleted.key, &marker)
+                self.add_version(tables, bucket.id, key, &marker)
             }
-            (Some(version), _) => self.delete_version(tables, &bucket, event, deleted, version),
+            (Some(version), _) => self.delete_version(tables, &bucket, event, deleted, (key, version)),
         }
     }
 
@@ -82,9 +86,8 @@ impl NamesFold {
         bucket: &StoredBucket,
         event: &Event,
         deleted: &ObjectDeleted,
-        version: &str,
+        (key, version): (&str, &str),
     ) -> Result<(), ViewError> {
-        let key = &deleted.key;
         let row = rows::current(bucket.id, key);
         let current = tables.value::<StoredObject>(TableId::Current, &row)?;
         let is_current = current.as_ref().is_some_and(|state| state.is_version(version));
@@ -100,7 +103,7 @@ impl NamesFold {
         let Some(state) = state else { return Ok(()) };
         to_history(tables, bucket.id, key, state, event)?;
         if bucket.versioning == Versioning::Off {
-            return leave_trace(tables, bucket.id, event, deleted);
+            return leave_trace(tables, bucket.id, key, event, deleted);
         }
         if is_current || current.is_none() {
             self.promote(tables, bucket.id, key)?;
@@ -193,6 +196,7 @@ impl NamesFold {
         let Some(bucket) = self.bucket(tables, bucket)? else {
             return Ok(());
         };
+        let key = &Layout::new(tables, &bucket).locate(key)?;
         let row = rows::current(bucket.id, key);
         if let Some(mut state) = tables.value::<StoredObject>(TableId::Current, &row)?
             && version.as_ref().is_none_or(|version| state.is_version(version))
@@ -275,10 +279,11 @@ pub(super) fn to_history(
 fn leave_trace(
     tables: &mut Tables<'_>,
     bucket: u64,
+    key: &str,
     event: &Event,
     deleted: &ObjectDeleted,
 ) -> Result<(), ViewError> {
-    let row = rows::state(bucket, &deleted.key, event.seq);
+    let row = rows::state(bucket, key, event.seq);
     // Once everything before it is pruned it says nothing any more, so its own time counts.
     tables.put(TableId::Superseded, &rows::superseded(event.at, &row), &[])?;
     tables.set(

@@ -50,6 +50,9 @@ pub(crate) struct StoredBucket {
     pub(super) deleted: Option<(u64, i64)>,
     #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
     owner_id: Option<String>,
+    /// Whether a renamed directory was ever redirected.
+    #[serde(rename = "r", default, skip_serializing_if = "is_false")]
+    pub(super) redirected: bool,
 }
 
 first_version!(StoredBucket, "bucket");
@@ -63,6 +66,7 @@ impl StoredBucket {
             versioning: Versioning::Off,
             deleted: None,
             owner_id,
+            redirected: false,
         }
     }
 

@@ -1,8 +1,8 @@
 //! Open multipart uploads and their parts.
 
 use super::listing::{rolled_up, start};
-use super::merge::Start;
 use super::read::Names;
+use super::scan::Start;
 use super::stored::{StoredPart, StoredUpload};
 use super::{PartRecord, UploadPage, UploadQuery, UploadRecord, rows};
 use crate::error::ViewError;

@@ -12,7 +12,7 @@ use std::path::Path;
 use stead_block::unixfs::DirectoryBuilder;
 use stead_block::unixfs::directory::{Change, DirError, Directory, Entry};
 use stead_block::unixfs::node::PbNode;
-use stead_block::{Block, BlockStore};
+use stead_block::{Block, BlockStore, extents};
 use stead_event::{Cid, cids};
 
 /// Keys that a listing gives at a time.
@@ -52,7 +52,13 @@ pub type Include<'a> = &'a dyn Fn(&str, &ObjectRecord) -> bool;
 
 impl Keys<'_> {
     /// The entry that an object is, under a name; `None` where there is no such object or it is none.
-    fn file(&self, key: &str, name: String, include: Include<'_>) -> Result<Option<Entry>, TreeError> {
+    fn file(
+        &self,
+        key: &str,
+        name: String,
+        include: Include<'_>,
+        out: Out<'_>,
+    ) -> Result<Option<Entry>, TreeError> {
         if key.is_empty() {
             return Ok(None);
         }
@@ -62,17 +68,25 @@ impl Keys<'_> {
             .object(self.bucket, &full_key)?
             .filter(|record| !record.marker && is_public(key, record) && include(&full_key, record));
         match record.and_then(|record| Some((record.cid?, record.size))) {
-            Some((cid, size)) => Ok(Some(self.entry(name, cid, size)?)),
+            Some((cid, size)) => Ok(self.entry(name, cid, size, out)),
             None => Ok(None),
         }
     }
 
-    fn entry(&self, name: String, cid: Cid, size: u64) -> Result<Entry, TreeError> {
-        let total_size = match cid.codec() {
-            cids::DAG_PB => self.total_size(&cid, size),
-            _ => size,
+    /// A file with extents is converted to UnixFS. If that fails, it is omitted, so that its directory still changes.
+    fn entry(&self, name: String, cid: Cid, size: u64, out: Out<'_>) -> Option<Entry> {
+        let (cid, total_size) = match cid.codec() {
+            _ if extents::is_tree(&cid) => {
+                let file = extents::flatten(|cid: &Cid| self.store.read(cid), cid, size, out);
+                let warn = |error: &DirError| tracing::warn!(%error, name, "cannot publish a file");
+                file.inspect_err(warn)
+                    .map(|file| (file.cid, file.total_size))
+                    .ok()?
+            }
+            cids::DAG_PB => (cid, self.total_size(&cid, size)),
+            _ => (cid, size),
         };
-        Ok(Entry {
+        Some(Entry {
             name,
             cid,
             total_size,
@@ -145,8 +159,8 @@ pub fn build_in(
             let (directory, segment) = names::split(key);
             close_until(keys, include, &mut stack, directory, &mut done, out)?;
             open_until(&mut stack, directory, temporary);
-            let entry = keys.entry(names::name_of(segment), cid, record.size)?;
-            if let Some(open) = stack.last_mut() {
+            let entry = keys.entry(names::name_of(segment), cid, record.size, out);
+            if let Some((open, entry)) = stack.last_mut().zip(entry) {
                 open.entries.insert(entry)?;
             }
         }
@@ -189,7 +203,7 @@ fn close_until(
             let name = names::name_of(segment);
             // The directory takes the name, and a file with the same one is renamed.
             let key = top.prefix.strip_suffix('/').unwrap_or_default();
-            if let Some(file) = keys.file(key, [&name, names::BESIDE].concat(), include)? {
+            if let Some(file) = keys.file(key, [&name, names::BESIDE].concat(), include, out)? {
                 above.entries.insert(file)?;
             }
             above.entries.insert(Entry {
@@ -248,6 +262,7 @@ pub fn update_filtered(
                 &done,
                 (&directory, &segment, turned),
                 &mut changes,
+                out,
             )?;
         }
         let after = match before {
@@ -283,6 +298,7 @@ fn refresh(
     done: &Directories,
     (directory, segment, turned): (&str, &str, bool),
     changes: &mut Vec<Change>,
+    out: Out<'_>,
 ) -> Result<(), TreeError> {
     let key = [directory, segment].concat();
     let below = [&key, "/"].concat();
@@ -303,9 +319,9 @@ fn refresh(
             total_size: child.total_size,
         };
         changes.push(Change::Set(entry));
-        changes.push(set(keys.file(&key, beside.clone(), include)?, beside));
+        changes.push(set(keys.file(&key, beside.clone(), include, out)?, beside));
     } else {
-        changes.push(set(keys.file(&key, name.clone(), include)?, name));
+        changes.push(set(keys.file(&key, name.clone(), include, out)?, name));
         if turned {
             changes.push(Change::Remove(beside));
         }

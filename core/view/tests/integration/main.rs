@@ -5,5 +5,6 @@ mod engine;
 mod locks;
 mod model;
 mod modules;
+mod renames;
 mod support;
 mod times;

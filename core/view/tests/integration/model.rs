@@ -166,7 +166,7 @@ fn expected_page(listed: &Listed, prefix: &str, delimiter: Option<&str>) -> Vec<
     rows
 }
 
-fn every_page(
+pub fn every_page(
     mut page: impl FnMut(&ListQuery) -> stead_view::Page,
     prefix: &str,
     delimiter: Option<&str>,

@@ -12,6 +12,19 @@ impl Policy {
         denials.any(|statement| reads.iter().any(|action| statement.names(*action)))
     }
 
+    /// Whether the verdict on `prefix` may be more favourable than that on a resource that starts with it.
+    pub(crate) fn splits(&self, action: Action, prefix: &str, values: &dyn Values) -> bool {
+        self.statements.iter().any(|statement| {
+            let resources = &statement.resources;
+            statement.names(action)
+                && resources
+                    .list
+                    .iter()
+                    .any(|pattern| pattern.splits(prefix, values))
+                && (!statement.allows || resources.includes(|pattern| pattern.matches(prefix, values, false)))
+        })
+    }
+
     /// Whether an anonymous request could be denied, assuming that conditions on `unknown` keys hold.
     /// With `subtree`, `resource` stands for every resource that starts with it.
     pub(crate) fn may_deny_anonymous(

@@ -112,6 +112,12 @@ impl Pattern {
         at.contains(&true)
     }
 
+    /// Whether it may match some texts that start with `prefix`, but not all.
+    pub(super) fn splits(&self, prefix: &str, values: &dyn Values) -> bool {
+        let matches_all = self.pieces.last() == Some(&Piece::Any) && self.matches(prefix, values, false);
+        !matches_all && self.reaches(prefix)
+    }
+
     /// A star, or a variable, may stand for nothing.
     fn skip(&self, at: &mut [bool]) {
         for (place, piece) in self.pieces.iter().enumerate() {

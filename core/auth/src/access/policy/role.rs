@@ -163,6 +163,18 @@ impl RolePolicy {
         self.statements.iter().any(|statement| !statement.allows)
     }
 
+    /// Whether the verdict on the ARN `prefix` may be more favourable than that on an ARN that starts with it.
+    pub(crate) fn splits(&self, action: Action, prefix: &str, values: &dyn Values) -> bool {
+        self.statements.iter().any(|statement| {
+            let mut patterns = statement.resources.list.iter().flatten();
+            statement
+                .actions
+                .includes(|(_, pattern)| pattern.matches(action.name(), values, true))
+                && patterns.any(|pattern| pattern.splits(prefix, values))
+                && (!statement.allows || statement.applies(Ok(action), prefix, (values, true)))
+        })
+    }
+
     /// The verdict on an action of S3 or of a module, and the index of the statement that decides it. If the flag of
     /// `values` is false, conditions favour the caller.
     pub(crate) fn judge(

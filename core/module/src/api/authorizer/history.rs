@@ -11,7 +11,7 @@ use std::collections::HashSet;
 use stead_auth::access::{Action, Rights};
 use stead_event::{Body, Cid, Event, Position, TextMap};
 use stead_objects::{GetRequest, Reader};
-use stead_view::ObjectRecord;
+use stead_view::{DirectoryRename, ObjectRecord};
 
 /// Log lines per read.
 const BATCH: usize = 1024;
@@ -115,6 +115,10 @@ impl Authorizer {
 
     /// Whether the policy lets the caller see an event. Events carry an object's metadata, tags and CID.
     pub fn sees_event(&self, event: &Event) -> Result<bool, ApiError> {
+        if let Some(DirectoryRename { bucket, from, to, .. }) = DirectoryRename::decode(&event.body) {
+            let is_denied = |key| self.is_denied(&bucket, key, None, &TextMap::new());
+            return Ok(!self.may_be_denied(&bucket)? || !is_denied(&from)? && !is_denied(&to)?);
+        }
         let (bucket, key, tags) = match &event.body {
             Body::ObjectPut(body) => (&body.bucket, &body.key, Some(&body.tags)),
             Body::ObjectTagged(body) => (&body.bucket, &body.key, Some(&body.tags)),

@@ -1,0 +1,75 @@
+//! Adds the rename of a directory to a batch.
+
+use super::Batch;
+use crate::service::{ObjectError, TYPE_DOCUMENT, rules};
+use stead_auth::access::{Action, Ask, Object};
+use stead_event::body::Versioning;
+use stead_view::{DirectoryRename, ListQuery, ObjectRecord};
+
+impl Batch {
+    /// Renames a directory with one event, if that needs no decision about a single key. Otherwise it adds nothing and
+    /// returns false. The batch must already delete the `replaced` keys below `to`.
+    pub fn rename_directory(&mut self, from: &str, to: &str, replaced: u64) -> Result<bool, ObjectError> {
+        rules::path(to)?;
+        let (context, who, bucket) = (self.objects.context(), &*self.caller.identity, &self.bucket);
+        let (names, access) = (context.views.names()?, context.access());
+        let query = ListQuery {
+            prefix: from.to_owned(),
+            max: 1,
+            ..ListQuery::default()
+        };
+        let (Some(record), Some((_, first))) =
+            (names.bucket(bucket)?, names.list(bucket, &query)?.objects.pop())
+        else {
+            return Ok(false);
+        };
+        if record.versioning != Versioning::Off || names.config(bucket, TYPE_DOCUMENT)?.is_some() {
+            return Ok(false);
+        }
+        // The object that is hardest to read: private, and another user's unless the caller controls the bucket.
+        let is_owner = who.is_administrator() || access.existing(bucket)?.is_owned_by(who);
+        let private = ObjectRecord {
+            owner: (!is_owner).then(|| "another user".to_owned()),
+            acl: Vec::new(),
+            ..first
+        };
+        let read = Ask {
+            object: Object::There(&private),
+            ..Ask::object(who, Action::GetObject, bucket, from)
+        };
+        let delete = Ask::object(who, Action::DeleteObject, bucket, from);
+        for ask in [read, delete, Ask::object(who, Action::PutObject, bucket, to)] {
+            if context.authorize_action(&ask).is_err() || !access.applies_to_subtree(&ask)? {
+                return Ok(false);
+            }
+        }
+        self.add_rename(from, to, replaced, None).map(|()| true)
+    }
+
+    /// Requires that the `keys` that the batch moves one by one, and those that it replaces, are all that exist.
+    pub fn expect_directories(
+        &mut self,
+        from: &str,
+        to: &str,
+        replaced: u64,
+        keys: u64,
+    ) -> Result<(), ObjectError> {
+        self.add_rename(from, to, replaced, Some(keys))
+    }
+
+    fn add_rename(
+        &mut self,
+        from: &str,
+        to: &str,
+        replaced: u64,
+        keys: Option<u64>,
+    ) -> Result<(), ObjectError> {
+        let mut rename = DirectoryRename::new(&self.bucket, from, to, self.caller.via.clone());
+        (rename.replaced, rename.keys) = (replaced, keys);
+        let body = rename
+            .into_body()
+            .map_err(|error| ObjectError::Internal(error.to_string()))?;
+        self.events.push(self.objects.draft(&self.caller.identity, body));
+        Ok(())
+    }
+}
