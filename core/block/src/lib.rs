@@ -11,6 +11,7 @@ mod block_store;
 pub mod checked_file;
 pub mod conformance;
 pub mod error;
+pub mod extents;
 mod index;
 pub mod ipld;
 mod key;

@@ -11,6 +11,7 @@ use stead_auth::access::document;
 use stead_event::{Body, Position};
 use stead_objects::{ObjectError, ReadContext};
 use stead_runtime::blocking;
+use stead_view::DirectoryRename;
 use stead_view::published::Index;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,9 +100,11 @@ impl Scan {
                 let event = line
                     .event()
                     .map_err(|error| ObjectError::State(error.to_string()))?;
+                // A rename can move objects below a prefix that the policy denies.
+                let rename = DirectoryRename::of(&event.body);
                 let bucket = match &event.body {
                     Body::ObjectTagged(tagged) => Some(tagged.bucket.as_str()),
-                    body => reconfigured_bucket(body),
+                    body => reconfigured_bucket(body).or(rename.as_ref().map(|rename| &*rename.bucket)),
                 };
                 if bucket.is_some_and(|bucket| buckets.contains(bucket)) {
                     self.last_restriction = line.seq;

@@ -75,6 +75,15 @@ impl PublishedBlocks {
         &self.context.store
     }
 
+    /// Whether it serves only published blocks, rather than all stored ones.
+    pub(crate) fn is_public_only(&self) -> bool {
+        self.index.is_some()
+    }
+
+    pub(crate) fn is_denied(&self, cid: &Cid) -> bool {
+        self.denied.contains(&Cid::new_v1(cid.codec(), *cid.hash()))
+    }
+
     /// Whether a block is public. An identity CID always is: it is its own block.
     pub fn is_public(&self, cid: &Cid) -> Result<bool, ObjectError> {
         if ipld::inline(cid).is_some() {
@@ -83,10 +92,7 @@ impl PublishedBlocks {
         let now = self.context.clock.now_micros();
         Ok(match &self.index {
             Some(index) => index.is_public(cid, now)?,
-            None => {
-                self.context.store.stored_size(cid).is_some()
-                    && !self.denied.contains(&Cid::new_v1(cid.codec(), *cid.hash()))
-            }
+            None => self.context.store.stored_size(cid).is_some() && !self.is_denied(cid),
         })
     }
 

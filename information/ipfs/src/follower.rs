@@ -6,6 +6,7 @@
 //! Objects that the bucket's policy or Block Public Access withholds are omitted; changing either rebuilds the tree.
 
 use super::barrier::reconfigured_bucket;
+use super::renames;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use stead_auth::access::PublishRules;
@@ -18,7 +19,7 @@ use stead_objects::{ObjectError, WriteContext};
 use stead_runtime::blocking;
 use stead_view::published::tree::{self, Directories, Keys};
 use stead_view::published::{Applied, Index, Pinned, Update};
-use stead_view::{ObjectRecord, Publication};
+use stead_view::{DirectoryRename, Names, ObjectRecord, Publication};
 
 /// Rounds are at least this far apart: what comes within it shares one.
 const SHORTEST: Duration = Duration::from_millis(50);
@@ -253,7 +254,7 @@ fn plan(context: &WriteContext, index: &Index, seen: Position) -> Result<Round, 
         .filter_map(|p| Some(known(p)?.position.max(seen)))
         .min();
     let dirty = match from {
-        Some(from) => dirty(&active, &context.tail, from, &mut round.seen)?,
+        Some(from) => dirty(&active, &names, &context.tail, from, &mut round.seen)?,
         None => Changes::default(),
     };
     let mut blocks = Blocks::new(store);
@@ -271,7 +272,8 @@ fn plan(context: &WriteContext, index: &Index, seen: Position) -> Result<Round, 
             // An older release, which ignores the rules, may have written the index or announced the root.
             let unchecked = seen == 0 && rules.is_restricted();
             let announced = publication.root.is_some_and(|root| root.cid == base.root);
-            reconfigured || unchecked || (!announced && changed.is_none() && context.leads())
+            let unlisted = dirty.unlisted.get(&publication.id) > Some(&base.position);
+            reconfigured || unlisted || unchecked || (!announced && changed.is_none() && context.leads())
         });
         round.gone.extend(stale.map(|_| publication.id));
         let made = make(&keys, rules, publication, index, base, changed, &mut blocks)?;
@@ -329,12 +331,27 @@ struct Changes {
     keys: BTreeMap<Position, BTreeSet<String>>,
     /// The position of the last policy or Block Public Access change, by bucket.
     rules: BTreeMap<String, Position>,
+    /// The position of the last rename whose keys could not be listed, by publication.
+    unlisted: BTreeMap<Position, Position>,
+}
+
+impl Changes {
+    /// Returns for how many publications the key is new.
+    fn add(&mut self, active: &[Publication], bucket: &str, key: &str) -> usize {
+        let mut count = 0;
+        for publication in active.iter().filter(|p| p.covers(bucket, key)) {
+            let below = key[publication.prefix.len()..].to_owned();
+            count += usize::from(self.keys.entry(publication.id).or_default().insert(below));
+        }
+        count
+    }
 }
 
 /// The keys of public prefixes that events behind `from` are about, below their prefix, by publication.
 /// Where there are too many, `to` is where the reading stopped.
 fn dirty(
     active: &[Publication],
+    names: &Names,
     tail: &stead_log::Tail,
     from: Position,
     to: &mut Position,
@@ -356,12 +373,24 @@ fn dirty(
             if let Some(bucket) = reconfigured_bucket(&event.body) {
                 found.rules.insert(bucket.to_owned(), at);
             }
-            let Some((bucket, key)) = subject(&event.body) else {
+            if let Some((bucket, key)) = subject(&event.body) {
+                count += found.add(active, bucket, key);
+            }
+            // `names` cannot list a later position, which is left to the next round.
+            let Some(rename) = DirectoryRename::of(&event.body).filter(|_| at <= *to) else {
                 continue;
             };
-            for publication in active.iter().filter(|p| p.covers(bucket, key)) {
-                let below = key[publication.prefix.len()..].to_owned();
-                count += usize::from(found.keys.entry(publication.id).or_default().insert(below));
+            let mut affected = active.iter().filter(|p| renames::affects(&rename, p)).peekable();
+            if affected.peek().is_some() {
+                match renames::changed_keys(names, &rename, at, KEYS.saturating_sub(count))? {
+                    Some(keys) => {
+                        count += keys
+                            .iter()
+                            .map(|key| found.add(active, &rename.bucket, key))
+                            .sum::<usize>()
+                    }
+                    None => found.unlisted.extend(affected.map(|p| (p.id, at))),
+                }
             }
         }
     }

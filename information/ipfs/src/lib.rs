@@ -22,6 +22,7 @@ pub mod ipns;
 mod module;
 mod pin;
 mod publish;
+mod renames;
 mod service;
 mod stream;
 mod tar;

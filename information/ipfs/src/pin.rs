@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::{MAX_BLOCK_BYTES, ipld};
+use stead_block::{MAX_BLOCK_BYTES, extents, ipld};
 use stead_event::{Cid, cids};
 use stead_net::client::{Endpoint, HttpClient, TcpEndpoint, read_body};
 use stead_objects::ObjectError;
@@ -88,6 +88,15 @@ impl IpfsService {
             }
             let Some(came) = running.next().await else { break };
             let (cid, bytes, new) = came?;
+            if !new && extents::is_node(&cid, &bytes) {
+                // A pin would publish bytes that the file no longer has, in a form that IPFS clients cannot read.
+                let why = "it is a file with extents; run `stead ipfs export`, and import the CAR";
+                return Err(IpfsError::Unsupported {
+                    cid: Box::new(cid),
+                    why,
+                }
+                .into());
+            }
             for link in links(&cid, &bytes)? {
                 if seen.insert(link) {
                     ahead.push(link);

@@ -3,6 +3,8 @@
 //! A file's *verifier* changes whenever its uncommitted writes may have been lost. Clients compare the verifiers of their
 //! writes with that of the commit.
 
+mod extents;
+
 use crate::checksum;
 use crate::edit::{Edit, MAX_ATTEMPTS, writable};
 use crate::{Change, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, Node, Result, Share, Stat, Time};
@@ -61,6 +63,8 @@ pub struct Pending {
     /// The written ranges, as start and end, and the least size that was set.
     written: BTreeMap<u64, u64>,
     truncated: Option<u64>,
+    /// The offsets and lengths of the holes that were punched.
+    punched: Vec<(u64, u64)>,
     change: Change,
     ctime: i64,
     memory: usize,
@@ -202,12 +206,13 @@ impl Share {
         let mut pending = match slot.take() {
             Some(pending) => pending,
             None => Pending {
-                editor: self.files.objects.editor(&self.bucket, Some(record)).await?,
+                editor: self.editor(record).await?,
                 share: self.clone(),
                 inode: node.inode,
                 base: record.cid,
                 written: BTreeMap::new(),
                 truncated: None,
+                punched: Vec::new(),
                 change: Change::default(),
                 ctime: 0,
                 memory: 0,
@@ -316,7 +321,8 @@ impl Pending {
             MAX_DIRTY_LEAVES
         };
         self.editor.spill(keep).await?;
-        let memory = self.editor.memory() + FILE_BYTES + self.written.len() * RANGE_BYTES;
+        let memory =
+            self.editor.memory() + FILE_BYTES + (self.written.len() + self.punched.len()) * RANGE_BYTES;
         writes.memory.fetch_add(memory, Relaxed);
         writes
             .memory
@@ -333,15 +339,14 @@ impl Pending {
         if record.cid == self.base {
             return Ok(());
         }
-        let mut editor = self
-            .share
-            .files
-            .objects
-            .editor(&self.share.bucket, Some(record))
-            .await?;
+        let mut editor = self.share.editor(record).await?;
         if let Some(least) = self.truncated {
             editor.resize(least).await?;
             editor.resize(self.editor.size()).await?;
+        }
+        for &(offset, len) in &self.punched {
+            editor.punch(offset, len).await?;
+            editor.spill(MAX_DIRTY_LEAVES).await?;
         }
         for (&start, &end) in &self.written {
             for offset in (start..end).step_by(MAX_IO_BYTES) {
@@ -400,7 +405,10 @@ async fn commit(slot: &mut Option<Pending>) -> Result<()> {
         let (content, mut edit) = (pending.editor.finish().await?, Edit::new(&tree).await?);
         edit.md5 = checksum::recompute(&pending.editor, current, share.files.host.context().now()).await;
         edit.update(&links, &pending.change, Some(&content))?;
-        let result = edit.commit().await;
+        let result = match share.allow_extents(&content).await {
+            Ok(()) => edit.commit().await,
+            failed => failed,
+        };
         pending.committed = result.is_ok();
         match result {
             Err(error) if matches!(error.kind, ErrorKind::Conflict | ErrorKind::Unavailable) => {

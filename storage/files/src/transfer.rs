@@ -7,20 +7,29 @@ use crate::pending::MAX_DIRTY_LEAVES;
 use crate::tree::{Entry, Tree, parent};
 use crate::{Change, ErrorKind, MAX_IO_BYTES, NewFile, Node, Result, Share, Stat, Time};
 use bytes::Bytes;
-use futures::TryStreamExt;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
 use md5::{Digest, Md5};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use stead_event::Position;
-use stead_objects::{ByteRange, Editor, Version};
+use stead_objects::{Editor, Version};
+use stead_runtime::TaskKind;
 use stead_view::ObjectRecord;
 
 const WINDOW: u64 = MAX_IO_BYTES as u64;
-const MAX_WINDOWS: usize = 8;
+/// Smaller files are read directly, so that they do not evict the windows of large ones.
+const SMALL_BYTES: u64 = 64 << 10;
+const MAX_WINDOWS: usize = 16;
+/// Windows that are read before a sequential reader asks for them.
+const READ_AHEAD: u64 = 2;
+
+/// A read that is running or has finished. A failure gives `None`.
+type Window = Shared<BoxFuture<'static, Option<Bytes>>>;
 
 /// Recently read windows, by version and offset. A block is verified as a whole, however little of it a client reads.
 #[derive(Default)]
-pub struct Windows(Mutex<VecDeque<((Position, u64), Bytes)>>);
+pub struct Windows(Mutex<VecDeque<((Position, u64), Window)>>);
 
 /// The committed version of a file.
 pub struct Download {
@@ -40,6 +49,7 @@ pub struct Upload {
     expected: Option<Option<Position>>,
     /// Hashes the content while it arrives in order.
     md5: Option<Md5>,
+    mtime: Time,
 }
 
 impl Share {
@@ -68,7 +78,7 @@ impl Share {
             writable(self.resolve(&path[..1]).await?.node)?;
         }
         let (tree, path) = (self.tree(0).await?, path.join("/"));
-        stead_objects::rules::key(&path)?;
+        stead_objects::rules::path(&path)?;
         tree.authorize_write(&path)?;
         let (_, current) = destination(&tree, &path)?;
         let base = current.as_ref().and_then(|entry| entry.record.as_ref());
@@ -81,6 +91,7 @@ impl Share {
                 .await?,
             expected: (patch || exclusive).then(|| base.map(|record| record.seq)),
             md5: (!patch).then(Md5::new),
+            mtime: Time::Now,
             path,
         })
     }
@@ -157,36 +168,57 @@ impl Download {
             .filter(|_| offset < end)
         {
             let range = offset.saturating_sub(start) as usize..(end - start).min(WINDOW) as usize;
-            parts.push(self.window(start, range.len() < MAX_IO_BYTES).await?.slice(range));
+            parts.push(self.window(start).await?.slice(range));
         }
         Ok(concat(parts))
     }
 
-    async fn window(&self, start: u64, keep: bool) -> Result<Bytes> {
-        let (files, id) = (&self.share.files, (self.record.seq, start));
-        if let Some((_, bytes)) = files.windows.0.lock().iter().find(|(cached, _)| *cached == id) {
-            return Ok(bytes.clone());
-        }
-        let opened = files
-            .objects
-            .body(
-                &self.record,
-                Some(ByteRange::From(start, Some(start + WINDOW - 1))),
-            )
-            .await?;
-        // Frames hold the transfer budget, so each is copied and released at once.
-        let buffer = Vec::with_capacity((opened.range.end - start) as usize);
-        let append = async |mut buffer: Vec<u8>, frame: Bytes| {
-            buffer.extend_from_slice(&frame);
-            Ok(buffer)
+    async fn window(&self, start: u64) -> Result<Bytes> {
+        let (windows, seq) = (&self.share.files.windows.0, self.record.seq);
+        let direct = || async {
+            Ok(self
+                .share
+                .files
+                .objects
+                .read_range(&self.record, start..start + WINDOW)
+                .await?)
         };
-        let bytes = Bytes::from(opened.body.try_fold(buffer, append).await?);
-        if keep {
-            let mut windows = files.windows.0.lock();
-            windows.truncate(MAX_WINDOWS - 1);
-            windows.push_front((id, bytes.clone()));
+        if self.record.size <= SMALL_BYTES {
+            return direct().await;
         }
-        Ok(bytes)
+        let window = {
+            let mut windows = windows.lock();
+            let is_sequential = windows
+                .iter()
+                .any(|(id, _)| *id == (seq, start.wrapping_sub(WINDOW)));
+            let window = self.start_window(&mut windows, start);
+            let ahead = (1..=READ_AHEAD).map(|count| start + count * WINDOW);
+            for next in ahead.filter(|next| is_sequential && *next < self.record.size) {
+                drop(self.start_window(&mut windows, next));
+            }
+            window
+        };
+        if let Some(bytes) = window.await {
+            return Ok(bytes);
+        }
+        // The failure may be that of an old read-ahead.
+        windows.lock().retain(|(id, _)| *id != (seq, start));
+        direct().await
+    }
+
+    /// Starts reading a window in a task, unless it is cached. Makes it the most recently used.
+    fn start_window(&self, windows: &mut VecDeque<((Position, u64), Window)>, start: u64) -> Window {
+        let (files, id) = (&self.share.files, (self.record.seq, start));
+        let cached = windows.iter().position(|(cached, _)| *cached == id);
+        let (_, window) = cached.and_then(|index| windows.remove(index)).unwrap_or_else(|| {
+            let (objects, record) = (files.objects.clone(), self.record.clone());
+            let read = async move { objects.read_range(&record, start..start + WINDOW).await };
+            let task = files.host.tasks().spawn(TaskKind::Connection, "file-read", read);
+            (id, task.map(|result| result.ok()?.ok()).boxed().shared())
+        });
+        windows.truncate(MAX_WINDOWS - 1);
+        windows.push_front((id, window.clone()));
+        window
     }
 }
 
@@ -202,6 +234,11 @@ impl Upload {
     /// The size so far.
     pub fn size(&self) -> u64 {
         self.editor.size()
+    }
+
+    /// Sets the modification time that the file gets, in nanoseconds.
+    pub fn set_mtime(&mut self, nanos: i64) {
+        self.mtime = Time::At(nanos);
     }
 
     /// Writes bytes. After an error, drop the upload.
@@ -230,13 +267,18 @@ impl Upload {
                 if expected.is_some_and(|expected| expected != current.as_ref().map(|entry| entry.event.0)) {
                     return Err(ErrorKind::Conflict.with("the file changed during the upload"));
                 }
+                let change = Change {
+                    mtime: Some(self.mtime),
+                    ..Change::default()
+                };
                 let Some(current) = current else {
                     let key = claim(edit, &directory, &path[directory.key.len()..], false)?;
-                    return edit.create(&key, &NewFile::default(), Version::new(content.clone()));
-                };
-                let change = Change {
-                    mtime: Some(Time::Now),
-                    ..Change::default()
+                    let new = NewFile {
+                        attributes: change,
+                        ..NewFile::default()
+                    };
+                    let new = edit.inherit(&directory, &new)?;
+                    return edit.create(&key, &new, Version::new(content.clone()));
                 };
                 edit.update(&edit.tree.links(current.inode)?, &change, Some(&content))
             })

@@ -3,7 +3,7 @@
 use super::marks::{Mark, MarkWriter, Marks};
 use super::{BlockStore, CollectOptions, InUse};
 use crate::key::Key;
-use crate::{BlockError, ipld};
+use crate::{BlockError, extents, ipld};
 use bytes::Bytes;
 use std::collections::HashMap;
 use stead_event::{Cid, cids};
@@ -83,7 +83,10 @@ impl BlockStore {
         for key in self.0.pins.protected() {
             let cid = key.cid();
             // A pinned node may not be stored yet. Its writer then pins its children too.
-            if cid.codec() == cids::DAG_PB && self.0.backend.stored_at(&key)?.is_some() {
+            if cid.codec() != cids::RAW
+                && self.0.backend.stored_at(&key)?.is_some()
+                && self.is_file_node(&cid)
+            {
                 marker.mark_tree(cid, Need::Here)?;
             }
         }
@@ -96,6 +99,15 @@ impl BlockStore {
             marker.marks.add_prefix(*prefix, Mark::Keep);
         }
         Ok((marker.marks.finish()?, marker.unreadable))
+    }
+
+    /// A block that cannot be read here may be an extent node, so it counts as one.
+    fn is_file_node(&self, cid: &Cid) -> bool {
+        let is_other = || {
+            self.read_local(cid)
+                .is_ok_and(|bytes| !extents::is_node(cid, &bytes))
+        };
+        cid.codec() == cids::DAG_PB || extents::is_tree(cid) && !is_other()
     }
 
     /// The blocks that running reads and writes have pinned.

@@ -1,8 +1,8 @@
 //! What can be read from the blocks of this node alone. Other nodes are not asked, and leaves are looked up, not read.
 
 use super::BlockStore;
+use crate::extents::Extents;
 use crate::key::Key;
-use crate::unixfs::Leaves;
 use crate::{BlockError, stripe};
 use std::collections::HashSet;
 use stead_event::Cid;
@@ -25,14 +25,17 @@ impl BlockStore {
     pub fn has_file(&self, root: Cid, size: u64, stripes: Option<Cid>) -> Result<bool, BlockError> {
         // Beginnings of digests: a file may have millions of leaves.
         let mut missing = HashSet::new();
-        for leaf in Leaves::new(|cid: &Cid| self.read_local(cid), root, size, None) {
-            let Some(leaf) = found(leaf)? else {
+        for extent in Extents::new(|cid: &Cid| self.read_local(cid), root, size, 0..size) {
+            let Some(extent) = found(extent)? else {
                 return Ok(false);
             };
-            if found(self.has_local(&leaf.cid))? == Some(true) || self.external_size(&leaf.cid)?.is_some() {
+            let Some(leaf) = extent.slice().map(|slice| slice.cid()) else {
+                continue;
+            };
+            if found(self.has_local(&leaf))? == Some(true) || self.external_size(&leaf)?.is_some() {
                 continue;
             }
-            match Key::of(&leaf.cid) {
+            match Key::of(&leaf) {
                 Ok(key) if stripes.is_some() => missing.insert(key.prefix()),
                 _ => return Ok(false),
             };

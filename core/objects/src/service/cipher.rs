@@ -17,6 +17,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 use stead_auth::SecretBox;
+use stead_block::extents::KeyStream;
 use stead_event::body::{Encryption, KeyHolder, Part};
 use stead_runtime::Rng;
 use stead_view::ObjectRecord;
@@ -123,6 +124,7 @@ impl Cipher {
 
 /// The runs of an object, in order, as a reader goes through them.
 pub(super) struct Runs {
+    secret: Secret,
     runs: Vec<(Range<u64>, Cipher)>,
     at: u64,
 }
@@ -173,7 +175,12 @@ impl Runs {
             };
             parts.iter().map(run).collect::<Result<_, ObjectError>>()?
         };
-        Ok(Some(Self { runs, at: 0 }))
+        Ok(Some(Self { secret, runs, at: 0 }))
+    }
+
+    /// The key for an extent tree, whose nodes hold the salts instead of its event.
+    pub(super) fn secret(&self) -> &Secret {
+        &self.secret
     }
 
     /// From this byte of the object on.
@@ -232,6 +239,15 @@ impl Rekey {
     /// Converts the next bytes.
     pub fn convert(&mut self, bytes: Bytes) -> Bytes {
         self.1.next(self.0.next(bytes))
+    }
+
+    /// Converts one block of an extent tree. It keeps its salt.
+    pub fn convert_block(&self, (salt, offset): KeyStream, block: Bytes) -> Bytes {
+        let mut bytes = Vec::from(block);
+        for runs in [&self.0, &self.1] {
+            runs.secret.cipher(&salt).apply(offset, &mut bytes);
+        }
+        bytes.into()
     }
 }
 

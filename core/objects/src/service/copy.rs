@@ -89,7 +89,11 @@ impl Objects {
                 lock,
                 list,
             )?;
-            rules::key(&key)?;
+            // A restored file may have a path that only the file protocols can create.
+            match source_at {
+                Some(_) => rules::path(&key)?,
+                None => rules::key(&key)?,
+            }
             let belongs = self.context().access().belongs(&identity, &bucket, list)?;
             let same_place = source_bucket == bucket && source_key == key;
             let current = source_version.is_none() && source_at.is_none();

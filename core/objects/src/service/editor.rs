@@ -1,156 +1,70 @@
-//! Random-access changes to an object's bytes. The result shares every unchanged leaf with the original.
-//!
-//! An encrypted object consists of runs, each with its own key stream. Rewritten bytes must not reuse a key stream, and
-//! a run cannot resume after a gap, so a change also re-encrypts the rest of its run.
+//! Random-access changes to an object's bytes. The result shares every unchanged block with the original.
 
-use super::cipher::{self, Cipher, Protect, Secret};
-use super::{Content, Keep, ObjectError, Objects};
-use bytes::Bytes;
-use futures::future::BoxFuture;
-use md5::{Digest, Md5};
-use std::collections::{BTreeSet, HashSet};
-use std::sync::Arc;
-use stead_block::unixfs::{DagBuilder, LEAF_BYTES, Leaves};
-use stead_block::{Block, BlockWriter, Pin, stripe};
-use stead_event::body::Part;
-use stead_event::{Cid, cids};
-use stead_log::command::INLINE_MAX;
-use stead_runtime::blocking;
+mod extents;
+mod leaves;
+mod storage;
+mod window;
+
+use super::cipher::{self, Protect};
+use super::{Content, ObjectError, Objects};
+use extents::ExtentEditor;
+use futures::FutureExt;
+use leaves::LeafEditor;
+use stead_block::extents::is_tree;
+use stead_event::Cid;
 use stead_view::ObjectRecord;
-
-/// Limits the bytes that one change re-encrypts.
-const MAX_RUN_BYTES: u64 = 64 << 20;
-
-struct Run {
-    start: u64,
-    salt: String,
-    cipher: Cipher,
-}
-
-enum Data {
-    /// A raw block, by its SHA-256.
-    Stored([u8; 32], Option<Arc<Run>>),
-    Zero,
-    Dirty(Vec<u8>),
-}
-
-struct Leaf {
-    start: u64,
-    len: usize,
-    data: Data,
-}
-
-impl Leaf {
-    fn end(&self) -> u64 {
-        self.start + self.len as u64
-    }
-
-    fn run(&self) -> Option<&Arc<Run>> {
-        match &self.data {
-            Data::Stored(_, run) => run.as_ref(),
-            _ => None,
-        }
-    }
-}
+use storage::Storage;
 
 /// An object's bytes with uncommitted changes. After an error or a cancelled call, drop it.
-pub struct Editor {
-    objects: Objects,
-    bucket: String,
-    leaves: Vec<Leaf>,
-    /// The indexes of the leaves in memory.
-    dirty: BTreeSet<usize>,
-    secret: Option<Secret>,
-    /// The newest run, and the offset at which its key stream is unused.
-    open_run: Option<(Arc<Run>, u64)>,
-    /// Inner nodes that need not be written again.
-    known: HashSet<Cid>,
-    /// The stripe list of the original. Its leaves may have no other redundancy.
-    stripes: Option<Cid>,
-    writer: Option<BlockWriter>,
-    pins: Vec<Pin>,
+pub struct Editor(Form);
+
+enum Form {
+    Leaves(LeafEditor),
+    Extents(ExtentEditor),
 }
 
 impl Objects {
-    /// Opens a version that the caller may read and replace, or an empty object.
+    /// Opens a version that the caller may read and replace, or an empty object. Changes rewrite whole leaves, unless
+    /// the version already has extents.
     pub async fn editor(&self, bucket: &str, base: Option<&ObjectRecord>) -> Result<Editor, ObjectError> {
-        let context = self.context();
-        let encryption = base.and_then(|base| base.encryption.as_ref());
-        let mut editor = Editor {
-            objects: self.clone(),
-            bucket: bucket.to_owned(),
-            leaves: Vec::new(),
-            dirty: BTreeSet::new(),
-            secret: match encryption {
-                Some(encryption) => Some(cipher::open(encryption, &context.secrets, None)?),
-                None => self.secret_for(bucket, Protect::AsBucket)?,
-            },
-            open_run: None,
-            known: HashSet::new(),
-            stripes: None,
-            writer: None,
-            pins: Vec::new(),
-        };
-        let Some((base, root)) = base.and_then(|base| Some((base, base.cid?))) else {
-            return Ok(editor);
-        };
-        Editor::check_size(base.size)?;
-        let (runs, size, store) = (
-            runs(base, editor.secret.as_ref())?,
-            base.size,
-            context.store.clone(),
-        );
-        editor.pins.push(store.pin(&[root]));
-        editor.keep_parity_of(base);
-        blocking(move || {
-            let read = |cid: &Cid| {
-                editor.known.insert(*cid);
-                store.read(cid)
-            };
-            for leaf in Leaves::new(read, root, size, None) {
-                let leaf = leaf?;
-                let unsupported =
-                    || ObjectError::Invalid("the object's blocks cannot be changed in place".into());
-                let index = runs.partition_point(|run| run.start <= leaf.offset);
-                let data = Data::Stored(
-                    cids::digest(&leaf.cid).ok_or_else(unsupported)?,
-                    runs[..index].last().cloned(),
-                );
-                editor.leaves.push(Leaf {
-                    start: leaf.offset,
-                    len: leaf.size as usize,
-                    data,
-                });
-            }
-            Ok(editor)
-        })
-        .await
+        let has_extents = base.and_then(|base| base.cid).is_some_and(|root| is_tree(&root));
+        self.open_editor(bucket, base, has_extents).boxed().await
     }
-}
 
-fn runs(record: &ObjectRecord, secret: Option<&Secret>) -> Result<Vec<Arc<Run>>, ObjectError> {
-    let Some((encryption, secret)) = record.encryption.as_ref().zip(secret) else {
-        return Ok(Vec::new());
-    };
-    let mut salts: Vec<_> = record
-        .parts
-        .iter()
-        .filter_map(|part| Some((part.salt.as_ref()?, part.size)))
-        .collect();
-    if salts.is_empty() {
-        salts.push((&encryption.salt, record.size));
+    /// Like [`Self::editor`], but stores small changes and holes as extents. Before the caller commits
+    /// [such content](Content::has_extents), it must ensure that every member can read it.
+    pub async fn extent_editor(
+        &self,
+        bucket: &str,
+        base: Option<&ObjectRecord>,
+    ) -> Result<Editor, ObjectError> {
+        self.open_editor(bucket, base, true).boxed().await
     }
-    let mut end = 0;
-    let run = |(salt, size): (&String, u64)| {
-        let bytes = hex::decode(salt).map_err(|_| ObjectError::Damaged("an object's salt".into()))?;
-        end += size;
-        Ok(Arc::new(Run {
-            start: end - size,
-            salt: salt.clone(),
-            cipher: secret.cipher(&bytes),
+
+    async fn open_editor(
+        &self,
+        bucket: &str,
+        base: Option<&ObjectRecord>,
+        use_extents: bool,
+    ) -> Result<Editor, ObjectError> {
+        let secret = match base.and_then(|base| base.encryption.as_ref()) {
+            Some(encryption) => Some(cipher::open(encryption, &self.context().secrets, None)?),
+            None => self.secret_for(bucket, Protect::AsBucket)?,
+        };
+        let (mut storage, base) = (
+            Storage::new(self, bucket),
+            base.and_then(|base| Some((base, base.cid?))),
+        );
+        if let Some((base, root)) = base {
+            check_size(base.size)?;
+            storage.pin(root);
+            storage.keep_parity_of(base);
+        }
+        Ok(Editor(match use_extents {
+            true => Form::Extents(ExtentEditor::open(storage, secret, base).await?),
+            false => Form::Leaves(LeafEditor::open(storage, secret, base).await?),
         }))
-    };
-    salts.into_iter().map(run).collect()
+    }
 }
 
 fn etag_prefix(root: &Cid) -> String {
@@ -158,22 +72,22 @@ fn etag_prefix(root: &Cid) -> String {
     hex::encode(digest.get(..16).unwrap_or(digest)) + "-"
 }
 
+fn check_size(size: u64) -> Result<(), ObjectError> {
+    match size <= Editor::MAX_BYTES {
+        true => Ok(()),
+        false => Err(ObjectError::TooLarge {
+            what: "the file",
+            size,
+            max: Editor::MAX_BYTES,
+        }),
+    }
+}
+
 impl Editor {
-    /// The largest object that can be edited. Its list of leaves takes 64 MiB.
+    /// The largest object that can be edited. Its list of leaves takes about 100 MiB.
     pub const MAX_BYTES: u64 = 1 << 40;
 
-    fn check_size(size: u64) -> Result<(), ObjectError> {
-        match size <= Self::MAX_BYTES {
-            true => Ok(()),
-            false => Err(ObjectError::TooLarge {
-                what: "the file",
-                size,
-                max: Self::MAX_BYTES,
-            }),
-        }
-    }
-
-    /// Whether an editor wrote the content of this version, and it has several leaves.
+    /// Whether an editor wrote the content of this version, and it has several blocks.
     pub fn wrote(record: &ObjectRecord) -> bool {
         record
             .cid
@@ -182,337 +96,76 @@ impl Editor {
 
     /// Keeps the parity of the current version, which may have been erasure-coded since it was opened.
     pub fn keep_parity_of(&mut self, current: &ObjectRecord) {
-        if let Some(list) = current.stripes
-            && self.stripes.replace(list) != Some(list)
-        {
-            self.pins.push(self.objects.context().store.pin(&[list]));
+        match &mut self.0 {
+            Form::Leaves(editor) => editor.storage.keep_parity_of(current),
+            Form::Extents(editor) => editor.storage.keep_parity_of(current),
         }
     }
 
     /// The size in bytes.
     pub fn size(&self) -> u64 {
-        self.leaves.last().map_or(0, Leaf::end)
+        match &self.0 {
+            Form::Leaves(editor) => editor.size(),
+            Form::Extents(editor) => editor.size(),
+        }
     }
 
     /// The bytes of memory in use.
     pub fn memory(&self) -> usize {
-        let dirty: usize = self.dirty.iter().map(|index| self.leaves[*index].len).sum();
-        dirty + self.leaves.len() * size_of::<Leaf>()
+        match &self.0 {
+            Form::Leaves(editor) => editor.memory(),
+            Form::Extents(editor) => editor.memory(),
+        }
     }
 
     /// Reads up to `len` bytes.
     pub async fn read(&self, offset: u64, len: usize) -> Result<Vec<u8>, ObjectError> {
-        let mut bytes = Vec::new();
-        for (index, range) in self.overlap(offset, len) {
-            match &self.leaves[index].data {
-                Data::Dirty(data) => bytes.extend_from_slice(&data[range]),
-                _ => bytes.extend_from_slice(&self.load(index).await?[range]),
-            }
+        match &self.0 {
+            Form::Leaves(editor) => editor.read(offset, len).boxed().await,
+            Form::Extents(editor) => editor.read(offset, len).boxed().await,
         }
-        Ok(bytes)
     }
 
     /// Writes bytes. A gap before them reads as zeros.
-    pub async fn write(&mut self, offset: u64, mut bytes: &[u8]) -> Result<(), ObjectError> {
-        if bytes.is_empty() {
-            return Ok(());
+    pub async fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), ObjectError> {
+        match &mut self.0 {
+            Form::Leaves(editor) => editor.write(offset, bytes).boxed().await,
+            Form::Extents(editor) => editor.write(offset, bytes).boxed().await,
         }
-        self.resize(self.size().max(offset.saturating_add(bytes.len() as u64)))
-            .await?;
-        for (index, range) in self.overlap(offset, bytes.len()) {
-            let part;
-            (part, bytes) = bytes.split_at(range.len());
-            if part.len() == self.leaves[index].len {
-                self.leaves[index].data = Data::Dirty(part.to_vec());
-                self.dirty.insert(index);
-            } else {
-                self.change(index, |data| data[range].copy_from_slice(part))
-                    .await?;
-            }
+    }
+
+    /// Replaces up to `len` bytes with zeros, and frees their space. The size does not change.
+    pub async fn punch(&mut self, offset: u64, len: u64) -> Result<(), ObjectError> {
+        let range = offset..offset.saturating_add(len).min(self.size());
+        match &mut self.0 {
+            _ if range.is_empty() => Ok(()),
+            Form::Leaves(editor) => editor.punch(range).boxed().await,
+            Form::Extents(editor) => editor.punch(range).boxed().await,
         }
-        Ok(())
     }
 
     /// Truncates the bytes, or extends them with zeros.
     pub async fn resize(&mut self, size: u64) -> Result<(), ObjectError> {
-        Self::check_size(size)?;
-        let count = self.leaves.partition_point(|leaf| leaf.start < size);
-        self.leaves.truncate(count);
-        self.dirty.split_off(&count);
-        if let Some(last) = self.leaves.last_mut() {
-            let len = (size - last.start).min(last.len.max(LEAF_BYTES) as u64) as usize;
-            match last.data {
-                Data::Zero => last.len = len,
-                _ if len != last.len => self.change(count - 1, |data| data.resize(len, 0)).await?,
-                _ => {}
-            }
+        match &mut self.0 {
+            Form::Leaves(editor) => editor.resize(size).boxed().await,
+            Form::Extents(editor) => editor.resize(size).boxed().await,
         }
-        while self.size() < size {
-            let start = self.size();
-            let len = (size - start).min(LEAF_BYTES as u64) as usize;
-            self.leaves.push(Leaf {
-                start,
-                len,
-                data: Data::Zero,
-            });
-        }
-        Ok(())
     }
 
-    /// Moves changed leaves to the block store, lowest first, until at most `keep` are in memory.
+    /// Moves changed leaves to the block store, least recently written first, until at most `keep` are in memory.
     pub async fn spill(&mut self, keep: usize) -> Result<(), ObjectError> {
-        while let Some(&index) = self.dirty.first().filter(|_| self.dirty.len() > keep) {
-            self.store(index).await?;
+        match &mut self.0 {
+            Form::Leaves(editor) => editor.spill(keep).boxed().await,
+            Form::Extents(editor) => editor.spill(keep).boxed().await,
         }
-        Ok(())
     }
 
-    /// Makes all blocks durable. The editor protects them from GC, so keep it until the content is committed. The commit
-    /// must require a version with the original's bytes.
+    /// Makes all blocks durable, except small ones that the content sends with its event. The editor protects them from
+    /// GC, so keep it until the content is committed. The commit must require a version with the original's bytes.
     pub async fn finish(&mut self) -> Result<Content, ObjectError> {
-        self.finish_boxed().await
-    }
-
-    fn finish_boxed(&mut self) -> BoxFuture<'_, Result<Content, ObjectError>> {
-        Box::pin(async move {
-            let size = self.size();
-            let whole = match self.leaves.len() {
-                0 | 1 => Some(self.read(0, size as usize).await?),
-                _ => None,
-            };
-            let md5 = whole.as_ref().map(|bytes| hex::encode(Md5::digest(bytes)));
-            let content = |cid, etag| Content {
-                etag,
-                cid,
-                size,
-                checksum: None,
-                parts: Vec::new(),
-                encryption: None,
-                stripes: None,
-                inline: None,
-            };
-            if let Some(mut bytes) = whole.filter(|bytes| bytes.len() <= INLINE_MAX) {
-                let (cipher, encryption) = self.objects.begin(self.secret.clone()).unzip();
-                cipher.inspect(|cipher| cipher.apply(0, &mut bytes));
-                let block = Block::raw(bytes.into());
-                return Ok(Content {
-                    encryption,
-                    inline: Some(block.bytes),
-                    ..content(block.cid, md5.unwrap_or_default())
-                });
-            }
-            let root = self.store_tree().await?;
-            let stripes = self.store_stripe_list().await?;
-            if let Some(writer) = self.writer.take() {
-                self.pins.push(writer.finish().await?.pin);
-            }
-            let mut parts = self.parts();
-            // The MD5 would require reading everything. The suffix tells S3 clients that this ETag is not one.
-            let etag = md5.unwrap_or_else(|| format!("{}{}", etag_prefix(&root), parts.len().max(1)));
-            let salt = parts.first().and_then(|part| part.salt.clone());
-            let encryption = self
-                .secret
-                .as_ref()
-                .zip(salt)
-                .map(|(secret, salt)| secret.describe(salt));
-            if parts.len() == 1 {
-                parts.clear();
-            }
-            Ok(Content {
-                parts,
-                encryption,
-                stripes,
-                ..content(root, etag)
-            })
-        })
-    }
-
-    async fn store_tree(&mut self) -> Result<Cid, ObjectError> {
-        // Every run is listed in the event, so too many short ones are merged.
-        let merge = self.parts().len() > 256 + self.leaves.len() / 16;
-        let (mut tree, mut nodes, mut zeros) = (DagBuilder::new(), Vec::new(), None);
-        for index in 0..self.leaves.len() {
-            let leaf = &self.leaves[index];
-            let is_hole = matches!(leaf.data, Data::Zero) && leaf.len == LEAF_BYTES && self.secret.is_none();
-            let continues = |run: &Arc<Run>| run.start == leaf.start || self.follows(index, run);
-            let usable = self.secret.is_none() || !merge && leaf.run().is_some_and(continues);
-            let cid = match (&leaf.data, zeros) {
-                (Data::Stored(digest, _), _) if usable => cids::from_digest(cids::RAW, *digest),
-                (_, Some(zeros)) if is_hole => zeros,
-                _ => self.store(index).await?,
-            };
-            zeros = zeros.or(is_hole.then_some(cid));
-            nodes.extend(tree.push(cid, self.leaves[index].len as u64));
-            for node in nodes.drain(..) {
-                self.put_node(node).await?;
-            }
+        match &mut self.0 {
+            Form::Leaves(editor) => editor.finish().boxed().await,
+            Form::Extents(editor) => editor.finish().boxed().await,
         }
-        let finished = tree.finish();
-        for node in finished.blocks {
-            self.put_node(node).await?;
-        }
-        Ok(finished.root)
-    }
-
-    /// Lists the original's stripes that still contain a leaf. New leaves are replicated instead.
-    async fn store_stripe_list(&mut self) -> Result<Option<Cid>, ObjectError> {
-        let Some(list) = self.stripes else { return Ok(None) };
-        let stored = self.leaves.iter().filter_map(|leaf| match leaf.data {
-            Data::Stored(digest, _) => Some(digest),
-            _ => None,
-        });
-        let (stored, store) = (
-            stored.collect::<HashSet<_>>(),
-            self.objects.context().store.clone(),
-        );
-        let blocks = blocking(move || {
-            let (mut kept, mut scheme) = (Vec::new(), None);
-            stripe::each(list, &mut |cid| store.read(cid), &mut |cid, stripe| {
-                let mut digests = stripe.data.iter().filter_map(|(leaf, _)| cids::digest(leaf));
-                kept.extend(digests.any(|digest| stored.contains(&digest)).then_some(cid));
-                scheme = Some(stripe.scheme);
-            })?;
-            scheme.map_or(Ok(Vec::new()), |scheme| stripe::list(scheme, kept))
-        })
-        .await?;
-        let root = blocks.last().map(|block| block.cid);
-        if root != Some(list) {
-            for block in blocks {
-                self.put_node(block).await?;
-            }
-        }
-        Ok(root)
-    }
-
-    async fn put_node(&mut self, node: Block) -> Result<(), ObjectError> {
-        if self.known.insert(node.cid) {
-            self.writer()?.write(node).await?;
-        }
-        Ok(())
-    }
-
-    /// One part for each sequence of leaves in the same run.
-    fn parts(&self) -> Vec<Part> {
-        let mut parts: Vec<Part> = Vec::new();
-        for (index, leaf) in self.leaves.iter().enumerate() {
-            let Some(run) = leaf.run() else { continue };
-            match parts.last_mut() {
-                Some(part) if self.follows(index, run) => part.size += leaf.len as u64,
-                _ => parts.push(Part {
-                    number: parts.len() as u32 + 1,
-                    salt: Some(run.salt.clone()),
-                    size: leaf.len as u64,
-                    checksum: None,
-                }),
-            }
-        }
-        parts
-    }
-
-    /// Whether the leaf before `index` is in `run`.
-    fn follows(&self, index: usize, run: &Arc<Run>) -> bool {
-        let previous = self.leaves[..index].last().and_then(Leaf::run);
-        previous.is_some_and(|previous| Arc::ptr_eq(previous, run))
-    }
-
-    /// The leaves that a range touches, each with its part of the range.
-    fn overlap(&self, offset: u64, len: usize) -> Vec<(usize, std::ops::Range<usize>)> {
-        let end = offset.saturating_add(len as u64);
-        let first = self.leaves.partition_point(|leaf| leaf.end() <= offset);
-        let leaves = self.leaves[first..].iter().take_while(|leaf| leaf.start < end);
-        let part = |leaf: &Leaf| {
-            offset.saturating_sub(leaf.start) as usize..(end.min(leaf.end()) - leaf.start) as usize
-        };
-        (first..).zip(leaves.map(part)).collect()
-    }
-
-    async fn load(&self, index: usize) -> Result<Vec<u8>, ObjectError> {
-        let leaf = &self.leaves[index];
-        let (cid, run) = match &leaf.data {
-            Data::Stored(digest, run) => (cids::from_digest(cids::RAW, *digest), run),
-            Data::Zero => return Ok(vec![0; leaf.len]),
-            Data::Dirty(data) => return Ok(data.clone()),
-        };
-        let store = &self.objects.context().store;
-        let local = store.clone();
-        let local = blocking(move || local.read_local(&cid)).await;
-        let mut bytes = Vec::from(store.or_fetch(&cid, local).await?);
-        if bytes.len() != leaf.len {
-            return Err(ObjectError::Damaged(format!("block {cid} has the wrong size")));
-        }
-        if let Some(run) = run {
-            run.cipher.apply(leaf.start - run.start, &mut bytes);
-        }
-        Ok(bytes)
-    }
-
-    /// Takes a leaf's plaintext. The caller must replace the leaf's data.
-    async fn take(&mut self, index: usize) -> Result<Vec<u8>, ObjectError> {
-        match &mut self.leaves[index].data {
-            Data::Dirty(data) => Ok(std::mem::take(data)),
-            _ => self.load(index).await,
-        }
-    }
-
-    async fn change(&mut self, index: usize, change: impl FnOnce(&mut Vec<u8>)) -> Result<(), ObjectError> {
-        let mut data = self.take(index).await?;
-        change(&mut data);
-        self.leaves[index].len = data.len();
-        self.leaves[index].data = Data::Dirty(data);
-        self.dirty.insert(index);
-        Ok(())
-    }
-
-    async fn store(&mut self, index: usize) -> Result<Cid, ObjectError> {
-        let (mut bytes, run, start) = (
-            self.take(index).await?,
-            self.run_for(index),
-            self.leaves[index].start,
-        );
-        let (block, run) = blocking(move || {
-            if let Some(run) = &run {
-                run.cipher.apply(start - run.start, &mut bytes);
-            }
-            (Block::raw(Bytes::from(bytes)), run)
-        })
-        .await;
-        let cid = block.cid;
-        let digest =
-            cids::digest(&cid).ok_or_else(|| ObjectError::Internal("a new block has no SHA-256".into()))?;
-        self.writer()?.write(block).await?;
-        self.leaves[index].data = Data::Stored(digest, run);
-        self.dirty.remove(&index);
-        Ok(cid)
-    }
-
-    /// Continues the open run if the leaf is its next one, or starts a run.
-    fn run_for(&mut self, index: usize) -> Option<Arc<Run>> {
-        let (start, end) = (self.leaves[index].start, self.leaves[index].end());
-        let run = match self.open_run.take() {
-            Some((run, next))
-                if next == start && end - run.start <= MAX_RUN_BYTES && self.follows(index, &run) =>
-            {
-                run
-            }
-            _ => {
-                let (cipher, salt) = self.secret.as_ref()?.begin(&self.objects.context().rng);
-                Arc::new(Run { start, salt, cipher })
-            }
-        };
-        self.open_run = Some((run.clone(), end));
-        Some(run)
-    }
-
-    /// Writes replicas. Erasure coding and moves to external stores follow in the background.
-    fn writer(&mut self) -> Result<&mut BlockWriter, ObjectError> {
-        let writer = match self.writer.take() {
-            Some(writer) => writer,
-            None => {
-                let mut durability = self.objects.durability_for(&self.bucket, None)?;
-                durability.keep = durability.keep.map(|keep| Keep::Copies(keep.copies()));
-                self.objects.context().store.writer_of(durability)
-            }
-        };
-        Ok(self.writer.insert(writer))
     }
 }

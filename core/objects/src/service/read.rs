@@ -1,5 +1,9 @@
 //! Blocks to bodies: which state, which bytes, and bodies that are ready at once or read ahead.
 
+mod extents;
+
+pub(super) use extents::Loaded;
+
 use super::cipher::Runs;
 use super::{ByteRange, CustomerKey, GetRequest, ObjectError, Opened, Reader};
 use crate::ReadContext;
@@ -14,6 +18,7 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use stead_block::BlockError;
+use stead_block::extents::is_tree;
 use stead_block::unixfs::Leaves;
 use stead_event::{Cid, Position, Timestamp, cids};
 use stead_log::command::INLINE_MAX;
@@ -147,14 +152,28 @@ impl Reader {
             None => 0..size,
             Some(range) => range.resolve(size)?,
         };
-        let cid = record
-            .cid
-            .ok_or_else(|| ObjectError::Damaged("an object without a CID".into()))?;
-        let body = ObjectBody {
-            download: self.open(cid, size, range.clone()).await?,
-            runs: runs.map(|runs| runs.from(range.start)),
-        };
+        let body = self
+            .open_body(extents::root_of(record)?, size, range.clone(), runs)
+            .await?;
         Ok(Opened { range, size, body })
+    }
+
+    async fn open_body(
+        &self,
+        root: Cid,
+        size: u64,
+        range: Range<u64>,
+        runs: Option<Runs>,
+    ) -> Result<ObjectBody, ObjectError> {
+        if is_tree(&root) {
+            let secret = runs.map(|runs| runs.secret().clone());
+            let download = Box::pin(self.open_extents(root, size, range, secret)).await?;
+            return Ok(ObjectBody { download, runs: None });
+        }
+        Ok(ObjectBody {
+            runs: runs.map(|runs| runs.from(range.start)),
+            download: self.open(root, size, range).await?,
+        })
     }
 
     #[allow(clippy::result_large_err)] // the closures' error is the block store's own
@@ -365,8 +384,7 @@ impl Reader {
         size: u64,
         runs: Option<Runs>,
     ) -> Result<Bytes, ObjectError> {
-        let download = self.open(cid, size, 0..size).await?;
-        ObjectBody { download, runs }.into_bytes().await
+        self.open_body(cid, size, 0..size, runs).await?.into_bytes().await
     }
 }
 

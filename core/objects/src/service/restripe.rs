@@ -9,9 +9,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use stead_block::extents::{Extents, is_tree};
 use stead_block::stripe::{self, Scheme};
-use stead_block::unixfs::{LEAF_BYTES, Leaves};
-use stead_block::{Block, Durability, Keep};
+use stead_block::unixfs::LEAF_BYTES;
+use stead_block::{Block, BlockError, BlockStore, Durability, Keep};
 use stead_event::body::ObjectStriped;
 use stead_event::{Cid, Via, cids};
 use stead_log::Precondition;
@@ -27,9 +28,37 @@ const AGAIN: Duration = Duration::from_secs(3600);
 const PAGE: usize = 1000;
 /// Leaves that are read in one batch.
 const READ_LEAVES: usize = 4;
+/// Smaller blocks of an extent tree are replicated, because parity is as large as the largest block of its stripe.
+const MIN_CODED_BYTES: usize = LEAF_BYTES / 2;
 
 /// Bytes a second at most, as that is now.
 type Rate = Arc<dyn Fn() -> u64 + Send + Sync>;
+
+/// The data blocks of a file, by how an erasure-coded bucket keeps them.
+#[derive(Default)]
+struct DataBlocks {
+    coded: Vec<Cid>,
+    replicated: Vec<Cid>,
+}
+
+impl DataBlocks {
+    /// Blocking.
+    fn of(store: &BlockStore, root: Cid, size: u64) -> Result<Self, BlockError> {
+        let (mut blocks, mut seen) = (Self::default(), HashSet::new());
+        for extent in Extents::new(|cid: &Cid| store.read(cid), root, size, 0..size) {
+            let Some(slice) = extent?.slice().copied() else {
+                continue;
+            };
+            let cid = slice.cid();
+            match is_tree(&root) {
+                true if !seen.insert(cids::digest(&cid)) => {}
+                true if (slice.size as usize) < MIN_CODED_BYTES => blocks.replicated.push(cid),
+                _ => blocks.coded.push(cid),
+            }
+        }
+        Ok(blocks)
+    }
+}
 
 /// Goes through the buckets in the background.
 pub struct Restriping {
@@ -150,14 +179,20 @@ impl Restriping {
         if self.listed(record.stripes)? == wanted && !self.has_outgrown_stripes(cid, record).await? {
             return Ok(false);
         }
+        if record.stripes.is_none() && is_tree(&cid) && self.blocks(cid, record.size).await?.coded.len() < 2 {
+            return Ok(false);
+        }
         let (stripes, pin) = match wanted {
             None if is_external() => (None, None),
             // GC may delete the old parity as soon as the event commits, so the new replicas or parity come first.
             _ => {
                 let durability =
                     wanted.map_or_else(Durability::default, |scheme| Keep::Stripes(scheme).into());
-                let (stripes, pin) = self.rewrite(cid, record.size, durability).await?;
-                (stripes, Some(pin))
+                let blocks = self.blocks(cid, record.size).await?;
+                // A small block may so far have depended on a stripe.
+                let (_, replicas) = self.rewrite(&blocks.replicated, Durability::default()).await?;
+                let (stripes, pin) = self.rewrite(&blocks.coded, durability).await?;
+                (stripes, Some((replicas, pin)))
             }
         };
         if stripes == record.stripes {
@@ -190,26 +225,34 @@ impl Restriping {
         }
     }
 
-    /// Whether edits have left more than an eighth of a file's leaves replicated. A last leaf often is.
+    /// Whether edits have left more than an eighth of a file's leaves replicated; a last leaf often is. An extent tree
+    /// also qualifies if as many blocks of its stripes are unused.
     async fn has_outgrown_stripes(&self, root: Cid, record: &ObjectRecord) -> Result<bool, ObjectError> {
-        let Some(list) = record.stripes.filter(|_| Editor::wrote(record)) else {
+        let Some(list) = record.stripes.filter(|_| Editor::wrote(record) || is_tree(&root)) else {
             return Ok(false);
         };
-        let (store, size) = (self.objects.context().store.clone(), record.size);
+        let (store, blocks) = (
+            self.objects.context().store.clone(),
+            self.blocks(root, record.size).await?,
+        );
         blocking(move || {
-            let mut replicated = HashSet::new();
-            for leaf in Leaves::new(|cid: &Cid| store.read(cid), root, size, None) {
-                replicated.insert(cids::digest(&leaf?.cid));
-            }
-            let total = replicated.len();
+            let (used, mut striped) = (
+                blocks.coded.iter().map(cids::digest).collect::<HashSet<_>>(),
+                HashSet::new(),
+            );
             stripe::each(list, &mut |cid| store.read(cid), &mut |_, stripe| {
-                for (leaf, _) in &stripe.data {
-                    replicated.remove(&cids::digest(leaf));
-                }
+                striped.extend(stripe.data.iter().map(|(leaf, _)| cids::digest(leaf)));
             })?;
-            Ok(replicated.len() > 1 + total / 8)
+            let limit = 1 + used.len() / 8;
+            Ok(used.difference(&striped).count() > limit
+                || is_tree(&root) && striped.difference(&used).count() > limit)
         })
         .await
+    }
+
+    async fn blocks(&self, root: Cid, size: u64) -> Result<DataBlocks, ObjectError> {
+        let store = self.objects.context().store.clone();
+        Ok(blocking(move || DataBlocks::of(&store, root, size)).await?)
     }
 
     /// The scheme of a list of stripes.
@@ -221,23 +264,14 @@ impl Restriping {
 
     async fn rewrite(
         &self,
-        root: Cid,
-        size: u64,
+        blocks: &[Cid],
         durability: Durability,
     ) -> Result<(Option<Cid>, stead_block::Pin), ObjectError> {
         let store = self.objects.context().store.clone();
         let (began, mut bytes) = (Instant::now(), 0);
-        let reading = store.clone();
-        let leaves = move || {
-            Leaves::new(|cid: &Cid| reading.read(cid), root, size, None).collect::<Result<Vec<_>, _>>()
-        };
-        let leaves = blocking(leaves).await?;
         let mut writer = store.writer_of(durability);
-        for some in leaves.chunks(READ_LEAVES) {
-            let (names, reading) = (
-                some.iter().map(|leaf| leaf.cid).collect::<Vec<_>>(),
-                store.clone(),
-            );
+        for some in blocks.chunks(READ_LEAVES) {
+            let (names, reading) = (some.to_vec(), store.clone());
             let read = move || {
                 let block = |cid: Cid| reading.read(&cid).map(|bytes| Block { cid, bytes });
                 names.into_iter().map(block).collect::<Result<Vec<_>, _>>()

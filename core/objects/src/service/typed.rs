@@ -64,7 +64,8 @@ impl Objects {
             &self.context().secrets,
             None,
         )?;
-        let content = match (inline.iter().find(|(cid, _)| *cid == put.cid), runs) {
+        let is_whole = |(cid, _): &&(Cid, Bytes)| *cid == put.cid && cid.codec() == stead_event::cids::RAW;
+        let content = match (inline.iter().find(is_whole), runs) {
             (Some((_, bytes)), Some(mut runs)) => runs.next(bytes.clone()),
             (Some((_, bytes)), None) => bytes.clone(),
             (None, runs) => self.read_uncommitted(put.cid, put.size, runs).await?,

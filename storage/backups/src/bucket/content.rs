@@ -1,7 +1,8 @@
 //! Copies the blocks of objects from a backup: data blocks to their external store, if any, and the rest to the nodes.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use stead_block::extents::{self, Extent};
 use stead_block::unixfs::DagBuilder;
 use stead_block::{Block, BlockWriter, Written, ipld};
 use stead_event::{Body, Cid, cids};
@@ -45,6 +46,12 @@ impl Content {
         let Ok(rekey) = Rekey::new(record, &self.backup.context.secrets, &self.context.secrets) else {
             return Ok(false);
         };
+        let tree = record.cid.filter(extents::is_tree);
+        if let Some((rekey, root)) = rekey.as_ref().zip(tree) {
+            return self.rekey_extents(record, root, rekey, restore).await;
+        }
+        // An extent tree has many slices of one block.
+        let mut copied = HashSet::new();
         let (mut rekey, class) = (
             rekey.map(|rekey| (rekey, DagBuilder::new())),
             self.class_of(record),
@@ -55,13 +62,11 @@ impl Content {
                 stack.extend(ipld::links(&cid, &bytes).map_err(ObjectError::from)?);
                 continue;
             }
-            let backup = self.backup.clone();
-            let mut block = match crate::jobs::THREADS
-                .run(move || Restore::read(&backup, cid))
-                .await
-            {
-                Err(error) if error.body.code == BACKUP_DAMAGED.to_string() => return Ok(false),
-                block => block?,
+            if tree.is_some() && cid.codec() == cids::RAW && !copied.insert(cid) {
+                continue;
+            }
+            let Some(mut block) = Self::read(&self.backup, cid).await? else {
+                return Ok(false);
             };
             if cid.codec() != cids::RAW {
                 let links = ipld::links(&cid, &block.bytes).map_err(ObjectError::from)?;
@@ -91,6 +96,65 @@ impl Content {
             self.write(block, &class).await?;
         }
         Ok(true)
+    }
+
+    /// Encrypts the blocks of an extent tree again, and builds a tree of the same shape over them.
+    async fn rekey_extents(
+        &mut self,
+        record: &mut ObjectRecord,
+        root: Cid,
+        rekey: &Rekey,
+        restore: &Restore,
+    ) -> Result<bool> {
+        let mut stack = vec![Extent::tree(&root, record.size).map_err(ObjectError::from)?];
+        let (class, mut converted, mut done) = (self.class_of(record), HashMap::new(), Vec::new());
+        while let Some(extent) = stack.pop() {
+            if let Some(node) = extent.node() {
+                let block = Self::read(&self.backup, node).await?;
+                let Some(children) = block.and_then(|block| extent.children(&block.bytes).ok()) else {
+                    return Ok(false);
+                };
+                stack.extend(children.into_iter().rev());
+                continue;
+            }
+            let Some((cid, key)) = extent.slice().map(|slice| (slice.cid(), slice.key)) else {
+                done.push(extent);
+                continue;
+            };
+            let new = match converted.get(&(cid, key)) {
+                Some(new) => *new,
+                None => {
+                    let Some((block, stream)) = Self::read(&self.backup, cid).await?.zip(key) else {
+                        return Ok(false);
+                    };
+                    let block = Block::raw(rekey.convert_block(stream, block.bytes));
+                    let new = block.cid;
+                    restore.count(block.bytes.len() as u64);
+                    self.write(block, &class).await?;
+                    converted.insert((cid, key), new);
+                    new
+                }
+            };
+            done.push(extent.with_block(&new).map_err(ObjectError::from)?);
+        }
+        let (root, nodes) = extents::build(done).map_err(ObjectError::from)?;
+        for node in nodes {
+            self.write(node, &class).await?;
+        }
+        record.cid = Some(root);
+        Ok(true)
+    }
+
+    /// Returns `None` if the block is damaged.
+    async fn read(backup: &View, cid: Cid) -> Result<Option<Block>> {
+        let backup = backup.clone();
+        match crate::jobs::THREADS
+            .run(move || Restore::read(&backup, cid))
+            .await
+        {
+            Err(error) if error.body.code == BACKUP_DAMAGED.to_string() => Ok(None),
+            block => block.map(Some),
+        }
     }
 
     async fn write(&mut self, block: Block, class: &Option<String>) -> std::result::Result<(), ObjectError> {

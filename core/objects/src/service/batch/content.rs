@@ -17,14 +17,19 @@ pub struct Content {
     pub(in crate::service) parts: Vec<Part>,
     pub(in crate::service) encryption: Option<Encryption>,
     pub(in crate::service) stripes: Option<Cid>,
-    /// The only block, if it is sent with the event.
-    pub(in crate::service) inline: Option<Bytes>,
+    /// Small new blocks, which are sent with the event.
+    pub(in crate::service) inline: Vec<(Cid, Bytes)>,
 }
 
 impl Content {
     /// The blocks that are sent with the event.
     pub(super) fn inline_blocks(&self) -> Vec<(Cid, Bytes)> {
-        self.inline.iter().map(|bytes| (self.cid, bytes.clone())).collect()
+        self.inline.clone()
+    }
+
+    /// Whether it is an extent tree, which older releases cannot read.
+    pub fn has_extents(&self) -> bool {
+        stead_block::extents::is_tree(&self.cid)
     }
 }
 
@@ -70,7 +75,7 @@ impl Version {
             parts: record.parts.clone(),
             encryption: record.encryption.clone(),
             stripes: record.stripes,
-            inline: None,
+            inline: Vec::new(),
         };
         Ok(Self {
             headers: record.headers.clone(),

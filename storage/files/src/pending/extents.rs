@@ -1,0 +1,70 @@
+//! Holes, and the switch to extents once every member can read them.
+
+use crate::state::{EXTENTS, ExtentsUsed};
+use crate::{ErrorKind, Node, Result, Share, Stat};
+use std::sync::atomic::Ordering::Relaxed;
+use stead_module::state::{EventKind, feature};
+use stead_objects::{Content, Editor};
+use stead_view::ObjectRecord;
+
+impl Share {
+    /// Replaces a range with zeros and frees its space, without changing the file's size. Otherwise like [`Self::write`].
+    pub async fn punch(&self, node: Node, offset: u64, len: u64) -> Result<(Stat, u64)> {
+        if len == 0 {
+            return Err(ErrorKind::Invalid.with("a hole must have at least 1 byte"));
+        }
+        let slot = self.write_slot(node).await?;
+        let mut slot = slot.pending.lock().await;
+        let (mut pending, mut stat) = self.begin(node, &mut slot, |size| size).await?;
+        let verifier = self.files.writes.verifier(node.inode).load(Relaxed);
+        let len = len.min(pending.editor.size().saturating_sub(offset));
+        pending.editor.punch(offset, len).await?;
+        pending.punched.push((offset, len));
+        pending.overlay(&mut stat);
+        pending.put_back(&mut slot).await?;
+        Ok((stat, verifier))
+    }
+
+    /// `SEEK_DATA` or `SEEK_HOLE`, with `None` for `ENXIO`. Commits the file's pending writes first.
+    pub async fn seek(&self, node: Node, offset: u64, for_data: bool) -> Result<Option<u64>> {
+        let mut download = self.download(node).await?;
+        if self.pending(node).await?.is_some() {
+            self.sync(node).await?;
+            download = self.download(node).await?;
+        }
+        Ok(self
+            .files
+            .objects
+            .seek(&download.record, offset, for_data)
+            .await?)
+    }
+
+    /// An editor that writes whole leaves while any member runs a release without extents.
+    pub(super) async fn editor(&self, base: &ObjectRecord) -> Result<Editor> {
+        let (host, objects) = (&self.files.host, &self.files.objects);
+        let is_supported = || {
+            host.cluster()
+                .members_lacking(&feature(host.name(), ExtentsUsed::KIND))
+                .is_empty()
+        };
+        Ok(match self.uses_extents()? || is_supported() {
+            true => objects.extent_editor(&self.bucket, Some(base)).await?,
+            false => objects.editor(&self.bucket, Some(base)).await?,
+        })
+    }
+
+    /// Before the first extent tree, commits the event that keeps older releases out of the cluster.
+    pub(super) async fn allow_extents(&self, content: &Content) -> Result<()> {
+        if content.has_extents() && !self.uses_extents()? {
+            let mut transaction = self.files.host.state().transaction(&self.caller);
+            transaction.append(&self.bucket, &ExtentsUsed {})?;
+            transaction.commit().await?;
+        }
+        Ok(())
+    }
+
+    fn uses_extents(&self) -> Result<bool> {
+        let tables = self.files.host.state().read_local(&self.caller)?;
+        Ok(tables.get(&EXTENTS, b"")?.is_some())
+    }
+}
