@@ -27,7 +27,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("deploy", &["minio", "runc", "systemd-analyze"]),
     ("fuse", &["flock", "git"]),
     ("mount_attributes", &["setfacl", "setpriv"]),
-    ("mount_write_back", &["rsync", "setfacl"]),
+    ("mount_write_back", &["git", "rsync", "setfacl"]),
     ("identity", &["oathtool"]),
     ("identity_cluster", &["oathtool"]),
     ("identity_ldap", &["ldapsearch", "oathtool", "slapd"]),
