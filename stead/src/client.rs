@@ -6,6 +6,7 @@ use crate::service;
 use futures::future::BoxFuture;
 use http::{Method, Request, Response};
 use http_body_util::BodyExt;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
@@ -46,6 +47,17 @@ pub fn connect_local(global: &Global, needs: Needs) -> BoxFuture<'_, Result<Clie
 }
 
 async fn in_directory(global: &Global, path: &Path, needs: Needs) -> Result<Client, Failure> {
+    // The `smb` module gives each of its mounts a socket instead of a directory.
+    if std::fs::metadata(path).is_ok_and(|file| file.file_type().is_socket()) {
+        let (name, client) = (
+            path.display().to_string(),
+            stead_client::Client::at_socket(path).await,
+        );
+        return Ok(Client::new(
+            client.map_err(|error| unreachable(&name, &error))?,
+            name,
+        ));
+    }
     if !directory::is_stead(path)? {
         let failure = Failure::new(
             codes::NO_DIRECTORY,

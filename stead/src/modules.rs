@@ -29,6 +29,7 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_gateway_webdav::WebDavModule)
         .module(stead_gateway_nfs::NfsModule)
         .module(stead_gateway_fuse::FuseModule)
+        .module(stead_gateway_smb::SmbModule)
         .module(stead_snapshots::SnapshotsModule)
         .module(stead_quotas::QuotasModule)
         .module(stead_schedules::SchedulesModule::default())

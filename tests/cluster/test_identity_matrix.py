@@ -30,6 +30,7 @@ from compute import Registry, basic
 from conftest import made
 from databases import sql
 from shares import Nfs, NfsError
+from smb import Smb
 
 CANARY = "canary-of-main"
 CALLERS = ["anonymous", "revoked", "other", "reader", "writer"]
@@ -285,6 +286,12 @@ def probe_nfs(node, _):
     return False, False
 
 
+def probe_smb(node, key):
+    node.run("smb", "add", "box")
+    client = Smb(node, key) if key else Smb(node, ("", ""), options=["-N"])
+    return client.run("get key -").stdout == CANARY.encode(), client.put("written", b"x") == "OK"
+
+
 # For each protocol: a probe that returns whether a key could read and write main's data, and the rules for both.
 PROTOCOLS = {
     "s3": (
@@ -315,6 +322,7 @@ PROTOCOLS = {
     "redis": (probe_redis, "main-reader", "main-writer"),
     # Attaching a volume is a write. Readers get only its snapshots.
     "nbd": (probe_nbd, "main-writer", "main-writer"),
+    "smb": (probe_smb, "main-reader", "main-writer"),
     "ldap": (probe_ldap, "main-reader", "main-admin"),
     "registry": (probe_registry, "main-reader", "main-writer"),
     "functions": (

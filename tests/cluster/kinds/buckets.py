@@ -191,6 +191,18 @@ class NfsFiles(Bucket):
         equal(nfs.stat(nfs.lookup(nfs.mount(f"/{self.name}"), tag)).mode, 0o640)
 
 
+class SmbShares(Kind):
+    """Definitions work while the module is off, so the matrix needs no Samba."""
+
+    modules = ("smb",)
+
+    def write(self, node, tag):
+        command("--data", node.data, "apply", "-", stdin=f'[bucket.{tag}.smb]\nname = "Share {tag}"\n')
+
+    def verify(self, node, tag):
+        contains(node.run("dump").stdout, f"Share {tag}")
+
+
 class BucketSnapshots(Bucket):
     modules = ("snapshots",)
 

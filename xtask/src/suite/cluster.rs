@@ -31,7 +31,17 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("identity", &["oathtool"]),
     ("identity_cluster", &["oathtool"]),
     ("identity_ldap", &["ldapsearch", "oathtool", "slapd"]),
-    ("identity_matrix", &["ldapsearch", "nbdinfo", "psql"]),
+    (
+        "identity_matrix",
+        &[
+            "ldapsearch",
+            "nbdinfo",
+            "psql",
+            "smbclient",
+            "smbd",
+            super::tools::SAMBA_MODULES,
+        ],
+    ),
     (
         "identity_oidc",
         &["apache2", super::tools::MOD_AUTH_OPENIDC, "chromium", "oathtool"],
@@ -45,6 +55,14 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("mirror_edge", &["curl", "pebble"]),
     ("nfs", &["nfs-cp"]),
     ("offsite", &["minio"]),
+    (
+        "smb",
+        &["arping", "smbclient", "smbd", super::tools::SAMBA_MODULES, "wsdd"],
+    ),
+    (
+        "smb_torture",
+        &["smbd", super::tools::SAMBA_MODULES, "smbtorture"],
+    ),
     ("stores", &["minio"]),
     ("vms_hardware", &["as", "xorriso", "/usr/share/ovmf/OVMF.fd"]),
     ("volumes", &["curl", "fio", "nbdinfo", "qemu-img"]),

@@ -124,6 +124,11 @@ const PACKAGES: &[(&str, &str)] = &[
     ("/usr/include/postgresql/libpq-fe.h", "libpq-dev"),
     ("h2load", "nghttp2-client"),
     ("nfs-cp", "libnfs-utils"),
+    ("smbd", "samba"),
+    (SAMBA_MODULES, "samba-vfs-modules"),
+    ("smbclient", "smbclient"),
+    ("smbtorture", "samba-testsuite"),
+    ("wsdd", "wsdd"),
     ("rclone", "rclone"),
     ("restic", "restic"),
     ("s3cmd", "s3cmd"),
@@ -158,6 +163,8 @@ pub const BUSYBOX: &str = "/usr/share/doc/busybox-static/copyright";
 
 /// Apache's OpenID Connect client.
 pub const MOD_AUTH_OPENIDC: &str = "/usr/lib/apache2/modules/mod_auth_openidc.so";
+/// A file of Samba's VFS modules whose path is the same on all architectures.
+pub const SAMBA_MODULES: &str = "/usr/share/doc/samba-vfs-modules/copyright";
 
 /// Builds and boots the appliance image. Installed only for `--full`.
 pub const APPLIANCE: [(&str, &str); 8] = [

@@ -1,0 +1,111 @@
+//! Generates Samba's configuration. Every value in it has been validated or is a number.
+
+use crate::Server;
+use crate::settings::{Floating, Listener, Settings};
+use crate::shares::Share;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use stead_module::Failure;
+
+/// Everything that Samba reads and writes, in a file system that exists only in its namespace.
+pub const ROOT: &str = "/run/stead";
+
+/// The part of the configuration whose change restarts Samba.
+#[derive(Clone, PartialEq)]
+pub struct Global {
+    pub listen: SocketAddr,
+    pub floating: Option<Ipv4Addr>,
+    pub settings: Settings,
+    allow: Vec<String>,
+}
+
+/// The directory where a user on one client finds a bucket.
+pub fn mount_point(user: &str, client: &str, bucket_id: u64) -> String {
+    format!("{ROOT}/shares/{user}/{client}/{bucket_id}")
+}
+
+impl Global {
+    pub fn read(server: &Server) -> Result<Self, Failure> {
+        Ok(Self {
+            listen: server.address,
+            floating: server.host.settings::<Floating>()?.address,
+            settings: server.host.settings()?,
+            allow: server.host.settings::<Listener>()?.allow,
+        })
+    }
+
+    /// The address that clients should use. It is unspecified if any address of the node will do.
+    pub fn public_address(&self) -> IpAddr {
+        let floating = self.floating.filter(|_| !self.listen.ip().is_loopback());
+        floating.map_or(self.listen.ip(), IpAddr::V4)
+    }
+
+    fn interfaces(&self) -> String {
+        if self.listen.ip().is_unspecified() {
+            return String::new();
+        }
+        // With a prefix length, Samba also accepts the address of a point-to-point interface. The length has no other effect.
+        let addresses = BTreeSet::from([self.listen.ip(), self.public_address()]);
+        let addresses = String::from_iter(addresses.iter().map(|address| format!(" {address}/8")));
+        format!("interfaces ={addresses}\nbind interfaces only = yes")
+    }
+
+    fn hosts(&self) -> String {
+        let mut allowed = Vec::from_iter(self.allow.iter().map(String::as_str));
+        // Samba cannot listen on all IPv4 addresses without all IPv6 addresses, so it must refuse those clients.
+        if self.listen.ip() == Ipv4Addr::UNSPECIFIED {
+            allowed.extend(self.allow.is_empty().then_some("0.0.0.0/0"));
+            allowed.retain(|network| !network.contains(':'));
+        } else if allowed.is_empty() {
+            return String::new();
+        }
+        format!("hosts allow = {}\nhosts deny = ALL", allowed.join(" "))
+    }
+
+    pub fn render(&self, shares: &[Share]) -> String {
+        let (name, port, interfaces) = (&self.settings.name, self.listen.port(), self.interfaces());
+        let encryption = if self.settings.require_encryption {
+            "required"
+        } else {
+            "default"
+        };
+        let hosts = self.hosts();
+        let global = format!(
+            "[global]
+netbios name = {name}
+smb ports = {port}
+server smb encrypt = {encryption}
+{interfaces}
+{hosts}
+"
+        );
+        let sections = shares.iter().map(section);
+        [global, include_str!("smb.conf").to_owned()]
+            .into_iter()
+            .chain(sections)
+            .collect()
+    }
+}
+
+fn section(share: &Share) -> String {
+    let Share {
+        name,
+        id,
+        read_only,
+        time_machine,
+        ..
+    } = share;
+    format!(
+        "
+[{name}]
+path = {}
+root preexec = {ROOT}/program smb connect %d %u %I {id}
+vfs objects = fileid shadow_copy2 fruit streams_xattr acl_xattr
+read only = {read_only}
+fruit:time machine = {time_machine}
+fruit:time machine max size = {}
+",
+        mount_point("%u", "%I", *id),
+        share.max_bytes.unwrap_or(0),
+    )
+}
