@@ -5,7 +5,7 @@
 //! shares with it.
 
 use crate::acl::Acl;
-use crate::state::ExtentsUsed;
+use crate::state::DirectoryRenamed;
 use crate::{ErrorKind, Files, Kind, Node, Result, Share, Stat, Xattrs};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
@@ -162,11 +162,11 @@ impl Files {
         for (name, stored) in [(ACCESS_ACL, HIDDEN_ACCESS_ACL), (DEFAULT_ACL, HIDDEN_DEFAULT_ACL)] {
             encoded.extend(all.remove(name).map(|value| (stored, value)));
         }
-        // Extents and hidden attributes were added in the same release.
+        // Hidden attributes were added in the same release as this event.
         let outdated = self
             .host
             .cluster()
-            .members_lacking(&feature(self.host.name(), ExtentsUsed::KIND))
+            .members_lacking(&feature(self.host.name(), DirectoryRenamed::KIND))
             .pop();
         if !all.is_empty() {
             let bytes = serde_ipld_dagcbor::to_vec(&all)

@@ -156,10 +156,9 @@ impl Server {
         let response = match method.as_str() {
             "PUT" | "PATCH" => {
                 let is_waiting = parts.headers.contains_key(header::EXPECT);
-                let (mtime, uri) = (times::of_upload(&parts.headers)?, parts.uri.clone());
+                let mtime = times::of_upload(&parts.headers)?.map(|mtime| session.0.mtime.set(mtime));
                 let mut response = handler.handle(Request::from_parts(parts, &mut body)).await;
-                if let Some(mtime) = mtime.filter(|_| response.status().is_success()) {
-                    set_mtime(&session, &uri, mtime).await?;
+                if mtime.is_some() && response.status().is_success() {
                     response
                         .headers_mut()
                         .insert(times::HEADER, HeaderValue::from_static("accepted"));

@@ -25,6 +25,8 @@ pub struct Context {
     /// The status and cause of the first error that the library cannot report.
     pub failure: OnceLock<(StatusCode, String)>,
     pub destination: Overwrite,
+    /// The modification time of an upload, if the client sets it.
+    pub mtime: OnceLock<i64>,
     /// The ETag that the request's conditions were evaluated against.
     seen: OnceLock<Option<String>>,
     bucket: String,
@@ -40,6 +42,7 @@ impl Context {
             caller,
             failure: OnceLock::new(),
             destination: Overwrite::default(),
+            mtime: OnceLock::new(),
             seen: OnceLock::new(),
             is_conditional: ["if-match", "if-none-match", "if-unmodified-since", "if"]
                 .iter()
@@ -159,7 +162,7 @@ impl Session {
     async fn open_for_writing(&self, path: &DavPath, options: OpenOptions) -> Result<File> {
         let (share, names) = self.split(path)?;
         let names = borrowed(&names);
-        let upload = share
+        let mut upload = share
             .upload(&names, !options.truncate, self.0.is_conditional)
             .await?;
         if self.0.is_conditional
@@ -169,6 +172,9 @@ impl Session {
         }
         if let Some(size) = options.size.filter(|_| options.truncate) {
             share.check_quota(&names, size)?;
+        }
+        if let Some(mtime) = self.0.mtime.get() {
+            upload.set_mtime(*mtime);
         }
         let mut file = File::upload(self.clone(), upload, &options);
         // Locking an unused path creates an empty file, which the library does not flush.
