@@ -72,6 +72,9 @@ def proxy(node):
 
         def do_POST(self):
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            if len(body) > server.max_body:
+                self.send_error(413)
+                return
             name = request_name(body) if body else None
             server.names.append(name)
             server.before.pop(name, lambda: None)()
@@ -94,7 +97,7 @@ def proxy(node):
             pass
 
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        server.names, server.lose, server.before = [], [], {}
+        server.names, server.lose, server.before, server.max_body = [], [], {}, 1 << 30
         server.connection = remote(node, url=f"http://127.0.0.1:{server.server_port}")
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:

@@ -4,6 +4,7 @@ import base64
 import errno
 import fcntl
 import hashlib
+import json
 import os
 import subprocess
 
@@ -110,13 +111,15 @@ def test_an_edit_leaves_no_description_of_the_old_content(cluster):
 @pytest.mark.parametrize("method", ["MOVE", "COPY"])
 def test_webdav_deletes_a_destination_only_if_the_request_succeeds(cluster, method):
     node = export(cluster)
-    dav, target = Dav(node), "d" * 200
-    too_long = "s/" + "/".join(["n" * 230] * 4)
-    put(node, {too_long: b""})
+    key, target = node.json("key", "create", "writer", "--bucket", "box"), "d"
+    dav = Dav(node, key["access_key"], key["secret_key"])
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::box/{target}/denied"}
+    node.s3().put_bucket_policy(Bucket="box", Policy=json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+    put(node, {"s/denied": b""})
     old = put(node, {f"{target}/{name}": b"old" for name in ["both", "only/deep", "file", "folder/inner"]})
     assert dav.move("/box/s/", f"/box/{target}/", method) not in (201, 204)
     verify(node, old)
-    node.s3().delete_object(Bucket="box", Key=too_long)
+    node.s3().delete_object(Bucket="box", Key="s/denied")
     names = ["both", "file/inner", "folder"]
     put(node, {f"s/{name}": b"new" for name in names})
     assert dav.move("/box/s/", f"/box/{target}/", method) == 204

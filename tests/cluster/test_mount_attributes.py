@@ -111,6 +111,7 @@ def test_opening_a_listed_file_sees_the_changes_of_other_clients(node):  # noqa:
         (other / "09").rename(other / "moved")
         (other / "10").rename(other / "11")
         assert [(box / name).read_bytes() for name in ["07", "08"]] == [b"longer", b"new"]
+        assert (box / "moved").stat().st_size == 3
         assert errno_of(os.truncate, box / "09", 0) == errno_of((box / "10").read_bytes) == errno.ENOENT
     verify(node, {"moved": b"old"})
 
@@ -138,3 +139,11 @@ def test_direct_io_reads_the_writes_of_another_mount_at_once(node):  # noqa: F81
             os.pwrite(writer.fileno(), data, 0)
             assert os.pread(reader.fileno(), 100, 0) == data
     assert keys(node) == ["f"]
+
+
+def test_large_writes_are_split_for_a_proxy_that_refuses_them(node):  # noqa: F811
+    data = os.urandom(3 * MIB)
+    with proxy(node) as api, mounted(node, connection=api.connection) as box:
+        api.max_body = MIB
+        (box / "f").write_bytes(data)
+    verify(node, {"f": data})

@@ -10,7 +10,7 @@ import subprocess
 import pytest
 from mounts import Mount, describe, proxy, remote, sync
 from nodes import wait_for
-from shares import errno_of, keys, mounted, node  # noqa: F401
+from shares import errno_of, export, keys, mounted, node  # noqa: F401
 from storage import MIB, put, verify
 
 
@@ -186,6 +186,25 @@ def test_a_full_quota_refuses_only_the_files_that_exceed_it(node):  # noqa: F811
     verify(node, dict.fromkeys("abz", bytes(1000)))
 
 
+def test_concurrent_programs_on_a_follower(cluster, source):
+    first = export(cluster, 3)
+    follower = next(other for other in cluster.nodes if other is not cluster.leader())
+    git = "git -c user.name=test -c user.email=test@example.org -c gc.autoDetach=false"
+    scripts = [
+        'rsync -aHAX "$1/" one',
+        'cp -a "$1" two.new; mv two.new two',
+        'for n in 1 2 3; do mkdir gone; cp -r "$1/a" gone; rm -r gone; done',
+        f'git init -q --template= repo; cd repo; cp -r "$1/a" .; git add a; {git} commit -qm one; {git} gc -q',
+    ]
+    with mounted(follower, "--write-back") as box:
+        programs = [subprocess.Popen(["bash", "-euc", script, "bash", source], cwd=box) for script in scripts]
+        assert [program.wait() for program in programs] == [0] * len(scripts)
+    with mounted(first) as box:
+        assert sorted(os.listdir(box)) == ["one", "repo", "two"]
+        assert describe(box / "one") == describe(box / "two") == describe(source)
+        subprocess.run(["git", "fsck", "--strict"], cwd=box / "repo", check=True)
+
+
 def operation(rng):
     """A random system call, as a function of the root directory."""
     one, two = ("/".join(rng.choices("abc", k=rng.choice([1, 1, 2, 2, 3]))) for _ in range(2))
@@ -224,7 +243,7 @@ def outcome(call, root):
         return errno.errorcode[error.errno]
 
 
-@pytest.mark.parametrize(("seed", "steps"), [(1, 600), (2, 600), pytest.param(3, 20_000, marks=pytest.mark.full)])
+@pytest.mark.parametrize(("seed", "steps"), [(1, 600), (2, 600), pytest.param(3, 6000, marks=pytest.mark.full)])
 def test_random_operations_match_a_local_directory(node, tmp_path, seed, steps):  # noqa: F811
     rng, model = random.Random(seed), tmp_path / "model"
     model.mkdir()

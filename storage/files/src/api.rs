@@ -17,6 +17,8 @@ use stead_view::ListQuery;
 
 /// About as many entries as the kernel takes at once.
 const LIST_PAGE: usize = 128;
+/// Fits the largest write.
+const MAX_REQUEST_BYTES: usize = 2 * crate::MAX_IO_BYTES;
 
 #[derive(Serialize, JsonSchema)]
 struct FileProtocols {
@@ -83,7 +85,7 @@ async fn call(
     if let Err(denied @ ObjectError::Denied { .. }) = files.objects.list(&caller.identity, &bucket, &root) {
         return Err(denied.into());
     }
-    let request = Message::decode(&body::whole(&headers, body).await?)
+    let request = Message::decode(&body::limited(&headers, body, MAX_REQUEST_BYTES).await?)
         .map_err(|error| ApiError::invalid(error.message))?;
     let caller = Caller::new(
         caller.identity,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The most bytes in a write, which must fit the API's limit on request bodies.
+/// The most bytes in a write that every release accepts, also behind a proxy that limits request bodies to 1 MiB.
 pub const MAX_WRITE_BYTES: u32 = 512 << 10;
 /// The most entries in a request that names several.
 pub const MAX_BATCH_ENTRIES: usize = 512;

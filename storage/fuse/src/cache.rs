@@ -110,13 +110,12 @@ impl Directory {
     }
 }
 
-/// The name under which the kernel last received a file.
+/// A name under which the kernel has received a file.
 #[derive(Clone)]
 pub struct Origin {
     pub directory: Node,
     pub name: String,
-    /// Set while the kernel may use the name without a lookup, to the version that it received.
-    pub listed: Option<Version>,
+    pub version: Version,
     pub at: Instant,
 }
 
@@ -125,7 +124,10 @@ pub struct Cache {
     pub stats: Expiring<Stat>,
     pub xattrs: Expiring<Xattrs>,
     pub permits: Expiring<(bool, bool)>,
+    /// The last name of each file, from which bulk reads continue.
     pub origins: HashMap<Node, Origin>,
+    /// The names from listings that the kernel may use without a lookup.
+    pub unconfirmed: HashMap<Node, Vec<Origin>>,
     directories: HashMap<Node, Directory>,
     contents: HashMap<Node, (Version, Bytes, Instant)>,
     content_bytes: usize,
@@ -211,17 +213,33 @@ impl Cache {
         unread.map(|(name, _)| name.clone()).collect()
     }
 
+    /// Records that the kernel no longer uses a listed name without a lookup.
+    pub fn confirm(&mut self, node: Node, directory: Node, name: &str) {
+        if let Some(names) = self.unconfirmed.get_mut(&node) {
+            names.retain(|origin| (origin.directory, origin.name.as_str()) != (directory, name));
+        }
+    }
+
+    /// Records that this mount has changed a file's content.
+    pub fn forget_content(&mut self, node: Node, now: Instant) {
+        self.stats.invalidate(node, now);
+        self.contents.remove(&node);
+    }
+
     pub fn content(&self, node: Node, version: Version) -> Option<Bytes> {
         let (cached, content, _) = self.contents.get(&node)?;
         (*cached == version).then(|| content.clone())
     }
 
-    pub fn learn_content(&mut self, stat: &Stat, content: Bytes, now: Instant) {
+    pub fn learn_content(&mut self, stat: &Stat, content: Bytes, as_of: Instant) {
+        if !self.stats.accepts(stat.node, as_of) {
+            return;
+        }
         if self.content_bytes > MAX_CONTENT_BYTES {
             (self.contents, self.content_bytes) = (HashMap::new(), 0);
         }
         self.content_bytes += content.len() + FILE_BYTES;
-        self.contents.insert(stat.node, (stat.into(), content, now));
+        self.contents.insert(stat.node, (stat.into(), content, as_of));
     }
 
     pub fn expire(&mut self, now: Instant) {
@@ -233,12 +251,16 @@ impl Cache {
             .values()
             .map(|directory| directory.names.len())
             .sum();
-        // The kernel counts its TTL from the reply, a little later than this cache.
         let keep = if names.max(self.origins.len()) > MAX_NAMES {
-            2 * TTL
+            TTL
         } else {
             RETENTION
         };
+        // The kernel counts its TTL from the reply, a little later than this cache.
+        self.unconfirmed.retain(|_, names| {
+            names.retain(|origin| now < origin.at + 2 * TTL);
+            !names.is_empty()
+        });
         self.origins.retain(|_, origin| now < origin.at + keep);
         self.directories.retain(|_, directory| {
             directory.partial.take_if(|began| *began + RETENTION <= now);

@@ -222,7 +222,7 @@ impl Mount {
             // The kernel's size misses the appends of other mounts. The request still names an offset, so it is safe to repeat.
             None => self.current_size(node).await?,
         };
-        self.modify(node, Request::Write(node, offset, data)).await
+        self.send_write(node, offset, data).await
     }
 
     async fn current_size(&self, node: Node) -> Result<u64> {

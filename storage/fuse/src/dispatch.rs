@@ -1,9 +1,11 @@
 //! The kernel's requests. Each runs in its own task.
 
-use crate::attributes::Process;
+mod convert;
+
 use crate::locks::Lock;
 use crate::mount::{Mount, Result, TTL};
 use bytes::Bytes;
+use convert::{lock, new_file, process, send_xattr, text, time};
 use fuser::{
     BsdFileFlags, Errno, FileHandle, Filesystem, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
     LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectoryPlus, ReplyEmpty,
@@ -14,9 +16,9 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use stead_files::wire::{MAX_WRITE_BYTES, Request};
-use stead_files::{Change, Kind, LockRange, MAX_NAME_BYTES, NewFile, Stat, Time, Usage, encode_name};
+use std::time::{Duration, SystemTime};
+use stead_files::wire::Request;
+use stead_files::{Change, Kind, MAX_IO_BYTES, MAX_NAME_BYTES, NewFile, Usage};
 
 const MAX_TARGET_BYTES: u32 = 4095;
 
@@ -34,85 +36,6 @@ macro_rules! respond {
             }
         });
     }};
-}
-
-/// The key segment of a name.
-fn text(name: &OsStr) -> Result<String> {
-    match name.len() <= MAX_NAME_BYTES {
-        true => encode_name(name.as_bytes()).map_err(|_| Errno::EILSEQ),
-        false => Err(Errno::ENAMETOOLONG),
-    }
-}
-
-fn process(call: &Call) -> Process {
-    Process {
-        uid: call.uid(),
-        gid: call.gid(),
-        pid: call.pid(),
-    }
-}
-
-fn lock(owner: LockOwner, pid: u32, start: u64, end: u64, kind: i32) -> Lock {
-    let exclusive = kind == libc::F_WRLCK;
-    Lock {
-        owner: owner.0,
-        pid,
-        range: LockRange {
-            start,
-            end,
-            exclusive,
-        },
-    }
-}
-
-fn time(time: TimeOrNow) -> Time {
-    let nanos = |span: Duration| i64::try_from(span.as_nanos()).unwrap_or(i64::MAX);
-    match time {
-        TimeOrNow::Now => Time::Now,
-        TimeOrNow::SpecificTime(time) => Time::At(
-            time.duration_since(UNIX_EPOCH)
-                .map_or_else(|before| -nanos(before.duration()), nanos),
-        ),
-    }
-}
-
-fn new_file(call: &Call, kind: Kind, mode: u32) -> NewFile {
-    let attributes = Change {
-        mode: Some(mode),
-        uid: Some(call.uid()),
-        gid: Some(call.gid()),
-        ..Change::default()
-    };
-    NewFile {
-        kind,
-        attributes,
-        ..NewFile::default()
-    }
-}
-
-fn send_xattr(reply: ReplyXattr, size: u32, bytes: &[u8]) {
-    match size as usize {
-        0 => reply.size(bytes.len() as u32),
-        size if size < bytes.len() => reply.error(Errno::ERANGE),
-        _ => reply.data(bytes),
-    }
-}
-
-impl Mount {
-    fn send_entry(&self, reply: ReplyEntry, stat: Stat) {
-        self.remember(stat.node);
-        let ttl = self.attribute_ttl(stat.node);
-        let is_name_kept = self.is_write_back || stat.kind == Kind::Directory;
-        let name_ttl = if is_name_kept { ttl } else { Duration::ZERO };
-        reply.entry_with_ttls(&ttl, &name_ttl, &self.attributes(stat), Generation(0));
-    }
-
-    fn open_flags(&self) -> FopenFlags {
-        match self.is_direct {
-            true => FopenFlags::FOPEN_DIRECT_IO,
-            false => FopenFlags::empty(),
-        }
-    }
 }
 
 impl Dispatcher {
@@ -144,7 +67,7 @@ impl Filesystem for Dispatcher {
             .add_capabilities(wanted)
             .map_err(|missing| std::io::Error::other(format!("the kernel lacks {missing:?}")))?;
         config
-            .set_max_write(MAX_WRITE_BYTES)
+            .set_max_write(MAX_IO_BYTES as u32)
             .map_err(|_| std::io::Error::other("the write size is not supported"))?;
         Ok(())
     }

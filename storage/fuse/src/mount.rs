@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -64,11 +65,15 @@ pub struct Mount {
     pub has_extensions: bool,
     pub is_write_back: bool,
     pub is_direct: bool,
+    /// Set once a write above the size that every node accepts has failed.
+    pub splits_writes: AtomicBool,
     pub runtime: Handle,
     pub clock: Clock,
     pub session: u64,
     pub notifier: OnceLock<Notifier>,
     pub open: Mutex<HashMap<INodeNo, OpenFile>>,
+    /// Shared by the releases in progress, which the mount finishes before it exits.
+    pub releasing: tokio::sync::RwLock<()>,
     pub locks: Locks,
     pub cache: Mutex<Cache>,
     pub listings: Listings,
@@ -99,6 +104,7 @@ impl Mount {
         Ok(Arc::new(Self {
             has_extensions,
             is_write_back: buffer.is_enabled,
+            splits_writes: AtomicBool::new(!has_extensions),
             is_direct: options.direct_io,
             buffer: Mutex::new(buffer),
             writer: WriteBack::default(),
@@ -117,6 +123,7 @@ impl Mount {
             session: u64::from_le_bytes(Rng::system().bytes()),
             notifier: OnceLock::new(),
             open: Mutex::default(),
+            releasing: Default::default(),
             locks: Locks::default(),
         }))
     }

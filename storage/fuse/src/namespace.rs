@@ -7,8 +7,11 @@ use crate::attributes::{DEFAULT_ACL, SETGID};
 use crate::cache::{Origin, Version};
 use crate::mount::{Mount, Result, TTL};
 use fuser::{Errno, INodeNo};
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
 use stead_files::wire::{Description, Extension, Request};
-use stead_files::{Kind, NewFile, Node, Stat, Xattrs};
+use stead_files::{Kind, NewFile, Node, Stat, Xattrs, decode_name};
+use stead_runtime::blocking_behind;
 
 /// Exists in the root directory without being listed.
 const SNAPSHOTS: &str = ".snapshots";
@@ -60,14 +63,32 @@ impl Mount {
 
     /// Records the name under which the kernel receives a file. With `is_listed`, it will use the name without a lookup.
     pub fn note_origin(&self, directory: Node, name: &str, stat: &Stat, is_listed: bool) {
-        if stat.kind == Kind::File {
-            let origin = Origin {
-                directory,
-                name: name.to_owned(),
-                listed: is_listed.then(|| stat.into()),
-                at: self.clock.instant(),
-            };
-            self.cache.lock().origins.insert(stat.node, origin);
+        if stat.kind != Kind::File {
+            return;
+        }
+        let origin = Origin {
+            directory,
+            name: name.to_owned(),
+            version: stat.into(),
+            at: self.clock.instant(),
+        };
+        let mut cache = self.cache.lock();
+        cache.confirm(stat.node, directory, name);
+        if is_listed {
+            cache
+                .unconfirmed
+                .entry(stat.node)
+                .or_default()
+                .push(origin.clone());
+        }
+        cache.origins.insert(stat.node, origin);
+    }
+
+    /// Makes the kernel look a name up again. That locks the directory, which a waiting request may hold.
+    pub fn forget_name(&self, parent: INodeNo, name: &str) {
+        if let Some(notifier) = self.notifier.get().cloned() {
+            let name = OsString::from_vec(decode_name(name));
+            blocking_behind(move || drop(notifier.inval_entry(parent, &name)));
         }
     }
 
@@ -79,30 +100,36 @@ impl Mount {
         }
     }
 
-    /// Confirms a name that the kernel knows only from a listing. `ESTALE` makes it look the path up and try again.
+    /// Confirms the names that the kernel knows only from listings. `ESTALE` makes it look the path up and try again.
     pub async fn revalidate(&self, number: INodeNo) -> Result<()> {
         let (node, now) = (self.node(number), self.clock.instant());
-        let origin = self.cache.lock().origins.get(&node).cloned();
-        let Some(origin) = origin.filter(|origin| origin.listed.is_some() && now < origin.at + 2 * TTL)
-        else {
-            return Ok(());
-        };
-        match self.describe_name(origin.directory, &origin.name).await {
-            Ok(stat) if stat.node == node => {
-                if origin.listed != Some(Version::from(&stat))
-                    && let Some(notifier) = self.notifier.get()
-                {
-                    // A negative offset drops only the attributes, which cannot block.
-                    let _ = notifier.inval_inode(number, -1, 0);
+        let names = self
+            .cache
+            .lock()
+            .unconfirmed
+            .get(&node)
+            .cloned()
+            .unwrap_or_default();
+        let mut result = Ok(());
+        for origin in names.into_iter().filter(|origin| now < origin.at + 2 * TTL) {
+            match self.describe_name(origin.directory, &origin.name).await {
+                Ok(stat) if stat.node == node && origin.version == Version::from(&stat) => {}
+                // A negative offset drops only the attributes, which cannot block.
+                Ok(stat) if stat.node == node => {
+                    let _ = self
+                        .notifier
+                        .get()
+                        .map(|notifier| notifier.inval_inode(number, -1, 0));
                 }
-                Ok(())
-            }
-            Err(Errno::EIO) => Err(Errno::EIO),
-            _ => {
-                self.cache.lock().origins.remove(&node);
-                Err(Errno::ESTALE)
+                Err(Errno::EIO) => return Err(Errno::EIO),
+                _ => {
+                    self.cache.lock().confirm(node, origin.directory, &origin.name);
+                    self.forget_name(self.number(origin.directory), &origin.name);
+                    result = Err(Errno::ESTALE);
+                }
             }
         }
+        result
     }
 
     /// Whether a directory can get buffered entries. Only the node applies a default ACL.

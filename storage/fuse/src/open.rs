@@ -2,12 +2,14 @@
 
 use crate::content::Reader;
 use crate::mount::{Mount, Result, TTL};
+use bytes::Bytes;
 use fuser::{Errno, FileHandle, INodeNo};
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
-use stead_files::wire::{Extension, Request};
-use stead_files::{Change, Node, Stat, Time};
+use stead_files::wire::{Extension, MAX_WRITE_BYTES, Request};
+use stead_files::{Change, ErrorKind, Node, Stat, Time};
 use stead_runtime::{Rng, blocking};
 
 #[derive(Default)]
@@ -168,6 +170,7 @@ impl Mount {
 
     /// Commits what memory maps wrote after the last close, and removes a temporary name.
     pub async fn release(&self, node: Node) -> Result<()> {
+        let _releasing = self.releasing.read().await;
         let flushed = self.flush(node).await;
         let hidden = match self.open.lock().entry(self.number(node)) {
             Entry::Occupied(file) if file.get().handles.is_empty() => file.remove().hidden,
@@ -220,19 +223,32 @@ impl Mount {
 
     /// Drops the data that was read ahead, and the cached attributes.
     fn forget_content(&self, node: Node) {
-        self.cache.lock().stats.invalidate(node, self.clock.instant());
+        self.cache.lock().forget_content(node, self.clock.instant());
         self.open
             .lock()
             .entry(self.number(node))
             .and_modify(|file| file.reader = Reader::default());
     }
 
-    /// Sends a write.
-    pub async fn modify(&self, node: Node, request: Request) -> Result<()> {
+    /// Sends a write. A whole leaf is cheapest in one request, but older nodes and some proxies refuse that size.
+    pub async fn send_write(&self, node: Node, offset: u64, data: Bytes) -> Result<()> {
         self.check_locks(node)?;
         self.send_change(node, true).await?;
-        let written = self.call(request).await;
-        self.modified(node, written)
+        let part_bytes = MAX_WRITE_BYTES as usize;
+        if data.len() > part_bytes && !self.splits_writes.load(Relaxed) {
+            match self.try_call(&Request::Write(node, offset, data.clone())).await {
+                Err(error) if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Io) => {
+                    self.splits_writes.store(true, Relaxed);
+                }
+                written => return self.modified(node, written.map_err(|error| self.report(error))),
+            }
+        }
+        for start in (0..data.len()).step_by(part_bytes) {
+            let part = data.slice(start..data.len().min(start + part_bytes));
+            let written = self.call(Request::Write(node, offset + start as u64, part)).await;
+            self.modified(node, written)?;
+        }
+        Ok(())
     }
 
     pub async fn punch(&self, node: Node, offset: u64, len: u64) -> Result<()> {
@@ -385,6 +401,7 @@ impl Mount {
                 let _ = self.remove_hidden(directory, name).await;
             }
         }
+        drop(self.releasing.write().await);
         succeeded
     }
 

@@ -10,18 +10,16 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use stead_cli::output;
 use stead_files::wire::{Description, Extension, MAX_BATCH_ENTRIES};
-use stead_files::{Error, ErrorKind, Kind, MAX_NAME_BYTES, Node, decode_name};
-use stead_runtime::{Rng, blocking_behind};
+use stead_files::{Change, Error, ErrorKind, Kind, MAX_NAME_BYTES, Node};
+use stead_runtime::Rng;
 use tokio::sync::Notify;
 
 const POLL: Duration = Duration::from_millis(100);
-/// Stays below the API's limit on request bodies.
+/// Stays below 1 MiB, the default limit of proxies on request bodies.
 const MAX_REQUEST_BYTES: usize = 1000 << 10;
 const PARALLEL_REQUESTS: usize = 3;
 const CONFLICT_MARK: &str = ".conflict-";
@@ -225,11 +223,7 @@ impl Mount {
         self.cache
             .lock()
             .learn_name(self.node(parent), &name, None, self.clock.instant());
-        if let Some(notifier) = self.notifier.get().cloned() {
-            // The kernel locks the directory, which a request that waits for this flush may hold.
-            let name = OsString::from_vec(decode_name(&name));
-            blocking_behind(move || drop(notifier.inval_entry(parent, &name)));
-        }
+        self.forget_name(parent, &name);
     }
 
     fn record_refusal(&self, error: &Error, outcome: &str, count: usize) -> Errno {
@@ -240,7 +234,7 @@ impl Mount {
         errno
     }
 
-    async fn set_all(&self, changes: &[(INodeNo, stead_files::Change)]) -> Result<()> {
+    async fn set_all(&self, changes: &[(INodeNo, Change)]) -> Result<()> {
         let nodes = changes
             .iter()
             .map(|(number, change)| (self.node(*number), change.clone()));

@@ -4,9 +4,10 @@ use super::{check_batch_size, describe};
 use crate::edit::{Edit, writable};
 use crate::names::check_name;
 use crate::namespace::claim;
-use crate::tree::Tree;
+use crate::tree::{Entry, Tree};
 use crate::wire::Description;
 use crate::{Change, Error, ErrorKind, Kind, NewFile, Node, Result, Share};
+use bytes::Bytes;
 use futures::{StreamExt, stream};
 use std::collections::HashSet;
 use stead_objects::{Content, Editor, Version};
@@ -17,17 +18,36 @@ const SETGID: u32 = 0o2000;
 
 type NewEntry = (Node, String, NewFile);
 
+/// The directory that was resolved last in one tree. Consecutive entries usually share it.
+#[derive(Default)]
+struct LastDirectory(Option<(Node, Entry)>);
+
+impl LastDirectory {
+    fn get(&mut self, tree: &Tree<'_>, node: Node) -> Result<&Entry> {
+        let found = match self.0.take().filter(|(last, _)| *last == node) {
+            Some(found) => found,
+            None => (node, writable(node).and_then(|()| tree.directory(node))?),
+        };
+        Ok(&self.0.insert(found).1)
+    }
+}
+
 /// Plans and commits the changes with indexes below `count`. It fails as a whole only if the cluster is unavailable.
 async fn commit_each(
     share: &Share,
     count: usize,
-    plan: impl Fn(&mut Edit<'_>, usize) -> Result<()>,
+    plan: impl Fn(&mut Edit<'_>, &mut LastDirectory, usize) -> Result<()>,
 ) -> Result<Vec<Result<()>>> {
     let (mut results, mut ranges) = (Vec::new(), Vec::new());
     ranges.push(0..count);
     while let Some(range) = ranges.pop() {
-        let plan_range =
-            |edit: &mut Edit<'_>| Ok(range.clone().map(|index| plan(edit, index)).collect::<Vec<_>>());
+        let plan_range = |edit: &mut Edit<'_>| {
+            let mut last = LastDirectory::default();
+            Ok(range
+                .clone()
+                .map(|index| plan(edit, &mut last, index))
+                .collect::<Vec<_>>())
+        };
         match share.edit(plan_range).await {
             Ok(planned) => results.extend(planned),
             Err(error) if error.kind == ErrorKind::Unavailable => return Err(error),
@@ -57,19 +77,24 @@ pub async fn create_all(share: &Share, entries: &[NewEntry]) -> Result<Vec<Resul
     {
         return Err(ErrorKind::Invalid.with("a batch contains a name twice"));
     }
-    let tree = share.tree(0).await?;
-    let stores: Vec<_> = entries.iter().map(|entry| store(&tree, entry)).collect();
-    let contents: Vec<_> = stream::iter(stores).buffered(PARALLEL_WRITES).collect().await;
+    let (tree, mut last) = (share.tree(0).await?, LastDirectory::default());
+    let stores: Vec<_> = entries
+        .iter()
+        .map(|entry| store(share, check(&tree, &mut last, entry)))
+        .collect();
     drop(tree);
-    let results = commit_each(share, entries.len(), |edit, index| {
+    let contents: Vec<_> = stream::iter(stores).buffered(PARALLEL_WRITES).collect().await;
+    let results = commit_each(share, entries.len(), |edit, last, index| {
         let (content, _) = contents[index].as_ref().map_err(Error::clone)?;
-        create(edit, &entries[index], content)
+        let (directory, name, new) = &entries[index];
+        let directory = last.get(edit.tree, *directory)?;
+        create(edit, directory, name, new, content)
     })
     .await?;
-    let tree = share.local_tree(0)?;
+    let (tree, mut last) = (share.local_tree(0)?, LastDirectory::default());
     let outcome = |((directory, name, new), result): (&NewEntry, Result<()>)| {
         let described = result.and_then(|()| {
-            let entry = tree.child(&tree.directory(*directory)?, name)?;
+            let entry = tree.child(last.get(&tree, *directory)?, name)?;
             let entry = entry.filter(|entry| entry.is_directory() || entry.posix.token == new.token);
             let entry = entry.ok_or_else(|| ErrorKind::Stale.with("another client changed it at once"))?;
             Ok(describe::entry(&tree, &entry, tree.stat(&entry)?))
@@ -79,9 +104,8 @@ pub async fn create_all(share: &Share, entries: &[NewEntry]) -> Result<Vec<Resul
     Ok(entries.iter().zip(results).map(outcome).collect())
 }
 
-/// Stores the content of an authorized entry. The editor protects its blocks until the commit.
-async fn store(tree: &Tree<'_>, (directory, name, new): &NewEntry) -> Result<(Content, Editor)> {
-    writable(*directory)?;
+/// Validates and authorizes an entry before any of its blocks is stored. Returns its content.
+fn check(tree: &Tree<'_>, last: &mut LastDirectory, (directory, name, new): &NewEntry) -> Result<Bytes> {
     check_name(name)?;
     match new.kind {
         Kind::File => {}
@@ -91,18 +115,28 @@ async fn store(tree: &Tree<'_>, (directory, name, new): &NewEntry) -> Result<(Co
         _ => {}
     }
     let suffix = if new.kind == Kind::Directory { "/" } else { "" };
-    tree.authorize_write(&format!("{}{name}{suffix}", tree.directory(*directory)?.key))?;
-    let share = tree.share;
-    let mut editor = share.files.objects.editor(&share.bucket, None).await?;
-    editor.write(0, &new.target).await?;
+    tree.authorize_write(&format!("{}{name}{suffix}", last.get(tree, *directory)?.key))?;
+    Ok(new.target.clone())
+}
+
+/// The editor protects the blocks until the commit.
+async fn store(share: &Share, bytes: Result<Bytes>) -> Result<(Content, Editor)> {
+    let (bytes, mut editor) = (bytes?, share.files.objects.editor(&share.bucket, None).await?);
+    editor.write(0, &bytes).await?;
     Ok((editor.finish().await?, editor))
 }
 
-fn create(edit: &mut Edit<'_>, (directory, name, new): &NewEntry, content: &Content) -> Result<()> {
-    let (directory, is_directory) = (edit.tree.directory(*directory)?, new.kind == Kind::Directory);
-    let key = match claim(edit, &directory, name, is_directory) {
+fn create(
+    edit: &mut Edit<'_>,
+    directory: &Entry,
+    name: &str,
+    new: &NewFile,
+    content: &Content,
+) -> Result<()> {
+    let is_directory = new.kind == Kind::Directory;
+    let key = match claim(edit, directory, name, is_directory) {
         Err(error) if error.kind == ErrorKind::Exists => {
-            let existing = edit.tree.child(&directory, name)?.ok_or(ErrorKind::Exists)?;
+            let existing = edit.tree.child(directory, name)?.ok_or(ErrorKind::Exists)?;
             return match existing.is_directory() {
                 true if is_directory => edit.tree.authorize_stat(&existing),
                 false if new.token.is_some() && existing.posix.token == new.token => {
@@ -114,7 +148,7 @@ fn create(edit: &mut Edit<'_>, (directory, name, new): &NewEntry, content: &Cont
         key => key?,
     };
     // The mount has applied the directory's group itself, and a program may have changed it since.
-    let (mut inherited, sent) = (edit.inherit(&directory, new)?, &new.attributes);
+    let (mut inherited, sent) = (edit.inherit(directory, new)?, &new.attributes);
     inherited.attributes.gid = sent.gid.or(inherited.attributes.gid);
     if let Some((mode, sent)) = inherited.attributes.mode.as_mut().zip(sent.mode) {
         *mode = *mode & !SETGID | sent & SETGID;
@@ -124,7 +158,7 @@ fn create(edit: &mut Edit<'_>, (directory, name, new): &NewEntry, content: &Cont
 
 pub async fn set_all(share: &Share, changes: &[(Node, Change)]) -> Result<Vec<Result<()>>> {
     check_batch_size(changes.len())?;
-    let results = commit_each(share, changes.len(), |edit, index| {
+    let results = commit_each(share, changes.len(), |edit, _, index| {
         let (node, change) = &changes[index];
         writable(*node)?;
         if *node == Node::ROOT || change.size.is_some() {

@@ -74,21 +74,22 @@ pub async fn files(
         let stat = tree.stat(&found)?;
         if stat.kind == Kind::File && stat.size <= MAX_BULK_FILE_BYTES && bytes < MAX_BULK_BYTES {
             bytes += stat.size;
-            small.push((name, stat.node));
+            small.push((found, stat.node));
         }
     }
     // Each read is authorized, and returns the attributes of the version that it read.
-    let read = |(name, node): (String, Node)| async move {
-        (name, share.read(node, 0, MAX_BULK_FILE_BYTES as usize).await)
+    let read = |(found, node): (Entry, Node)| async move {
+        (found, share.read(node, 0, MAX_BULK_FILE_BYTES as usize).await)
     };
     let results: Vec<_> = stream::iter(small)
         .map(read)
         .buffered(PARALLEL_READS)
         .collect()
         .await;
-    let complete = results.into_iter().filter_map(|(name, result)| {
+    let complete = results.into_iter().filter_map(|(found, result)| {
         let (content, stat) = result.ok()?;
-        (content.len() as u64 == stat.size).then(|| (name, describe(&tree, stat), content))
+        (content.len() as u64 == stat.size)
+            .then(|| (found.name().to_owned(), entry(&tree, &found, stat), content))
     });
     Ok(complete.collect())
 }
