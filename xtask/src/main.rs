@@ -79,8 +79,8 @@ Benchmarks (complete runs update docs/benchmarks.md):
       Encrypted backup and restore against restic
   bench scale [--objects N] [--only join|gc]
       Joining, idle repair and GC memory with a million objects
-  bench files [--gib N]
-      NFS against nfs-ganesha, and FUSE against rclone mount
+  bench files [--gib N] [--files N]
+      NFS against nfs-ganesha, SMB against Samba, and FUSE against rclone mount and weed mount
   bench https [--rounds N] [--smoke]
       S3 over TLS against MinIO
   bench compute [--smoke]
