@@ -255,6 +255,19 @@ def test_a_file_with_extents_is_erasure_coded_later(cluster):
     verify(cluster.leader(), {"f": content})
 
 
+def test_extents_move_to_an_external_store(cluster, tmp_path):
+    node = export(cluster)
+    (tmp_path / "nas").mkdir()
+    node.run("store", "add", "nas", "dir", "--path", tmp_path / "nas")
+    node.run("bucket", "set", "box", "--store", "nas")
+    content = put(node, {"f": os.urandom(3 * MIB)})["f"]
+    for offset in range(0, 3 * MIB, 100_000):
+        content = patch(node, "f", content, offset)
+    node.run("store", "wait")
+    node.run("gc", "--free-now")
+    verify(node, {"f": patch(node, "f", content)})
+
+
 def gateway(node, path):
     return fetch(f"{node.ready['endpoints']['ipfs']}/{path}")
 

@@ -4,7 +4,7 @@ use crate::{Result, Root};
 use bytes::Bytes;
 use serde::Serialize;
 use std::collections::{BTreeSet, HashSet};
-use stead_block::{Block, BlockError, BlockStore, ipld};
+use stead_block::{Block, BlockError, BlockStore, extents, ipld};
 use stead_event::{Cid, cids};
 
 /// Blocks requested at a time, which bounds memory.
@@ -55,6 +55,21 @@ pub(crate) fn walk(
     roots: &[Root],
     mut load: impl FnMut(&[Cid]) -> Result<Vec<Option<Bytes>>>,
 ) -> Result<Vec<(&Root, Cid)>> {
+    // The versions of a file share most of their extent nodes. Only gaps need each root's own walk.
+    let mut shared = HashSet::new();
+    let gaps = walk_once(roots, &mut load, Some(&mut shared))?;
+    match shared.is_empty() || gaps.is_empty() {
+        true => Ok(gaps),
+        false => walk_once(roots, &mut load, None),
+    }
+}
+
+/// With `shared`, only the first root to reach an extent node descends into it.
+fn walk_once<'a>(
+    roots: &'a [Root],
+    load: &mut impl FnMut(&[Cid]) -> Result<Vec<Option<Bytes>>>,
+    mut shared: Option<&mut HashSet<Option<[u8; 32]>>>,
+) -> Result<Vec<(&'a Root, Cid)>> {
     let mut stack: Vec<_> = roots.iter().map(|root| root.cid).enumerate().rev().collect();
     let (mut expanded, mut gaps) = (HashSet::new(), Vec::new());
     while !stack.is_empty() {
@@ -71,6 +86,14 @@ pub(crate) fn walk(
             } else {
                 ipld::inline(&cid)
             };
+            let is_node = storable(&cid) && bytes.as_ref().is_some_and(|bytes| extents::is_node(&cid, bytes));
+            if is_node
+                && shared
+                    .as_mut()
+                    .is_some_and(|shared| !shared.insert(cids::digest(&cid)))
+            {
+                continue;
+            }
             match bytes.and_then(|bytes| ipld::links(&cid, &bytes).ok()) {
                 Some(links) => stack.extend(links.into_iter().rev().map(|link| (root, link))),
                 None => gaps.push((&roots[root], cid)),

@@ -4,11 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use stead_block::stripe::{Stripe, read_list};
-use stead_block::{BlockStore, Keep, ipld};
+use stead_block::{BlockStore, Keep, extents, ipld};
 use stead_cluster::{Classes, USUAL_COPIES, Wants};
 use stead_event::{Cid, cids};
 use stead_objects::keep_wanted;
 use stead_view::{ViewError, Views};
+
+/// The digests of dag-cbor nodes. The versions of a file with extents share most of them.
+type Visited = HashSet<[u8; 32]>;
 
 /// Buckets that want another number of copies than is usual.
 pub(super) struct BucketWants {
@@ -48,7 +51,7 @@ impl BucketWants {
         if reduces && let Some(reason) = names.unknown_roots().map_err(text)? {
             return Err(reason);
         }
-        let mut roots = Vec::new();
+        let (mut roots, mut done) = (Vec::new(), BTreeMap::<u8, Visited>::new());
         for item in names.known_roots(None) {
             let (bucket, cid) = item.map_err(text)?;
             let Some(keep) = bucket.and_then(|bucket| wanted.get(&bucket)) else {
@@ -57,23 +60,27 @@ impl BucketWants {
             match keep {
                 Keep::Stripes(_) if self.each_stripe(cid, &mut classes)? => {}
                 Keep::Stripes(_) => roots.push((cid, keep.copies())),
-                Keep::Copies(copies) => self.each_leaf(cid, &mut |leaf| classes.note(leaf, *copies))?,
+                Keep::Copies(copies) => {
+                    let done = done.entry(*copies).or_default();
+                    self.each_leaf(cid, done, &mut |leaf| classes.note(leaf, *copies))?;
+                }
             }
         }
         // What is in no stripe, of what is to be in one.
         for (cid, copies) in roots {
             let mut rest = Vec::new();
-            self.each_leaf(cid, &mut |leaf| {
+            self.each_leaf(cid, done.entry(copies).or_default(), &mut |leaf| {
                 rest.extend((!classes.is_piece(leaf)).then_some(*leaf))
             })?;
             rest.iter().for_each(|leaf| classes.note(leaf, copies));
         }
         // What something else reaches as well has as many copies as that wants.
         if reduces {
+            let mut done = Visited::new();
             for item in names.known_roots(None) {
                 let (bucket, cid) = item.map_err(text)?;
                 if bucket.is_none_or(|bucket| !wanted.contains_key(&bucket)) {
-                    self.each_leaf(cid, &mut |leaf| match classes.is_piece(leaf) {
+                    self.each_leaf(cid, &mut done, &mut |leaf| match classes.is_piece(leaf) {
                         true => classes.note(leaf, USUAL_COPIES),
                         false => classes.raise(leaf, USUAL_COPIES),
                     })?;
@@ -103,15 +110,16 @@ impl BucketWants {
         Ok(found)
     }
 
-    /// Calls `act` with each block of bytes that a root reaches.
-    fn each_leaf(&self, root: Cid, act: &mut dyn FnMut(&Cid)) -> Result<(), String> {
+    /// Calls `act` with each block of bytes that a root reaches, except below the nodes in `done`.
+    fn each_leaf(&self, root: Cid, done: &mut Visited, act: &mut dyn FnMut(&Cid)) -> Result<(), String> {
         let (mut nodes, mut seen) = (vec![root], HashSet::new());
         while let Some(cid) = nodes.pop() {
             if cid.codec() == cids::RAW {
                 act(&cid);
                 continue;
             }
-            if !seen.insert(cid) {
+            let digest = cids::digest(&cid).filter(|_| extents::is_tree(&cid));
+            if !seen.insert(cid) || digest.is_some_and(|digest| !done.insert(digest)) {
                 continue;
             }
             let bytes = match ipld::inline(&cid) {

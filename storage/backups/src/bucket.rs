@@ -266,6 +266,14 @@ impl<'a> BucketRestore<'a> {
                     .extend((report.failed_keys.len() < MAX_LISTED).then(|| key.to_owned()));
                 return Ok(());
             }
+            let (source, target) = (&self.backup.context, self.scope.host.context().read_only());
+            stead_files::sign_restored(
+                &mut record.metadata,
+                key,
+                (source, self.bucket),
+                (target, self.into),
+            )
+            .map_err(stead_module::Failure::from)?;
             batch.metadata_bytes += record.metadata.values().map(String::len).sum::<usize>();
             events.push((self.event(key, record, is_locking), class));
         }

@@ -35,7 +35,7 @@ pub use error::{Error, ErrorKind, Result};
 pub use locks::{LOCK_LEASE, LockRange, LockRequest};
 pub use names::{MAX_NAME_BYTES, decode_name, encode_name};
 pub use namespace::MAX_LINKS;
-pub use restore::Comparison;
+pub use restore::{Comparison, sign_restored};
 pub use share::{DirEntry, MAX_IO_BYTES, Share, Usage};
 pub use transfer::{Download, Upload};
 pub use xattrs::MAX_XATTR_VALUE_BYTES;

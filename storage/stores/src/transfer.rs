@@ -6,6 +6,7 @@ use crate::upload::{PACK_BLOCKS, Upload};
 use crate::worker::Worker;
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
+use stead_block::extents::is_tree;
 use stead_block::{Block, BlockError, BlockWriter, ipld};
 use stead_event::{Cid, cids};
 use stead_module::state::{Position, StateError};
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 const SMALL_BYTES: u64 = 64 << 10;
 
 /// The destination of a tree's data.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Target {
     Store(u64),
     /// Anywhere but in draining stores. A partial tree may lack nodes.
@@ -35,6 +36,8 @@ pub struct Transfer<'a> {
     local: Option<BlockWriter>,
     /// Blocks that were copied after the placement was read.
     copied: HashSet<(u64, Digest)>,
+    /// The extent nodes of complete trees. The versions of a file share most of them.
+    finished: HashSet<(Target, Digest)>,
     pub bytes: u64,
     /// When the rate limit allows the next block.
     due: Instant,
@@ -56,6 +59,7 @@ impl<'a> Transfer<'a> {
             uploads: BTreeMap::new(),
             local: None,
             copied: HashSet::new(),
+            finished: HashSet::new(),
             bytes: 0,
             due: Instant::now(),
             bytes_per_second: (settings.mib_per_second << 20) as f64,
@@ -72,6 +76,7 @@ impl<'a> Transfer<'a> {
                 (_, Some(digest)) if cid.codec() == cids::RAW => {
                     self.copy_block(cid, digest, target).await.map(|()| Vec::new())
                 }
+                (_, Some(digest)) if is_tree(&cid) && self.finished.contains(&(target, digest)) => continue,
                 (_, Some(_)) if visited.insert(cid) => {
                     self.links(cid, target).await.map_err(StateError::from)
                 }
@@ -90,6 +95,10 @@ impl<'a> Transfer<'a> {
                 }
                 Err(error) => return Err(error),
             }
+        }
+        if complete {
+            let nodes = visited.iter().filter(|cid| is_tree(cid)).filter_map(cids::digest);
+            self.finished.extend(nodes.map(|digest| (target, digest)));
         }
         Ok(complete)
     }

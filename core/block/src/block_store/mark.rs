@@ -40,6 +40,8 @@ struct Marker<'a> {
     marks: MarkWriter,
     /// Full keys, because a collision would lose data. The value tells whether the node links to other inner nodes.
     visited: HashMap<(Key, Need), bool>,
+    /// The most nodes that one tree has added to `visited`.
+    largest: usize,
     missing: Missing,
     unreadable: u64,
 }
@@ -127,20 +129,21 @@ impl<'a> Marker<'a> {
             holds,
             marks: MarkWriter::new(directory),
             visited: HashMap::new(),
+            largest: 0,
             missing: Missing::FetchOrFail,
             unreadable: 0,
         }
     }
 
     fn mark_tree(&mut self, root: Cid, need: Need) -> Result<(), BlockError> {
-        if self.visited.len() >= MAX_VISITED {
-            // Versions of a large image share most of their branches.
+        if self.visited.len() >= MAX_VISITED + 2 * self.largest {
+            // Versions of a large image or file share most of their branches, so the limit leaves room for a whole tree.
             self.visited.retain(|_, is_branch| *is_branch);
-            if self.visited.len() >= MAX_VISITED / 2 {
+            if self.visited.len() >= MAX_VISITED / 2 + self.largest {
                 self.visited.clear();
             }
         }
-        let mut pending = vec![root];
+        let (mut pending, before) = (vec![root], self.visited.len());
         while let Some(cid) = pending.pop() {
             // An inline block is not stored, but may link to stored blocks.
             if let Some(bytes) = ipld::inline(&cid) {
@@ -167,6 +170,7 @@ impl<'a> Marker<'a> {
             }
             pending.extend(links);
         }
+        self.largest = self.largest.max(self.visited.len() - before);
         Ok(())
     }
 

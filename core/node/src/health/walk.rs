@@ -2,9 +2,9 @@
 
 use super::locate::Locator;
 use bytes::Bytes;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use stead_block::stripe::Stripe;
-use stead_block::{Block, BlockError, BlockStore, ipld};
+use stead_block::{Block, BlockError, BlockStore, extents, ipld};
 use stead_client::wire::Availability::{self, Degraded, Intact, Skipped, Unverified};
 use stead_event::{Cid, cids};
 use stead_runtime::blocking;
@@ -21,6 +21,14 @@ enum Lookup {
     Shards(Stripe),
 }
 
+#[derive(Clone, Copy)]
+enum Tree {
+    Stripes,
+    Whole,
+    /// Skips the extent nodes that another reference with this stripe list has reached.
+    Shared(Option<u64>),
+}
+
 pub(super) struct Walker {
     pub locator: Locator,
     /// The result for each reference of the current page.
@@ -30,6 +38,11 @@ pub(super) struct Walker {
     blocks: Vec<Cid>,
     /// Missing shards that parity can rebuild. Pins and publications link to them without naming the stripe.
     recoverable: HashSet<u64>,
+    /// The first reference of the page to reach each extent node, by the node, replica count and stripe list. The
+    /// versions of a file share most of their nodes.
+    owners: HashMap<(u64, usize, Option<u64>), usize>,
+    /// The references that skipped a subtree, each with that subtree's owner.
+    skipped: BTreeSet<(usize, usize)>,
     /// The empty block, which reads never load.
     empty: Cid,
 }
@@ -42,6 +55,8 @@ impl Walker {
             lookups: Vec::new(),
             blocks: Vec::new(),
             recoverable: HashSet::new(),
+            owners: HashMap::new(),
+            skipped: BTreeSet::new(),
             empty: cids::raw(&[]),
         }
     }
@@ -49,32 +64,60 @@ impl Walker {
     /// Checks references, each with the replica count of its policy.
     pub async fn check(&mut self, page: &[(Reference, usize)]) -> Result<Vec<Availability>, BlockError> {
         self.states = vec![Intact; page.len()];
-        for (index, (reference, replicas)) in page.iter().enumerate() {
-            if reference.partial {
-                // The log does not record which blocks the import contained.
-                self.record(index, Skipped);
-                continue;
-            }
-            // Stripes go first, so that the file's walk skips the blocks that they cover.
-            let mut seen = HashSet::new();
-            if let Some(list) = reference.stripes {
-                self.walk(index, list, true, *replicas, &mut seen).await?;
-            }
-            self.walk(index, reference.root, false, *replicas, &mut seen)
-                .await?;
+        self.owners.clear();
+        for (index, entry) in page.iter().enumerate() {
+            self.check_reference(index, entry, true).await?;
         }
         self.flush().await?;
+        // An owner precedes the references that depend on it. Data loss must be attributed exactly, so it is not inherited.
+        let mut exact = None;
+        for (index, owner) in std::mem::take(&mut self.skipped) {
+            match self.states[owner] {
+                _ if exact == Some(index) => {}
+                state @ (Intact | Degraded) => self.record(index, state),
+                _ => {
+                    exact = Some(index);
+                    self.check_reference(index, &page[index], false).await?;
+                    self.flush().await?;
+                }
+            }
+        }
         Ok(std::mem::take(&mut self.states))
+    }
+
+    async fn check_reference(
+        &mut self,
+        index: usize,
+        (reference, replicas): &(Reference, usize),
+        may_skip: bool,
+    ) -> Result<(), BlockError> {
+        if reference.partial {
+            // The log does not record which blocks the import contained.
+            self.record(index, Skipped);
+            return Ok(());
+        }
+        // Stripes go first, so that the file's walk skips the blocks that they cover.
+        let mut seen = HashSet::new();
+        if let Some(list) = reference.stripes {
+            self.walk(index, list, Tree::Stripes, *replicas, &mut seen)
+                .await?;
+        }
+        let tree = match may_skip {
+            true => Tree::Shared(reference.stripes.as_ref().and_then(fingerprint)),
+            false => Tree::Whole,
+        };
+        self.walk(index, reference.root, tree, *replicas, &mut seen).await
     }
 
     async fn walk(
         &mut self,
         index: usize,
         root: Cid,
-        is_stripe_list: bool,
+        tree: Tree,
         replicas: usize,
         seen: &mut HashSet<u64>,
     ) -> Result<(), BlockError> {
+        let is_stripe_list = matches!(tree, Tree::Stripes);
         let mut stack = vec![root];
         while let Some(cid) = stack.pop() {
             if self.blocks.len() >= BATCH_BLOCKS {
@@ -88,6 +131,14 @@ impl Walker {
                 continue;
             }
             if cid.codec() != cids::RAW {
+                let key = match tree {
+                    Tree::Shared(stripes) => fingerprint(&cid).map(|id| (id, replicas, stripes)),
+                    _ => None,
+                };
+                if let Some(owner) = key.and_then(|key| self.owners.get(&key)) {
+                    self.skipped.insert((index, *owner));
+                    continue;
+                }
                 let bytes = match self.read(cid).await? {
                     Ok(bytes) => bytes,
                     Err(state) => {
@@ -103,6 +154,10 @@ impl Walker {
                         continue;
                     }
                 };
+                self.owners.extend(
+                    key.filter(|_| extents::is_node(&cid, &bytes))
+                        .map(|key| (key, index)),
+                );
                 if is_stripe_list && let Some(stripe) = Stripe::read(&cid, &bytes) {
                     seen.extend(stripe.data.iter().filter_map(|(shard, _)| fingerprint(shard)));
                     self.blocks.extend(stripe.pieces().map(|(_, shard)| shard));
