@@ -69,6 +69,10 @@ def test_a_large_folder_keeps_its_handles_history_and_snapshots(cluster, node, t
     assert node.json("view", "rebuild")["equal"]
     node.run("gc", "--free-now")
     node.run("backup", "create", tmp_path / "backup")
+    node.run("backup", "restore", tmp_path / "backup", "--only", "bucket/box", "--as", "single")
+    verify(node, new, "single")
+    with mounted(node, bucket="single") as single:
+        assert (single / "pictures/pipe").is_fifo()
     copy = empty_node(cluster)
     copy.run("backup", "restore", tmp_path / "backup")
     verify(copy.start(), new)
@@ -136,6 +140,7 @@ def test_a_file_that_is_created_during_a_rename_moves_with_its_folder(cluster, c
         ("s3:GetObject", "team/a/1/*"),
         ("s3:DeleteObject", "*/4"),
         ("s3:PutObject", "team/b/2/*"),
+        ("s3:PutObjectTagging", "team/b/*"),
         ("s3:GetObject", "*", ("Condition", {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}})),
     ],
 )
@@ -148,6 +153,18 @@ def test_a_rename_cannot_bypass_a_policy(node, denial):  # noqa: F811
     policy(node, ("Deny", "s3:*", "private/*"), ("Allow", "s3:GetObject", "*.jpg"))
     assert events(node, lambda: dav.move("/box/team/a/", "/box/team/b/")) == 2
     assert keys(node) == sorted(moved(objects, "team/a/", "team/b/"))
+
+
+def test_a_denial_covers_the_history_under_both_paths(node):  # noqa: F811
+    fill(node, "hr/")
+    put(node, {"hr/salaries": b"secret"})
+    node.s3().delete_object(Bucket="box", Key="hr/salaries")
+    fill(node, "work/", 100)
+    cid, dav, admin = node.json("why", "box/work/0/99")["object"]["cid"], Dav(node), User(node)
+    assert dav.move("/box/hr/", "/box/public/") == dav.move("/box/work/", "/box/secret/") == 201
+    policy(node, ("Deny", "s3:GetObject", "hr/*"), ("Deny", "s3:GetObject", "secret/*"))
+    assert [admin.call("why", path=f"box/public/{key}").status for key in ("0/0", "salaries")] == [200, 404]
+    assert admin.call("ipfs/export", cid=cid).status == 403
 
 
 def test_locked_versions_stay_under_their_keys(node):  # noqa: F811

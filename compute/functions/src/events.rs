@@ -1,14 +1,15 @@
 //! Calls a function for the log events that match its trigger. A failed call is repeated, so no event is skipped.
 
 use crate::runtime::Functions;
-use crate::state::{Delivered, Function};
+use crate::state::{Delivered, FUNCTIONS, Function};
 use crate::triggers::matches;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{Position, Timestamp};
+use stead_module::auth::ObjectError;
 use stead_module::delivery::{self, Attempt, Consumer};
-use stead_module::{Failure, codes};
+use stead_module::{Failure, FollowsKeys, codes};
 use stead_runtime::blocking;
 use tokio::time::sleep;
 
@@ -48,6 +49,31 @@ pub async fn deliver(functions: Arc<Functions>, name: String, deployed: Timestam
     }
 }
 
+fn is_wanted(function: &Function, kind: &str, stream: &str) -> bool {
+    function.settings.events.iter().any(|pattern| {
+        let (kinds, streams) = pattern.split_once(':').unwrap_or((pattern, "*"));
+        matches(kinds, kind) && matches(streams, stream)
+    })
+}
+
+/// Keeps a put and a delete for each key of a renamed folder, in the buckets that trigger a function.
+pub fn follows_keys() -> FollowsKeys {
+    FollowsKeys::new(|context, bucket| {
+        let (stream, tables) = (
+            format!("bucket/{bucket}"),
+            context.views.module(crate::NAME, &context.tenant),
+        );
+        let all = tables.and_then(|tables| tables.scan(&FUNCTIONS, b"", None, usize::MAX));
+        let all = all.map_err(|error| ObjectError::State(error.to_string()))?;
+        let follows = |function| {
+            ["object.put", "object.deleted"]
+                .iter()
+                .any(|kind| is_wanted(function, kind, &stream))
+        };
+        Ok(all.iter().any(|(_, function)| follows(function)))
+    })
+}
+
 fn damaged(error: impl ToString) -> Failure {
     Failure::new(codes::LOG_DAMAGED, error.to_string())
 }
@@ -68,13 +94,10 @@ impl Consumer for Trigger<'_> {
         let mut messages = Vec::new();
         for line in lines.map_err(damaged)? {
             let event = line.event().map_err(damaged)?;
-            let is_wanted = |pattern: &String| {
-                let (kind, stream) = pattern.split_once(':').unwrap_or((pattern, "*"));
-                matches(kind, event.body.kind()) && matches(stream, &event.stream)
-            };
             self.cursor = line.seq;
             // The cursor's own events would trigger it forever.
-            if event.stream != "ext/functions" && self.function.settings.events.iter().any(is_wanted) {
+            if event.stream != "ext/functions" && is_wanted(&self.function, event.body.kind(), &event.stream)
+            {
                 messages.push((line.seq, line.bytes));
             }
         }

@@ -51,6 +51,7 @@ impl Module for FunctionsModule {
             .listen("http", 7390)
             .declare(Requirement::ExecutableMemory)
             .state(state::schema())
+            .declare(events::follows_keys())
             .routes(api::routes())
             .declare(PolicyActions(&[server::INVOKE]))
             .declare(stead_cli::Commands::new(cli::run))

@@ -99,7 +99,8 @@ impl Names {
 
     /// The key under which one of a key's [states](Self::versions) was written.
     pub fn original_key(&self, bucket: &str, key: &str, position: Position) -> Result<String, ViewError> {
-        if let Some(bucket) = super::read::bucket(&*self.snapshot, bucket)? {
+        if let Some(bucket) = super::read::bucket(&*self.snapshot, bucket)?.filter(|bucket| bucket.redirected)
+        {
             let layout = Layout::new(&*self.snapshot, &bucket);
             for location in layout.layers(key)? {
                 let states = states(&self.snapshot, bucket.id, &location)?;

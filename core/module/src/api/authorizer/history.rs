@@ -77,8 +77,20 @@ impl Authorizer {
 
     /// Whether the caller may see a state's metadata, given access to the bucket's history.
     pub fn sees(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<bool, ApiError> {
-        Ok(!self.predates_key(record)?
-            && !self.is_denied(bucket, key, Some(record.version_id()), &record.tags)?)
+        let is_denied = |key| self.is_denied(bucket, key, Some(record.version_id()), &record.tags);
+        if self.predates_key(record)? || is_denied(key)? {
+            return Ok(false);
+        }
+        if record.listed || !self.may_be_denied(bucket)? {
+            return Ok(true);
+        }
+        // The rename of a folder does not publish its past.
+        let original = self
+            .context
+            .views
+            .names()?
+            .original_key(bucket, key, record.seq)?;
+        Ok(original == key || !is_denied(&original)?)
     }
 
     /// The states that the caller may see, in their original order.
@@ -139,13 +151,21 @@ impl Authorizer {
         }
         // The stored state has the latest tags; the event's own count for uploads and pruned states.
         let at = event.seq - u64::from(matches!(event.body, Body::ObjectDeleted(_)));
+        let names = self.context.views.names()?;
         let state = match event.body {
             Body::UploadStarted(_) => None,
-            _ => self.context.views.names()?.object_at(bucket, key, at)?,
+            _ => names.object_at(bucket, key, at)?,
         };
-        let tags = state.as_ref().map(|state| &state.tags).or(tags);
+        let none = TextMap::new();
+        let tags = state.as_ref().map(|state| &state.tags).or(tags).unwrap_or(&none);
         let version = state.as_ref().map(ObjectRecord::version_id);
-        Ok(!self.is_denied(bucket, key, version, tags.unwrap_or(&TextMap::new()))?)
+        // Its folder may have been renamed to a denied path since.
+        let current = match names.locations(bucket, Some(at))? {
+            Some(past) => past.at(Position::MAX).key(&past.locate(key)?)?,
+            None => key.clone(),
+        };
+        Ok(!self.is_denied(bucket, key, version, tags)?
+            && (current == *key || !self.is_denied(bucket, &current, version, tags)?))
     }
 
     /// Whether the caller may see a line of a bucket's stream. A line that cannot be checked is hidden.

@@ -43,6 +43,13 @@ impl Batch {
                 return Ok(false);
             }
         }
+        // The objects keep their tags and ACLs.
+        for action in [Action::PutObjectTagging, Action::PutObjectAcl] {
+            let ask = Ask::object(who, action, bucket, to);
+            if access.check_not_denied(&ask).is_err() || !access.applies_to_subtree(&ask)? {
+                return Ok(false);
+            }
+        }
         self.add_rename(from, to, replaced, None).map(|()| true)
     }
 

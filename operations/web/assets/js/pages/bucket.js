@@ -327,7 +327,8 @@ class Browser {
     events({ stream: `bucket/${this.bucket}`, from: position ? position + 1 : undefined }, {
       signal: this.signal,
       onEvent: ({ line }) => {
-        const key = line.body?.key ?? '';
+        // The rename of a folder has no key, and can affect any listing.
+        const key = line.body?.key ?? (line.kind === 'ext' ? this.prefix : '');
         if (this.at || this.search || !key.startsWith(this.prefix) || line.kind === 'upload.part') return;
         if (line.kind === 'object.put') {
           this.fresh.add(key);
