@@ -168,7 +168,7 @@ def test_denied_keys_are_reported_and_the_others_saved(node):  # noqa: F811
         for name in ["a", "secret", "z"]:
             (mount.path / name).touch()
         (mount.path / "secrets").mkdir()
-        assert errno_of(sync, mount.path) == errno.EACCES
+        assert [errno_of(sync, mount.path) for _ in range(2)] == [errno.EACCES] * 2
         assert sorted(os.listdir(mount.path)) == keys(node) == ["a", "z"]
         code, errors = mount.stop()
     assert code != 0 and '"secret"' in errors and '"secrets"' in errors

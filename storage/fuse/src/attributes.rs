@@ -219,8 +219,15 @@ impl Mount {
         let node = self.settle(number).await?;
         // The kernel enforces the mask of the stored ACL, so a `chmod` of such a file cannot wait.
         let can_wait = change.mode.is_none() || !self.has_acl(number, ACCESS_ACL).await?;
-        if self.is_write_back && self.stat(number).await?.kind == Kind::Directory {
-            let is_plain = can_wait && change.xattrs.is_empty() && number != INodeNo::ROOT;
+        if self.is_write_back
+            && let stat = self.stat(number).await?
+            && stat.kind == Kind::Directory
+        {
+            // Files that are created later rely on a narrower mode.
+            let narrows = change
+                .mode
+                .is_some_and(|mode| stat.mode.unwrap_or(0o777) & !mode & 0o077 != 0);
+            let is_plain = can_wait && !narrows && change.xattrs.is_empty() && number != INodeNo::ROOT;
             if is_plain && self.permits(number).await?.1 {
                 self.reserve().await?;
                 if self.buffer.lock().defer(number, &change, self.now()).is_some() {

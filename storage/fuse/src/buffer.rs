@@ -146,6 +146,7 @@ impl Buffer {
         let entry = self.entries.get_mut(&number)?;
         self.bytes = self.bytes - entry.data.len() + size as usize;
         entry.data.resize(size as usize, 0);
+        entry.data.shrink_to(2 * size as usize);
         (entry.stat.size, entry.stat.ctime, entry.changed) = (size, now.nanos, now.instant);
         Some(entry)
     }

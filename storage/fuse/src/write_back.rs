@@ -22,6 +22,9 @@ const POLL: Duration = Duration::from_millis(100);
 /// Stays below 1 MiB, the default limit of proxies on request bodies.
 const MAX_REQUEST_BYTES: usize = 1000 << 10;
 const PARALLEL_REQUESTS: usize = 3;
+/// A batch is sent again this often before an I/O error of the node counts as a refusal.
+const IO_ERROR_RETRIES: u32 = 5;
+const IO_ERROR_DELAY: Duration = Duration::from_secs(2);
 const CONFLICT_MARK: &str = ".conflict-";
 
 #[derive(Default)]
@@ -29,8 +32,16 @@ pub struct WriteBack {
     /// Signalled after each buffered change.
     pub changed: Notify,
     flushing: tokio::sync::Mutex<()>,
-    /// The first refusal since the last `fsync` of a directory, and the number of all refusals.
-    refusals: Mutex<(Option<Errno>, usize)>,
+    refusals: Mutex<Refusals>,
+}
+
+#[derive(Default)]
+struct Refusals {
+    /// The first refusal that lost a file. It is never cleared, because any process can sync a directory.
+    loss: Option<Errno>,
+    /// The first refusal since the last `fsync` of a directory.
+    unreported: Option<Errno>,
+    count: usize,
 }
 
 impl Mount {
@@ -77,17 +88,18 @@ impl Mount {
         Ok(())
     }
 
-    /// Handles `fsync` of a directory. It fails if any change was refused since the last one.
+    /// Handles `fsync` of a directory. It fails if a file was ever lost, or another change was refused since the last one.
     pub async fn sync_directory(&self) -> Result<()> {
         self.barrier().await?;
-        self.writer.refusals.lock().0.take().map_or(Ok(()), Err)
+        let mut refusals = self.writer.refusals.lock();
+        refusals.unreported.take().or(refusals.loss).map_or(Ok(()), Err)
     }
 
     /// Stops buffering and commits the rest. Returns the number of changes in the mount's life that were not saved as made.
     pub async fn finish_write_back(&self) -> usize {
         self.buffer.lock().is_enabled = false;
         let _ = self.barrier().await;
-        self.buffer.lock().len() + self.writer.refusals.lock().1
+        self.buffer.lock().len() + self.writer.refusals.lock().count
     }
 
     async fn flush_buffer(&self, is_barrier: bool) -> Result<()> {
@@ -157,7 +169,19 @@ impl Mount {
         request: &Extension,
         count: usize,
     ) -> Result<Vec<stead_files::Result<T>>> {
-        match self.retrying::<Vec<stead_files::Result<T>>>(request).await {
+        let mut response = self.retrying::<Vec<stead_files::Result<T>>>(request).await;
+        for _ in 0..IO_ERROR_RETRIES {
+            let is_io = |error: &Error| error.kind == ErrorKind::Io && !is_unsupported(error);
+            let any_io = |results: &Vec<stead_files::Result<T>>| {
+                results.iter().any(|one| one.as_ref().is_err_and(is_io))
+            };
+            if !response.as_ref().map_or_else(is_io, any_io) {
+                break;
+            }
+            tokio::time::sleep(IO_ERROR_DELAY).await;
+            response = self.retrying(request).await;
+        }
+        match response {
             Ok(results) if results.len() == count => Ok(results),
             Ok(_) => Err(self.report(ErrorKind::Io.with("the node's response to a batch is incomplete"))),
             Err(error) if error.kind == ErrorKind::Unavailable || is_unsupported(&error) => {
@@ -185,6 +209,14 @@ impl Mount {
         };
         let (stat, parent) = (&description.stat, self.node(entry.parent));
         self.alias(number, stat.node);
+        let widened = stat.mode.unwrap_or(0o755) & !entry.stat.mode.unwrap_or(0o777) & 0o077;
+        if stat.kind == Kind::Directory && stat.token != Some(self.token(number)) && widened != 0 {
+            let cause = format!(
+                "the mode of {:?}: another client created the directory first",
+                entry.name
+            );
+            self.record_refusal(&ErrorKind::Exists.with(cause), "", 1);
+        }
         let mut cache = self.cache.lock();
         cache.learn(description, now);
         cache.learn_name(parent, &entry.name, Some(stat.node), now);
@@ -208,13 +240,20 @@ impl Mount {
                 self.buffer.lock().divert(number, other, self.now());
                 (vec![number], outcome)
             }
-            None => match self.buffer.lock().discard(number) {
-                dropped if dropped.len() == 1 => (dropped, String::new()),
-                dropped => {
-                    let outcome = format!("; the {} entries below it are lost too", dropped.len() - 1);
-                    (dropped, outcome)
+            None => {
+                self.writer
+                    .refusals
+                    .lock()
+                    .loss
+                    .get_or_insert(Errno::from_i32(errno(error.kind)));
+                match self.buffer.lock().discard(number) {
+                    dropped if dropped.len() == 1 => (dropped, String::new()),
+                    dropped => {
+                        let outcome = format!("; the {} entries below it are lost too", dropped.len() - 1);
+                        (dropped, outcome)
+                    }
                 }
-            },
+            }
         };
         let errno = self.record_refusal(error, &outcome, numbers.len());
         for number in numbers {
@@ -229,8 +268,8 @@ impl Mount {
     fn record_refusal(&self, error: &Error, outcome: &str, count: usize) -> Errno {
         output::aside(format_args!("error: cannot save {error}{outcome}"));
         let (errno, mut refusals) = (Errno::from_i32(errno(error.kind)), self.writer.refusals.lock());
-        refusals.0.get_or_insert(errno);
-        refusals.1 += count;
+        refusals.unreported.get_or_insert(errno);
+        refusals.count += count;
         errno
     }
 
