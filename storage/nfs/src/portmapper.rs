@@ -108,9 +108,7 @@ impl Portmapper {
             Call::Empty => reply.words(&[0; 4]),
             Call::GetPort(query) => reply.words(&[0; 4]).words(&[self.port(query).into()]),
             Call::Rebooted { host, state } => {
-                self.server
-                    .release_client(client.ip().to_canonical(), &host, state)
-                    .await;
+                self.server.release_client(client, &host, state).await;
                 reply.words(&[0; 4])
             }
             _ => reply.words(request::PROGRAM_UNAVAILABLE),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use stead_files::{ErrorKind, LOCK_LEASE, LockRange, LockRequest, Node, Result};
 use tokio::sync::Semaphore;
@@ -119,7 +119,8 @@ impl Server {
         wanted: Option<LockRange>,
     ) -> Result<Option<LockRange>> {
         let request = LockRequest {
-            session: holder.session,
+            // A mere test must not replace the locks that the owner has yet to reclaim from this node.
+            session: holder.session ^ u64::from(ranges.is_empty() && holder.ranges.is_empty()),
             ranges: ranges.clone(),
             wanted,
             holds: !holder.ranges.is_empty(),
@@ -156,8 +157,8 @@ impl Server {
         }
     }
 
-    /// Releases the locks that a client took before it rebooted.
-    pub async fn release_client(&self, address: IpAddr, host: &[u8], state: u32) {
+    /// Releases the locks that a client took before it rebooted, in the exports that admit the notification's source port.
+    pub async fn release_client(&self, address: SocketAddr, host: &[u8], state: u32) {
         // The lock manager and the status monitor may disagree about the domain.
         let short = |name: &[u8]| {
             name.split(|byte| *byte == b'.')
@@ -166,9 +167,10 @@ impl Server {
         };
         for holder in self.holders.active() {
             let mut holder = holder.lock().await;
-            if holder.client.pair().client == address
+            if holder.client.pair().client == address.ip().to_canonical()
                 && short(&holder.host) == short(host)
                 && holder.state != state
+                && self.open(holder.file.0, address).await.is_ok()
             {
                 holder.waiting.clear();
                 self.reduce(&mut holder, Vec::new()).await;
