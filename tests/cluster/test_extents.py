@@ -139,6 +139,7 @@ def test_random_changes_match_a_model(cluster, tmp_path, kind):
     # Another cluster has another key, so it encrypts the extents again.
     cluster.nodes.append(other := cluster.new().start())
     other.run("backup", "restore", tmp_path / "backup", "--only", "bucket/box")
+    assert "extents_used" in other.run("log", "--json").stdout
     other.run("gc", "--free-now")
     verify(other, {"f": model})
     with mounted(other) as box:
@@ -291,6 +292,21 @@ def test_ipfs_gets_unixfs_instead_of_extents(cluster, tmp_path):
     wait_for(lambda: gateway(node, f"ipns/{name}/f").read() == content)
     node.run("gc", "--free-now")
     assert gateway(node, f"ipns/{name}/f").read() == content
+
+
+def test_a_publication_retries_a_file_whose_blocks_were_unavailable(cluster, tmp_path):
+    node, store = export(cluster), tmp_path / "nas"
+    store.mkdir()
+    node.run("store", "add", "nas", "dir", "--path", store)
+    node.run("bucket", "set", "box", "--store", "nas")
+    content = patch(node, "folder/f", put(node, {"folder/f": os.urandom(2 * MIB)})["folder/f"])
+    node.run("store", "wait")
+    store.rename(tmp_path / "unmounted")
+    name = node.json("ipfs", "publish", "box")["ipns"]
+    wait_for(lambda: gateway(node, f"ipns/{name}/").status == 200, 120)
+    assert gateway(node, f"ipns/{name}/folder/f").status == 404
+    (tmp_path / "unmounted").rename(store)
+    wait_for(lambda: gateway(node, f"ipns/{name}/folder/f").read() == content, 120)
 
 
 def test_a_publication_follows_a_renamed_folder(cluster):

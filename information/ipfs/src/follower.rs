@@ -6,12 +6,13 @@
 //! Objects that the bucket's policy or Block Public Access withholds are omitted; changing either rebuilds the tree.
 
 use super::barrier::reconfigured_bucket;
+use super::omitted::omitted;
 use super::renames;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-use stead_auth::access::PublishRules;
+use std::time::{Duration, Instant};
 use stead_block::unixfs::directory::{DirError, Directory};
-use stead_block::{Block, BlockStore, Pin};
+use stead_block::{Block, BlockStore, Pin, extents};
 use stead_event::body::IpfsRooted;
 use stead_event::{Body, Cid, Position, Principal, Tenant};
 use stead_log::{Append, Draft};
@@ -29,6 +30,8 @@ const SUSTAINED: Duration = Duration::from_secs(2);
 const BURST: u32 = 20;
 /// After an error.
 const PAUSE: Duration = Duration::from_secs(2);
+/// The delay before another attempt to convert a file with extents.
+const RETRY: Duration = Duration::from_secs(15);
 /// Keys that a round takes up at most; what changed behind them is the next one's.
 const KEYS: usize = 100_000;
 /// Lines read at a time.
@@ -46,6 +49,8 @@ pub async fn follow(context: WriteContext, index: Index) {
         index,
         seen: 0,
         rounds: 0,
+        omitted: KeysById::new(),
+        retry_at: None,
     };
     let (mut burst, mut clock) = (BURST, follower.context.clock.instant());
     loop {
@@ -71,7 +76,11 @@ pub async fn follow(context: WriteContext, index: Index) {
         let tenant = Tenant::main();
         let next = async {
             tokio::time::sleep(pause).await;
-            follower.context.tail.wait_past(&tenant, follower.seen).await;
+            let event = follower.context.tail.wait_past(&tenant, follower.seen);
+            match follower.retry_at {
+                Some(_) => _ = tokio::time::timeout(RETRY, event).await,
+                None => _ = event.await,
+            }
         };
         tokio::select! {
             () = next => {}
@@ -86,7 +95,13 @@ struct Follower {
     /// Everything up to here has been looked at.
     seen: Position,
     rounds: u32,
+    /// The files that could not be converted, and the time of the next attempt.
+    omitted: KeysById,
+    retry_at: Option<Instant>,
 }
+
+/// Keys without their publication's prefix, by publication.
+type KeysById = BTreeMap<Position, BTreeSet<String>>;
 
 /// What a round found and made, before it is said.
 struct Made {
@@ -102,6 +117,7 @@ struct Round {
     gone: Vec<Position>,
     pinned: Vec<(String, Cid)>,
     unpinned: Vec<String>,
+    omitted: KeysById,
     /// New blocks are not the collector's until the roots are said.
     pins: Vec<Pin>,
 }
@@ -110,9 +126,17 @@ impl Follower {
     /// Whether anything had changed.
     async fn round(&mut self) -> Result<bool, ObjectError> {
         let (context, index, seen) = (self.context.clone(), self.index.clone(), self.seen);
-        let round = blocking(move || plan(&context, &index, seen)).await?;
-        let Round { seen, .. } = round;
+        let started = self.context.clock.instant();
+        let is_due = self.retry_at.is_some_and(|at| at <= started);
+        let retry = if is_due {
+            self.omitted.clone()
+        } else {
+            KeysById::new()
+        };
+        let mut round = blocking(move || plan(&context, &index, seen, retry)).await?;
+        let (seen, omitted) = (round.seen, std::mem::take(&mut round.omitted));
         if round.is_empty() {
+            self.schedule(omitted, is_due);
             self.index.saw(seen);
             self.seen = seen;
             return Ok(false);
@@ -126,9 +150,21 @@ impl Follower {
         let now = self.context.clock.now_micros();
         let (index, store) = (self.index.clone(), self.context.store.clone());
         blocking(move || write(&index, &store, round, now, durably)).await?;
+        self.schedule(omitted, is_due);
         self.index.saw(seen);
         self.seen = seen;
         Ok(true)
+    }
+
+    /// Records the files that a finished round omitted. They replace the earlier ones if it retried those.
+    fn schedule(&mut self, omitted: KeysById, has_retried: bool) {
+        if has_retried {
+            (self.omitted, self.retry_at) = (KeysById::new(), None);
+        }
+        for (id, keys) in omitted.into_iter().filter(|(_, keys)| !keys.is_empty()) {
+            self.omitted.entry(id).or_default().extend(keys);
+            self.retry_at.get_or_insert(self.context.clock.instant() + RETRY);
+        }
     }
 
     /// Says in the log where the roots are, once their blocks are durable.
@@ -219,7 +255,12 @@ fn write(
 }
 
 /// Makes what is new since the last round. Blocks.
-fn plan(context: &WriteContext, index: &Index, seen: Position) -> Result<Round, ObjectError> {
+fn plan(
+    context: &WriteContext,
+    index: &Index,
+    seen: Position,
+    retry: KeysById,
+) -> Result<Round, ObjectError> {
     let (views, store) = (&context.views, &context.store);
     // The names first: then what is published is never older than what it is made of.
     let names = views.names()?;
@@ -235,6 +276,7 @@ fn plan(context: &WriteContext, index: &Index, seen: Position) -> Result<Round, 
         gone: Vec::new(),
         pinned: Vec::new(),
         unpinned: Vec::new(),
+        omitted: KeysById::new(),
         pins: Vec::new(),
     };
     let mut pins = published.pins()?;
@@ -253,10 +295,13 @@ fn plan(context: &WriteContext, index: &Index, seen: Position) -> Result<Round, 
         .iter()
         .filter_map(|p| Some(known(p)?.position.max(seen)))
         .min();
-    let dirty = match from {
+    let mut dirty = match from {
         Some(from) => dirty(&active, &names, &context.tail, from, &mut round.seen)?,
         None => Changes::default(),
     };
+    for (id, keys) in retry {
+        dirty.keys.entry(id).or_default().extend(keys);
+    }
     let mut blocks = Blocks::new(store);
     for (publication, rules) in active.iter().zip(&rules) {
         let keys = Keys {
@@ -276,7 +321,29 @@ fn plan(context: &WriteContext, index: &Index, seen: Position) -> Result<Round, 
             reconfigured || unlisted || unchecked || (!announced && changed.is_none() && context.leads())
         });
         round.gone.extend(stale.map(|_| publication.id));
-        let made = make(&keys, rules, publication, index, base, changed, &mut blocks)?;
+        let converted = RefCell::new(BTreeSet::new());
+        let include = |key: &str, record: &ObjectRecord| {
+            let is_allowed = rules.allows_object(key, &record.tags);
+            if is_allowed
+                && record.encryption.is_none()
+                && record.cid.is_some_and(|root| extents::is_tree(&root))
+            {
+                let below = key
+                    .strip_prefix(&publication.prefix)
+                    .filter(|key| !key.is_empty());
+                converted.borrow_mut().extend(below.map(str::to_owned));
+            }
+            is_allowed
+        };
+        let made = make(&keys, &include, publication, index, base, changed, &mut blocks)?;
+        if let Some((directories, _)) = made.as_ref().filter(|_| !converted.borrow().is_empty()) {
+            blocks.store()?;
+            let stored = |prefix: &str| base.and_then(|_| index.directory(publication.id, prefix).ok()?);
+            let find = |prefix: &str| directories.get(prefix).copied().unwrap_or_else(|| stored(prefix));
+            round
+                .omitted
+                .insert(publication.id, omitted(store, &find, &converted.borrow()));
+        }
         round.made.extend(made.map(|(directories, root)| Made {
             publication: publication.clone(),
             directories,
@@ -290,7 +357,7 @@ fn plan(context: &WriteContext, index: &Index, seen: Position) -> Result<Round, 
 /// The directories of a publication that are new, and its root; `None` where nothing changed.
 fn make(
     keys: &Keys<'_>,
-    rules: &PublishRules<'_>,
+    include: tree::Include<'_>,
     publication: &Publication,
     index: &Index,
     known: Option<&Applied>,
@@ -298,11 +365,10 @@ fn make(
     blocks: &mut Blocks<'_>,
 ) -> Result<Option<(Directories, Cid)>, ObjectError> {
     let failed = |error: tree::TreeError| ObjectError::Internal(error.to_string());
-    let include = |key: &str, record: &ObjectRecord| rules.allows_object(key, &record.tags);
     if let Some(known) = known {
         let Some(changed) = changed else { return Ok(None) };
         let find = |prefix: &str| index.directory(publication.id, prefix);
-        match tree::update_filtered(keys, &include, &find, changed, &mut |block| blocks.push(block)) {
+        match tree::update_filtered(keys, include, &find, changed, &mut |block| blocks.push(block)) {
             Ok(directories) => {
                 let root = directories.get("").copied().flatten();
                 return Ok(Some((
@@ -318,7 +384,7 @@ fn make(
     }
     let temporary = index.path().parent().unwrap_or(index.path());
     let directories =
-        tree::build_in(temporary, keys, &include, &mut |block| blocks.push(block)).map_err(failed)?;
+        tree::build_in(temporary, keys, include, &mut |block| blocks.push(block)).map_err(failed)?;
     let root = directories.get("").copied().flatten();
     let root = root.ok_or_else(|| ObjectError::Internal("a tree without a root".into()))?;
     Ok(Some((directories, root.cid)))
@@ -328,7 +394,7 @@ fn make(
 #[derive(Default)]
 struct Changes {
     /// Changed keys, by publication.
-    keys: BTreeMap<Position, BTreeSet<String>>,
+    keys: KeysById,
     /// The position of the last policy or Block Public Access change, by bucket.
     rules: BTreeMap<String, Position>,
     /// The position of the last rename whose keys could not be listed, by publication.

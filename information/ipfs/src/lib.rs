@@ -20,6 +20,7 @@ mod follower;
 mod import;
 pub mod ipns;
 mod module;
+mod omitted;
 mod pin;
 mod publish;
 mod renames;

@@ -1,9 +1,10 @@
 //! Holes, and the switch to extents once every member can read them.
 
 use crate::state::{EXTENTS, ExtentsUsed};
-use crate::{ErrorKind, Node, Result, Share, Stat};
+use crate::{ErrorKind, Files, Node, Result, Share, Stat};
 use std::sync::atomic::Ordering::Relaxed;
-use stead_module::state::{EventKind, feature};
+use stead_module::auth::Caller;
+use stead_module::state::{EventKind, StateError, feature};
 use stead_objects::{Content, Editor};
 use stead_view::ObjectRecord;
 
@@ -47,24 +48,38 @@ impl Share {
                 .members_lacking(&feature(host.name(), ExtentsUsed::KIND))
                 .is_empty()
         };
-        Ok(match self.uses_extents()? || is_supported() {
+        Ok(match self.files.uses_extents(&self.caller)? || is_supported() {
             true => objects.extent_editor(&self.bucket, Some(base)).await?,
             false => objects.editor(&self.bucket, Some(base)).await?,
         })
     }
 
-    /// Before the first extent tree, commits the event that keeps older releases out of the cluster.
     pub(super) async fn allow_extents(&self, content: &Content) -> Result<()> {
-        if content.has_extents() && !self.uses_extents()? {
-            let mut transaction = self.files.host.state().transaction(&self.caller);
-            transaction.append(&self.bucket, &ExtentsUsed {})?;
+        if content.has_extents() {
+            self.files.allow_extents(&self.bucket, &self.caller).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Files {
+    /// Call this before committing an extent tree. The first time, it commits the event that keeps older releases out of
+    /// the cluster, which fails while a member runs one.
+    pub async fn allow_extents(&self, bucket: &str, caller: &Caller) -> std::result::Result<(), StateError> {
+        if !self.uses_extents(caller)? {
+            let mut transaction = self.host.state().transaction(caller);
+            transaction.append(bucket, &ExtentsUsed {})?;
             transaction.commit().await?;
         }
         Ok(())
     }
 
-    fn uses_extents(&self) -> Result<bool> {
-        let tables = self.files.host.state().read_local(&self.caller)?;
-        Ok(tables.get(&EXTENTS, b"")?.is_some())
+    fn uses_extents(&self, caller: &Caller) -> std::result::Result<bool, StateError> {
+        Ok(self
+            .host
+            .state()
+            .read_local(caller)?
+            .get(&EXTENTS, b"")?
+            .is_some())
     }
 }
