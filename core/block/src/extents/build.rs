@@ -1,7 +1,7 @@
 //! Builds the nodes over a file's extents.
 //!
-//! Each node covers an aligned cell of 1 MiB times a power of eight. The shape therefore depends only on the extents,
-//! and a change leaves the nodes of all other cells as they are.
+//! Each node covers an aligned cell of 1 MiB times a power of eight. A change therefore leaves the nodes of all
+//! other cells as they are.
 
 use super::{Extent, Target, invalid, node};
 use crate::unixfs::LEAF_BYTES;

@@ -52,7 +52,9 @@ fn a_tree_has_the_bytes_of_its_extents_and_flattens_to_their_unixfs_root() {
         assert!(found == content[range.start as usize..range.end as usize]);
 
         let tree = vec![Extent::tree(&root, size).unwrap()];
-        let opened = expand(|cid: &Cid| read(&blocks, cid), tree, range).unwrap();
+        let window = start - start % LEAF_BYTES as u64;
+        let window = window..window + LEAF_BYTES as u64;
+        let opened = expand(|cid: &Cid| read(&blocks, cid), tree, window).unwrap();
         assert_eq!(build(opened).unwrap().0, root);
 
         let mut unixfs = DagBuilder::new();
