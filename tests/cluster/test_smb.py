@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 from access import fetch
-from accounts import PASSWORD, call, ok, own_key, person, piped
+from accounts import PASSWORD, audit, call, ok, own_key, person, piped
 from conftest import made
 from lab import NET
 from nodes import wait_for
@@ -108,6 +108,9 @@ def test_users_set_only_their_own_password(node):
     assert Smb(node, ("alice", password)).status() == "OK"
     ok(node, alice, "DELETE", "smb/passwords/alice")
     assert Smb(node, ("alice", password)).status() == "LOGON_FAILURE"
+    changes = [(entry["actor"], entry["action"]) for entry in audit(node) if entry["action"].startswith("smb")]
+    assert changes == [("alice", "smb_password.removed"), ("alice", "smb_password.set")]
+    assert "set the SMB password of user alice" in node.run("log", "--tenant", "system").stdout
 
 
 def test_a_policy_applies_to_prefixes_addresses_and_encryption(node):
@@ -226,8 +229,9 @@ def test_share_options_and_names(node):
     listed = subprocess.check_output(["smbclient", "-gL", *client.arguments], env=client.environment, text=True)
     assert re.findall(r"^Disk\|(.*)\|", listed, re.MULTILINE) == ["box", "Sauvegardes d été"]
     assert client.put("file", b"text") == "OK"
-    node.run("smb", "add", "box", "--read-only")
+    node.run("smb", "add", "box", "--read-only", "--case-sensitive")
     assert client.put("file", b"x") == "ACCESS_DENIED" and client.get("file") == b"text"
+    assert client.status("get FILE -") == "OBJECT_NAME_NOT_FOUND"
     assert "shared bucket box over SMB" in node.run("history", "bucket/box").stdout
 
 
@@ -262,7 +266,7 @@ def test_missing_samba_is_named(cluster):
 def test_processes_restart_and_end_with_the_module_and_the_node(node):
     login = user(node, "alice")
     alice, passwd = Smb(node, login), Path("/etc/passwd").read_text()
-    assert alice.put("file", b"text") == "OK" and "alice" not in passwd
+    assert alice.put("file", b"text") == "OK" and ":100000:" not in passwd
 
     def first(prefix):
         return next(pid for pid, line in descendants(node).items() if line.startswith(prefix))
@@ -307,6 +311,16 @@ def test_samba_listens_only_on_its_address(cluster, address):
     cluster.settings = f'[smb]\nlisten = "{address}:0"\n'
     node = share(cluster)
     assert [Smb(node, node.ready, host=host).status() for host in (None, "127.0.0.1")] == ["OK", "CONNECTION_REFUSED"]
+
+
+def test_the_allow_list_takes_long_ipv6_prefixes(cluster):
+    cluster.settings = '[smb]\nlisten = "[::1]:0"\n'
+    node = share(cluster)
+    for network, is_allowed in (("::2/127", False), ("::/127", True), ("2001:db8::1/128", False), ("::1", True)):
+        node.run("config", "set", "smb.allow", json.dumps([network]))
+        # This returns after the node has applied the setting.
+        node.run("smb", "add", "box")
+        assert (Smb(node, node.ready).status() == "OK") == is_allowed, network
 
 
 def serving(cluster):

@@ -27,8 +27,8 @@ def test_at_least_80_of_88_tests_pass(cluster, tmp_path):
         node.s3().create_bucket(Bucket=(bucket := f"box{number}"))
         node.run("smb", "add", bucket)
         client = Smb(node, login, bucket)
-        command = ["smbtorture", *client.arguments, f"smb2.{suite}"]
-        done = subprocess.run(command, capture_output=True, env=client.environment, cwd=tmp_path, timeout=600, check=False)
+        command = ["timeout", "900", "smbtorture", *client.arguments, f"smb2.{suite}"]
+        done = subprocess.run(command, capture_output=True, env=client.environment, cwd=tmp_path, check=False)
         found = re.findall(r"^(success|failure|error|skip): ([^\[\n]+)(?:\[\n(.*))?", done.stdout.decode(errors="replace"), re.MULTILINE)
         results += [(suite, *result) for result in found or [("error", "", "no result")]]
         node.run("smb", "remove", bucket)

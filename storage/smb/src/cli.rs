@@ -39,6 +39,9 @@ pub enum Action {
         /// Refuse all changes
         #[arg(long, conflicts_with = "time_machine")]
         read_only: bool,
+        /// Match names exactly, which is faster in large directories
+        #[arg(long)]
+        case_sensitive: bool,
         /// Offer the share to macOS for Time Machine backups
         #[arg(long)]
         time_machine: bool,
@@ -96,6 +99,7 @@ pub async fn run(global: &Global, Command::Smb(action): Command) -> Result<u8, F
             bucket,
             name,
             read_only,
+            case_sensitive,
             time_machine,
             max_size,
         } => {
@@ -104,6 +108,7 @@ pub async fn run(global: &Global, Command::Smb(action): Command) -> Result<u8, F
                 Options {
                     name,
                     read_only,
+                    case_sensitive,
                     time_machine,
                     max_size,
                 },
@@ -195,7 +200,12 @@ fn print_shares(list: ShareList) {
             None if share.read_only => "read-only".into(),
             None => "read and write".into(),
         };
-        vec![share.name.clone(), share.bucket.clone(), mode]
+        let case = if share.case_sensitive {
+            ", case-sensitive"
+        } else {
+            ""
+        };
+        vec![share.name.clone(), share.bucket.clone(), mode + case]
     };
     let none = "No shares. Add one with `stead smb add`.";
     output::table(&["Share", "Bucket", "Mode"], none, list.shares.iter().map(row));

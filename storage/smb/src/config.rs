@@ -3,6 +3,7 @@
 use crate::Server;
 use crate::settings::{Floating, Listener, Settings};
 use crate::shares::Share;
+use ipnet::IpNet;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use stead_module::Failure;
@@ -51,12 +52,12 @@ impl Global {
     }
 
     fn hosts(&self) -> String {
-        let mut allowed = Vec::from_iter(self.allow.iter().map(String::as_str));
+        let mut allowed = Vec::from_iter(self.allow.iter().filter_map(|network| with_netmask(network)));
         // Samba cannot listen on all IPv4 addresses without all IPv6 addresses, so it must refuse those clients.
         if self.listen.ip() == Ipv4Addr::UNSPECIFIED {
-            allowed.extend(self.allow.is_empty().then_some("0.0.0.0/0"));
+            allowed.extend(self.allow.is_empty().then(|| "0.0.0.0/0".to_owned()));
             allowed.retain(|network| !network.contains(':'));
-        } else if allowed.is_empty() {
+        } else if self.allow.is_empty() {
             return String::new();
         }
         format!("hosts allow = {}\nhosts deny = ALL", allowed.join(" "))
@@ -87,11 +88,23 @@ server smb encrypt = {encryption}
     }
 }
 
+/// Samba misreads a prefix length of three digits as an address.
+fn with_netmask(network: &str) -> Option<String> {
+    let (address, length) = network.split_once('/').unzip();
+    let address = address.unwrap_or(network).parse::<IpAddr>().ok()?.to_canonical();
+    let network = match length {
+        Some(length) => IpNet::new(address, length.parse().ok()?).ok()?,
+        None => address.into(),
+    };
+    Some(format!("{}/{}", network.network(), network.netmask()))
+}
+
 fn section(share: &Share) -> String {
     let Share {
         name,
         id,
         read_only,
+        case_sensitive,
         time_machine,
         ..
     } = share;
@@ -102,6 +115,7 @@ path = {}
 root preexec = {ROOT}/program smb connect %d %u %I {id}
 vfs objects = fileid shadow_copy2 fruit streams_xattr acl_xattr
 read only = {read_only}
+case sensitive = {case_sensitive}
 fruit:time machine = {time_machine}
 fruit:time machine max size = {}
 ",

@@ -72,8 +72,8 @@ impl Module for SmbModule {
             .sentences(
                 "",
                 &[
-                    ("password_set", "set the SMB password of user {user}"),
-                    ("password_removed", "removed the SMB password of user {user}"),
+                    ("password_set", "set the SMB password of user {audit.target}"),
+                    ("password_removed", "removed the SMB password of user {audit.target}"),
                     ("assigned", "~assigned the SMB server to node {node}"),
                 ],
             )

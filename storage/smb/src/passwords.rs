@@ -22,7 +22,7 @@ const EXTERNAL_SECONDS: i64 = 90 * 86_400;
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Password {
     id: String,
-    user: String,
+    audit: Audit,
     /// The NT hash, sealed under the account's key. Deleting the user destroys that key.
     sealed_hash: String,
     pub expires: Option<Timestamp>,
@@ -31,7 +31,26 @@ pub struct Password {
 #[derive(Serialize, Deserialize)]
 struct Removed {
     id: String,
-    user: String,
+    audit: Audit,
+}
+
+/// `stead audit` shows the events of the system log that have this field.
+#[derive(Clone, Serialize, Deserialize)]
+struct Audit {
+    action: String,
+    tenant: Tenant,
+    /// The user's name.
+    target: String,
+}
+
+impl Audit {
+    fn new(action: &str, account: &Account) -> Self {
+        Self {
+            action: action.into(),
+            tenant: account.tenant.clone(),
+            target: account.name.clone(),
+        }
+    }
 }
 
 impl EventKind for Password {
@@ -115,13 +134,13 @@ pub async fn set(host: &Host, caller: &Caller, user: &str, password: &str) -> Re
     let keys = (&context.secrets, context.keyring());
     let sealed = account.seal(keys, &label(&account), &nt_hash(password), &context.rng);
     let event = Password {
+        audit: Audit::new("smb_password.set", &account),
         sealed_hash: sealed
             .map_err(|_| ObjectError::Behind(format!("this node lacks the key of user {user}")))?,
         expires: account
             .external
             .map(|_| context.now().plus_secs(EXTERNAL_SECONDS)),
         id: account.id,
-        user: account.name,
     };
     let mut transaction = host.system_state().transaction(caller);
     transaction.append(&event.id, &event)?;
@@ -131,10 +150,11 @@ pub async fn set(host: &Host, caller: &Caller, user: &str, password: &str) -> Re
 
 pub async fn remove(host: &Host, caller: &Caller, user: &str) -> Result {
     let account = authorize(host, caller, user)?;
-    let Some(Password { id, user, .. }) = Password::of(host, &account)? else {
+    let Some(Password { id, .. }) = Password::of(host, &account)? else {
         return Err(not_found(format!("user {user} has no SMB password")).next("run `stead smb users`"));
     };
     let mut transaction = host.system_state().transaction(caller);
-    transaction.append(&account.id, &Removed { id, user })?;
+    let audit = Audit::new("smb_password.removed", &account);
+    transaction.append(&account.id, &Removed { id, audit })?;
     Ok(transaction.commit().await.map(drop)?)
 }

@@ -29,6 +29,7 @@ pub struct Share {
     /// Whether the name was given, rather than taken from the bucket.
     pub named: bool,
     pub read_only: bool,
+    pub case_sensitive: bool,
     /// Whether macOS offers the share for backups.
     pub time_machine: bool,
     /// The disk size that Time Machine is told.
@@ -43,6 +44,8 @@ pub struct Options {
     /// The name that clients see. Defaults to the bucket's.
     pub name: Option<String>,
     pub read_only: bool,
+    /// Matches names exactly, so that creating a file does not read its whole directory.
+    pub case_sensitive: bool,
     /// Offers the share to macOS for backups.
     pub time_machine: bool,
     /// The disk size that Time Machine is told, such as `500 GB`.
@@ -125,6 +128,7 @@ impl From<Share> for Options {
         Self {
             name: share.named.then_some(share.name),
             read_only: share.read_only,
+            case_sensitive: share.case_sensitive,
             time_machine: share.time_machine,
             max_size: share.max_bytes.map(Size),
         }
@@ -169,6 +173,7 @@ pub async fn add(host: &Host, caller: &Caller, bucket: &str, options: &Options) 
         name: options.free_name(host, bucket)?,
         named: options.name.is_some(),
         read_only: options.read_only,
+        case_sensitive: options.case_sensitive,
         time_machine: options.time_machine,
         max_bytes: options.max_size.map(|size| size.0),
     };
