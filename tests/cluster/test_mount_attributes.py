@@ -147,3 +147,16 @@ def test_large_writes_are_split_for_a_proxy_that_refuses_them(node):  # noqa: F8
         api.max_body = MIB
         (box / "f").write_bytes(data)
     verify(node, {"f": data})
+
+
+def test_a_direct_mount_lists_a_directory_that_it_fills_from_memory(node):  # noqa: F811
+    names = sorted(put(node, {f"{number:04}": b"" for number in range(0, 1300, 2)}))
+    with proxy(node) as api, mounted(node, "--direct-io", connection=api.connection) as box:
+        for number in range(1, 1300, 64):
+            assert os.listdir(box) == sorted(names)
+            (box / f"{number:04}").touch()
+            names.append(f"{number:04}")
+        # One listing takes six pages. The bound leaves room for a cache that expires on a busy machine.
+        assert api.names.count("List") < 60, api.names
+        (box / "0500").unlink()
+        assert os.listdir(box) == sorted({*names} - {"0500"})

@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub const IMPLICIT: u64 = 1 << 62;
 /// Other inodes are a log position in the low bits, and a hash of its event's id. A cluster that was restored from a
 /// backup reuses positions, and an old handle must not reach another file.
-const POSITION_BITS: u32 = 38;
+pub const POSITION_BITS: u32 = 38;
 /// The inodes of the root and snapshot directories.
 const RESERVED: u64 = Node::SNAPSHOTS.inode;
 const MAX_CACHED_KEYS: usize = 100_000;

@@ -90,6 +90,11 @@ impl From<Stat> for Description {
     }
 }
 
+/// The directory cookie of a file that was just created: the position of its event, which its inode contains.
+pub fn cookie_of_new_file(node: Node) -> u64 {
+    node.inode % (1 << crate::tree::POSITION_BITS)
+}
+
 /// Encodes a request or a response.
 pub fn encode(message: &impl Serialize) -> Result<Bytes> {
     serde_ipld_dagcbor::to_vec(message)

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use convert::{lock, new_file, process, send_xattr, text, time};
 use fuser::{
     BsdFileFlags, Errno, FileHandle, Filesystem, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
-    LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectoryPlus, ReplyEmpty,
-    ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request as Call,
-    TimeOrNow, WriteFlags,
+    LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus,
+    ReplyEmpty, ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr,
+    Request as Call, TimeOrNow, WriteFlags,
 };
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -62,6 +62,10 @@ impl Filesystem for Dispatcher {
         }
         if self.0.is_direct {
             wanted |= config.capabilities() & InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP;
+        }
+        if self.0.is_direct && !self.0.is_write_back {
+            // The kernel then asks for attributes only while the program uses them.
+            wanted |= InitFlags::FUSE_READDIRPLUS_AUTO;
         }
         config
             .add_capabilities(wanted)
@@ -388,6 +392,18 @@ impl Filesystem for Dispatcher {
 
     fn opendir(&self, _: &Call, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
         reply.opened(self.0.listings.open(), FopenFlags::empty());
+    }
+
+    fn readdir(&self, _: &Call, ino: INodeNo, handle: FileHandle, cookie: u64, mut reply: ReplyDirectory) {
+        respond!(
+            self,
+            reply,
+            |mount| mount.names(ino, handle, cookie).await,
+            |names| {
+                mount.fill_names(&mut reply, ino, cookie, &names);
+                reply.ok();
+            }
+        )
     }
 
     fn readdirplus(

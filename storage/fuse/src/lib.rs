@@ -11,6 +11,7 @@ mod locks;
 mod mount;
 mod namespace;
 mod open;
+mod scan;
 mod write_back;
 
 use stead_module::{Manifest, Module};

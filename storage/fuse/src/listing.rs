@@ -1,6 +1,7 @@
 //! Directory listings. The kernel takes less than a page at a time, so each open directory keeps its last page.
 
 use crate::mount::{Mount, Result, TTL, blank_directory};
+use crate::scan::Scan;
 use fuser::{FileHandle, Generation, INodeNo, ReplyDirectoryPlus};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -11,10 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use stead_files::wire::{Extension, Listed, Request};
-use stead_files::{DirEntry, Kind, Node, decode_name};
+use stead_files::{DirEntry, Kind, Node, Stat, decode_name};
 
 /// The cookies of `.` and `..`.
-const DOTS: [(u64, &str); 2] = [(1, "."), (2, "..")];
+pub const DOTS: [(u64, &str); 2] = [(1, "."), (2, "..")];
 
 pub struct Page {
     entries: Vec<Listed>,
@@ -28,11 +29,19 @@ pub struct Page {
 pub struct Listings {
     last_handle: AtomicU64,
     pages: Mutex<HashMap<u64, Arc<Page>>>,
+    pub scan: Mutex<Option<Scan>>,
 }
 
 impl Listings {
     pub fn open(&self) -> FileHandle {
         FileHandle(self.last_handle.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// The entry with a cookie in a handle's last page.
+    pub fn entry(&self, handle: FileHandle, cookie: u64) -> Option<(String, Stat)> {
+        let page = self.pages.lock().get(&handle.0)?.clone();
+        let (name, _, description) = page.entries.iter().find(|(_, own, _)| *own == cookie)?;
+        Some((name.clone(), description.stat.clone()))
     }
 
     pub fn release(&self, handle: FileHandle) {

@@ -248,6 +248,7 @@ impl Mount {
             }
             _ => return,
         };
+        *self.listings.scan.lock() = None;
         // These requests change inodes that they do not name.
         cache.stats.clear(now);
         for (directory, name) in names {
@@ -427,7 +428,7 @@ pub fn blank_directory(number: INodeNo) -> FileAttr {
     }
 }
 
-fn file_type(kind: Kind) -> FileType {
+pub fn file_type(kind: Kind) -> FileType {
     match kind {
         Kind::File => FileType::RegularFile,
         Kind::Directory => FileType::Directory,

@@ -162,7 +162,10 @@ impl Mount {
         }
         self.barrier().await?;
         let (directory, sent) = (self.node(parent), self.clock.instant());
-        let stat: Stat = self.call(Request::Create(directory, name, new)).await?;
+        let stat: Stat = self.call(Request::Create(directory, name.clone(), new)).await?;
+        if let Some(scan) = &mut *self.listings.scan.lock() {
+            scan.created(directory, &name, &stat, self.clock.instant());
+        }
         let mut cache = self.cache.lock();
         cache.stats.put(stat.node, stat.clone(), sent);
         if self.has_extensions && !inherits_acl {
