@@ -138,6 +138,26 @@ def populate_files(node):
     node.run("gc", "--free-now")
 
 
+def populate_extents(node):
+    """Extents with a hole, also encrypted; a redirected folder; many links; an ACL; a name in Latin-1."""
+    s3, rule = node.s3(), {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}
+    for bucket in ("box", "safe"):
+        s3.create_bucket(Bucket=bucket)
+    s3.put_bucket_encryption(Bucket="safe", ServerSideEncryptionConfiguration={"Rules": [rule]})
+    for bucket in ("safe", "box"):
+        with mounted(node, bucket=bucket) as box:
+            (box / "disk").write_bytes(b"a" * 70_000)
+            script = "printf patch | dd of=disk bs=1 seek=100 conv=notrunc status=none; fallocate -p -o 8192 -l 8192 disk"
+            subprocess.run(["sh", "-ec", script], cwd=box, check=True)
+    with mounted(node) as box:
+        script = "mkdir old; cd old; touch $(seq 65); mkfifo pipe; for n in $(seq 6); do ln 1 link$n; done; setfacl -m u:7:r 2"
+        subprocess.run(["sh", "-ec", script], cwd=box, check=True)
+        os.setxattr(box / "old/3", "user.large", b"x" * 5000)
+        (box / "old/4").rename(box / os.fsdecode(b"old/M\xfcller"))
+        node.run("snapshot", "create", "box", "first")
+        (box / "old").rename(box / "new")
+
+
 def populate_journals(node):
     """Databases and a volume, each with checkpoints and with later writes in its journal. Kills the node."""
     node.run("module", "enable", "nbd")
@@ -233,6 +253,8 @@ def record(name, node):
     if name.startswith("files"):
         populate_files(node)
         directory = os.path.dirname(directory)
+    elif name.startswith("extents"):
+        populate_extents(node)
     elif name.startswith("journals"):
         populate_journals(node)
     elif name.startswith("accounts"):

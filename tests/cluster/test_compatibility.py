@@ -134,6 +134,19 @@ def test_files_snapshots_and_stores_of_format_2_open_whole(cluster, tmp_path):
     assert node.json("view", "rebuild")["equal"]
 
 
+def test_extents_and_redirects_of_format_2_open_whole(cluster):
+    node, content = empty_node(cluster), (b"a" * 100 + b"patch").ljust(8192, b"a") + bytes(8192) + b"a" * (70_000 - 16384)
+    unpack("extents-2", node.data)
+    node.start().run("gc", "--free-now")
+    assert [node.s3().get_object(Bucket=bucket, Key="disk")["Body"].read() for bucket in ("box", "safe")] == [content] * 2
+    with mounted(node) as box:
+        assert sorted(os.listdir(box)) == ["disk", "new"] and os.listdir(box / "new") == os.listdir(box / ".snapshots/first/old")
+        assert (box / "new/pipe").is_fifo() and (box / "new/link6").stat().st_nlink == 7 and (box / os.fsdecode(b"new/M\xfcller")).exists()
+        assert os.getxattr(box / "new/3", "user.large") == b"x" * 5000 and os.listxattr(box / "new/2") == ["system.posix_acl_access"]
+    node.run("scrub")
+    assert node.json("view", "rebuild")["equal"]
+
+
 def test_accounts_and_tenants_of_format_2_open_whole(cluster):
     node = empty_node(cluster)
     unpack("accounts-2", node.data)

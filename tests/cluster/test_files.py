@@ -156,8 +156,13 @@ def step(rng, model, client, number):
 def test_all_protocols_on_three_nodes_match_one_model(cluster, seed, steps):
     first, rng, model = export(cluster, 3, "--no-root-squash"), random.Random(seed), {"": None}
     _, second, third = cluster.nodes
+    # Directories of this size are redirected when they are renamed.
+    model |= {"large/": None} | put(first, {f"large/{number}": b"x" for number in range(70)})
     with mounted(third) as root:
         clients = [OverS3(first), OverDav(second, first.ready["access_key"], first.ready["secret_key"]), OverNfs(second), OverFuse(root)]
+
+        clients[1].rename("large/", "moved/")
+        model = {path.replace("large/", "moved/"): data for path, data in model.items()}
 
         def compare(client, path):
             if model[path] is None:

@@ -25,6 +25,12 @@ entries = [["nobody", "nogroup"], ["daemon", "daemon"], ["bin", "bin"]]
 """
 
 
+def redirected(member, box):
+    """A directory that was renamed while it was large."""
+    put(member, {f"old/filler/{number}": b"" for number in range(65)})
+    return (box / "old").rename(box / "new")
+
+
 def test_memory_maps_and_directory_times(node):  # noqa: F811
     put(node, {"dir/file": bytes(5000)})
     with mounted(node) as box:
@@ -49,16 +55,16 @@ def test_memory_maps_and_directory_times(node):  # noqa: F811
 def test_pjdfstest(node, tmp_path):  # noqa: F811
     (tmp_path / "pjdfstest.toml").write_text(PJDFSTEST)
     with mounted(node, "--allow-other") as box:
-        done = subprocess.run(["pjdfstest", "-c", tmp_path / "pjdfstest.toml", "-p", box], capture_output=True, text=True, check=False)
-    # A key has at most 1,024 bytes, and a directory's link count is always 1.
-    failed = {name for name in re.findall(r"^(\S+) +FAILED", done.stdout, re.MULTILINE) if not name.endswith("::enametoolong_path")}
-    assert failed == {"rename::updates_link_parent"} and "367 passed" in done.stdout, done.stdout
+        done = subprocess.run(["pjdfstest", "-c", tmp_path / "pjdfstest.toml", "-p", redirected(node, box)], capture_output=True, text=True, check=False)
+    # A directory's link count is always 1, as on Btrfs.
+    failed = set(re.findall(r"^(\S+) +FAILED", done.stdout, re.MULTILINE))
+    assert failed == {"rename::updates_link_parent"} and "381 passed" in done.stdout, done.stdout
 
 
 @pytest.mark.full
 def test_fsx(node, tmp_path):  # noqa: F811
     with mounted(node) as box:
-        subprocess.run(["fsx", "-N", "5000", "-S", "1", "-P", tmp_path, box / "file"], check=True)
+        subprocess.run(["fsx", "-N", "5000", "-S", "1", "-P", tmp_path, redirected(node, box) / "file"], check=True)
 
 
 @pytest.mark.full

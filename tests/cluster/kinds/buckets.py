@@ -191,6 +191,31 @@ class NfsFiles(Bucket):
         equal(nfs.stat(nfs.lookup(nfs.mount(f"/{self.name}"), tag)).mode, 0o640)
 
 
+class RedirectedFolders(Kind):
+    """A large folder that was renamed, with a file that is stored as extents."""
+
+    modules = ("files",)
+
+    def write(self, node, tag):
+        s3 = self.s3(node)
+        s3.create_bucket(Bucket=tag)
+        node.run("export", "add", tag, "--allow", "127.0.0.0/8")
+        for number in range(65):
+            s3.put_object(Bucket=tag, Key=f"old/{number}", Body=b"" if number else blob(tag))
+        nfs = Nfs(node)
+        root = nfs.mount(f"/{tag}")
+        handle = nfs.lookup(root, "old/0")
+        nfs.rename(root, "old", root, "new")
+        equal(nfs.write(handle, 100, b"patch"), nfs.commit(handle))
+        return handle
+
+    def verify(self, node, tag):
+        s3, expected = self.s3(node), blob(tag)[:100] + b"patch" + blob(tag)[105:]
+        equal(Nfs(node).read(self.receipts[tag]), expected)
+        equal(s3.get_object(Bucket=tag, Key="new/0")["Body"].read(), expected)
+        equal(s3.list_objects_v2(Bucket=tag, Prefix="new/")["KeyCount"], 65)
+
+
 class SmbShares(Kind):
     """Definitions work while the module is off, so the matrix needs no Samba."""
 
