@@ -16,7 +16,11 @@ const WORDS: &[(&str, &[&str])] = &[
         "TcpListener",
         &["core/net/", "core/cluster/src/introduction.rs", "xtask/"],
     ),
-    ("UnixListener", &["core/net/", "xtask/"]),
+    // The socket of the SMB supervisor serves only the Samba that it runs.
+    (
+        "UnixListener",
+        &["core/net/", "storage/smb/src/supervisor.rs", "xtask/"],
+    ),
     ("openraft::", &["core/cluster/"]),
     ("redb::", &["core/block/", "core/view/"]),
 ];

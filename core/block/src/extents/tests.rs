@@ -1,3 +1,5 @@
+//! Seeded tests of building, reading and flattening extent trees, and of their decoder.
+
 use super::*;
 use crate::Block;
 use crate::unixfs::DagBuilder;
