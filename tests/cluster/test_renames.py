@@ -47,6 +47,7 @@ def test_a_large_folder_keeps_its_handles_history_and_snapshots(cluster, node, t
     cid, nfs = node.json("why", "box/photos/0/0")["object"]["cid"], Nfs(node, uid=0)
     handle, folder = nfs.lookup(nfs.mount(), "photos/0/0"), nfs.lookup(nfs.mount(), "photos/1")
     with mounted(node) as box:
+        box.chmod(0o711)
         os.mkfifo(box / "photos/pipe")
         os.link(box / "photos/2/2", box / "outside")
         with open(box / "photos/1/1", "ab") as open_file:
@@ -72,7 +73,8 @@ def test_a_large_folder_keeps_its_handles_history_and_snapshots(cluster, node, t
     node.run("backup", "restore", tmp_path / "backup", "--only", "bucket/box", "--as", "single")
     verify(node, new, "single")
     with mounted(node, bucket="single") as single:
-        assert (single / "pictures/pipe").is_fifo()
+        assert (single / "pictures/pipe").is_fifo() and (single / "outside").samefile(single / "pictures/2/2")
+        assert single.stat().st_mode == 0o40711
     copy = empty_node(cluster)
     copy.run("backup", "restore", tmp_path / "backup")
     verify(copy.start(), new)

@@ -92,6 +92,21 @@ impl<'a> BucketRestore<'a> {
     pub async fn run(&self, snapshot: u64, resume: bool) -> Result<BucketRestored> {
         let names = self.backup.context.views.names()?;
         let is_new = self.create_bucket(&names, snapshot).await? || resume;
+        // A node that embeds Stead may lack the module.
+        let files = self
+            .scope
+            .host
+            .registry()
+            .service::<stead_files::Files>()
+            .filter(|_| is_new);
+        let share = files.map(|files| files.share(self.into, self.scope.caller.clone()));
+        let source = (&self.backup.context, self.bucket);
+        if let Some(share) = &share {
+            share
+                .restore_root_from(source)
+                .await
+                .map_err(stead_module::Failure::from)?;
+        }
         if is_new {
             self.restore_parts(Stage::Data).await?;
         }
@@ -122,6 +137,12 @@ impl<'a> BucketRestore<'a> {
         }
         self.add_key(&key, versions, &mut batch, &mut report).await?;
         self.commit(batch).await?;
+        if let Some(share) = &share {
+            share
+                .restore_links_from(source)
+                .await
+                .map_err(stead_module::Failure::from)?;
+        }
         if is_new && self.bucket == self.into {
             self.restore_parts(Stage::Consumer).await?;
         }
@@ -207,7 +228,9 @@ impl<'a> BucketRestore<'a> {
         for name in names.config_names(self.bucket)? {
             let is_portable =
                 !name.starts_with("notification") && !name.starts_with(stead_view::names::SNAPSHOT_DOCUMENT);
-            if name == stead_objects::ENCRYPTION || is_same && is_portable {
+            if [stead_objects::ENCRYPTION, stead_files::FILE_DEFAULTS].contains(&name.as_str())
+                || is_same && is_portable
+            {
                 let document = self.translate(names.config(self.bucket, &name)?);
                 events.push(self.scope.draft(BucketConfigured {
                     bucket: bucket(),

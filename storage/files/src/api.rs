@@ -4,11 +4,12 @@ mod batch;
 mod describe;
 
 use crate::wire::{self, Extension, Request, encode};
-use crate::{ErrorKind, Files, Node, Result, Share, Stat};
+use crate::{ErrorKind, Files, Node, Result, SambaUser, Share, Stat};
 use bytes::Bytes;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use stead_event::Via;
 use stead_module::api::{Access, ApiError, Body, Endpoint, HeaderMap, Json, Path, Service, body, get, post};
 use stead_module::auth::{Caller, ObjectError};
@@ -74,6 +75,7 @@ async fn call(
     caller: Caller,
     Path(bucket): Path<String>,
     gateway: Option<stead_module::api::Extension<Via>>,
+    samba: Option<stead_module::api::Extension<Arc<SambaUser>>>,
     headers: HeaderMap,
     body: Body,
 ) -> std::result::Result<Bytes, ApiError> {
@@ -99,6 +101,7 @@ async fn call(
     );
     let share = Share {
         any_position: true,
+        samba: samba.map(|user| user.0),
         ..files.share(&bucket, caller)
     };
     // A lost connection must not cancel the operation, which would discard the file's pending writes.

@@ -11,7 +11,8 @@ use stead_module::api::ApiError;
 use stead_module::resources::{self, BucketDocument, Stage, Value};
 use stead_view::{Names, ViewError};
 
-const DOCUMENT: &str = "stead-file-defaults";
+/// The bucket configuration document that holds the default owner and modes.
+pub const DOCUMENT: &str = "stead-file-defaults";
 
 /// A bucket's defaults. An absent field leaves the choice to the protocol.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -20,6 +20,7 @@ mod names;
 mod namespace;
 mod pending;
 mod restore;
+mod samba;
 mod share;
 mod stat;
 mod state;
@@ -31,11 +32,13 @@ mod xattrs;
 
 pub use acl::Acl;
 pub use attributes::{Change, Kind, NewFile, Node, Stat, Time, Xattrs};
+pub use defaults::DOCUMENT as FILE_DEFAULTS;
 pub use error::{Error, ErrorKind, Result};
 pub use locks::{LOCK_LEASE, LockRange, LockRequest};
 pub use names::{MAX_NAME_BYTES, decode_name, encode_name};
 pub use namespace::MAX_LINKS;
 pub use restore::{Comparison, sign_restored};
+pub use samba::SambaUser;
 pub use share::{DirEntry, MAX_IO_BYTES, Share, Usage};
 pub use transfer::{Download, Upload};
 pub use xattrs::MAX_XATTR_VALUE_BYTES;
@@ -71,6 +74,7 @@ impl Files {
             bucket: bucket.to_owned(),
             caller,
             any_position: false,
+            samba: None,
         }
     }
 

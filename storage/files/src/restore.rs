@@ -3,12 +3,15 @@
 //! Attributes are signed for one location in one bucket, so they are verified in the source and signed again for the
 //! destination. Each key is first restored as a file of its own; hard links are joined afterwards.
 
-use crate::attributes::{POSIX, Posix, Signer};
+mod backup;
+
+pub use backup::sign_restored;
+
+use crate::attributes::{POSIX, Posix};
 use crate::tree::{Entry, Tree};
-use crate::{ErrorKind, Result, Share};
+use crate::{Result, Share};
 use std::collections::BTreeMap;
 use stead_event::{Position, TextMap};
-use stead_objects::ReadContext;
 use stead_view::ObjectRecord;
 
 const SCAN_PAGE: usize = 500;
@@ -61,44 +64,6 @@ impl Comparison<'_> {
         }
         Ok(metadata)
     }
-}
-
-/// Signs the attributes of an object from a backup for the bucket that it is restored into. It becomes a new inode.
-pub fn sign_restored(
-    metadata: &mut TextMap,
-    key: &str,
-    source: (&ReadContext, &str),
-    target: (&ReadContext, &str),
-) -> Result<()> {
-    if !metadata.contains_key(POSIX) {
-        return Ok(());
-    }
-    let place = |(context, bucket): (&ReadContext, &str)| -> Result<(u64, String)> {
-        let names = context.views.names()?;
-        let (record, locations) = names
-            .bucket(bucket)?
-            .zip(names.locations(bucket, None)?)
-            .ok_or(ErrorKind::NotFound)?;
-        Ok((record.id, locations.locate(key)?))
-    };
-    let ((bucket, location), (new_bucket, new_location)) = (place(source)?, place(target)?);
-    let posix = Posix::decode(
-        metadata,
-        &Signer {
-            secrets: &source.0.secrets,
-            bucket,
-            key: &location,
-        },
-    );
-    without_inode(posix).encode(
-        metadata,
-        &Signer {
-            secrets: &target.0.secrets,
-            bucket: new_bucket,
-            key: &new_location,
-        },
-    );
-    Ok(())
 }
 
 fn without_inode(posix: Posix) -> Posix {

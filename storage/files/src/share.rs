@@ -27,6 +27,7 @@ pub struct Share {
     pub(crate) caller: Caller,
     /// Whether nodes may name any retained position, rather than only snapshots.
     pub(crate) any_position: bool,
+    pub(crate) samba: Option<Arc<crate::SambaUser>>,
 }
 
 /// A name in a directory.
@@ -108,19 +109,6 @@ impl Share {
             .await
     }
 
-    /// Samba offers a snapshot as a Previous Version only if its name is a time: `@GMT-2026.01.31-23.59.00`.
-    fn snapshot_name(&self, snapshot: &stead_view::names::SnapshotRecord) -> String {
-        if self.caller.via.protocol != "smb" {
-            return snapshot.name.clone();
-        }
-        let time = snapshot
-            .created
-            .to_string()
-            .replace(['-', ':'], ".")
-            .replace('T', "-");
-        format!("@GMT-{time:.19}")
-    }
-
     /// Finds a path from the root. It needs no access to the directories on the way.
     pub async fn resolve(&self, path: &[&str]) -> Result<Stat> {
         path.iter().try_for_each(|name| check_name(name))?;
@@ -187,6 +175,9 @@ impl Share {
         loop {
             let page = tree.list(&prefix, after, true, max.clamp(1, 1000))?;
             for entry in visible(&tree, &prefix, page.objects, page.prefixes)? {
+                if self.stops_samba(&tree, &entry)? {
+                    continue;
+                }
                 let stat = self.refresh(tree.stat(&entry)?).await?;
                 entries.push(DirEntry {
                     name: entry.name().to_owned(),

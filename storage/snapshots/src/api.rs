@@ -221,14 +221,13 @@ async fn restore(
     service.find(&bucket, &name)?;
     let target = request.into.as_deref().unwrap_or(&bucket);
     if request.create && request.after.is_none() {
-        let encryption = service
-            .host
-            .context()
-            .views
-            .names()?
-            .config(&bucket, ENCRYPTION)?;
+        let mut documents = Vec::new();
+        for name in [ENCRYPTION, stead_files::FILE_DEFAULTS] {
+            let document = service.host.context().views.names()?.config(&bucket, name)?;
+            documents.extend(document.map(|document| (name, document)));
+        }
         let options = NewBucket {
-            documents: Vec::from_iter(encryption.map(|document| (ENCRYPTION, document))),
+            documents,
             ..NewBucket::default()
         };
         service

@@ -1,0 +1,103 @@
+//! Restores what the objects of a bucket in a backup do not hold by themselves.
+
+use super::{LINKS_PER_EDIT, SCAN_PAGE, without_inode};
+use crate::attributes::{POSIX, Posix, Signer};
+use crate::state::{MOVED, ROOTS};
+use crate::{ErrorKind, Result, Share};
+use stead_event::TextMap;
+use stead_objects::ReadContext;
+
+/// A cluster or a backup, and a bucket in it.
+type Bucket<'a> = (&'a ReadContext, &'a str);
+
+fn with_signer<T>(
+    (context, bucket): Bucket<'_>,
+    key: &str,
+    action: impl FnOnce(&Signer<'_>) -> T,
+) -> Result<T> {
+    let names = context.views.names()?;
+    let found = names.bucket(bucket)?.zip(names.locations(bucket, None)?);
+    let (record, locations) = found.ok_or(ErrorKind::NotFound)?;
+    Ok(action(&Signer {
+        secrets: &context.secrets,
+        bucket: record.id,
+        key: &locations.locate(key)?,
+    }))
+}
+
+/// Signs the attributes of an object from a backup for the bucket that it is restored into. It becomes a new inode.
+pub fn sign_restored(
+    metadata: &mut TextMap,
+    key: &str,
+    source: Bucket<'_>,
+    target: Bucket<'_>,
+) -> Result<()> {
+    if !metadata.contains_key(POSIX) {
+        return Ok(());
+    }
+    let posix = with_signer(source, key, |signer| Posix::decode(metadata, signer))?;
+    with_signer(target, key, |signer| {
+        without_inode(posix).encode(metadata, signer)
+    })
+}
+
+impl Share {
+    /// Gives the root directory the attributes that it has in a backup.
+    pub async fn restore_root_from(&self, source: Bucket<'_>) -> Result<()> {
+        let (backup, target) = (source.0, (self.files.host.context().read_only(), &*self.bucket));
+        let bucket = backup
+            .views
+            .names()?
+            .bucket(source.1)?
+            .ok_or(ErrorKind::NotFound)?;
+        let root = backup
+            .views
+            .module(self.files.host.name(), &backup.tenant)?
+            .get(&ROOTS, bucket.id.to_be_bytes())?;
+        let Some((mut metadata, ..)) = root else {
+            return Ok(());
+        };
+        sign_restored(&mut metadata, "", source, target)?;
+        self.edit(|edit| {
+            edit.tree.authorize_write("")?;
+            edit.root = Some(metadata.clone());
+            Ok(())
+        })
+        .await
+    }
+
+    /// Joins the restored keys that are hard links in a backup.
+    pub async fn restore_links_from(&self, source: Bucket<'_>) -> Result<()> {
+        let (backup, names, mut after) = (source.0, source.0.views.names()?, None);
+        let found = names.bucket(source.1)?.zip(names.locations(source.1, None)?);
+        let (bucket, locations) = found.ok_or(ErrorKind::NotFound)?;
+        let tables = backup.views.module(self.files.host.name(), &backup.tenant)?;
+        loop {
+            let page = tables.scan(&MOVED, &bucket.id.to_be_bytes(), after.as_deref(), SCAN_PAGE)?;
+            for (row, stored) in page.iter().filter(|(_, stored)| stored.len() > 1) {
+                let (inode, mut keys) = (row.last_chunk().copied().map(u64::from_be_bytes), Vec::new());
+                for location in stored {
+                    // S3 may have replaced or deleted a name.
+                    let key = locations.key(location)?;
+                    if let Some(record) = names.object(source.1, &key)?
+                        && with_signer(source, &key, |signer| {
+                            Posix::decode(&record.metadata, signer).inode
+                        })? == inode
+                    {
+                        keys.push(key);
+                    }
+                }
+                let Some((first, others)) = keys.split_first() else {
+                    continue;
+                };
+                for others in others.chunks(LINKS_PER_EDIT) {
+                    self.join(first, others).await?;
+                }
+            }
+            after = page.into_iter().next_back().map(|(row, _)| row);
+            if after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+}
