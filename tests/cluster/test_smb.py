@@ -19,7 +19,7 @@ from accounts import PASSWORD, audit, call, ok, own_key, person, piped
 from conftest import made
 from lab import NET
 from nodes import wait_for
-from shares import keys
+from shares import keys, mounted
 from smb import SETTINGS, Smb, descendants, is_running, user
 
 
@@ -212,6 +212,35 @@ def test_snapshots_are_previous_versions(node):
     assert alice.put(f"{oldest}/docs/file", b"x") != "OK" and alice.get("docs/file") == b"third"
 
 
+def test_previous_versions_list_past_a_private_folder(node):
+    alice = Smb(node, user(node, "alice"))
+    with mounted(node) as box:
+        subprocess.run("mkdir -m 755 top top/open; mkdir -m 700 top/mine; touch top/a top/z", shell=True, cwd=box, check=True)
+    node.run("snapshot", "create", "box", "first")
+    version = re.search(r"^@GMT-\S+", alice.run("allinfo top/a").stdout.decode(), re.MULTILINE)[0]
+    assert re.findall(r"^  (\w+) ", alice.run(f"ls {version}/top/*").stdout.decode(), re.MULTILINE) == ["a", "open", "z"]
+
+
+def test_resource_forks_are_reached_only_through_their_files(node):
+    alice = Smb(node, user(node, "alice"))
+    assert alice.put("file", b"data") == alice.put("file:AFP_Resource", b"fork") == "OK"
+    assert alice.get("file:AFP_Resource") == b"fork" and alice.status("get ._file /dev/null") != "OK"
+
+
+def test_draining_the_server_moves_it(cluster):
+    cluster.settings += SETTINGS
+    first = cluster.of(3).nodes[0]
+    first.s3().create_bucket(Bucket="box")
+    first.run("smb", "add", "box")
+
+    def serving():
+        return [one for one in cluster.nodes if any("smbd" in command for command in descendants(one).values())]
+
+    (server,) = wait_for(serving)
+    first.run("node", "drain", server.ready["node"], "--no-wait")
+    wait_for(lambda: len(now := serving()) == 1 and now != [server])
+
+
 def test_share_options_and_names(node):
     login = user(node, "alice")
     node.s3().create_bucket(Bucket="homes")
@@ -250,7 +279,10 @@ def test_definitions_and_backups_carry_shares(node, cluster, tmp_path):
     assert "was not restored" in done.stdout + done.stderr and node.json("smb", "list")["shares"] == shares
     node.run("smb", "remove", "mac")
     node.run(*restore, "again")
-    assert [(one["name"], one["bucket"]) for one in node.json("smb", "list")["shares"]] == [("Backups", "again"), ("box", "box")]
+    assert [one["bucket"] for one in node.json("smb", "list")["shares"]] == ["box"]
+    node.s3().delete_bucket(Bucket="mac")
+    node.run(*restore[:-1])
+    assert [(one["name"], one["bucket"]) for one in node.json("smb", "list")["shares"]] == [("Backups", "mac"), ("box", "box")]
 
 
 def test_missing_samba_is_named(cluster):

@@ -124,6 +124,16 @@ impl Logins {
         Ok(logins)
     }
 
+    /// The ids under which Samba acts for a login. Its own group has its uid.
+    pub fn unix_user(&self, login: &Login) -> stead_files::SambaUser {
+        let gids = login
+            .groups
+            .iter()
+            .filter_map(|name| self.groups.get(name))
+            .chain([&login.uid]);
+        stead_files::SambaUser::new(login.uid as u32, gids.map(|gid| *gid as u32).collect())
+    }
+
     fn insert(&mut self, login: Login) {
         if is_safe(&login.name) {
             self.by_name.entry(login.name.clone()).or_insert(login);

@@ -15,6 +15,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 use std::sync::Arc;
 use stead_event::{Position, Tenant};
+use stead_files::SambaUser;
 use stead_module::api::{Body, InProcessApi, IntoResponse, Response};
 use stead_module::auth::identity::{Conditions, via};
 use stead_module::auth::{Caller, Identity};
@@ -32,6 +33,7 @@ use tokio::time::timeout;
 pub struct Client {
     server: Arc<Server>,
     principal: Principal,
+    user: Arc<SambaUser>,
     peer: Peer,
     is_encrypted: bool,
     cached: Arc<Mutex<Option<CachedIdentity>>>,
@@ -41,10 +43,17 @@ pub struct Client {
 type CachedIdentity = (Position, Arc<Identity>);
 
 impl Client {
-    pub fn new(server: &Arc<Server>, principal: &Principal, address: IpAddr, is_encrypted: bool) -> Self {
+    pub fn new(
+        server: &Arc<Server>,
+        principal: &Principal,
+        user: SambaUser,
+        address: IpAddr,
+        is_encrypted: bool,
+    ) -> Self {
         Self {
             server: server.clone(),
             principal: principal.clone(),
+            user: Arc::new(user),
             peer: Peer {
                 remote: Some((address, 0).into()),
             },
@@ -91,6 +100,7 @@ impl Client {
                 .insert(SECURE_TRANSPORT, HeaderValue::from_static("true"));
         }
         request.extensions_mut().insert(via(NAME, self.peer));
+        request.extensions_mut().insert(self.user.clone());
         Ok(api.call(self.identity()?, self.peer, request).await)
     }
 }

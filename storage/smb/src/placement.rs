@@ -52,6 +52,7 @@ pub async fn standby_reason(host: &Host, global: &Global) -> Result<Option<Strin
             Some(server)
         }
         None => {
+            members.retain(|member| !member.draining);
             let (assigned, revision) = {
                 let tables = host.state().read_local(&crate::node())?;
                 (tables.get(&ASSIGNED, NAME)?, tables.revision(SUBJECT)?)

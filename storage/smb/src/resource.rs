@@ -55,10 +55,17 @@ impl Resource for Shares {
         shares::remove(&scope.host, &scope.caller, name).await
     }
 
-    /// A copy of a bucket cannot take the share's name while the original has it.
+    /// A copy under another name lacks the bucket's policy, so it is not shared.
     async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
         let options: Options = decode(item.definition.as_ref().unwrap_or(&Value::Null))?;
-        if let Err(error) = options.free_name(&scope.host, name) {
+        let obstacle = match item.name == name {
+            true => options
+                .free_name(&scope.host, name)
+                .err()
+                .map(|error| error.to_string()),
+            false => Some("a copy is not shared until you run `stead smb add`".to_owned()),
+        };
+        if let Some(error) = obstacle {
             backup.note(format!(
                 "the SMB share of bucket/{} was not restored: {error}",
                 item.name

@@ -109,6 +109,7 @@ impl Sessions {
             let client = Client::new(
                 server,
                 &login.principal,
+                self.logins.unix_user(&login),
                 address,
                 global.settings.require_encryption,
             );
