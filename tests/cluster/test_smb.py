@@ -237,7 +237,7 @@ def test_draining_the_server_moves_it(cluster):
         return [one for one in cluster.nodes if any("smbd" in command for command in descendants(one).values())]
 
     (server,) = wait_for(serving)
-    first.run("node", "drain", server.ready["node"], "--no-wait")
+    first.run("node", "drain", server.status()["node"], "--no-wait")
     wait_for(lambda: len(now := serving()) == 1 and now != [server])
 
 
