@@ -69,10 +69,16 @@ pub struct WorkloadRisk {
     pub reason: String,
 }
 
-/// Asks a node what the cluster cannot protect. `None` if the caller may not know, or if the node's release cannot tell.
+/// Asks a node what the cluster cannot protect. `None` if the caller may not know, or if the node is a witness or of an older release.
 pub async fn workload_risks(client: &Client) -> Result<Option<Vec<WorkloadRisk>>, Failure> {
     match client.get(Url::new(RISKS_PATH)).await {
-        Err(failure) if failure.is(codes::INVALID) || failure.is(codes::ACCESS_DENIED) => Ok(None),
+        Err(failure)
+            if failure.is(codes::INVALID)
+                || failure.is(codes::ACCESS_DENIED)
+                || failure.is(codes::CLUSTER) =>
+        {
+            Ok(None)
+        }
         result => result,
     }
 }
