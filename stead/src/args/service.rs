@@ -21,8 +21,8 @@ options of `stead up` to the node. Repeating the command replaces all options
 except --data, and restarts the node. A binary in a home or temporary directory
 is copied to /usr/local/bin.
 
-With apps, vms, ci, ingress, floating-ip or smb, it also installs missing packages
-with apt, and runs the node as root without a sandbox from then on.")]
+With apps, vms, ci, ingress, floating-ip or smb, it also installs missing
+packages with apt, and runs the node as root without a sandbox from then on.")]
     Install(Box<ServiceInstall>),
     /// Stop and remove the service, keeping its data and user
     #[command(after_help = "Example:\n  sudo stead service uninstall")]

@@ -22,9 +22,7 @@ pub enum Command {
 pub enum Action {
     /// Set a bucket's defaults; a value that is not given stays as it is
     #[command(group = ArgGroup::new("value").args(["uid", "gid", "file_mode", "directory_mode"]).required(true).multiple(true))]
-    #[command(
-        after_help = "Example:\n  stead file-defaults set photos --uid 1000 --gid 100 --file-mode 664 --directory-mode 2775"
-    )]
+    #[command(after_help = "Example:\n  stead file-defaults set photos --uid 1000 --gid 100 --file-mode 664")]
     Set {
         /// The bucket
         bucket: String,
