@@ -14,6 +14,7 @@ from conftest import KEY, Api, put
 # The endpoints that answer any user, and tell nothing of anybody else's data.
 OPEN = {
     ("GET", "/api/v1/quotas"),
+    ("GET", "/api/v1/file-defaults"),
     ("GET", "/api/v1/databases"),
     ("GET", "/api/v1/images"),
     *(("GET", f"/api/v1/{name}") for name in ("bindings", "schemas", "sentences", "streams", "subscriptions", "trash")),
@@ -148,6 +149,11 @@ def test_quotas_are_listed_only_to_the_bucket_owner(ana, ben, local, home):
     assert [home in [quota["bucket"] for quota in user.get("/api/v1/quotas")["quotas"]] for user in (ana, ben)] == [True, False]
 
 
+def test_file_defaults_are_listed_only_to_the_bucket_owner(ana, ben, local, home):
+    local.ok("PUT", f"/api/v1/file-defaults/{home}", {"uid": 1000})
+    assert [home in user.get("/api/v1/file-defaults")["buckets"] for user in (ana, ben)] == [True, False]
+
+
 def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home, local):
     local.ok("PUT", "/api/v1/subscriptions/none", {"source": "none"})
     upload = ana.post("/api/v1/uploads", {"bucket": home, "key": "k"})["upload"]
@@ -161,8 +167,8 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home, local):
     ana.ok("DELETE", "/api/v1/databases/deleted")
     wrong, seen = [], 0
     for method, path in table(nobody):
-        # tests/cluster/test_identity_matrix.py covers sign-ins, accounts and the provider.
-        if (method, path) in OPEN or re.match("/oidc|/api/v1/(signin|account|oidc/auth)", path):
+        # tests/cluster/test_identity_matrix.py covers sign-ins, accounts, the provider and SMB passwords. SMB is off here.
+        if (method, path) in OPEN or re.match("/oidc|/api/v1/(signin|account|oidc/auth|smb/passwords/)", path):
             continue
         whole = path
         for name, text in names.items():
