@@ -129,6 +129,10 @@ pub(super) struct Runs {
     at: u64,
 }
 
+// `ObjectBody` was released with these traits. The secret never changes, so a panic cannot leave it inconsistent.
+impl std::panic::UnwindSafe for Runs {}
+impl std::panic::RefUnwindSafe for Runs {}
+
 impl Runs {
     /// Those of a stored object: an error where the key is missing or another one.
     pub(super) fn of(
