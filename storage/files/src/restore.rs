@@ -1,4 +1,4 @@
-//! What the restore of a snapshot or a backup must know about files.
+//! Restores file attributes and hard links from snapshots and backups.
 //!
 //! Attributes are signed for one location in one bucket, so they are verified in the source and signed again for the
 //! destination. Each key is first restored as a file of its own; hard links are joined afterwards.

@@ -1,4 +1,4 @@
-//! What a mount has recently learned from its node. It does no I/O.
+//! A mount's cache of attributes, names and small files. It does no I/O.
 //!
 //! A response counts from the time at which its request was sent, and this mount's changes from the time at which they
 //! ended. A slow response therefore never replaces newer knowledge.
@@ -164,7 +164,7 @@ impl Cache {
         }
     }
 
-    /// Records a listing that began at a time, and whether all of its pages have been learned.
+    /// Records a listing that began at a time, and whether all of its pages are cached.
     pub fn listed(&mut self, directory: Node, began: Instant, is_complete: bool) {
         let directory = self.directories.entry(directory).or_default();
         directory.partial = (!is_complete).then_some(began);

@@ -1,7 +1,7 @@
 //! The Network Lock Manager protocol, version 4 (RFC 1813, appendix II).
 //!
 //! Each lock owner is a session in the leader's lock table, which also serves FUSE mounts. This node renews the sessions
-//! of its clients. When it can no longer do so, the clients are told to reclaim their locks.
+//! of its clients. When it can no longer do so, it notifies the clients to reclaim their locks.
 
 mod callback;
 mod holders;

@@ -45,7 +45,7 @@ pub enum Action {
         /// Offer the share to macOS for Time Machine backups
         #[arg(long)]
         time_machine: bool,
-        /// The disk size that Time Machine is told
+        /// The disk size reported to Time Machine
         #[arg(long, value_name = "SIZE", requires = "time_machine")]
         max_size: Option<Size>,
     },

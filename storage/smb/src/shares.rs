@@ -32,7 +32,7 @@ pub struct Share {
     pub case_sensitive: bool,
     /// Whether macOS offers the share for backups.
     pub time_machine: bool,
-    /// The disk size that Time Machine is told.
+    /// The disk size reported to Time Machine.
     pub max_bytes: Option<u64>,
 }
 
@@ -48,7 +48,7 @@ pub struct Options {
     pub case_sensitive: bool,
     /// Offers the share to macOS for backups.
     pub time_machine: bool,
-    /// The disk size that Time Machine is told, such as `500 GB`.
+    /// The disk size reported to Time Machine, such as `500 GB`.
     pub max_size: Option<Size>,
 }
 

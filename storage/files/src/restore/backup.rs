@@ -1,4 +1,4 @@
-//! Restores what the objects of a bucket in a backup do not hold by themselves.
+//! Restores signed attributes, root permissions and hard links from a backup.
 
 use super::{LINKS_PER_EDIT, SCAN_PAGE, without_inode};
 use crate::attributes::{POSIX, Posix, Signer};
