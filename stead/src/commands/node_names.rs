@@ -5,8 +5,8 @@ use crate::client::{Client, Url};
 use std::time::Duration;
 use stead_client::wire;
 
-/// Listing the members queries each of them, so an unresponsive one can delay it.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Listing the members probes each of them. This must outlast those probes, or one offline member would hide all names.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The names of the current members.
 #[derive(Default)]
