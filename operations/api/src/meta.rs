@@ -2,6 +2,7 @@
 
 use crate::gateway::Shared;
 use crate::objects::{describe, position};
+use crate::provenance::visible;
 use crate::{ApiError, paging, wire};
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
@@ -35,7 +36,7 @@ pub(crate) async fn meta(
     let at = position(&shared, asked.at.as_deref())?;
     may.at(&bucket, at)?;
     let names = shared.context().views.names()?;
-    let states = may.visible(&bucket, &key, names.versions(&bucket, &key)?)?;
+    let states = visible(&shared, &may, (&bucket, &key), names.versions(&bucket, &key)?)?;
     let then = match (&asked.version, at) {
         (None, Some(at)) => names.object_at(&bucket, &key, at)?.map(|record| record.seq),
         _ => None,

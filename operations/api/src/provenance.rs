@@ -75,7 +75,7 @@ pub(crate) async fn history(
 ) -> Result<Json<wire::History>, ApiError> {
     let first = may.first_event(&bucket)?;
     let names = shared.context().views.names()?;
-    let known = may.visible(&bucket, &key, names.versions(&bucket, &key)?)?;
+    let known = visible(&shared, &may, (&bucket, &key), names.versions(&bucket, &key)?)?;
     let pruned = names.pruned_before()?.is_some();
     let full = known.is_empty() || depth.full.as_deref().is_some_and(truth);
     let facts = if full {
@@ -190,7 +190,7 @@ fn why_key(
     };
     // Select before filtering, so that a hidden state is not replaced by an older one.
     let selected = all.iter().find(meant).map(|record| record.seq);
-    let versions = may.visible(bucket, key, all)?;
+    let versions = visible(shared, may, (bucket, key), all)?;
     let Some(chosen) = versions.iter().find(|record| Some(record.seq) == selected) else {
         if at.is_none() && names.bucket(bucket)?.is_none() && versions.is_empty() {
             return Err(ObjectError::NoSuchBucket(bucket.to_owned()).into());
@@ -272,6 +272,22 @@ fn why_cid(shared: &Shared, cid: &Cid) -> Result<wire::Why, ApiError> {
     })
 }
 
+/// The states that the caller may see. A deletion has no tags, so it is hidden together with the state that it removed.
+pub(crate) fn visible(
+    shared: &Shared,
+    may: &Authorizer,
+    (bucket, key): (&str, &str),
+    states: Vec<ObjectRecord>,
+) -> Result<Vec<ObjectRecord>, ApiError> {
+    let mut visible = Vec::new();
+    for state in may.visible(bucket, key, states)? {
+        if !state.marker || may.sees_event(&event_at(shared, state.seq)?)? {
+            visible.push(state);
+        }
+    }
+    Ok(visible)
+}
+
 /// The last rename of each folder above a key, if it follows a position and the caller may see it.
 fn renames(
     shared: &Shared,
@@ -283,22 +299,13 @@ fn renames(
     let Some(locations) = names.locations(bucket, None)? else {
         return Ok(Vec::new());
     };
-    let (context, mut facts) = (shared.context(), Vec::new());
+    let mut facts = Vec::new();
     for position in locations
         .renames("", key)?
         .into_iter()
         .filter(|position| *position > after)
     {
-        let lines = context
-            .tail
-            .read(shared.tenant(), position, 1)
-            .map_err(ApiError::log_damaged)?;
-        let event = lines
-            .first()
-            .map(|line| line.event())
-            .transpose()
-            .map_err(ApiError::log_damaged)?;
-        if event.is_some_and(|event| may.event(bucket, &event).is_ok()) {
+        if may.event(bucket, &event_at(shared, position)?).is_ok() {
             facts.push(fact_at(shared, position)?);
         }
     }
@@ -385,10 +392,18 @@ fn search(
 }
 
 fn fact_at(shared: &Shared, seq: Position) -> Result<wire::Fact, ApiError> {
+    fact(shared, &line_at(shared, seq)?)
+}
+
+fn event_at(shared: &Shared, seq: Position) -> Result<Event, ApiError> {
+    Event::from_line(&line_at(shared, seq)?.bytes).map_err(ApiError::log_damaged)
+}
+
+fn line_at(shared: &Shared, seq: Position) -> Result<Raw, ApiError> {
     let lines = Lines::new(shared.context(), shared.tenant(), Filter::default());
     let (batch, _) = lines.batch(seq, 1)?;
-    match batch.first() {
-        Some(line) if line.seq == seq => fact(shared, line),
+    match batch.into_iter().next() {
+        Some(line) if line.seq == seq => Ok(line),
         _ => Err(ApiError::log_damaged(format_args!(
             "the log has no position {seq}"
         ))),
