@@ -261,8 +261,9 @@ def test_what_may_fail_is_said_truly_and_happens_so(cluster):
 
     # One copy of something: no node that has it may be lost.
     one.run("bucket", "set", "box", "--copies", "1")
-    said = wait_for(lambda: (s := one.json("cluster", "can-lose"))["can_lose"] == 0 and s, 30, "it was not noticed")
-    assert "only 1 replica" in said["because"]
+    # The reason is first that the nodes have not verified their replicas under the new policy.
+    said = wait_for(lambda: "only 1 replica" in (s := one.json("cluster", "can-lose"))["because"] and s, 30, "it was not noticed")
+    assert said["can_lose"] == 0
     assert not loss_of(one, "node", "n3")["data_stays"]
     one.run("bucket", "set", "box", "--copies", "3")
     wait_level(cluster, 3 * 12)

@@ -166,9 +166,12 @@ def small_disk(cluster):
 def test_a_full_node_is_not_drained_or_removed_before_its_journals_have_moved(small_disk, create):
     (old,) = small_disk.nodes
     resources = create(old)
-    # Leaves less than the reserve, but enough for the log.
+    # Leaves less than the reserve, but enough for the log. Releasing the ballast would make room for a checkpoint.
     filler = fill(old)
-    subprocess.run(["truncate", "--size=-12M", filler], check=True)
+    Path(old.data, "ballast").unlink(missing_ok=True)
+    size = filler.stat().st_size + shutil.disk_usage(old.data).free - (12 << 20)
+    subprocess.run(["truncate", f"--size={size}", filler], check=True)
+    subprocess.run(["fallocate", f"--length={size}", filler], check=True)
     new = add(small_disk)
     with subprocess.Popen([BINARY, "--data", new.data, "node", "drain", "n0"], stderr=subprocess.PIPE, text=True) as drain:
         try:
