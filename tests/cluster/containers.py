@@ -120,6 +120,9 @@ class Machine(Container):
         )
         # systemd manages the container's own cgroup subtree.
         next(mount for mount in config["mounts"] if mount["type"] == "cgroup")["options"].remove("ro")
+        fuse = {"type": "c", "major": 10, "minor": 229}
+        config["linux"]["devices"] = [{"path": "/dev/fuse", "fileMode": 0o666, **fuse}]
+        config["linux"]["resources"]["devices"].append({"allow": True, "access": "rw", **fuse})
         layers = ["lowerdir=/usr", f"upperdir={self.bundle}/upper", f"workdir={self.bundle}/work"]
         config["mounts"] += [
             {"destination": "/usr", "type": "overlay", "source": "overlay", "options": layers},

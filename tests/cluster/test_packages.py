@@ -1,12 +1,15 @@
 """The Debian package and the tarball under systemd, and the OCI image under runc."""
 
 import json
+import re
 import socket
+from types import SimpleNamespace
 
 import boto3
 import pytest
 from containers import XTASK, Container, Machine, packages, run
 from nodes import BINARY, wait_for
+from smb import Smb
 
 
 @pytest.fixture(scope="module")
@@ -134,6 +137,24 @@ def test_the_service_gets_only_the_privileges_that_its_modules_need(machine):
 
     assert [install("--enable ingress"), install("--enable ingress"), install("")] == ["root"] * 3
     machine.shell("stead ls kept")
+
+
+def test_the_service_shares_a_bucket_over_smb_as_documented(machine):
+    machine.shell("dpkg -i stead_*.deb; stead service install --listen 0.0.0.0:7300 --enable smb")
+    machine.shell("stead bucket create photos; stead smb add photos; stead user create alice --role writer")
+    password = json.loads(machine.shell("stead smb password alice --json"))["password"]
+    server = SimpleNamespace(ready={"endpoints": {"smb": f"smb://{machine.address}:445"}})
+    alice = Smb(server, ("alice", password), "photos")
+    wait_for(lambda: alice.put("note", b"hello") == "OK")
+    assert machine.shell("stead cat photos/note") == "hello"
+
+    machine.kill()
+    machine.boot()
+    wait_for(lambda: alice.status() == "OK")
+    assert alice.get("note") == b"hello" and password not in machine.journal()
+    # The unit leaves other processes running when it stops, so the node must end its own.
+    machine.shell("systemctl stop stead")
+    wait_for(lambda: not re.search("smbd|wsdd| mount ", machine.shell("ps -eww -o args=")))
 
 
 def test_image_serves_s3_without_root(lab, built):

@@ -73,7 +73,17 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("webdav", &["curl", "litmus"]),
     (
         "packages",
-        &["nft", "runc", "skopeo", "systemd-analyze", "umoci", "wg"],
+        &[
+            "nft",
+            "runc",
+            "skopeo",
+            "smbclient",
+            "smbd",
+            super::tools::SAMBA_MODULES,
+            "systemd-analyze",
+            "umoci",
+            "wg",
+        ],
     ),
 ];
 
