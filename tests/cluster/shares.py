@@ -158,9 +158,9 @@ class Nfs:
         self.call(9, opaque(directory), opaque(name), sattr(mode=mode)).take("I")
         return self.take_opaque()
 
-    def write(self, handle, offset, data, stable=0):
+    def write(self, handle, offset, data, stable=0, attempts=120):
         """Returns the verifier."""
-        self.call(7, opaque(handle), struct.pack(">QII", offset, len(data), stable), opaque(data)).take("I")
+        self.call(7, opaque(handle), struct.pack(">QII", offset, len(data), stable), opaque(data), attempts=attempts).take("I")
         self.take_attributes()
         count, _, verifier = self.take("IIQ")
         assert count == len(data)
@@ -171,13 +171,13 @@ class Nfs:
         self.take_attributes()
         return self.take("Q")
 
-    def read(self, handle):
-        data, end = b"", False
+    def read(self, handle, step=1 << 20):
+        data, end = bytearray(), False
         while not end:
-            self.call(6, opaque(handle), struct.pack(">QI", len(data), 1 << 20)).take_attributes()
+            self.call(6, opaque(handle), struct.pack(">QI", len(data), step)).take_attributes()
             _, end = self.take("II")
             data += self.take_opaque()
-        return data
+        return bytes(data)
 
     def remove(self, directory, name, is_directory=False):
         self.call(12 + is_directory, opaque(directory), opaque(name))

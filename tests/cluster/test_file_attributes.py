@@ -278,6 +278,23 @@ def test_a_snapshot_restores_the_attributes_of_the_root(node):  # noqa: F811
             assert (mode(box), xattrs(box)) == (0o2770, {ACCESS: SHARED}), bucket
 
 
+def test_a_restore_into_an_existing_bucket_links_the_files_that_it_adds(node, tmp_path):  # noqa: F811
+    with mounted(node) as box:
+        (box / "kept").write_bytes(b"same")
+        for name in ["copied", "lost", "lost too"]:
+            os.link(box / "kept", box / name)
+        node.run("backup", "create", tmp_path / "backup")
+        for name in ["copied", "lost", "lost too"]:
+            (box / name).unlink()
+        (box / "copied").write_bytes(b"same")
+    node.run("backup", "restore", tmp_path / "backup", "--bucket", "box")
+    with mounted(node) as box:
+        (box / "lost").write_bytes(b"changed")
+        contents = {path.name: path.read_bytes() for path in box.iterdir()}
+        assert contents == {"kept": b"same", "copied": b"same", "lost": b"changed", "lost too": b"changed"}
+        assert not (box / "kept").samefile(box / "copied")
+
+
 def test_attributes_that_exceed_one_append_are_cloned_and_backed_up(cluster, tmp_path):
     member, expected = export(cluster), {"user.first": LARGE, "user.second": LARGE[:60_000]}
     with mounted(member) as box:

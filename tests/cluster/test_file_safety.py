@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 from nodes import wait_for
-from shares import Dav, errno_of, export, keys, mounted
+from shares import Dav, Nfs, NfsError, errno_of, export, keys, mounted
 from storage import MIB, put, verify
 
 
@@ -50,6 +50,20 @@ def test_locked_appends_from_two_mounts_keep_every_line(cluster):
 
 def size(node):
     return node.s3().head_object(Bucket="box", Key="f")["ContentLength"]
+
+
+def test_a_large_write_that_cannot_be_replicated_is_reported(cluster):
+    nfs = Nfs(export(cluster, 3))
+    handle = nfs.create(nfs.mount(), "file")
+    verifier = nfs.write(handle, 0, os.urandom(MIB))
+    for other in cluster.nodes[1:]:
+        other.kill()
+    with pytest.raises(NfsError):
+        for number in range(1, 64):
+            nfs.write(handle, number * MIB, os.urandom(MIB), attempts=1)
+    for other in cluster.nodes[1:]:
+        other.start()
+    assert nfs.commit(handle) != verifier
 
 
 @pytest.mark.essential

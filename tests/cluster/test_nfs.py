@@ -1,10 +1,12 @@
 """NFS with libnfs and single calls: exports, permissions, handles, verifiers and errors."""
 
 import errno
+import io
 import os
 import struct
 
 import pytest
+from boto3.s3.transfer import TransferConfig
 from shares import Nfs, errno_of, export, keys, libnfs, node  # noqa: F401
 from storage import MIB, check, put, refused, verify
 from test_backup import restored
@@ -20,6 +22,17 @@ def test_libnfs_and_s3_share_files(node, tmp_path):  # noqa: F811
     libnfs(node, "nfs-cp", tmp_path / "copy", "/box/2026/copy.jpg")
     verify(node, {"2026/copy.jpg": photo[::-1]})
     assert {line.split()[-1] for line in libnfs(node, "nfs-ls", "/box/2026").splitlines()} == {b"copy.jpg", b"photo.jpg"}
+
+
+@pytest.mark.parametrize("options", [{}, {"ServerSideEncryption": "AES256"}], ids=["plain", "encrypted"])
+def test_reads_that_cross_leaves_and_parts(node, options):  # noqa: F811
+    data, parts = os.urandom(70 * MIB + 1), TransferConfig(multipart_chunksize=5 * MIB + 3)
+    node.s3().upload_fileobj(io.BytesIO(data), "box", "parts", options, Config=parts)
+    node.s3().put_object(Bucket="box", Key="whole", Body=data, **options)
+    nfs = Nfs(node)
+    for name in ["parts", "whole"]:
+        is_equal = nfs.read(nfs.lookup(nfs.mount(), name), MIB - 4093) == data
+        assert is_equal, name
 
 
 def test_exports_admit_only_their_networks_with_their_rights(node):  # noqa: F811

@@ -93,15 +93,14 @@ impl<'a> BucketRestore<'a> {
         let names = self.backup.context.views.names()?;
         let is_new = self.create_bucket(&names, snapshot).await? || resume;
         // A node that embeds Stead may lack the module.
-        let files = self
-            .scope
-            .host
-            .registry()
-            .service::<stead_files::Files>()
-            .filter(|_| is_new);
+        let files = self.scope.host.registry().service::<stead_files::Files>();
         let share = files.map(|files| files.share(self.into, self.scope.caller.clone()));
         let source = (&self.backup.context, self.bucket);
-        if let Some(share) = &share {
+        let last_existing = match is_new {
+            true => 0,
+            false => self.scope.host.context().views.names()?.position()?,
+        };
+        if let Some(share) = share.as_ref().filter(|_| is_new) {
             share
                 .restore_root_from(source)
                 .await
@@ -139,7 +138,7 @@ impl<'a> BucketRestore<'a> {
         self.commit(batch).await?;
         if let Some(share) = &share {
             share
-                .restore_links_from(source)
+                .restore_links_from(source, last_existing)
                 .await
                 .map_err(stead_module::Failure::from)?;
         }

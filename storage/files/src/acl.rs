@@ -141,6 +141,15 @@ impl Rule {
     }
 }
 
+/// Parses any bytes as an ACL, for the fuzz target. An accepted one must keep its meaning when it is stored.
+#[doc(hidden)]
+pub fn fuzz_acl(bytes: &[u8]) {
+    if let Ok(Some(acl)) = Acl::parse(bytes) {
+        assert_eq!(acl.clone().with_mode(acl.mode()), acl);
+        assert_eq!(Acl::parse(&acl.to_bytes()).ok().flatten(), Some(acl));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

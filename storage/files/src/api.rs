@@ -6,18 +6,23 @@ mod describe;
 use crate::wire::{self, Extension, Request, encode};
 use crate::{ErrorKind, Files, Node, Result, SambaUser, Share, Stat};
 use bytes::Bytes;
+use futures::stream;
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use stead_event::Via;
-use stead_module::api::{Access, ApiError, Body, Endpoint, HeaderMap, Json, Path, Service, body, get, post};
+use stead_module::api::{
+    Access, ApiError, Body, Endpoint, HeaderMap, IntoResponse, Json, Path, Response, Service, body, get, post,
+};
 use stead_module::auth::{Caller, ObjectError};
 use stead_runtime::TaskKind;
 use stead_view::ListQuery;
 
 /// About as many entries as the kernel takes at once.
 const LIST_PAGE: usize = 128;
+const OCTET_STREAM: &str = "application/octet-stream";
 /// Fits the largest write.
 const MAX_REQUEST_BYTES: usize = 2 * crate::MAX_IO_BYTES;
 
@@ -33,8 +38,9 @@ enum Message {
 }
 
 impl Message {
-    fn decode(bytes: &[u8]) -> Result<Self> {
-        wire::decode(bytes)
+    fn decode(bytes: &Bytes) -> Result<Self> {
+        wire::decode_write(bytes)
+            .map_or_else(|| wire::decode(bytes), Ok)
             .map(Self::Basic)
             .or_else(|error| wire::decode(bytes).map(Self::Extension).map_err(|_| error))
     }
@@ -57,7 +63,7 @@ pub fn routes() -> [Endpoint; 2] {
             call,
         )
         .takes_bytes()
-        .bytes("application/octet-stream")
+        .bytes(OCTET_STREAM)
         .access(Access::Authenticated)
         .allow_stale()
         .label("FileOperation"),
@@ -78,7 +84,7 @@ async fn call(
     samba: Option<stead_module::api::Extension<Arc<SambaUser>>>,
     headers: HeaderMap,
     body: Body,
-) -> std::result::Result<Bytes, ApiError> {
+) -> std::result::Result<Response, ApiError> {
     // Every mount lists the root. Other callers must not make the node search the bucket for an inode.
     let root = ListQuery {
         delimiter: Some("/".into()),
@@ -111,22 +117,44 @@ async fn call(
         .spawn(TaskKind::Connection, "file-operation", async move {
             match request {
                 Message::Basic(request) => run(&share, request).await,
-                Message::Extension(request) => Box::pin(run_extension(&share, request)).await,
+                Message::Extension(request) => Ok(vec![Box::pin(run_extension(&share, request)).await?]),
             }
         });
     let response = task
         .await
         .map_err(|error| ApiError::internal(error.to_string()))?;
-    response.map_err(|error| ApiError::internal(error.message))
+    Ok(respond(
+        response.map_err(|error| ApiError::internal(error.message))?,
+    ))
 }
 
-async fn run(share: &Share, request: Request) -> Result<Bytes> {
-    match request {
+fn respond(frames: Vec<Bytes>) -> Response {
+    if let [only] = &frames[..] {
+        return only.clone().into_response();
+    }
+    let len: usize = frames.iter().map(Bytes::len).sum();
+    let headers = [
+        ("content-type", OCTET_STREAM.to_owned()),
+        ("content-length", len.to_string()),
+    ];
+    let body = Body::from_stream(stream::iter(frames.into_iter().map(Ok::<_, Infallible>)));
+    (headers, body).into_response()
+}
+
+/// Returns the response in consecutive frames.
+async fn run(share: &Share, request: Request) -> Result<Vec<Bytes>> {
+    let response = match request {
         Request::Root(at) => encode(&root(share, at).await),
         Request::Stat(node) => encode(&share.stat(node).await),
         Request::Lookup(directory, name) => encode(&share.lookup(directory, &name).await),
         Request::List(directory, cookie) => encode(&share.list(directory, cookie, LIST_PAGE).await),
-        Request::Read(node, offset, len) => encode(&share.read(node, offset, len as usize).await),
+        Request::Read(node, offset, len) => {
+            let read = share.read_parts(node, offset, len as usize).await;
+            return wire::encode_read(read.map(|(parts, stat, ahead)| {
+                ahead.start();
+                (parts, stat)
+            }));
+        }
         Request::Xattrs(node) => encode(&share.xattrs(node).await),
         Request::Permits(node) => encode(&share.permits(node).await),
         Request::Usage => encode(&share.usage().await),
@@ -142,7 +170,8 @@ async fn run(share: &Share, request: Request) -> Result<Bytes> {
             encode(&share.rename((from.0, &from.1), (to.0, &to.1), replace).await)
         }
         Request::Lock(node, request) => encode(&share.lock(node, request).await),
-    }
+    };
+    Ok(vec![response?])
 }
 
 async fn run_extension(share: &Share, request: Extension) -> Result<Bytes> {

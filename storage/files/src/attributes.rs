@@ -139,6 +139,29 @@ pub struct NewFile {
     pub token: Option<u64>,
 }
 
+impl NewFile {
+    /// The attributes that the file starts with, without its token.
+    pub fn stat(&self, node: Node, now: i64) -> Stat {
+        let mut stat = Stat {
+            node,
+            kind: self.kind,
+            mode: None,
+            uid: None,
+            gid: None,
+            device: self.device,
+            links: 1,
+            size: self.target.len() as u64,
+            atime: now,
+            mtime: now,
+            ctime: now,
+            etag: String::new(),
+            token: None,
+        };
+        self.attributes.apply(&mut stat, now);
+        stat
+    }
+}
+
 /// The stored attributes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_event::TextMap;
 use stead_module::state::EventKind;
-use stead_objects::{Batch, Content, Expect, Version};
+use stead_objects::{Batch, Content, Editor, Expect, Version};
 
 pub const MAX_ATTEMPTS: u64 = 30;
 /// Keeps an event of moved inodes below the size limit of a transaction.
@@ -61,11 +61,11 @@ impl Share {
         .await;
     }
 
-    /// Content of at most 64 KiB, which needs no protection from GC.
-    pub(crate) async fn small_content(&self, bytes: &[u8]) -> Result<Content> {
+    /// Stores the content of a new file. Above 64 KiB, keep the editor until the commit: it protects the blocks from GC.
+    pub(crate) async fn store(&self, bytes: &[u8]) -> Result<(Content, Editor)> {
         let mut editor = self.files.objects.editor(&self.bucket, None).await?;
         editor.write(0, bytes).await?;
-        Ok(editor.finish().await?)
+        Ok((editor.finish().await?, editor))
     }
 }
 
@@ -74,7 +74,7 @@ impl<'a> Edit<'a> {
         let share = tree.share;
         Ok(Self {
             tree,
-            empty: share.small_content(&[]).await?,
+            empty: share.store(&[]).await?.0,
             batch: share.files.objects.batch(&share.bucket, &share.caller),
             rows: BTreeMap::new(),
             root: None,

@@ -27,25 +27,30 @@ mod state;
 mod transfer;
 mod tree;
 mod versions;
+mod windows;
 pub mod wire;
 mod xattrs;
 
 pub use acl::Acl;
+#[doc(hidden)]
+pub use acl::fuzz_acl;
 pub use attributes::{Change, Kind, NewFile, Node, Stat, Time, Xattrs};
 pub use defaults::DOCUMENT as FILE_DEFAULTS;
 pub use error::{Error, ErrorKind, Result};
 pub use locks::{LOCK_LEASE, LockRange, LockRequest};
 pub use names::{MAX_NAME_BYTES, decode_name, encode_name};
-pub use namespace::MAX_LINKS;
+pub use namespace::{MAX_LINKS, MAX_TARGET_BYTES};
 pub use restore::{Comparison, sign_restored};
 pub use samba::SambaUser;
 pub use share::{DirEntry, MAX_IO_BYTES, Share, Usage};
 pub use transfer::{Download, Upload};
+pub use windows::ReadAhead;
 pub use xattrs::MAX_XATTR_VALUE_BYTES;
 
 use parking_lot::Mutex;
 use std::sync::Arc;
 use stead_module::auth::Caller;
+use stead_module::state::{EventKind, feature};
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 use stead_objects::Objects;
 
@@ -58,7 +63,7 @@ pub struct Files {
     objects: Objects,
     keys: tree::KeyCache,
     changes: Mutex<changes::Changes>,
-    windows: transfer::Windows,
+    windows: windows::Windows,
     writes: Arc<pending::Writes>,
     locks: Mutex<locks::Table>,
 }
@@ -81,6 +86,12 @@ impl Files {
     /// The object service.
     pub fn objects(&self) -> &Objects {
         &self.objects
+    }
+
+    /// The name of a member that cannot apply an event of this kind.
+    fn member_lacking<E: EventKind>(&self) -> Option<String> {
+        let feature = feature(self.host.name(), E::KIND);
+        Some(self.host.cluster().members_lacking(&feature).pop()?.1)
     }
 
     fn now(&self) -> i64 {

@@ -11,7 +11,8 @@ use stead_objects::Version;
 pub const MAX_LINKS: usize = 1000;
 /// The limit while a member needs all names in every event.
 const MAX_LINKS_IN_EVENT: usize = 127;
-const MAX_TARGET_BYTES: usize = 4095;
+/// The longest target of a symbolic link.
+pub const MAX_TARGET_BYTES: usize = 4095;
 /// A directory with up to this many keys is renamed key by key. That leaves no redirect for later listings to follow, which
 /// matters for programs that rename many temporary directories.
 const SMALL_DIRECTORY_KEYS: usize = 64;
@@ -35,7 +36,7 @@ impl Share {
         if new.target.len() > MAX_TARGET_BYTES {
             return Err(ErrorKind::NameTooLong.into());
         }
-        let content = self.small_content(&new.target).await?;
+        let (content, _) = self.store(&new.target).await?;
         self.edit(|edit| {
             let directory = edit.tree.directory(directory)?;
             let key = claim(edit, &directory, name, new.kind == Kind::Directory)?;
@@ -214,14 +215,17 @@ fn existing(tree: &Tree<'_>, directory: &Entry, name: &str) -> Result<Entry> {
     }
 }
 
-fn child_key(directory: &Entry, name: &str, is_directory: bool) -> String {
+pub(crate) fn child_key(directory: &Entry, name: &str, is_directory: bool) -> String {
     format!("{}{name}{}", directory.key, if is_directory { "/" } else { "" })
 }
 
 /// Deletes a file, or a directory with everything in it.
 fn delete_tree(edit: &mut Edit<'_>, root: Entry) -> Result<()> {
     let entries = match root.is_directory() {
-        true => subtree(edit.tree, &root, 0)?,
+        true => {
+            edit.tree.authorize_list(&root.key)?;
+            subtree(edit.tree, &root, 0)?
+        }
         false => vec![root],
     };
     entries
@@ -284,9 +288,8 @@ fn keep_directory(edit: &mut Edit<'_>, directory: &Entry) -> Result<()> {
     }
 }
 
-/// A directory and everything below it, including its implicit directories.
+/// A directory that the caller may list and everything below it, including its implicit directories.
 fn subtree(tree: &Tree<'_>, root: &Entry, new_key_bytes: usize) -> Result<Vec<Entry>> {
-    tree.authorize_list(&root.key)?;
     let too_large = || ErrorKind::CrossDevice.with("the directory has too many keys to move one by one");
     let page = tree.list(&root.key, None, false, MAX_RENAME_ENTRIES + 1)?;
     if page.next.is_some() {

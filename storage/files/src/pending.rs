@@ -7,7 +7,7 @@ mod extents;
 
 use crate::checksum;
 use crate::edit::{Edit, MAX_ATTEMPTS, writable};
-use crate::{Change, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, Node, Result, Share, Stat, Time};
+use crate::{Change, Error, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, Node, Result, Share, Stat, Time};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -19,11 +19,13 @@ use stead_event::Cid;
 use stead_module::Host;
 use stead_module::files::write_private;
 use stead_objects::Editor;
+use stead_runtime::TaskKind;
 use stead_view::ObjectRecord;
 use tokio::sync::OwnedMutexGuard;
 
 /// The longest time that a write stays uncommitted.
 const WRITE_BACK_INTERVAL: Duration = Duration::from_secs(30);
+const LEAF_BYTES: u64 = MAX_IO_BYTES as u64;
 /// Changed leaves that one file keeps in memory.
 pub const MAX_DIRTY_LEAVES: usize = 8;
 /// Above this total, writers first store their leaves, and then commit every write.
@@ -50,6 +52,8 @@ pub struct Writes {
 pub struct Slot {
     pending: Arc<tokio::sync::Mutex<Option<Pending>>>,
     used: Mutex<Instant>,
+    /// The error of a spill that continued after its write had returned. The next write or sync reports it.
+    failure: Mutex<Option<Error>>,
 }
 
 /// An operation takes this out of its slot, so an error or a cancellation drops it and changes the verifier.
@@ -69,6 +73,20 @@ pub struct Pending {
     ctime: i64,
     memory: usize,
     committed: bool,
+}
+
+impl Slot {
+    /// Stores a leaf while the client sends its next write, which waits for the lock.
+    async fn make_room(self: Arc<Self>, mut guard: OwnedMutexGuard<Option<Pending>>) {
+        if let Some(pending) = guard.take() {
+            let result = pending.put_back(&mut guard, MAX_DIRTY_LEAVES - 1).await;
+            *self.failure.lock() = result.err();
+        }
+    }
+
+    fn check(&self) -> Result<()> {
+        self.failure.lock().take().map_or(Ok(()), Err)
+    }
 }
 
 impl Writes {
@@ -168,6 +186,7 @@ impl Share {
             let slot = Arc::new(Slot {
                 pending: Default::default(),
                 used: Mutex::new(now),
+                failure: Mutex::default(),
             });
             host.spawn(
                 "file-writeback",
@@ -234,16 +253,24 @@ impl Share {
             self.write_slot(node).await?,
             offset.saturating_add(bytes.len() as u64),
         );
-        let mut slot = slot.pending.lock().await;
+        let mut guard = slot.pending.clone().lock_owned().await;
+        slot.check()?;
         if !self.files.host.context().store.has_space_for(bytes.len() as u64) {
             return Err(stead_objects::ObjectError::Full.into());
         }
-        let (mut pending, mut stat) = self.begin(node, &mut slot, |size| size.max(end)).await?;
+        let (mut pending, mut stat) = self.begin(node, &mut guard, |size| size.max(end)).await?;
         let verifier = self.files.writes.verifier(node.inode).load(Relaxed);
         pending.editor.write(offset, bytes).await?;
         pending.add_range(offset, end);
         pending.overlay(&mut stat);
-        pending.put_back(&mut slot).await?;
+        let completes_leaf = offset / LEAF_BYTES < end / LEAF_BYTES;
+        if completes_leaf && pending.editor.memory() >= MAX_DIRTY_LEAVES * MAX_IO_BYTES {
+            *guard = Some(pending);
+            let tasks = self.files.host.tasks();
+            tasks.spawn(TaskKind::Connection, "file-spill", slot.make_room(guard));
+        } else {
+            pending.put_back(&mut guard, MAX_DIRTY_LEAVES).await?;
+        }
         Ok((stat, verifier))
     }
 
@@ -251,8 +278,9 @@ impl Share {
     pub async fn sync(&self, node: Node) -> Result<u64> {
         self.local_tree(node.at)?;
         if let Some(slot) = self.slot(node)? {
-            let mut slot = slot.pending.lock().await;
-            commit(&mut slot).await?;
+            let mut pending = slot.pending.lock().await;
+            slot.check()?;
+            commit(&mut pending).await?;
         }
         Ok(self.files.writes.verifier(node.inode).load(Relaxed))
     }
@@ -276,7 +304,7 @@ impl Share {
             if let Some(mut pending) = slot.take() {
                 pending.ctime = self.files.now().max(pending.ctime + 1);
                 pending.change.merge(change, pending.ctime);
-                pending.put_back(&mut slot).await?;
+                pending.put_back(&mut slot, MAX_DIRTY_LEAVES).await?;
                 if !defer {
                     commit(&mut slot).await?;
                 }
@@ -312,15 +340,11 @@ impl Pending {
         self.written.insert(start, end);
     }
 
-    /// Returns to the slot, within the memory budget.
-    async fn put_back(mut self, slot: &mut Option<Self>) -> Result<()> {
+    /// Returns to the slot, within the memory budget and with at most `keep` leaves in memory.
+    async fn put_back(mut self, slot: &mut Option<Self>, keep: usize) -> Result<()> {
         let writes = self.share.files.writes.clone();
-        let keep = if writes.memory.load(Relaxed) > SPILL_BYTES {
-            0
-        } else {
-            MAX_DIRTY_LEAVES
-        };
-        self.editor.spill(keep).await?;
+        let is_short = writes.memory.load(Relaxed) > SPILL_BYTES;
+        self.editor.spill(if is_short { 0 } else { keep }).await?;
         let memory =
             self.editor.memory() + FILE_BYTES + (self.written.len() + self.punched.len()) * RANGE_BYTES;
         writes.memory.fetch_add(memory, Relaxed);

@@ -180,12 +180,7 @@ impl Share {
             Result::Ok(files)
         })?;
         for keys in files.values() {
-            let Some((first, others)) = keys.split_first() else {
-                continue;
-            };
-            for others in others.chunks(LINKS_PER_EDIT) {
-                target.join(first, others).await?;
-            }
+            target.join(keys).await?;
         }
         Ok(files
             .keys()
@@ -195,7 +190,16 @@ impl Share {
     }
 
     /// Replaces the other keys with links to the first, where they have its content.
-    async fn join(&self, first: &str, others: &[String]) -> Result<()> {
+    async fn join(&self, keys: &[String]) -> Result<()> {
+        if let Some((first, others)) = keys.split_first() {
+            for others in others.chunks(LINKS_PER_EDIT) {
+                self.link_to(first, others).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn link_to(&self, first: &str, others: &[String]) -> Result<()> {
         self.edit(|edit| {
             let Some(first) = edit.tree.get(first)? else {
                 return Ok(());

@@ -3,8 +3,9 @@
 use crate::attributes::{self, nanos};
 use crate::names::check_name;
 use crate::pending::overlay;
+use crate::transfer::concat;
 use crate::tree::{Entry, Tree, parent};
-use crate::{ErrorKind, Files, Kind, Node, Result, Stat, Xattrs};
+use crate::{ErrorKind, Files, Kind, Node, ReadAhead, Result, Stat, Xattrs};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -145,6 +146,17 @@ impl Share {
 
     /// Lists about `max` entries after a cookie, and says whether they are the last. A cookie up to 2 starts the listing.
     pub async fn list(&self, directory: Node, cookie: u64, max: usize) -> Result<(Vec<DirEntry>, bool)> {
+        self.list_as(directory, cookie, max, |_, _, entry| entry).await
+    }
+
+    /// Like [`Self::list`], and converts each result together with its entry in the tree.
+    pub(crate) async fn list_as<T>(
+        &self,
+        directory: Node,
+        cookie: u64,
+        max: usize,
+        convert: impl Fn(&Tree<'_>, &Entry, DirEntry) -> T,
+    ) -> Result<(Vec<T>, bool)> {
         let tree = self.tree(directory.at).await?;
         let (position, mut entries) = (cookie.saturating_sub(RESERVED_COOKIES), Vec::new());
         if directory == Node::SNAPSHOTS {
@@ -157,12 +169,13 @@ impl Share {
             {
                 let past = self.local_tree(snapshot.position)?;
                 if past.authorize_list("").is_ok() {
-                    let stat = past.stat(&past.directory(Node::ROOT)?)?;
-                    entries.push(DirEntry {
+                    let root = past.directory(Node::ROOT)?;
+                    let listed = DirEntry {
                         name: self.snapshot_name(&snapshot),
                         cookie: snapshot.position + RESERVED_COOKIES,
-                        stat,
-                    });
+                        stat: past.stat(&root)?,
+                    };
+                    entries.push(convert(&past, &root, listed));
                 }
             }
             return Ok((entries, true));
@@ -179,11 +192,12 @@ impl Share {
                     continue;
                 }
                 let stat = self.refresh(tree.stat(&entry)?).await?;
-                entries.push(DirEntry {
+                let listed = DirEntry {
                     name: entry.name().to_owned(),
                     cookie: naming_event(&tree, &entry)? + RESERVED_COOKIES,
                     stat,
-                });
+                };
+                entries.push(convert(&tree, &entry, listed));
             }
             after = page.next;
             if after.is_none() || !entries.is_empty() {
@@ -194,18 +208,35 @@ impl Share {
 
     /// Reads up to `len` bytes of a file, or of a symbolic link's target. Also returns the attributes.
     pub async fn read(&self, node: Node, offset: u64, len: usize) -> Result<(Bytes, Stat)> {
+        let (parts, stat, ahead) = self.read_parts(node, offset, len).await?;
+        ahead.start();
+        Ok((concat(parts), stat))
+    }
+
+    /// Like [`Self::read`], for a server that sends the data without copying it. The data is in consecutive parts.
+    pub async fn read_parts(
+        &self,
+        node: Node,
+        offset: u64,
+        len: usize,
+    ) -> Result<(Vec<Bytes>, Stat, ReadAhead)> {
         let (len, pending) = (len.min(MAX_IO_BYTES), self.pending(node).await?);
         let download = self.download(node).await?;
         let mut stat = download.stat.clone();
-        let bytes = match pending {
-            Some(mut pending) => overlay(&mut pending, &download.record, &mut stat)
-                .await?
-                .read(offset, len)
-                .await?
-                .into(),
-            None => download.read(offset, len).await?,
-        };
-        Ok((bytes, stat))
+        if let Some(mut pending) = pending {
+            let editor = overlay(&mut pending, &download.record, &mut stat).await?;
+            return Ok((
+                vec![editor.read(offset, len).await?.into()],
+                stat,
+                ReadAhead::default(),
+            ));
+        }
+        let parts = download.parts(offset, len).await?;
+        Ok((
+            parts,
+            stat,
+            ReadAhead(Some((download, offset.saturating_add(len as u64)))),
+        ))
     }
 
     /// The extended attributes of a node.
@@ -226,13 +257,7 @@ impl Share {
             return Ok((true, false));
         }
         let tree = self.tree(node.at).await?;
-        let entry = tree.inode(node.inode)?;
-        // A directory's entries are authorized by their own keys.
-        let writable = match entry.is_directory() {
-            true => self.caller.identity.may_write(&self.bucket),
-            false => tree.authorize_write(&entry.key).is_ok(),
-        };
-        Ok((tree.authorize_read(&entry).is_ok(), writable && node.at == 0))
+        Ok(tree.permits(&tree.inode(node.inode)?))
     }
 
     /// The bucket's size. The free space is the lesser of the quota's and this node's.

@@ -6,6 +6,14 @@ use crate::tree::{Entry, Tree};
 use crate::{Kind, Node, Result, Stat};
 
 impl Tree<'_> {
+    fn defaults(&self) -> Result<&FileDefaults> {
+        if let Some(defaults) = self.defaults.get() {
+            return Ok(defaults);
+        }
+        let defaults = FileDefaults::read(&self.names, &self.share.bucket)?;
+        Ok(self.defaults.get_or_init(|| defaults))
+    }
+
     /// The committed attributes of an entry.
     pub fn stat(&self, entry: &Entry) -> Result<Stat> {
         let posix = &entry.posix;
@@ -25,8 +33,8 @@ impl Tree<'_> {
         let file = entry.file().ok();
         let kind = file.map_or(Kind::Directory, |_| posix.kind);
         let defaults = match [posix.mode, posix.uid, posix.gid].contains(&None) {
-            true => FileDefaults::read(&self.names, &self.share.bucket)?,
-            false => FileDefaults::default(),
+            true => self.defaults()?,
+            false => &FileDefaults::default(),
         };
         Ok(Stat {
             node: Node {

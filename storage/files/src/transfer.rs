@@ -5,31 +5,16 @@ use crate::names::check_name;
 use crate::namespace::claim;
 use crate::pending::MAX_DIRTY_LEAVES;
 use crate::tree::{Entry, Tree, parent};
+use crate::windows::WINDOW;
 use crate::{Change, ErrorKind, MAX_IO_BYTES, NewFile, Node, Result, Share, Stat, Time};
 use bytes::Bytes;
-use futures::FutureExt;
-use futures::future::{BoxFuture, Shared};
 use md5::{Digest, Md5};
-use parking_lot::Mutex;
-use std::collections::VecDeque;
 use stead_event::Position;
 use stead_objects::{Editor, Version};
-use stead_runtime::TaskKind;
 use stead_view::ObjectRecord;
 
-const WINDOW: u64 = MAX_IO_BYTES as u64;
 /// Smaller files are read directly, so that they do not evict the windows of large ones.
 const SMALL_BYTES: u64 = 64 << 10;
-const MAX_WINDOWS: usize = 16;
-/// Windows that are read before a sequential reader asks for them.
-const READ_AHEAD: u64 = 2;
-
-/// A read that is running or has finished. A failure gives `None`.
-type Window = Shared<BoxFuture<'static, Option<Bytes>>>;
-
-/// Recently read windows, by version and offset. A block is verified as a whole, however little of it a client reads.
-#[derive(Default)]
-pub struct Windows(Mutex<VecDeque<((Position, u64), Window)>>);
 
 /// The committed version of a file.
 pub struct Download {
@@ -161,6 +146,21 @@ impl Download {
     pub async fn read(&self, offset: u64, len: usize) -> Result<Bytes> {
         self.share
             .authorize_get(self.stat.node.at, &self.key, &self.record)?;
+        let bytes = concat(self.parts(offset, len).await?);
+        self.read_ahead(offset.saturating_add(bytes.len() as u64));
+        Ok(bytes)
+    }
+
+    /// Prepares the reads after one that has ended at an offset.
+    pub(crate) fn read_ahead(&self, end: u64) {
+        if (1..self.record.size).contains(&end) {
+            let files = &self.share.files;
+            files.windows.read_ahead(files, &self.record, end - 1);
+        }
+    }
+
+    /// Reads a range in one part for each window, without authorizing the caller again.
+    pub(crate) async fn parts(&self, offset: u64, len: usize) -> Result<Vec<Bytes>> {
         let end = offset.saturating_add(len as u64).min(self.record.size);
         let mut parts = Vec::new();
         for start in (offset - offset % WINDOW..end)
@@ -170,59 +170,23 @@ impl Download {
             let range = offset.saturating_sub(start) as usize..(end - start).min(WINDOW) as usize;
             parts.push(self.window(start).await?.slice(range));
         }
-        Ok(concat(parts))
+        Ok(parts)
     }
 
     async fn window(&self, start: u64) -> Result<Bytes> {
-        let (windows, seq) = (&self.share.files.windows.0, self.record.seq);
-        let direct = || async {
-            Ok(self
-                .share
-                .files
-                .objects
-                .read_range(&self.record, start..start + WINDOW)
-                .await?)
-        };
-        if self.record.size <= SMALL_BYTES {
-            return direct().await;
-        }
-        let window = {
-            let mut windows = windows.lock();
-            let is_sequential = windows
-                .iter()
-                .any(|(id, _)| *id == (seq, start.wrapping_sub(WINDOW)));
-            let window = self.start_window(&mut windows, start);
-            let ahead = (1..=READ_AHEAD).map(|count| start + count * WINDOW);
-            for next in ahead.filter(|next| is_sequential && *next < self.record.size) {
-                drop(self.start_window(&mut windows, next));
-            }
-            window
-        };
-        if let Some(bytes) = window.await {
+        let files = &self.share.files;
+        if self.record.size > SMALL_BYTES
+            && let Some(bytes) = files.windows.read(files, &self.record, start).await
+        {
             return Ok(bytes);
         }
-        // The failure may be that of an old read-ahead.
-        windows.lock().retain(|(id, _)| *id != (seq, start));
-        direct().await
-    }
-
-    /// Starts reading a window in a task, unless it is cached. Makes it the most recently used.
-    fn start_window(&self, windows: &mut VecDeque<((Position, u64), Window)>, start: u64) -> Window {
-        let (files, id) = (&self.share.files, (self.record.seq, start));
-        let cached = windows.iter().position(|(cached, _)| *cached == id);
-        let (_, window) = cached.and_then(|index| windows.remove(index)).unwrap_or_else(|| {
-            let (objects, record) = (files.objects.clone(), self.record.clone());
-            let read = async move { objects.read_range(&record, start..start + WINDOW).await };
-            let task = files.host.tasks().spawn(TaskKind::Connection, "file-read", read);
-            (id, task.map(|result| result.ok()?.ok()).boxed().shared())
-        });
-        windows.truncate(MAX_WINDOWS - 1);
-        windows.push_front((id, window.clone()));
-        window
+        // A failure may have been that of an old read-ahead.
+        let range = start..start + WINDOW;
+        Ok(files.objects.read_range(&self.record, range, None).await?)
     }
 }
 
-fn concat(mut parts: Vec<Bytes>) -> Bytes {
+pub fn concat(mut parts: Vec<Bytes>) -> Bytes {
     if parts.len() == 1 {
         parts.remove(0)
     } else {

@@ -1,15 +1,16 @@
 //! One consistent state of a bucket as a tree of files. Only the `authorize` methods check access.
 
 use crate::attributes::{Posix, Signer};
+use crate::defaults::FileDefaults;
 use crate::names::check_name;
 use crate::state::{MOVED, PAST_ROOTS, ROOTS, row};
 use crate::{ErrorKind, Node, Result, Share};
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use stead_event::{Body, Position, TextMap, Timestamp};
 use stead_module::auth::access::{Action, Ask, Object};
-use stead_module::state::{EventKind, Reader, feature};
+use stead_module::state::{EventKind, Reader};
 use stead_view::{BucketRecord, DirectoryRename, ListQuery, Locations, Names, ObjectRecord, Page};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -94,6 +95,8 @@ pub struct Tree<'a> {
     pub names: Names,
     pub locations: Locations,
     pub state: Reader,
+    /// Read when the first entry needs them.
+    pub defaults: OnceLock<FileDefaults>,
     last_row: Mutex<Option<(u64, Arc<[String]>)>>,
 }
 
@@ -146,6 +149,7 @@ impl Share {
             names,
             locations,
             state,
+            defaults: OnceLock::new(),
             last_row: Mutex::default(),
         })
     }
@@ -452,12 +456,7 @@ impl Tree<'_> {
 
     /// Whether all members can apply an event of this kind.
     pub fn supports<E: EventKind>(&self) -> bool {
-        let host = &self.share.files.host;
-        self.state.has_kind(E::KIND)
-            || host
-                .cluster()
-                .members_lacking(&feature(host.name(), E::KIND))
-                .is_empty()
+        self.state.has_kind(E::KIND) || self.share.files.member_lacking::<E>().is_none()
     }
 
     pub fn authorize_list(&self, directory: &str) -> Result<()> {
@@ -491,6 +490,16 @@ impl Tree<'_> {
     pub fn authorize_stat(&self, entry: &Entry) -> Result<()> {
         self.authorize_read(entry)
             .or_else(|_| self.authorize_list(parent(&entry.key)))
+    }
+
+    /// Whether the policy lets the caller read and change an entry.
+    pub fn permits(&self, entry: &Entry) -> (bool, bool) {
+        // A directory's entries are authorized by their own keys.
+        let writable = match entry.is_directory() {
+            true => self.share.caller.identity.may_write(&self.share.bucket),
+            false => self.authorize_write(&entry.key).is_ok(),
+        };
+        (self.authorize_read(entry).is_ok(), writable && self.at == 0)
     }
 
     pub fn authorize_write(&self, key: &str) -> Result<()> {

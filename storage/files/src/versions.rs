@@ -8,7 +8,7 @@ use crate::{Change, Kind, NewFile, Node, Result, Stat};
 use stead_event::TextMap;
 use stead_objects::{Content, Version};
 
-const SETGID: u32 = 0o2000;
+pub const SETGID: u32 = 0o2000;
 
 impl Edit<'_> {
     /// Adds the attributes that a new file takes from its directory.
@@ -44,22 +44,7 @@ impl Edit<'_> {
     /// Creates an inode.
     pub fn create(&mut self, key: &str, new: &NewFile, mut version: Version) -> Result<()> {
         let now = self.tree.share.files.now();
-        let mut stat = Stat {
-            node: Node::ROOT,
-            kind: new.kind,
-            mode: None,
-            uid: None,
-            gid: None,
-            device: new.device,
-            links: 1,
-            size: 0,
-            atime: now,
-            mtime: now,
-            ctime: now,
-            etag: String::new(),
-            token: None,
-        };
-        new.attributes.apply(&mut stat, now);
+        let mut stat = new.stat(Node::ROOT, now);
         stat.token = new.token;
         let files = &self.tree.share.files;
         files.change_xattrs(&mut version.metadata, &new.attributes.xattrs, &mut stat)?;

@@ -3,6 +3,11 @@
 //! The response is a [`Result`](crate::Result) of the type that the [`Share`](crate::Share) method returns. The route
 //! also takes an [`Extension`], which an older node refuses with [`INVALID_MESSAGE`].
 
+mod payload;
+
+pub use payload::{decode_read, encode_request};
+pub(crate) use payload::{decode_write, encode_read};
+
 use crate::{Change, ErrorKind, LockRequest, NewFile, Node, Result, Stat, Xattrs};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -104,6 +109,10 @@ pub fn encode(message: &impl Serialize) -> Result<Bytes> {
 
 /// Decodes a request or a response.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
+    decode_borrowed(bytes)
+}
+
+fn decode_borrowed<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T> {
     serde_ipld_dagcbor::from_slice(bytes)
         .map_err(|error| ErrorKind::Io.with(format!("{INVALID_MESSAGE}: {error}")))
 }

@@ -10,7 +10,6 @@ use crate::{ErrorKind, Files, Kind, Node, Result, Share, Stat, Xattrs};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use stead_event::TextMap;
-use stead_module::state::{EventKind, feature};
 
 /// The largest value of an extended attribute.
 pub const MAX_XATTR_VALUE_BYTES: usize = 64 << 10;
@@ -163,11 +162,7 @@ impl Files {
             encoded.extend(all.remove(name).map(|value| (stored, value)));
         }
         // Hidden attributes were added in the same release as this event.
-        let outdated = self
-            .host
-            .cluster()
-            .members_lacking(&feature(self.host.name(), DirectoryRenamed::KIND))
-            .pop();
+        let outdated = self.member_lacking::<DirectoryRenamed>();
         if !all.is_empty() {
             let bytes = serde_ipld_dagcbor::to_vec(&all)
                 .map_err(|error| ErrorKind::Invalid.with(error.to_string()))?;
@@ -183,7 +178,7 @@ impl Files {
             return Err(ErrorKind::NoSpace.with("the extended attributes of a file are limited to 128 KiB"));
         }
         match outdated.filter(|_| encoded.iter().any(|(name, _)| *name != HEADER)) {
-            Some((_, node)) => Err(ErrorKind::NoSpace.with(format!(
+            Some(node) => Err(ErrorKind::NoSpace.with(format!(
                 "node {node} does not support ACLs or more than 3 KiB of extended attributes; upgrade it"
             ))),
             None => Ok(encoded),

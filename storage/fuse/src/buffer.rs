@@ -103,22 +103,7 @@ impl Buffer {
         }
         self.created += 1;
         let inode = PROVISIONAL | self.created;
-        let mut stat = Stat {
-            node: Node { at: 0, inode },
-            kind: new.kind,
-            mode: None,
-            uid: None,
-            gid: None,
-            device: new.device,
-            links: 1,
-            size: new.target.len() as u64,
-            atime: now.nanos,
-            mtime: now.nanos,
-            ctime: now.nanos,
-            etag: String::new(),
-            token: None,
-        };
-        new.attributes.apply(&mut stat, now.nanos);
+        let stat = new.stat(Node { at: 0, inode }, now.nanos);
         let entry = Entry {
             parent,
             name: name.to_owned(),

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use fuser::{Errno, INodeNo};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use stead_files::wire::{Description, Extension, MAX_BULK_FILE_BYTES, Request};
-use stead_files::{Change, MAX_IO_BYTES, Node, Stat};
+use stead_files::wire::{Description, Extension, MAX_BULK_FILE_BYTES, Request, decode_read};
+use stead_files::{Change, MAX_IO_BYTES, Node};
 use tokio::sync::OnceCell;
 
 const CHUNK_BYTES: u64 = MAX_IO_BYTES as u64;
@@ -97,13 +97,13 @@ impl Mount {
             Some(version) => self.read_ahead(number, version, offset, len).await,
             None => None,
         };
-        match early {
-            Some(data) => Ok(data),
-            None => Ok(self
-                .call::<(Bytes, Stat)>(Request::Read(node, offset, len))
-                .await?
-                .0),
+        if let Some(data) = early {
+            return Ok(data);
         }
+        let response = self
+            .retrying_with(&Request::Read(node, offset, len), decode_read)
+            .await;
+        Ok(response.map_err(|error| self.report(error))?.0)
     }
 
     async fn read_ahead(
@@ -154,7 +154,7 @@ impl Mount {
     async fn chunk(&self, node: Node, index: u64, chunk: &Chunk) -> Option<(Bytes, Version)> {
         let fetch = || async move {
             let request = Request::Read(node, index * CHUNK_BYTES, CHUNK_BYTES as u32);
-            let (data, stat) = self.try_call::<(Bytes, Stat)>(&request).await.ok()?;
+            let (data, stat) = self.try_with(&request, decode_read).await.ok()?;
             Some((data, Version::from(&stat)))
         };
         chunk.get_or_init(fetch).await.clone()

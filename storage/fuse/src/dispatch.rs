@@ -18,9 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use stead_files::wire::Request;
-use stead_files::{Change, Kind, MAX_IO_BYTES, MAX_NAME_BYTES, NewFile, Usage};
-
-const MAX_TARGET_BYTES: u32 = 4095;
+use stead_files::{Change, Kind, MAX_IO_BYTES, MAX_NAME_BYTES, MAX_TARGET_BYTES, NewFile, Usage};
 
 pub struct Dispatcher(pub Arc<Mount>);
 
@@ -135,7 +133,7 @@ impl Filesystem for Dispatcher {
         respond!(
             self,
             reply,
-            |mount| mount.read(ino, 0, MAX_TARGET_BYTES).await,
+            |mount| mount.read(ino, 0, MAX_TARGET_BYTES as u32).await,
             |target| reply.data(&target)
         )
     }

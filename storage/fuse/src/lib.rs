@@ -4,6 +4,7 @@ mod attributes;
 mod buffer;
 mod cache;
 mod cli;
+mod connection;
 mod content;
 mod dispatch;
 mod listing;

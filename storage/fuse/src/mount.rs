@@ -3,29 +3,30 @@
 use crate::attributes::ACCESS_ACL;
 use crate::buffer::{Buffer, Now};
 use crate::cache::Cache;
+use crate::connection::{Connection, Message, kind_of};
 use crate::listing::Listings;
 use crate::locks::Locks;
 use crate::open::OpenFile;
 use crate::write_back::WriteBack;
+use bytes::Bytes;
 use fuser::{Errno, FileAttr, FileType, INodeNo, Notifier};
-use http::Method;
 use parking_lot::Mutex;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use stead_cli::client::{self, Client, Url};
+use stead_cli::client::Client;
 use stead_cli::output;
 use stead_files::wire::{self, Description, Extension, Request};
 use stead_files::{Error, ErrorKind, Kind, Node, Stat};
-use stead_module::{Failure, codes};
+use stead_module::Failure;
 use stead_runtime::{Clock, Rng};
 use tokio::runtime::Handle;
 
 pub type Result<T> = std::result::Result<T, Errno>;
+type Decoder<T> = fn(&Bytes) -> stead_files::Result<T>;
 
 /// How long attributes, extended attributes and names are cached. Without write-back, a file's name is confirmed before
 /// it is opened, so that a program never reaches a file that was renamed elsewhere.
@@ -50,8 +51,7 @@ struct Aliases {
 }
 
 pub struct Mount {
-    client: Client,
-    url: Url,
+    connection: Connection,
     root: Node,
     /// The permissions that objects without a mode lack.
     umask: u32,
@@ -88,11 +88,11 @@ impl Mount {
         at: Option<String>,
         options: Options,
     ) -> std::result::Result<Arc<Self>, Failure> {
-        let url = Url::new("/api/v1/files").segment(bucket);
-        let root: Stat = send(&client, &url, &Request::Root(at)).await??;
-        let has_extensions = match send::<Description>(&client, &url, &Extension::Describe(root.node)).await {
+        let connection = Connection::new(client, bucket);
+        let root: Stat = decode(&connection.send(&Request::Root(at)).await?)?;
+        let has_extensions = match connection.send(&Extension::Describe(root.node)).await {
             Err(failure) if failure.message.contains(wire::INVALID_MESSAGE) => false,
-            described => described?.map(|_| true)?,
+            described => decode::<Description>(&described?).map(|_| true)?,
         };
         if options.write_back && !has_extensions {
             output::aside(format_args!(
@@ -112,8 +112,7 @@ impl Mount {
             listings: Listings::default(),
             aliases: Mutex::default(),
             turn: Mutex::default(),
-            client,
-            url,
+            connection,
             root: root.node,
             umask: if options.shared { 0 } else { 0o022 },
             past: Mutex::default(),
@@ -172,24 +171,31 @@ impl Mount {
     }
 
     /// Sends a request once.
-    pub async fn try_call<T: DeserializeOwned>(
-        &self,
-        request: &(impl Serialize + Sync),
-    ) -> stead_files::Result<T> {
-        match tokio::time::timeout(TIMEOUT, send(&self.client, &self.url, request)).await {
-            Ok(result) => result.unwrap_or_else(|failure| Err(kind_of(&failure).with(failure.message))),
+    pub async fn try_call<T: DeserializeOwned>(&self, request: &dyn Message) -> stead_files::Result<T> {
+        self.try_with(request, decode).await
+    }
+
+    pub async fn try_with<T>(&self, request: &dyn Message, decode: Decoder<T>) -> stead_files::Result<T> {
+        match tokio::time::timeout(TIMEOUT, self.connection.send(request)).await {
+            Ok(Ok(response)) => decode(&response),
+            Ok(Err(failure)) => Err(kind_of(&failure).with(failure.message)),
             Err(_) => Err(ErrorKind::Unavailable.with("the node did not respond")),
         }
     }
 
     /// Sends a request, and repeats it during an outage.
-    pub async fn retrying<T: DeserializeOwned>(
+    pub async fn retrying<T: DeserializeOwned>(&self, request: &dyn Message) -> stead_files::Result<T> {
+        self.retrying_with(request, decode).await
+    }
+
+    pub async fn retrying_with<T>(
         &self,
-        request: &(impl Serialize + Sync),
+        request: &dyn Message,
+        decode: Decoder<T>,
     ) -> stead_files::Result<T> {
         let started = self.clock.instant();
         loop {
-            match self.try_call(request).await {
+            match self.try_with(request, decode).await {
                 Err(error) if self.should_retry(&error, started) => {}
                 result => return result,
             }
@@ -346,43 +352,13 @@ impl Mount {
     }
 }
 
-async fn send<T: DeserializeOwned>(
-    client: &Client,
-    url: &Url,
-    request: &(impl Serialize + Sync),
-) -> std::result::Result<stead_files::Result<T>, Failure> {
-    let response = client
-        .send(client::request(
-            Method::POST,
-            url.clone(),
-            client::body_of(wire::encode(request)?),
-        )?)
-        .await?;
-    Ok(wire::decode(&client::bytes_of(response).await?)?)
+fn decode<T: DeserializeOwned>(response: &Bytes) -> stead_files::Result<T> {
+    wire::decode(response)?
 }
 
 /// Whether the node is too old for a request.
 pub fn is_unsupported(error: &Error) -> bool {
     error.message.starts_with(wire::INVALID_MESSAGE)
-}
-
-fn kind_of(failure: &Failure) -> ErrorKind {
-    let is_any = |list: &[codes::Code]| list.iter().any(|code| failure.is(*code));
-    match () {
-        () if is_any(&[codes::ACCESS_DENIED, codes::UNKNOWN_KEY]) => ErrorKind::Denied,
-        // A proxy reports a stopped node as a protocol error.
-        () if is_any(&[
-            codes::NOT_RUNNING,
-            codes::UNAVAILABLE,
-            codes::BUSY,
-            codes::PROTOCOL,
-            codes::MODULE_DISABLED,
-        ]) =>
-        {
-            ErrorKind::Unavailable
-        }
-        () => ErrorKind::Io,
-    }
 }
 
 pub fn errno(kind: ErrorKind) -> i32 {

@@ -1,17 +1,17 @@
 //! One client connection: record marking, limits, and concurrent requests.
 
 use crate::nlm::Client;
+use crate::reply::Reply;
 use crate::request::{self, Call};
-use crate::xdr::Writer;
 use crate::{NAME, Server};
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_files::MAX_IO_BYTES;
 use stead_module::net::Peer;
 use stead_runtime::TaskKind;
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
@@ -34,7 +34,7 @@ pub async fn serve(server: Arc<Server>, stream: TcpStream, peer: Peer) {
     };
     let _ = stream.set_nodelay(true);
     let (input, mut output) = stream.into_split();
-    let (replies, mut queue) = mpsc::unbounded_channel();
+    let (replies, mut queue) = mpsc::unbounded_channel::<(Reply, _, _)>();
     let (mut input, mut shutdown) = (BufReader::new(input), server.host.tasks().shutdown_signal());
     let (own_limit, metrics) = (
         Arc::new(Semaphore::new(MAX_REQUESTS)),
@@ -74,8 +74,8 @@ pub async fn serve(server: Arc<Server>, stream: TcpStream, peer: Peer) {
     };
     let send = async move {
         while let Some((reply, _own, _shared)) = queue.recv().await {
-            timeout(TRANSFER_TIMEOUT, output.write_all(&reply)).await??;
-            metrics.sent(NAME, reply.len() as u64);
+            let len = timeout(TRANSFER_TIMEOUT, reply.send(&mut output)).await??;
+            metrics.sent(NAME, len as u64);
         }
         io::Result::Ok(())
     };
@@ -92,8 +92,12 @@ pub async fn read_record(input: &mut (impl AsyncRead + Unpin), max: usize) -> io
         if len > max - start {
             return Err(io::Error::other("the request is too large"));
         }
-        record.resize(start + len, 0);
-        input.read_exact(&mut record[start..]).await?;
+        record.reserve(len);
+        while let missing @ 1.. = start + len - record.len() {
+            if input.read_buf(&mut (&mut record).limit(missing)).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
         if header & LAST_FRAGMENT != 0 {
             return Ok(record.into());
         }
@@ -101,21 +105,21 @@ pub async fn read_record(input: &mut (impl AsyncRead + Unpin), max: usize) -> io
 }
 
 impl Server {
-    async fn reply(self: &Arc<Self>, ends: Client, id: u32, call: Call) -> Vec<u8> {
+    async fn reply(self: &Arc<Self>, ends: Client, id: u32, call: Call) -> Reply {
         let client = ends.address;
-        let mut reply = Writer::default();
+        let mut reply = Reply::default();
         // The record mark, the id, and the type of a reply. An accepted reply continues with no verifier and success.
-        reply.words(&[0, id, 1]).words(match call {
+        reply.head.words(&[0, id, 1]).words(match call {
             Call::Refused(words) => words,
             Call::GetPort(_) | Call::Rebooted { .. } => request::PROGRAM_UNAVAILABLE,
             _ => &[0; 4],
         });
         match call {
             Call::Empty | Call::Refused(_) | Call::GetPort(_) | Call::Rebooted { .. } => {}
-            Call::Lock(call) => self.lock_call(ends, *call, &mut reply).await,
-            Call::ListMounts => _ = reply.words(&[0]),
-            Call::ListExports => self.list_exports(client, &mut reply),
-            Call::Mount(path) => self.mount(client, &path, &mut reply).await,
+            Call::Lock(call) => self.lock_call(ends, *call, &mut reply.head).await,
+            Call::ListMounts => _ = reply.head.words(&[0]),
+            Call::ListExports => self.list_exports(client, &mut reply.head),
+            Call::Mount(path) => self.mount(client, &path, &mut reply.head).await,
             Call::Nfs {
                 procedure,
                 user,
@@ -126,8 +130,6 @@ impl Server {
                     .await
             }
         }
-        let mark = (reply.0.len() as u32 - 4) | LAST_FRAGMENT;
-        reply.0[..4].copy_from_slice(&mark.to_be_bytes());
-        reply.0
+        reply
     }
 }

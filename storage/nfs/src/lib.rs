@@ -13,6 +13,7 @@ mod nlm;
 mod permissions;
 mod portmapper;
 mod procedures;
+mod reply;
 mod request;
 mod resource;
 mod xdr;

@@ -3,6 +3,7 @@
 use crate::encode::{Status, name};
 use crate::exports::Rule;
 use crate::permissions::{EXECUTE, File, READ, User, WRITE, unprivileged};
+use crate::reply::Reply;
 use crate::request::{Operation, PROCEDURES};
 use crate::xdr::Writer;
 use crate::{NAME, Server};
@@ -35,32 +36,35 @@ impl Server {
         mut user: User,
         handle: &[u8],
         operation: Operation,
-        reply: &mut Writer,
+        reply: &mut Reply,
     ) {
         let context = self.host.context();
         let (started, start, (name, absent)) =
-            (context.clock.instant(), reply.0.len(), PROCEDURES[procedure]);
+            (context.clock.instant(), reply.head.0.len(), PROCEDURES[procedure]);
         let result = async {
             let (bucket, node) = self.parse_handle(handle)?;
             let (share, rule) = self.open(bucket, client).await?;
             if rule.root_squash {
                 user.squash_root();
             }
-            Request {
+            let request = Request {
                 server: self,
                 bucket,
                 share,
                 rule,
                 user,
+            };
+            reply.head.words(&[0]);
+            match operation {
+                Operation::Read { offset, count } => request.read(node, offset, count, reply).await,
+                operation => request.run(node, operation, &mut reply.head).await,
             }
-            .run(node, operation, reply.words(&[0]))
-            .await
         };
         let status = match result.await {
             Ok(()) => 200,
             Err(status) => {
-                reply.0.truncate(start);
-                reply.words(&[status.0]).words(&[0; 4][..absent]);
+                reply.head.0.truncate(start);
+                reply.head.words(&[status.0]).words(&[0; 4][..absent]);
                 match status {
                     Status::JUKEBOX => 503,
                     _ if status == ErrorKind::Io.into() => 500,
@@ -79,21 +83,24 @@ impl Server {
 }
 
 impl Request<'_> {
+    async fn read(&self, node: Node, offset: u64, count: u32, reply: &mut Reply) -> Result<()> {
+        let (data, stat, read_ahead) = self.share.read_parts(node, offset, count as usize).await?;
+        let stat = self.user.with_acl(&self.share, stat)?;
+        self.user.require_io(&stat, READ)?;
+        let len = data.iter().map(|part| part.len() as u32).sum::<u32>();
+        let is_end = offset.saturating_add(len.into()) >= stat.size;
+        reply
+            .head
+            .after(self.bucket, &stat)
+            .words(&[len, is_end.into(), len]);
+        (reply.data, reply.read_ahead) = (data, read_ahead);
+        Ok(())
+    }
+
     async fn run(&self, node: Node, operation: Operation, reply: &mut Writer) -> Result<()> {
         let Self {
             share, user, bucket, ..
         } = self;
-        if let Operation::Read { offset, count } = operation {
-            let (data, stat) = share.read(node, offset, count as usize).await?;
-            let stat = user.with_acl(share, stat)?;
-            user.require_io(&stat, READ)?;
-            let is_end = offset.saturating_add(data.len() as u64) >= stat.size;
-            reply
-                .after(*bucket, &stat)
-                .words(&[data.len() as u32, is_end.into()])
-                .opaque(&data);
-            return Ok(());
-        }
         let stat = user.with_acl(share, share.stat(node).await?)?;
         match operation {
             Operation::GetAttributes => reply.attributes(*bucket, &stat),

@@ -46,7 +46,7 @@ pub use keys::{check_key_name, new_key_pair};
 pub use lock::{DefaultRetention, LockConfig, Period};
 pub use put::ENCRYPTION;
 pub use quota::{Quota, Usage};
-pub use read::{ObjectBody, check_kept};
+pub use read::{LeafCache, ObjectBody, check_kept};
 pub use request::*;
 pub use restripe::Restriping;
 pub use stead_auth::{BodyError, ObjectError};

@@ -1,8 +1,10 @@
 //! Blocks to bodies: which state, which bytes, and bodies that are ready at once or read ahead.
 
 mod extents;
+mod leaf_cache;
 
 pub(super) use extents::Loaded;
+pub use leaf_cache::LeafCache;
 
 use super::cipher::Runs;
 use super::{ByteRange, CustomerKey, GetRequest, ObjectError, Opened, Reader};

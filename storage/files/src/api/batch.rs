@@ -3,18 +3,17 @@
 use super::{check_batch_size, describe};
 use crate::edit::{Edit, writable};
 use crate::names::check_name;
-use crate::namespace::claim;
+use crate::namespace::{MAX_TARGET_BYTES, child_key, claim};
 use crate::tree::{Entry, Tree};
+use crate::versions::SETGID;
 use crate::wire::Description;
 use crate::{Change, Error, ErrorKind, Kind, NewFile, Node, Result, Share};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use std::collections::HashSet;
-use stead_objects::{Content, Editor, Version};
+use stead_objects::{Content, Version};
 
 const PARALLEL_WRITES: usize = 16;
-const MAX_TARGET_BYTES: usize = 4095;
-const SETGID: u32 = 0o2000;
 
 type NewEntry = (Node, String, NewFile);
 
@@ -80,7 +79,8 @@ pub async fn create_all(share: &Share, entries: &[NewEntry]) -> Result<Vec<Resul
     let (tree, mut last) = (share.tree(0).await?, LastDirectory::default());
     let stores: Vec<_> = entries
         .iter()
-        .map(|entry| store(share, check(&tree, &mut last, entry)))
+        .map(|entry| check(&tree, &mut last, entry))
+        .map(|bytes| async move { share.store(&bytes?).await })
         .collect();
     drop(tree);
     let contents: Vec<_> = stream::iter(stores).buffered(PARALLEL_WRITES).collect().await;
@@ -114,16 +114,12 @@ fn check(tree: &Tree<'_>, last: &mut LastDirectory, (directory, name, new): &New
         _ if !new.target.is_empty() => return Err(ErrorKind::Invalid.with("only a file can have content")),
         _ => {}
     }
-    let suffix = if new.kind == Kind::Directory { "/" } else { "" };
-    tree.authorize_write(&format!("{}{name}{suffix}", last.get(tree, *directory)?.key))?;
+    tree.authorize_write(&child_key(
+        last.get(tree, *directory)?,
+        name,
+        new.kind == Kind::Directory,
+    ))?;
     Ok(new.target.clone())
-}
-
-/// The editor protects the blocks until the commit.
-async fn store(share: &Share, bytes: Result<Bytes>) -> Result<(Content, Editor)> {
-    let (bytes, mut editor) = (bytes?, share.files.objects.editor(&share.bucket, None).await?);
-    editor.write(0, &bytes).await?;
-    Ok((editor.finish().await?, editor))
 }
 
 fn create(

@@ -3,7 +3,7 @@
 use super::{LIST_PAGE, check_batch_size};
 use crate::tree::{Entry, Tree};
 use crate::wire::{Description, Listed, MAX_BULK_FILE_BYTES};
-use crate::{Kind, Node, Result, Share, Stat, attributes};
+use crate::{DirEntry, Kind, Node, Result, Share, Stat, attributes};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 
@@ -15,12 +15,7 @@ const ACL_PREFIX: &str = "system.posix_acl_";
 
 /// Adds to the attributes of an entry that the caller may stat.
 pub fn entry(tree: &Tree<'_>, entry: &Entry, stat: Stat) -> Description {
-    let share = tree.share;
-    let readable = tree.authorize_read(entry).is_ok();
-    let writable = match entry.is_directory() {
-        true => share.caller.identity.may_write(&share.bucket),
-        false => tree.authorize_write(&entry.key).is_ok(),
-    };
+    let (readable, writable) = tree.permits(entry);
     let mut xattrs = attributes::xattrs(&entry.metadata);
     // The kernel needs the ACLs wherever it needs the mode.
     xattrs.retain(|name, _| readable || name.starts_with(ACL_PREFIX));
@@ -28,35 +23,30 @@ pub fn entry(tree: &Tree<'_>, entry: &Entry, stat: Stat) -> Description {
     // A pending `chmod` changes the access ACL too, which only `Share::xattrs` shows.
     let is_current = entry.posix.mode == stat.mode || xattrs.is_empty();
     Description {
-        permits: Some((readable, writable && stat.node.at == 0)),
+        permits: Some((readable, writable)),
         xattrs: Some(xattrs).filter(|_| !readable || is_current && bytes <= MAX_XATTR_BYTES),
         stat,
     }
 }
 
-/// A node that is not in this tree, such as a snapshot's root, gets only its attributes.
-fn describe(tree: &Tree<'_>, stat: Stat) -> Description {
-    if stat.node.at != tree.at || stat.node == Node::SNAPSHOTS {
-        return stat.into();
-    }
-    match tree.inode(stat.node.inode) {
-        Ok(found) => entry(tree, &found, stat),
-        Err(_) => stat.into(),
-    }
-}
-
+/// The directory of snapshots, and a node that was deleted meanwhile, get only their attributes.
 pub fn one(share: &Share, stat: Result<Stat>) -> Result<Description> {
     let stat = stat?;
-    Ok(describe(&share.local_tree(stat.node.at)?, stat))
+    if stat.node == Node::SNAPSHOTS {
+        return Ok(stat.into());
+    }
+    let tree = share.local_tree(stat.node.at)?;
+    Ok(match tree.inode(stat.node.inode) {
+        Ok(found) => entry(&tree, &found, stat),
+        Err(_) => stat.into(),
+    })
 }
 
 pub async fn page(share: &Share, directory: Node, cookie: u64) -> Result<(Vec<Listed>, bool)> {
-    let (entries, is_last) = share.list(directory, cookie, LIST_PAGE).await?;
-    let tree = share.local_tree(directory.at)?;
-    let listed = entries
-        .into_iter()
-        .map(|entry| (entry.name, entry.cookie, describe(&tree, entry.stat)));
-    Ok((listed.collect(), is_last))
+    let listed = |tree: &Tree<'_>, found: &Entry, DirEntry { name, cookie, stat }| {
+        (name, cookie, entry(tree, found, stat))
+    };
+    share.list_as(directory, cookie, LIST_PAGE, listed).await
 }
 
 pub async fn files(

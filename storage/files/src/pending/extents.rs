@@ -1,10 +1,11 @@
 //! Holes, and the switch to extents once every member can read them.
 
+use super::MAX_DIRTY_LEAVES;
 use crate::state::{EXTENTS, ExtentsUsed};
 use crate::{ErrorKind, Files, Node, Result, Share, Stat};
 use std::sync::atomic::Ordering::Relaxed;
 use stead_module::auth::Caller;
-use stead_module::state::{EventKind, StateError, feature};
+use stead_module::state::StateError;
 use stead_objects::{Content, Editor};
 use stead_view::ObjectRecord;
 
@@ -22,7 +23,7 @@ impl Share {
         pending.editor.punch(offset, len).await?;
         pending.punched.push((offset, len));
         pending.overlay(&mut stat);
-        pending.put_back(&mut slot).await?;
+        pending.put_back(&mut slot, MAX_DIRTY_LEAVES).await?;
         Ok((stat, verifier))
     }
 
@@ -42,12 +43,8 @@ impl Share {
 
     /// An editor that writes whole leaves while any member runs a release without extents.
     pub(super) async fn editor(&self, base: &ObjectRecord) -> Result<Editor> {
-        let (host, objects) = (&self.files.host, &self.files.objects);
-        let is_supported = || {
-            host.cluster()
-                .members_lacking(&feature(host.name(), ExtentsUsed::KIND))
-                .is_empty()
-        };
+        let objects = &self.files.objects;
+        let is_supported = || self.files.member_lacking::<ExtentsUsed>().is_none();
         Ok(match self.files.uses_extents(&self.caller)? || is_supported() {
             true => objects.extent_editor(&self.bucket, Some(base)).await?,
             false => objects.editor(&self.bucket, Some(base)).await?,

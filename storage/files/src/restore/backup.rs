@@ -1,10 +1,10 @@
 //! Restores signed attributes, root permissions and hard links from a backup.
 
-use super::{LINKS_PER_EDIT, SCAN_PAGE, without_inode};
+use super::{SCAN_PAGE, without_inode};
 use crate::attributes::{POSIX, Posix, Signer};
 use crate::state::{MOVED, ROOTS};
 use crate::{ErrorKind, Result, Share};
-use stead_event::TextMap;
+use stead_event::{Position, TextMap};
 use stead_objects::ReadContext;
 
 /// A cluster or a backup, and a bucket in it.
@@ -66,8 +66,8 @@ impl Share {
         .await
     }
 
-    /// Joins the restored keys that are hard links in a backup.
-    pub async fn restore_links_from(&self, source: Bucket<'_>) -> Result<()> {
+    /// Joins the keys that are hard links in a backup. Those that were last written at or before `since` are not changed.
+    pub async fn restore_links_from(&self, source: Bucket<'_>, since: Position) -> Result<()> {
         let (backup, names, mut after) = (source.0, source.0.views.names()?, None);
         let found = names.bucket(source.1)?.zip(names.locations(source.1, None)?);
         let (bucket, locations) = found.ok_or(ErrorKind::NotFound)?;
@@ -83,21 +83,24 @@ impl Share {
                         && with_signer(source, &key, |signer| {
                             Posix::decode(&record.metadata, signer).inode
                         })? == inode
+                        && self.was_written_after(&key, since)?
                     {
                         keys.push(key);
                     }
                 }
-                let Some((first, others)) = keys.split_first() else {
-                    continue;
-                };
-                for others in others.chunks(LINKS_PER_EDIT) {
-                    self.join(first, others).await?;
-                }
+                self.join(&keys).await?;
             }
             after = page.into_iter().next_back().map(|(row, _)| row);
             if after.is_none() {
                 return Ok(());
             }
         }
+    }
+
+    fn was_written_after(&self, key: &str, position: Position) -> Result<bool> {
+        let names = self.files.host.context().views.names()?;
+        Ok(names
+            .object(&self.bucket, key)?
+            .is_some_and(|record| record.seq > position))
     }
 }

@@ -1,5 +1,6 @@
 //! Reads ranges of extent trees. Each block of a range is read once, however many slices of it the range has.
 
+use super::LeafCache;
 use crate::ReadContext;
 use crate::service::cipher::{Runs, Secret};
 use crate::service::{ObjectError, Reader};
@@ -155,11 +156,19 @@ impl Reader {
     }
 
     /// Reads the part of a range that is inside a version which the caller may read. This bypasses the transfer budget,
-    /// so the caller must limit the length and the number of concurrent calls.
-    pub async fn read_range(&self, record: &ObjectRecord, range: Range<u64>) -> Result<Bytes, ObjectError> {
+    /// so the caller must limit the length and the number of concurrent calls. A sequential reader passes its `cache`.
+    pub async fn read_range(
+        &self,
+        record: &ObjectRecord,
+        range: Range<u64>,
+        cache: Option<LeafCache>,
+    ) -> Result<Bytes, ObjectError> {
         let (root, size, store) = (root_of(record)?, record.size, self.context.store.clone());
         let (runs, start) = (Runs::of(record, &self.context.secrets, None)?, range.start);
-        let load = move || Loaded::of_file(&store, root, size, range);
+        let load = move || match cache.and_then(|cache| cache.leaves(&store, root, size, &range)) {
+            Some(leaves) => Loaded::new(leaves.into_iter().map(Ok), |cid| store.read_local(cid)),
+            None => Loaded::of_file(&store, root, size, range),
+        };
         let is_small = root.codec() == cids::RAW && size <= INLINE_MAX as u64;
         let mut loaded = if is_small { load() } else { blocking(load).await }?;
         loaded.fetch(&self.context.store).await?;

@@ -1,0 +1,73 @@
+//! Sends single requests to a node, and classifies their failures.
+
+use bytes::Bytes;
+use http::Method;
+use http::header::CONTENT_LENGTH;
+use stead_cli::client::{self, Client, Url};
+use stead_files::wire::{self, Extension, Request};
+use stead_files::{ErrorKind, Result};
+use stead_module::{Failure, codes};
+
+/// A request of either part of the protocol.
+pub trait Message: Sync {
+    /// The encoded request, in consecutive frames.
+    fn frames(&self) -> Result<Vec<Bytes>>;
+}
+
+impl Message for Request {
+    fn frames(&self) -> Result<Vec<Bytes>> {
+        wire::encode_request(self)
+    }
+}
+
+impl Message for Extension {
+    fn frames(&self) -> Result<Vec<Bytes>> {
+        Ok(vec![wire::encode(self)?])
+    }
+}
+
+/// One bucket at one node.
+pub struct Connection {
+    client: Client,
+    url: Url,
+}
+
+impl Connection {
+    pub fn new(client: Client, bucket: &str) -> Self {
+        let url = Url::new("/api/v1/files").segment(bucket);
+        Self { client, url }
+    }
+
+    /// Returns the encoded response.
+    pub async fn send(&self, message: &dyn Message) -> std::result::Result<Bytes, Failure> {
+        let frames = message.frames()?;
+        let len: usize = frames.iter().map(Bytes::len).sum();
+        // Only a body of one frame can be signed.
+        let body = match &frames[..] {
+            [only] => client::body_of(only.clone()),
+            _ => client::streamed(futures::stream::iter(frames.into_iter().map(Ok))),
+        };
+        let mut request = client::request(Method::POST, self.url.clone(), body)?;
+        request.headers_mut().insert(CONTENT_LENGTH, len.into());
+        client::bytes_of(self.client.send(request).await?).await
+    }
+}
+
+pub fn kind_of(failure: &Failure) -> ErrorKind {
+    let is_any = |list: &[codes::Code]| list.iter().any(|code| failure.is(*code));
+    match () {
+        () if is_any(&[codes::ACCESS_DENIED, codes::UNKNOWN_KEY]) => ErrorKind::Denied,
+        // A proxy reports a stopped node as a protocol error.
+        () if is_any(&[
+            codes::NOT_RUNNING,
+            codes::UNAVAILABLE,
+            codes::BUSY,
+            codes::PROTOCOL,
+            codes::MODULE_DISABLED,
+        ]) =>
+        {
+            ErrorKind::Unavailable
+        }
+        () => ErrorKind::Io,
+    }
+}
