@@ -49,6 +49,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("nbd_message", Bytes(stead_gateway_nbd::fuzz_messages)),
     ("nfs_call", Bytes(stead_gateway_nfs::fuzz_call)),
     ("pack_record", Bytes(pack_record::run)),
+    ("posix_acl", Bytes(stead_files::fuzz_acl)),
     ("postgres", Bytes(stead_gateway_postgres::fuzz_input)),
     ("recovery_kit", Text(stead_backups::fuzz_kit)),
     ("redis", Bytes(stead_gateway_redis::fuzz_requests)),
