@@ -57,9 +57,12 @@ def nfs(node: Node, work: Path) -> Figures:
             figures["write"].append(1024 / timed(libnfs, node, "nfs-cp", source, f"/box/{name}"))
             figures["peer write"].append(1024 / timed(run, "nfs-cp", source, url))
             for figure, *command in [("read", libnfs, node, "nfs-cp", f"/box/{name}"), ("peer read", run, "nfs-cp", url)]:
-                figures[figure].append(1024 / timed(*command, copy))
-                run("cmp", source, copy)
-                copy.unlink()
+                # The first copy warms up the memory that the second is written to, which is slow in a virtual machine.
+                for _ in range(2):
+                    seconds = timed(*command, copy)
+                    run("cmp", source, copy)
+                    copy.unlink()
+                figures[figure].append(1024 / seconds)
     return figures
 
 
@@ -196,7 +199,7 @@ def smb(work: Path) -> Figures:
     work.mkdir()
     rates = files_smb.measure(BINARY, work, 1024)
     servers = [("", "stead"), ("peer ", "samba")]
-    return {f"{prefix}smb {name}": [rates[server][name]] for prefix, server in servers for name in ["read", "write"]}
+    return {f"{prefix}smb {name}": rates[server][name] for prefix, server in servers for name in ["read", "write"]}
 
 
 def process_figure(node: Node, file: str, name: str) -> int:

@@ -13,6 +13,8 @@ from urllib.parse import urlsplit
 
 MIB = 1 << 20
 START_SECONDS = 60
+ROUNDS = 3
+Rates = dict[str, list[float]]
 # The port, user name and password of a server whose share is called `bench`.
 Server = tuple[int, str, str]
 
@@ -62,32 +64,35 @@ def samba(directory: Path) -> Iterator[Server]:
             yield port, "root", password
 
 
-def throughput(server: Server, source: Path, mib: int, written: Path | None = None) -> dict[str, float]:
-    """The module's close is durable, so the time of a write to the local disk includes an fsync of `written`."""
+def throughput(server: Server, source: Path, mib: int, files: Path | None = None) -> Rates:
+    """The module's close is durable, so the time of a write to the local disk includes an fsync in `files`."""
     deadline = time.monotonic() + START_SECONDS
     while (done := smbclient(server, "ls")).returncode:
         if time.monotonic() > deadline:
             raise RuntimeError(f"the SMB server did not start: {done.stdout}{done.stderr}")
         time.sleep(0.2)
-    rates = {}
-    for name, script in (("write", f'put "{source}" file'), ("read", "get file /dev/null")):
-        started = time.monotonic()
-        smbclient(server, script).check_returncode()
-        if written and name == "write":
-            with written.open("rb") as file:
-                os.fsync(file.fileno())
-        rates[name] = mib / (time.monotonic() - started)
+    rates: Rates = {"write": [], "read": []}
+    for number in range(ROUNDS):
+        # New content, because Stead stores equal blocks once.
+        with source.open("wb") as file:
+            file.writelines(os.urandom(MIB) for _ in range(mib))
+        os.sync()
+        for name, script in (("write", f'put "{source}" {number}'), ("read", f"get {number} /dev/null")):
+            started = time.monotonic()
+            smbclient(server, script).check_returncode()
+            if files and name == "write":
+                with (files / str(number)).open("rb") as written:
+                    os.fsync(written.fileno())
+            rates[name].append(mib / (time.monotonic() - started))
     return rates
 
 
-def measure(binary: str, directory: Path, mib: int) -> dict[str, dict[str, float]]:
-    """Returns the `write` and `read` rates in MiB/s of `stead` and of `samba`, for one file below `directory`."""
+def measure(binary: str, directory: Path, mib: int) -> dict[str, Rates]:
+    """Returns the `write` and `read` rates in MiB/s of `stead` and of `samba`, for files below `directory`."""
     with tempfile.TemporaryDirectory(dir=directory) as name:
         scratch = Path(name).resolve()
-        with (source := scratch / "source").open("wb") as file:
-            file.writelines(os.urandom(MIB) for _ in range(mib))
-            os.fsync(file.fileno())
+        source = scratch / "source"
         with stead(binary, scratch) as server:
             own = throughput(server, source, mib)
         with samba(scratch) as server:
-            return {"stead": own, "samba": throughput(server, source, mib, scratch / "files" / "file")}
+            return {"stead": own, "samba": throughput(server, source, mib, scratch / "files")}
