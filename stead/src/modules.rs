@@ -56,6 +56,7 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_registry::RegistryModule)
         .module(stead_scheduler::ComputeModule)
         .module(stead_apps::AppsModule)
+        .module(stead_managed_postgres::ManagedPostgresModule)
         .module(stead_vms::VmsModule)
         .module(stead_ci::CiModule)
         .module(stead_ingress::IngressModule)

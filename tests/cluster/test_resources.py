@@ -54,6 +54,7 @@ SAMPLES = {
         "volume delete one --snapshots",
         lambda node, name: exported(node, name) == DISK,
     ),
+    "postgres": Sample("db create server --engine postgres", "db delete server", name="server"),
     "app": Sample("app up -f {dir}/compose.yaml -p one --detach", "app down one"),
     "vm": Sample(
         "vm create one --image {dir}/disk --memory 32M | vm stop one",
@@ -139,7 +140,7 @@ def test_a_resource_is_listed_dumped_and_has_a_history(node, kind):
 
 @kinds(lambda sample: sample.delete)
 def test_a_deleted_resource_returns_from_the_trash_after_gc(node, kind):
-    sample, resource, before = SAMPLES[kind], f"{kind}/one", dump(node)
+    sample, resource, before = SAMPLES[kind], f"{kind}/{SAMPLES[kind].name}", dump(node)
     run(node, sample.delete)
     assert resource in trash(node) and resource not in names(node)
     node.run("gc", "--grace", "0s")
@@ -156,12 +157,14 @@ def test_a_resource_is_restored_beside_the_original(node, kind):
     sample = SAMPLES[kind]
     command = ("backup", "restore", node.files / "backup", "--only", f"{kind}/{sample.name}")
     assert "already exists" in refused(node, *command)
-    assert f"{kind}/copy" in node.json(*command, "--as", "copy")["restored"]
+    # Both kinds of databases share their names.
+    copy = "server-copy" if kind == "postgres" else "copy"
+    assert f"{kind}/{copy}" in node.json(*command, "--as", copy)["restored"]
     node.run("gc", "--grace", "0s")
-    assert not sample.intact or sample.intact(node, "copy")
+    assert not sample.intact or sample.intact(node, copy)
     if sample.declarable:
         definitions = dump(node)[kind]
-        assert definitions["copy"].keys() == definitions[sample.name].keys()
+        assert definitions[copy].keys() == definitions[sample.name].keys()
 
 
 def test_every_event_has_a_sentence_and_folds_again(node):

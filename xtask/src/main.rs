@@ -87,6 +87,8 @@ Benchmarks (complete runs update docs/benchmarks.md):
       the registry, container starts, the ingress and functions; needs root
   bench apps [--smoke]
       app installs, failover, and pgbench on an app volume; needs root
+  bench postgres [--smoke]
+      managed PostgreSQL against a synchronous standby, and branches; needs root
   bench streams [--smoke]
       appends against UmaDB, and typed against untyped PUTs
   bench identity [--rounds N] [--smoke]

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use stead_workload::units::{parse_bytes, parse_cores, parse_millis};
 use stead_workload::{
     Condition, Constraint, Definition, HealthCheck, Needs, Options, Restart, Service, Task,
+    check_database_name,
 };
 
 /// The kernel's highest limit.
@@ -61,6 +62,14 @@ pub fn parse(context: &Context<'_>, name: &str, item: &Item<'_>) -> Result<(Defi
     let mut definition = Definition { service, task: task? };
     network::configure(context, item, &mut definition, &mut options)?;
     crate::runtime::configure(item, &mut options)?;
+    options.postgres = extension
+        .get("postgres")
+        .parse(|text| match text {
+            "false" => Ok(None),
+            "true" => check_database_name(&context.name).map(|()| Some(context.name.to_string())),
+            name => check_database_name(name).map(|()| Some(name.to_owned())),
+        })?
+        .flatten();
     Ok((definition, options))
 }
 

@@ -155,8 +155,8 @@ fn process(
         "cwd": Path::new("/").join(task.working_dir.as_ref().unwrap_or(&image.working_dir)),
         "user": user,
         "capabilities": { "bounding": capabilities, "effective": capabilities, "permitted": capabilities },
-        // QEMU sees the node's setuid programs.
-        "noNewPrivileges": container.options().no_new_privileges || task.machine.is_some(),
+        // A container without an image sees the node's setuid programs.
+        "noNewPrivileges": container.options().no_new_privileges || container.options().host_program.is_some() || task.machine.is_some(),
         "rlimits": limits.into_iter().map(limit).collect::<Vec<_>>(),
         // Under memory pressure, the kernel must kill a container before the node.
         "oomScoreAdj": 500,

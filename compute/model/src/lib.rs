@@ -4,6 +4,7 @@
 //! services, and each replica of a service is an *instance* on one node. [`plan`] decides the next [`Change`].
 
 mod build;
+mod database;
 mod machine;
 mod node;
 mod options;
@@ -20,6 +21,7 @@ mod volumes;
 mod workload;
 
 pub use build::*;
+pub use database::*;
 pub use machine::*;
 pub use node::{Capacity, Node, Observed, State};
 pub use options::*;

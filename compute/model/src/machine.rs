@@ -1,6 +1,6 @@
 //! The hardware of a virtual machine, beyond its CPUs, memory and disk.
 
-use crate::{Definition, Mount, extensible};
+use crate::{Definition, Mount, POSTGRES_DIRECTORY, extensible};
 
 /// Lists the interfaces of the reader's network namespace, which `/sys/class/net` need not do.
 const INTERFACES: &str = "/proc/sys/net/ipv4/conf/";
@@ -100,7 +100,13 @@ pub(crate) fn describe_missing(path: &str) -> String {
         (Some(firmware), _) => format!("UEFI firmware (run `apt install {}`)", firmware.package),
         (_, Some(name)) => format!("network interface {name}"),
         _ if path == QEMU_IMG => "qemu-img (run `apt install qemu-utils`)".into(),
-        _ => path.into(),
+        _ => match path
+            .strip_prefix(POSTGRES_DIRECTORY)
+            .and_then(|rest| rest.split_once('/'))
+        {
+            Some((major, _)) => format!("PostgreSQL {major} (run `apt install postgresql-{major}`)"),
+            None => path.into(),
+        },
     }
 }
 

@@ -2,7 +2,7 @@
 //! release.
 
 use crate::spec::{MAX_LIST, check_target, is_word, require};
-use crate::{BuildJob, Constraint, Hardware, Service, Spec, Task, extensible};
+use crate::{BuildJob, Constraint, Hardware, Service, Spec, Task, check_database_name, extensible};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -50,6 +50,12 @@ extensible! {
         build: Option<BuildJob>,
         /// For a virtual machine.
         hardware: Hardware,
+        /// The managed PostgreSQL database that it uses.
+        postgres: Option<String>,
+        /// The path of a program of the node. The container has the node's system directories instead of an image.
+        host_program: Option<String>,
+        /// The user and group that own its new volumes.
+        volume_owner: Option<u32>,
     }
 
     /// A small file or directory from the project. It is the whole initial content of the volume that is mounted at its
@@ -116,7 +122,8 @@ impl Options {
         let highest = cores.filter_map(|core| core.parse::<u32>().ok()).max();
         let core = highest.map(|core| format!("/sys/devices/system/cpu/cpu{core}"));
         let builder = self.build.as_ref().map(|_| BuildJob::PROGRAM.to_owned());
-        self.cdi_devices.iter().cloned().chain(core).chain(builder)
+        let programs = builder.into_iter().chain(self.host_program.clone());
+        self.cdi_devices.iter().cloned().chain(core).chain(programs)
     }
 
     fn check(&self, task: &Task) -> Result<(), String> {
@@ -134,6 +141,7 @@ impl Options {
         require(lists.iter().all(|length| *length <= MAX_LIST), || {
             format!("the limit is {MAX_LIST} entries in a list")
         })?;
+        self.postgres.as_deref().map(check_database_name).transpose()?;
         let names = self
             .networks
             .iter()
@@ -163,6 +171,8 @@ impl Options {
             (!self.networks.is_empty(), "a shared network"),
             (!self.buckets.is_empty(), "a bucket"),
             (self.hardware.bridge.is_some(), "a bridge"),
+            (self.postgres.is_some(), "a PostgreSQL database"),
+            (self.host_program.is_some(), "a program of the node"),
         ];
         settings
             .into_iter()
@@ -181,6 +191,11 @@ impl Deployment {
             options
                 .check(&definition.task)
                 .map_err(|problem| format!("service {name}: {problem}"))?;
+            let is_on_overlay = !(definition.task.host_network || options.no_network)
+                && definition.service.network_owner().is_none();
+            require(is_on_overlay || options.postgres.is_none(), || {
+                format!("service {name}: `postgres` cannot be combined with `network_mode`")
+            })?;
             definition.service.needs.paths.extend(options.required_paths());
             definition.service.stop_first |= !options.cdi_devices.is_empty();
             options.hardware.apply(definition)?;

@@ -400,6 +400,7 @@ async fn remove(
     Extension(caller): Extension<Caller>,
     Path(name): Name,
 ) -> Result<StatusCode, ApiError> {
+    crate::managed::refuse(&name)?;
     scope
         .scheduler()?
         .remove(&caller, scope.1, &name)

@@ -148,6 +148,7 @@ impl Scheduler {
         name: &str,
         service: &str,
     ) -> Result<String, Failure> {
+        crate::managed::refuse(name)?;
         let paths = self.current().await?.needed_paths();
         let (nodes, label) = (self.survey(paths).await.nodes, Mutex::new(String::new()));
         // An older node would run it as a replica.
@@ -207,7 +208,9 @@ impl Scheduler {
         workload: &Workload,
     ) -> Result<Vec<ImageStatus>, Failure> {
         let (images, mut statuses) = (self.host.require::<Images>()?, Vec::new());
-        for (service, one) in self.deployment(workload).await?.spec.services {
+        let mut services = self.deployment(workload).await?.spec.services;
+        services.retain(|_, one| !one.task.images.is_empty());
+        for (service, one) in services {
             let latest = images
                 .inspect(
                     &caller.undelegated(),

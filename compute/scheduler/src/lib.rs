@@ -17,6 +17,7 @@ mod homes;
 mod image_volumes;
 mod imports;
 mod machine;
+pub mod managed;
 mod monitor;
 mod resource;
 mod rollback;
@@ -27,6 +28,7 @@ mod submit;
 mod terminal;
 
 pub use agent::addresses::Addresses;
+pub use agent::mounts::system_mounts;
 pub use assess::{WorkloadRisk, workload_risks};
 pub use driver::{Driver, Launch, missing_programs, required_programs};
 pub use service::{Scheduler, Snapshot};

@@ -2,9 +2,9 @@
 
 use crate::service::SEAL;
 use crate::state::{PAYLOADS, Payload, SUBJECT, Trashed, WORKLOADS, key};
-use crate::submit::{DEFAULT_TIMEOUT_SECS, admit};
+use crate::submit::{DEFAULT_TIMEOUT_SECS, Extras, admit};
 use crate::{NO_NODE, Scheduler, Submission};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_module::Manifest;
@@ -14,7 +14,9 @@ use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Retained, Scope, Stage, Value, View, conflict,
     decode, json, name_taken,
 };
-use stead_workload::{self as workload, Definition, Deployment, MountKind, Phase, Revision, Spec, Workload};
+use stead_workload::{
+    self as workload, Definition, Deployment, MountKind, Phase, Revision, Spec, Workload, database_of,
+};
 use tokio::time::Instant;
 
 #[rustfmt::skip]
@@ -71,7 +73,7 @@ fn service(scope: &Scope) -> Result<Arc<Scheduler>> {
 }
 
 /// The current revision with its decrypted tasks. Blocking.
-fn deployed(view: &View, workload: &Workload) -> Result<(Revision, Payload, Deployment)> {
+pub fn deployed(view: &View, workload: &Workload) -> Result<(Revision, Payload, Deployment)> {
     let unreadable = || {
         ApiError::internal(format!(
             "cannot read the tasks of {} {}",
@@ -178,6 +180,12 @@ impl Workloads {
             for network in std::mem::take(&mut options.networks) {
                 backup.note(format!("app/{copy} is not on the shared network {network}"));
             }
+            if let Some(database) = &mut options.postgres {
+                backup.note(format!(
+                    "app/{copy} uses the database {copy}; restore postgres/{database} under that name"
+                ));
+                *database = copy.to_owned();
+            }
             for mount in options.buckets.values_mut().filter(|mount| !mount.read_only) {
                 mount.read_only = true;
                 backup.note(format!("app/{copy} mounts bucket {} read-only", mount.bucket));
@@ -200,7 +208,8 @@ impl Resource for Workloads {
         let own = view
             .rows(&WORKLOADS)?
             .into_iter()
-            .filter(|(_, workload)| workload.kind == self.0 && workload.status.phase != Phase::Removing);
+            .filter(|(_, workload)| workload.kind == self.0 && workload.status.phase != Phase::Removing)
+            .filter(|(_, workload)| database_of(&workload.name).is_none());
         let items = own.map(|(_, workload)| {
             let deployment = deployed(view, &workload)?.2;
             let mut item = Item::defined(
@@ -280,6 +289,12 @@ impl Resource for Workloads {
             let changed = tokio::time::timeout_at(deadline, scheduler.changed(snapshot.revision)).await;
             changed.map_err(|_| conflict("it is still stopping", "repeat the command later"))?;
         }
+    }
+
+    fn trashed(&self, view: &View) -> Result<Vec<trash::Entry>> {
+        let mut entries = trash::entries(&view.tables()?)?;
+        entries.retain(|entry| database_of(&entry.name).is_none());
+        Ok(entries)
     }
 
     async fn check_untrash(&self, scope: &Scope, entry: &trash::Entry, name: &str) -> Result {
@@ -373,8 +388,10 @@ impl Resource for Workloads {
                 name,
                 revision,
                 deployment,
-                &backup.take_events(),
-                &BTreeMap::new(),
+                Extras {
+                    preceding: &backup.take_events(),
+                    ..Extras::default()
+                },
             )
             .await?)
     }

@@ -119,6 +119,7 @@ impl Scheduler {
         to: Option<u32>,
         mode: Data,
     ) -> Result<(), Failure> {
+        crate::managed::refuse(name)?;
         let state = self.current().await?;
         if let (_, Some(snapshot)) = target(
             state.find(Kind::App, name)?,

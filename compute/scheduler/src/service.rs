@@ -361,6 +361,7 @@ impl Scheduler {
         name: &str,
         replicas: &BTreeMap<String, u32>,
     ) -> Result<(), Failure> {
+        crate::managed::refuse(name)?;
         let change = self.change(caller, kind, name, |_, workload, transaction| {
             check_not_removing(workload)?;
             let limit = if kind == Kind::Vm { 1 } else { MAX_RUNNING };

@@ -2,7 +2,7 @@
 
 use crate::service::{SEAL, Scheduler, Snapshot, check_access, check_not_removing, require_administrator};
 use crate::state::{Deployed, OptionsUsed, Payload, Planned, Rolled, SUBJECT, StoredTask, key};
-use crate::{NO_NODE, homes, image_volumes, invalid, rollback};
+use crate::{NO_NODE, homes, image_volumes, invalid, managed, rollback};
 use futures::future::BoxFuture;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use stead_module::{Failure, codes};
 use stead_volumes::Volumes;
 use stead_workload::{
     Change, Definition, Deployment, Kind, MountKind, Node, Options, Restart, Revision, Spec, Usage, Workload,
-    check_name, place,
+    check_name, database_app, place,
 };
 
 pub const DEFAULT_TIMEOUT_SECS: u64 = 300;
@@ -100,15 +100,50 @@ pub fn admit(
     free.ok_or_else(|| invalid("the limit of 252 active workloads is reached"))
 }
 
+/// What a commit includes besides the revision.
+#[derive(Clone, Copy, Default)]
+pub struct Extras<'a> {
+    /// Events of other modules.
+    pub preceding: &'a [stead_log::Draft],
+    /// The nodes of pinned services.
+    pub homes: Option<&'a BTreeMap<String, String>>,
+    /// The revision that must still be current, or 0 if the workload must not exist.
+    pub replaces: Option<u32>,
+}
+
+/// The revision of a spec whose hashes are filled in.
+pub fn revision_of(spec: &Spec, summary: Option<String>, privileged: bool) -> Revision {
+    let images = BTreeSet::from_iter(spec.services.values().map(|one| one.task.image.as_str()));
+    let services = spec.services.iter();
+    Revision {
+        services: services
+            .map(|(name, one)| (name.clone(), one.service.clone()))
+            .collect(),
+        timeout_secs: spec.timeout_secs.unwrap_or(DEFAULT_TIMEOUT_SECS),
+        privileged,
+        summary: format!(
+            "{:.200}",
+            summary.unwrap_or_else(|| Vec::from_iter(images).join(", "))
+        ),
+        ..Revision::default()
+    }
+}
+
 impl Scheduler {
-    async fn resolve_images(
+    pub(crate) async fn resolve_images(
         &self,
         caller: &Caller,
         Deployment { spec, options, .. }: &mut Deployment,
-        available: &BTreeSet<String>,
+        kind: Kind,
+        nodes: &[Node],
     ) -> Result<(), Failure> {
+        let offers = nodes.iter().filter_map(|node| node.offer(kind).ok());
+        let available = &BTreeSet::from_iter(offers.map(|offer| offer.architecture.clone()));
         for (name, Definition { service, task }) in &mut spec.services {
-            if options.get(name).is_some_and(|options| options.build.is_some()) {
+            if options
+                .get(name)
+                .is_some_and(|own| own.build.is_some() || own.host_program.is_some())
+            {
                 continue;
             }
             let wanted = if service.needs.architectures.is_empty() {
@@ -127,7 +162,7 @@ impl Scheduler {
             })?;
             service.needs.architectures = task.images.keys().cloned().collect();
         }
-        Ok(())
+        check_fit(kind, spec, nodes)
     }
 
     /// The value of one of the cluster's secrets, if the caller may read it.
@@ -191,7 +226,7 @@ impl Scheduler {
     }
 
     /// Fills in the hashes. A service that joins another's network is replaced with it.
-    fn hash(&self, Deployment { spec, options, .. }: &mut Deployment) {
+    pub(crate) fn hash(&self, Deployment { spec, options, .. }: &mut Deployment) {
         let describe = |name: &str| {
             let Definition { service, task } = spec.services.get(name)?;
             let ports: BTreeSet<_> = service.routes.iter().map(|route| route.port).collect();
@@ -300,6 +335,7 @@ impl Scheduler {
             ) = (submission, caller.undelegated());
             let mut deployment = Deployment::from(spec);
             deployment.options = options;
+            managed::refuse(&name)?;
             check_name(&name).and(deployment.normalize()).map_err(invalid)?;
             let spec = &deployment.spec;
             if spec.services.values().any(|one| {
@@ -322,12 +358,7 @@ impl Scheduler {
             let nodes = self.survey(homes::probes(spec)).await.nodes;
             check_fit(kind, &deployment.spec, &nodes)?;
             if kind.module() == "apps" {
-                let available = nodes
-                    .iter()
-                    .filter_map(|node| Some(node.offer(kind).ok()?.architecture.clone()))
-                    .collect();
-                self.resolve_images(&own, &mut deployment, &available).await?;
-                check_fit(kind, &deployment.spec, &nodes)?;
+                self.resolve_images(&own, &mut deployment, kind, &nodes).await?;
             }
             self.complete(&own, &mut deployment).await?;
             self.hash(&mut deployment);
@@ -335,36 +366,28 @@ impl Scheduler {
                 self.add_image_volumes(&own, &name, &mut deployment).await?;
             }
             let spec = &deployment.spec;
-            let images: BTreeSet<_> = spec.services.values().map(|one| one.task.image.clone()).collect();
             let revision = Revision {
-                services: spec
-                    .services
-                    .iter()
-                    .map(|(name, one)| (name.clone(), one.service.clone()))
-                    .collect(),
-                timeout_secs: spec.timeout_secs.unwrap_or(DEFAULT_TIMEOUT_SECS),
-                privileged: privilege.is_some(),
-                summary: format!(
-                    "{:.200}",
-                    summary.unwrap_or_else(|| Vec::from_iter(images).join(", "))
-                ),
                 queue,
-                ..Revision::default()
+                ..revision_of(spec, summary, privilege.is_some())
             };
             let snapshot = self.current().await?;
             admit(&snapshot, caller, kind, &name, &revision)?;
             let is_new = same_revision(&snapshot, kind, &name, &revision).is_none();
+            self.provide_databases(&own, &deployment, dry_run).await?;
             if !dry_run {
                 let homes = self.choose_homes(&snapshot, &name, spec, &nodes);
-                self.commit(caller, kind, &name, revision, deployment, &creations, &homes)
+                let extras = Extras {
+                    preceding: &creations,
+                    homes: Some(&homes).filter(|homes| !homes.is_empty()),
+                    replaces: None,
+                };
+                self.commit(caller, kind, &name, revision, deployment, extras)
                     .await?;
             }
             Ok(is_new)
         })
     }
 
-    /// Also commits the `preceding` events, and gives pinned services their `homes`.
-    #[allow(clippy::too_many_arguments)]
     pub(crate) async fn commit(
         &self,
         caller: &Caller,
@@ -374,15 +397,19 @@ impl Scheduler {
         Deployment {
             spec, mut options, ..
         }: Deployment,
-        preceding: &[stead_log::Draft],
-        homes: &BTreeMap<String, String>,
+        Extras {
+            preceding,
+            homes,
+            replaces,
+        }: Extras<'_>,
     ) -> Result<(), Failure> {
         let (context, has_options) = (self.host.context(), !options.is_empty());
         let networks = options.iter().map(|(name, options)| {
             let own = options.app_networks.iter().map(|network| format!("/{network}"));
+            let database = options.postgres.as_deref().map(database_app);
             (
                 name.clone(),
-                BTreeSet::from_iter(own.chain(options.networks.clone())),
+                BTreeSet::from_iter(own.chain(options.networks.clone()).chain(database)),
             )
         });
         let networks = BTreeMap::from_iter(networks.filter(|(_, networks)| !networks.is_empty()));
@@ -410,6 +437,12 @@ impl Scheduler {
         loop {
             let (snapshot, mut transaction) = (self.current().await?, self.host.state().transaction(caller));
             let network = admit(&snapshot, caller, kind, name, &revision)?;
+            let current = snapshot
+                .find(kind, name)
+                .map_or(0, |workload| workload.status.current);
+            if replaces.is_some_and(|expected| expected != current) {
+                return Err(Failure::new(codes::CONFLICT, "another change came first").next("try again"));
+            }
             transaction.attach(preceding.iter().cloned());
             // The layers were resolved moments ago, and image GC removes nothing within its grace period.
             transaction.reuse(SUBJECT, snapshot.revision, layers.iter().copied());
@@ -443,7 +476,7 @@ impl Scheduler {
                     )?;
                 }
             }
-            if !homes.is_empty() && kind == Kind::App {
+            if let Some(homes) = homes.filter(|_| kind == Kind::App) {
                 let mut workload = snapshot.find(kind, name).cloned().unwrap_or_default();
                 match same_revision(&snapshot, kind, name, &revision) {
                     Some(number) => workload.roll_to(number),

@@ -8,14 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_engine::{Container, Setup, archive, programs};
 use stead_module::async_trait;
-use stead_scheduler::{Driver, Launch};
+use stead_scheduler::{Driver, Launch, system_mounts};
 use stead_volumes::Volumes;
 use stead_workload::{Kind, MachineVolume, Mount, MountKind, Task};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-/// Host paths that QEMU needs.
-const SHARED: [&str; 5] = ["/usr", "/lib", "/lib64", "/bin", "/etc/ld.so.cache"];
 const KVM: &str = "/dev/kvm";
 const PROGRAM: &str = if IS_ARM {
     "qemu-system-aarch64"
@@ -44,16 +42,12 @@ fn mounts(container: &Container, nbd_socket: &Path) -> io::Result<Vec<Mount>> {
         read_only,
         ..Mount::default()
     };
-    let shared = SHARED
-        .iter()
-        .filter(|path| Path::new(path).exists())
-        .map(|path| bind(path.as_ref(), path, true));
     let own = [
         bind(&sockets, "/sockets", false),
         // Mount the parent directory: a node restart recreates the socket.
         bind(nbd_socket.parent().unwrap_or(nbd_socket), "/nbd", true),
     ];
-    Ok(shared.chain(own).collect())
+    Ok(system_mounts().chain(own).collect())
 }
 
 pub fn required_programs() -> Vec<(&'static str, &'static str)> {

@@ -108,6 +108,15 @@ impl Databases {
         self.info(name, &self.open(caller, name).await?.database)
     }
 
+    /// Whether a managed PostgreSQL database has the name. `stead db` addresses both kinds.
+    async fn is_managed(&self, name: &str) -> bool {
+        let scope = stead_module::resources::Scope::new(&self.host, &self.system);
+        match scope.kind("postgres") {
+            Ok(kind) => matches!(scope.view().find(&kind, name).await, Ok(Some(_))),
+            Err(_) => false,
+        }
+    }
+
     /// Like buckets, databases are created and deleted only with unrestricted keys.
     fn require_unrestricted(&self, caller: &Caller, name: &str) -> Result<(), Error> {
         self.authorize(caller, name, true)?;
@@ -142,6 +151,7 @@ impl Databases {
             ));
         }
         if name == SYSTEM
+            || self.is_managed(name).await
             || self
                 .host
                 .state()

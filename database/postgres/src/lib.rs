@@ -7,6 +7,7 @@ mod connection;
 mod copy;
 mod extended;
 mod fuzz;
+mod relay;
 mod results;
 mod sql;
 mod startup;
@@ -17,6 +18,7 @@ mod variables;
 mod wire;
 
 pub use fuzz::fuzz_input;
+pub use relay::{Listening, Upstream, Upstreams};
 
 use std::sync::Arc;
 use stead_database::{Databases, Extension, procedure};
@@ -44,6 +46,7 @@ struct Server {
     databases: Arc<Databases>,
     tls: Option<Acceptor>,
     backends: startup::Backends,
+    relays: relay::Relays,
     max_connections: usize,
 }
 
@@ -65,8 +68,13 @@ impl Module for PostgresModule {
             databases: host.require()?,
             tls: listener.tls().map(|tls| tls.acceptor(&["postgresql"])),
             backends: Default::default(),
+            relays: Default::default(),
             max_connections: host.settings::<Settings>()?.max_connections as usize,
         });
+        if let Some(address) = listener.address() {
+            let has_tls = server.tls.is_some();
+            host.provide(Arc::new(Listening { address, has_tls }));
+        }
         let mut options = host.listen_options();
         options.max_connections = server.max_connections + SPARE_SOCKETS;
         let handler = move |stream, peer: Peer| {

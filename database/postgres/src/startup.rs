@@ -1,6 +1,7 @@
 //! Connection startup: TLS, cancel requests, SCRAM authentication and the choice of a database.
 
 use crate::connection::Connection;
+use crate::relay::Relay;
 use crate::variables::Variables;
 use crate::wire::{MAX_MESSAGE_BYTES, Wire, io_error, protocol_error};
 use crate::{NAME, Server};
@@ -28,7 +29,7 @@ use tokio::time::timeout;
 use tokio_util::either::Either;
 
 /// Time limit for the TLS handshake, and for authentication.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+pub const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 const KEEPALIVE: Duration = Duration::from_secs(30);
 const MECHANISM: &str = "SCRAM-SHA-256";
 const TLS_HANDSHAKE_RECORD: u8 = 0x16;
@@ -79,6 +80,12 @@ pub struct Login {
     pub backend: Backend,
 }
 
+/// How a connection continues after its startup message.
+enum Start {
+    Session(Box<Login>),
+    Relay(Relay),
+}
+
 pub async fn serve(server: Arc<Server>, stream: TcpStream, peer: Peer) -> Result<(), Error> {
     let mut shutdown = server.host.tasks().shutdown_signal();
     let stream = tokio::select! {
@@ -92,16 +99,24 @@ pub async fn serve(server: Arc<Server>, stream: TcpStream, peer: Peer) -> Result
         () = shutdown.wait() => return Ok(()),
     };
     match login.unwrap_or_else(|_| Err(Error::new("57014", "the login timed out"))) {
-        Ok(Some(login)) => Connection::new(wire, login).serve().await,
+        Ok(Some(Start::Session(login))) => Connection::new(wire, *login).serve().await,
+        Ok(Some(Start::Relay(relay))) => tokio::select! {
+            result = relay.run(&server, wire, peer) => result,
+            () = shutdown.wait() => Ok(()),
+        },
         other => wire.close(other.map(drop)).await,
     }
 }
 
+pub fn keep_alive(stream: &TcpStream) -> io::Result<()> {
+    sockopt::set_socket_keepalive(stream, true)?;
+    sockopt::set_tcp_keepidle(stream, KEEPALIVE)?;
+    Ok(sockopt::set_tcp_keepintvl(stream, KEEPALIVE / 6)?)
+}
+
 /// Answers encryption requests. It reads without a buffer, so no plaintext can be injected ahead of the handshake.
 async fn negotiate(server: &Server, mut stream: TcpStream) -> io::Result<Stream> {
-    sockopt::set_socket_keepalive(&stream, true)?;
-    sockopt::set_tcp_keepidle(&stream, KEEPALIVE)?;
-    sockopt::set_tcp_keepintvl(&stream, KEEPALIVE / 6)?;
+    keep_alive(&stream)?;
     let mut request = [0; 8];
     loop {
         let length = stream.peek(&mut request).await?;
@@ -132,7 +147,8 @@ async fn login(
     wire: &mut Wire,
     peer: Peer,
     secure: bool,
-) -> Result<Option<Login>, Error> {
+) -> Result<Option<Start>, Error> {
+    let message = wire.peek().await?.to_vec();
     let startup = match wire.receive().await? {
         Frontend::Startup(startup) => startup,
         Frontend::CancelRequest(request) => {
@@ -143,6 +159,7 @@ async fn login(
                 cancelled.store(true, Ordering::Relaxed);
                 canceller.cancel().await;
             }
+            server.relays.cancel(&message).await;
             return Ok(None);
         }
         _ => return Err(protocol_error("expected a startup message")),
@@ -154,6 +171,9 @@ async fn login(
         ));
     }
     let mut parameters = startup.parameters;
+    if let Some(relay) = Relay::find(server, &parameters, message) {
+        return Ok(Some(Start::Relay(relay)));
+    }
     let extensions: Vec<_> = parameters
         .keys()
         .filter(|name| name.starts_with("_pq_."))
@@ -186,12 +206,12 @@ async fn login(
     let backend = Backend::register(server, &session)?;
     wire.max_message_bytes = MAX_MESSAGE_BYTES;
     wire.send(BackendKeyData::new(backend.key.0, SecretKey::I32(backend.key.1)));
-    Ok(Some(Login {
+    Ok(Some(Start::Session(Box::new(Login {
         caller,
         session,
         variables,
         backend,
-    }))
+    }))))
 }
 
 async fn password_message(wire: &mut Wire, request: Authentication) -> Result<PasswordMessageFamily, Error> {

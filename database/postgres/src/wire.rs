@@ -50,6 +50,11 @@ impl Wire {
         }
     }
 
+    /// The connection, and the bytes that were read from it but not consumed.
+    pub fn into_parts(self) -> (Stream, BytesMut) {
+        (self.stream, self.input)
+    }
+
     fn fatal(&mut self, error: Error) -> Error {
         self.broken = true;
         error

@@ -4,7 +4,7 @@ use crate::document::{self, Document, is_empty, leaves, variable};
 use crate::dump::Inventory;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use stead_module::api::{ApiError, Progress, wire};
 use stead_module::resources::{
     Change, Kind, Plan, Result, Scope, Stage, Value, conflict, json, trash, without_nulls,
@@ -223,15 +223,21 @@ fn updates<'a>(
 fn deletions<'a>(inventory: &'a Inventory, document: &Document, prune: bool) -> (Vec<Step<'a>>, Vec<String>) {
     let is_declared =
         |(kind, name): (&str, &str)| document.get(kind).is_some_and(|items| items.contains_key(name));
+    let kinds = inventory.resources().map(|(kind, _)| kind);
+    let stores_data = BTreeSet::from_iter(
+        kinds
+            .filter(|kind| kind.stage == Stage::Data)
+            .map(|kind| kind.name),
+    );
     let (managers, mut steps, mut kept) = (inventory.managers(), Vec::new(), Vec::new());
     for (kind, item) in inventory
         .resources()
         .filter(|(_, item)| item.definition.is_some())
     {
         let name = resource(kind, &item.name);
-        if is_declared((kind.name, &item.name))
-            || managers.get(name.as_str()).copied().is_some_and(is_declared)
-        {
+        // An app leaves its volumes behind, but a database that is stored in some deletes them with itself.
+        let is_kept = |manager: (&str, &str)| is_declared(manager) || stores_data.contains(manager.0);
+        if is_declared((kind.name, &item.name)) || managers.get(name.as_str()).copied().is_some_and(is_kept) {
             continue;
         }
         match prune && kind.reversible {

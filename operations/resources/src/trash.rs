@@ -260,10 +260,20 @@ pub async fn purge(scope: &Scope, resource: Option<&str>, id: Option<u64>) -> Re
         authorize(scope, kind, &entry, &entry.name, true)?;
     }
     for (kind, entry) in selected {
-        kind.resource.purge(&scope.of(&kind), &entry).await?;
+        purge_entry(scope, &kind, &entry).await?;
         report.resources.push(entry.resource());
     }
     Ok(report)
+}
+
+/// The entry may be gone already, with the resource that it belonged to.
+async fn purge_entry(scope: &Scope, kind: &Kind, entry: &Entry) -> Result {
+    let scope = scope.of(kind);
+    let remaining = kind.resource.trashed(&scope.view())?;
+    match remaining.iter().any(|other| other.id == entry.id) {
+        true => kind.resource.purge(&scope, entry).await,
+        false => Ok(()),
+    }
 }
 
 struct Expiry {

@@ -187,7 +187,7 @@ impl Volumes {
     }
 
     /// Also works on a full disk or after the journal was lost. The trash then gets only the last checkpoint.
-    pub(crate) async fn delete(
+    pub async fn delete(
         self: &Arc<Self>,
         caller: &Caller,
         name: &str,

@@ -14,6 +14,7 @@ mod checkpoint;
 mod cli;
 mod disk;
 mod export;
+mod inventory;
 mod monitor;
 mod resource;
 
@@ -31,6 +32,7 @@ mod worker;
 
 pub use cli::image::upload;
 pub use export::{Completion, Export, ExportInfo, ExportName};
+pub use inventory::{VolumeSummary, volumes_in};
 pub use overlay::fuzz_record;
 pub use reserved::{Freezer, Reservations};
 pub use service::Volumes;

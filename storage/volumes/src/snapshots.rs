@@ -60,7 +60,8 @@ impl Current {
 }
 
 impl Volumes {
-    pub(crate) async fn snapshot(
+    /// Takes a snapshot with every acknowledged write. The calling module authorizes its user.
+    pub async fn snapshot(
         self: &Arc<Self>,
         caller: &Caller,
         name: &str,
@@ -74,12 +75,8 @@ impl Volumes {
         .await
     }
 
-    pub(crate) async fn delete_snapshot(
-        &self,
-        caller: &Caller,
-        name: &str,
-        snapshot: &str,
-    ) -> Result<(), Failure> {
+    /// Deletes a snapshot. The calling module authorizes its user.
+    pub async fn delete_snapshot(&self, caller: &Caller, name: &str, snapshot: &str) -> Result<(), Failure> {
         let change = self.change(caller, name, |current, transaction| {
             current.image(Some(snapshot))?;
             Ok(transaction.append(
@@ -117,25 +114,36 @@ impl Volumes {
         target: &str,
     ) -> Result<(), Failure> {
         loop {
-            self.check_new(target).await?;
-            let (source, mut transaction) =
-                (self.current(name).await?, self.host.state().transaction(caller));
-            let image = source.image(Some(snapshot))?;
-            source.reuse(&mut transaction, image.root);
-            transaction.expect(target, 0);
-            transaction.append(
-                target,
-                &Created {
-                    image,
-                    write_back: source.volume.write_back,
-                    rbd: None,
-                },
-            )?;
+            let transaction = self.prepare_clone(caller, name, Some(snapshot), target).await?;
             match transaction.commit().await {
                 Err(StateError::Conflict) => {}
                 result => return Ok(result.map(drop)?),
             }
         }
+    }
+
+    /// The transaction that clones a snapshot, or the volume's last checkpoint. It conflicts with the next checkpoint.
+    pub async fn prepare_clone(
+        &self,
+        caller: &Caller,
+        name: &str,
+        snapshot: Option<&str>,
+        target: &str,
+    ) -> Result<Transaction, Failure> {
+        self.check_new(target).await?;
+        let (source, mut transaction) = (self.current(name).await?, self.host.state().transaction(caller));
+        let image = source.image(snapshot)?;
+        source.reuse(&mut transaction, image.root);
+        transaction.expect(target, 0);
+        transaction.append(
+            target,
+            &Created {
+                image,
+                write_back: source.volume.write_back,
+                rbd: None,
+            },
+        )?;
+        Ok(transaction)
     }
 
     /// One page of the ranges that differ between a snapshot and another one, or the volume.

@@ -1,4 +1,4 @@
-//! `cargo xtask bench compute`: reports the figures that `compute_peers.py` measures.
+//! `cargo xtask bench compute`, `apps` and `postgres`: reports the figures that their Python scripts measure.
 
 use super::page::{Row, Section};
 use super::storage::compare;
@@ -15,16 +15,20 @@ const ABOUT: &str = "`cargo xtask bench compute`. A container start is `stead jo
 const ABOUT_APPS: &str = "`cargo xtask bench apps`. The installed app has a cached image, and imports 10 MiB. The failover kills \
     PostgreSQL's node and cuts its cable, in a cluster of three. pgbench has scale 10 and 8 clients, on one node; its peer is the \
     same container with a host directory.";
+const ABOUT_POSTGRES: &str = "`cargo xtask bench postgres`. Three nodes share this machine and its disk, as do the peer's primary \
+    and standby. pgbench has scale 10 and 8 clients, without TLS, and the runs take turns. A branch is timed from the command until \
+    its first row is read.";
 
 type Figures = BTreeMap<String, Vec<f64>>;
 
-fn measure(part: &str, smoke: bool) -> Outcome<Figures> {
+/// Runs a script, whose arguments are the number of rounds and `part`.
+fn measure(script: &str, part: &str, smoke: bool) -> Outcome<Figures> {
     tools::install_all()?;
     tools::programs(&["caddy"])?;
     let mut command = Command::new(clients::python()?);
     command
         .arg("-B")
-        .arg(paths::root().join("xtask/src/bench/compute_peers.py"))
+        .arg(paths::root().join("xtask/src/bench").join(script))
         .args([if smoke { "1" } else { "5" }, part]);
     command
         .env(
@@ -51,7 +55,10 @@ fn add_limits(section: &mut Section, figures: &Figures, rows: &[(&str, &str, f64
 pub fn run_apps(mut args: Args) -> Outcome {
     let smoke = args.flag("--smoke");
     args.done()?;
-    let (figures, mut section) = (measure("apps", smoke)?, Section::new("Apps", ABOUT_APPS));
+    let (figures, mut section) = (
+        measure("compute_peers.py", "apps", smoke)?,
+        Section::new("Apps", ABOUT_APPS),
+    );
     let limits = [
         ("install", "`app install` until the app serves, s", 15.0),
         (
@@ -71,11 +78,32 @@ pub fn run_apps(mut args: Args) -> Outcome {
     if smoke { Ok(()) } else { section.write() }
 }
 
+/// `cargo xtask bench postgres [--smoke]`
+pub fn run_postgres(mut args: Args) -> Outcome {
+    let smoke = args.flag("--smoke");
+    args.done()?;
+    let figures = measure("postgres_peers.py", if smoke { "64" } else { "5120" }, smoke)?;
+    let mut section = Section::new("Managed PostgreSQL", ABOUT_POSTGRES);
+    for (name, what, target) in [
+        (
+            "pgbench",
+            "pgbench through the server's node, transactions/s",
+            Some(0.7),
+        ),
+        ("forwarded", "pgbench through another node, transactions/s", None),
+    ] {
+        let peer = ("PostgreSQL with a synchronous standby", target);
+        compare(&mut section, what, peer, &figures[name], &figures["peer"]);
+    }
+    add_limits(&mut section, &figures, &[("branch", "Branch of 5 GiB, s", 5.0)]);
+    if smoke { Ok(()) } else { section.write() }
+}
+
 /// `cargo xtask bench compute [--smoke]`
 pub fn run(mut args: Args) -> Outcome {
     let smoke = args.flag("--smoke");
     args.done()?;
-    let figures = measure("compute", smoke)?;
+    let figures = measure("compute_peers.py", "compute", smoke)?;
     let mut section = Section::new("Compute", ABOUT);
     for (name, what, peer, target) in [
         (

@@ -11,6 +11,7 @@ const CAPABILITIES: &[(&str, &[&str])] = &[
     (
         "compute/",
         &[
+            "database/postgres",
             "identity/accounts",
             "identity/tls",
             "storage/nbd",

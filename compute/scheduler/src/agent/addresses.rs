@@ -1,7 +1,7 @@
 //! The layout of the overlay network: a /24 for each workload, and the first four for the nodes.
 
 use crate::submit::FIRST_NETWORK;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use stead_workload::{FIRST_INSTANCE_ADDRESS, Instance, Workload};
 
 /// The instance whose network namespace `instance` joins, if it joins one and that is on its node.
@@ -45,6 +45,17 @@ impl Addresses {
     pub(crate) fn is_instance(self, address: Ipv4Addr) -> bool {
         let [_, _, network, last_byte] = address.octets();
         self.contains(address) && network >= FIRST_NETWORK && last_byte >= FIRST_INSTANCE_ADDRESS
+    }
+
+    /// The best of a member's socket addresses for other machines.
+    pub(crate) fn outside(self, sockets: &[String]) -> Option<IpAddr> {
+        let all = sockets
+            .iter()
+            .filter_map(|text| Some(text.parse::<SocketAddr>().ok()?.ip()));
+        let is_usable = |address: &IpAddr| {
+            !address.is_loopback() && !matches!(address, IpAddr::V4(address) if self.contains(*address))
+        };
+        all.filter(is_usable).min_by_key(IpAddr::is_ipv6)
     }
 
     pub(crate) fn contains(self, address: Ipv4Addr) -> bool {

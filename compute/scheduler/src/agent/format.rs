@@ -29,6 +29,8 @@ pub struct Content {
     /// Whether the image's files are copied. A directory of the project hides them, as a bind mount does.
     pub copies_image: bool,
     pub seed: Option<Seed>,
+    /// Replaces the user and group of its directory.
+    pub owner: Option<u32>,
 }
 
 /// A file system that Stead did not create is used whole.
@@ -94,6 +96,7 @@ pub async fn create_volume(
                 .await?
             }
         }
+        std::os::unix::fs::lchown(files.join(DATA), content.owner, content.owner)?;
         create(&image, size, Some(&files)).await?;
         File::open(image)
     };

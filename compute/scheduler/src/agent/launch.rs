@@ -55,6 +55,9 @@ impl Supervisor {
         agent.overlay.failure().map_or(Ok(()), |problem| {
             Err(StartError::Waiting(format!("its node {problem}")))
         })?;
+        if let Some(database) = &assignment.options.postgres {
+            agent.scheduler.configure_client(database, &mut task).await?;
+        }
         self.remove_children().await?;
         self.pull(&assignment.image).await?;
         container.mount(&assignment.image).await?;

@@ -11,7 +11,7 @@ mod freeze;
 mod health;
 mod launch;
 pub mod logs;
-mod mounts;
+pub mod mounts;
 mod network;
 pub mod operations;
 mod overlay;

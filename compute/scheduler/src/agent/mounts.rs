@@ -56,6 +56,21 @@ fn host_mount(source: &Path, target: &str, read_only: bool) -> Mount {
     }
 }
 
+/// The read-only mounts that let a container without an image run the node's programs.
+pub fn system_mounts() -> impl Iterator<Item = Mount> {
+    [
+        "/usr",
+        "/lib",
+        "/lib64",
+        "/bin",
+        "/etc/alternatives",
+        "/etc/ld.so.cache",
+    ]
+    .into_iter()
+    .filter(|path| Path::new(path).exists())
+    .map(|path| host_mount(path.as_ref(), path, true))
+}
+
 impl Supervisor {
     async fn volume_source(
         &self,
@@ -93,6 +108,7 @@ impl Supervisor {
             rootfs: self.container.rootfs(),
             copies_image: subpath.is_none() && !has_origin(VolumeOrigin::Directory),
             seed: options.seeds.get(&mount.target).cloned(),
+            owner: options.volume_owner,
         };
         let data = self
             .agent
@@ -161,6 +177,9 @@ impl Supervisor {
                 target,
                 bucket.read_only,
             ));
+        }
+        if assignment.options.host_program.is_some() {
+            task.mounts.extend(system_mounts());
         }
         Ok(sources)
     }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::fs;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr as UnixAddress, UnixDatagram};
 use std::process::Stdio;
@@ -88,18 +88,8 @@ impl Agent {
             .into_iter()
             .find(|member| member.node.0 == self.scheduler.node());
         let member = member.ok_or_else(|| io::Error::other("it is not a member"))?;
-        let addresses = member
-            .addresses
-            .iter()
-            .filter_map(|address| Some(address.parse::<SocketAddr>().ok()?.ip()));
-        let is_usable = |address: &IpAddr| {
-            !address.is_loopback()
-                && !matches!(address, IpAddr::V4(address) if self.scheduler.addresses.contains(*address))
-        };
-        let address = self
-            .settings
-            .overlay_address
-            .or(addresses.filter(is_usable).min_by_key(IpAddr::is_ipv6));
+        let address = self.settings.overlay_address;
+        let address = address.or(self.scheduler.addresses.outside(&member.addresses));
         Ok(Peer {
             node: member.node.0,
             public_key: BASE64_STANDARD.encode(self.overlay.key.verifying_key().to_montgomery().as_bytes()),

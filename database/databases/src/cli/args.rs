@@ -13,8 +13,10 @@ pub enum Command {
   stead db sql shop 'create table items (id integer primary key, name text)'
   stead db sql system 'select bucket, sum(size) from objects group by 1'
 
-The SQL dialect is SQLite's. For other clients, start nodes with
-`--enable postgres,redis,rest,timeseries`."
+  stead db create wiki --engine postgres
+
+The SQL dialect of the embedded engine is SQLite's. For other clients, start
+nodes with `--enable postgres,redis,rest,timeseries`."
     )]
     Db(Action),
 }
@@ -66,13 +68,68 @@ pub struct Transfer {
     pub raw: bool,
 }
 
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+pub enum Engine {
+    /// Embedded in the nodes, with SQLite's dialect
+    Sqlite,
+    /// The PostgreSQL server, on nodes with `--enable apps,postgres`
+    Postgres,
+}
+
+#[derive(Args)]
+pub struct NewDatabase {
+    /// The name
+    pub name: String,
+    /// The database engine
+    #[arg(long, default_value = "sqlite")]
+    pub engine: Engine,
+    /// Run PostgreSQL from this image instead of the nodes' package
+    #[arg(long)]
+    pub image: Option<String>,
+    /// The major version of that package [default: what the most nodes have]
+    #[arg(long, value_name = "VERSION", conflicts_with = "image")]
+    pub major: Option<u32>,
+    /// PostgreSQL's memory limit; a quarter of it is its buffer cache
+    #[arg(long, value_name = "SIZE", value_parser = memory)]
+    pub memory: Option<u64>,
+}
+
+#[derive(Args)]
+pub struct Location {
+    /// The database
+    pub name: String,
+    /// Use this host, such as a floating address [default: this node]
+    #[arg(long)]
+    pub host: Option<String>,
+    /// List every online node, for clients that try several hosts
+    #[arg(long, conflicts_with = "host")]
+    pub all_nodes: bool,
+    /// Verify the node's certificate with this file, from `stead tls ca`
+    #[arg(long, value_name = "FILE")]
+    pub root_cert: Option<PathBuf>,
+}
+
 #[derive(Subcommand)]
 pub enum Action {
     /// Create an empty database
-    #[command(after_help = "Example:\n  stead db create shop")]
-    Create {
-        /// The name
+    #[command(after_help = "Examples:
+  stead db create shop
+  stead db create wiki --engine postgres
+  stead db create photos --engine postgres --image postgres:17 --memory 2G")]
+    Create(NewDatabase),
+    /// Print the address and password of a PostgreSQL database
+    #[command(after_help = "Examples:\n  psql \"$(stead db url wiki)\"\n  stead db url wiki --all-nodes")]
+    Url(Location),
+    /// Restart a PostgreSQL database with a newer minor version
+    #[command(
+        after_help = "Examples:\n  stead db upgrade wiki\n  stead db upgrade photos --image postgres:17.2"
+    )]
+    Upgrade {
+        /// The database
         name: String,
+        /// Another image of the same major version
+        #[arg(long)]
+        image: Option<String>,
     },
     /// List the databases
     #[command(visible_alias = "ls", after_help = "Example:\n  stead db list")]
@@ -116,7 +173,7 @@ pub enum Action {
         #[command(flatten)]
         at: At,
     },
-    /// Set how long past states are kept, and how much space they may take
+    /// Change a database's history, or PostgreSQL's memory or password
     #[command(
         after_help = "Examples:\n  stead db set shop --history 7d\n  stead db set shop --history-size 10GiB"
     )]
@@ -124,11 +181,17 @@ pub enum Action {
         /// The database
         name: String,
         /// A duration such as 12h or 7d
-        #[arg(long, value_name = "DURATION", required_unless_present = "history_size")]
+        #[arg(long, value_name = "DURATION", required_unless_present_any = ["history_size", "memory", "new_password"])]
         history: Option<String>,
         /// A size such as 10GiB, or `auto`: the database's size plus 64 MiB, for each day of history
         #[arg(long, value_name = "SIZE", value_parser = budget)]
         history_size: Option<u64>,
+        /// Restart PostgreSQL with this memory limit, or with `none`
+        #[arg(long, value_name = "SIZE", value_parser = memory)]
+        memory: Option<u64>,
+        /// Restart PostgreSQL with a new password
+        #[arg(long)]
+        new_password: bool,
     },
     /// Move a database's journal into a checkpoint
     #[command(after_help = "Example:\n  stead db recover shop --force")]
@@ -159,6 +222,38 @@ pub enum Action {
         /// The database
         name: String,
     },
+}
+
+impl Action {
+    /// The existing database that it acts on, unless only PostgreSQL has the command.
+    pub fn database(&self) -> Option<&str> {
+        match self {
+            Self::Create(_) | Self::Url(_) | Self::Upgrade { .. } | Self::List => None,
+            Self::Sql(Query { name, .. })
+            | Self::Import(Transfer { name, .. })
+            | Self::Export {
+                transfer: Transfer { name, .. },
+                ..
+            }
+            | Self::Show { name }
+            | Self::Branch { source: name, .. }
+            | Self::Set { name, .. }
+            | Self::Recover {
+                name, tenant: None, ..
+            }
+            | Self::Rewind { name, .. }
+            | Self::Delete { name } => Some(name),
+            Self::Recover { .. } => None,
+        }
+    }
+}
+
+/// The API takes zero for no limit.
+fn memory(text: &str) -> Result<u64, String> {
+    match text {
+        "none" => Ok(0),
+        _ => text.parse().map(|size: stead_units::Size| size.0.max(1)),
+    }
 }
 
 /// The API takes zero for the default.

@@ -2,13 +2,14 @@
 
 mod args;
 mod files;
+mod managed;
 mod sql;
 
 use crate::api::{ConfigureDatabase, CreateDatabase, DatabaseRewound, RecoverDatabase, RewindDatabase};
-use args::{Action, At, Command};
+use args::{Action, At, Command, Engine};
 use http::Method;
 use serde::Serialize;
-use stead_cli::client::{self, Needs, Url, find};
+use stead_cli::client::{self, Client, Needs, Url, find};
 use stead_cli::confirm::{Description, argument};
 use stead_cli::output::{self, Align, Table, duration, moment, size};
 use stead_cli::{Global, when};
@@ -23,7 +24,11 @@ fn url(name: &str) -> Url {
 pub fn describe_limit<'a>(global: &'a Global, arguments: &'a clap::ArgMatches) -> Description<'a> {
     Box::pin(async move {
         let name = argument(arguments, "name");
-        let current: serde_json::Value = find(global, Needs::Node).await?.get(url(&name)).await?;
+        let client = find(global, Needs::Node).await?;
+        let current = match managed::find(&client, &name).await {
+            Some(description) => description,
+            None => client.get(url(&name)).await?,
+        };
         let secs = stead_units::parse_duration(&argument(arguments, "history"))
             .ok()
             .map(|history| history.as_secs());
@@ -59,21 +64,40 @@ fn confirm(global: &Global, action: &str, details: Details) {
     });
 }
 
-fn list(databases: Vec<Details>) {
+fn report_rewind(global: &Global, name: &str, at: &str, rewound: DatabaseRewound) {
+    print(global, rewound, |DatabaseRewound { undo_at }| {
+        output::line(format_args!("rewound database {name} to {at}"));
+        output::line(format_args!(
+            "to undo it, run `stead db rewind {name} --at {undo_at}`"
+        ));
+    });
+}
+
+fn only_postgres(options: &str) -> Failure {
+    Failure::new(
+        stead_module::codes::USAGE,
+        format!("{options} apply only to PostgreSQL databases"),
+    )
+    .next("create one with `--engine postgres`")
+}
+
+fn list(databases: &[serde_json::Value]) -> Result<(), Failure> {
     let columns = [
         ("Name", Align::Left),
+        ("Engine", Align::Left),
         ("Size", Align::Right),
         ("History", Align::Right),
         ("Primary", Align::Left),
         ("Created", Align::Left),
     ];
     let mut table = Table::new(&columns).or("No databases. Create one with `stead db create NAME`.");
-    for Details {
-        info, history_bytes, ..
-    } in databases
-    {
+    for database in databases {
+        let Details {
+            info, history_bytes, ..
+        } = managed::decode(database)?;
         table.row([
             info.name,
+            database["engine"].as_str().unwrap_or("sqlite").to_owned(),
             size(info.size_bytes),
             size(history_bytes),
             info.node.unwrap_or_else(|| "idle".to_owned()),
@@ -81,6 +105,7 @@ fn list(databases: Vec<Details>) {
         ]);
     }
     table.print();
+    Ok(())
 }
 
 fn show(
@@ -118,15 +143,50 @@ fn show(
 
 pub async fn run(global: &Global, Command::Db(action): Command) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
+    let Some(name) = action.database().map(str::to_owned) else {
+        return dispatch(global, &client, action).await;
+    };
+    // Queries are frequent, so they look for a PostgreSQL database only to explain a failure.
+    if let Action::Sql(_) | Action::Import(_) | Action::Export { .. } = action {
+        return match dispatch(global, &client, action).await {
+            Err(_) if managed::find(&client, &name).await.is_some() => Err(managed::unsupported(&name)),
+            result => result,
+        };
+    }
+    match managed::find(&client, &name).await {
+        Some(description) => managed::run(global, &client, action, description)
+            .await
+            .map(|()| failure::OK),
+        None => dispatch(global, &client, action).await,
+    }
+}
+
+/// Runs a command that names no existing PostgreSQL database.
+async fn dispatch(global: &Global, client: &Client, action: Action) -> Result<u8, Failure> {
     match action {
-        Action::Create { name } => confirm(
+        Action::Create(new) if new.engine == Engine::Postgres => {
+            managed::create(global, client, &new).await?
+        }
+        Action::Create(new) if new.image.is_some() || new.major.is_some() || new.memory.is_some() => {
+            return Err(only_postgres("--image, --major and --memory"));
+        }
+        Action::Create(new) => confirm(
             global,
             "created",
-            client.post(url(&name), &CreateDatabase::default()).await?,
+            client.post(url(&new.name), &CreateDatabase::default()).await?,
         ),
-        Action::List => print(global, client.get(Url::new("/api/v1/databases")).await?, list),
+        Action::Url(location) => managed::print_url(global, client, &location).await?,
+        Action::Upgrade { name, image } => managed::upgrade(global, client, &name, image.as_deref()).await?,
+        Action::List => {
+            let mut all: Vec<serde_json::Value> = client.get(Url::new("/api/v1/databases")).await?;
+            all.extend(managed::list(client).await?);
+            match global.json {
+                true => output::json(&all),
+                false => list(&all)?,
+            }
+        }
         Action::Show { name } => print(global, client.get(url(&name)).await?, show),
-        Action::Sql(query) => sql::run(global, &client, query).await?,
+        Action::Sql(query) => sql::run(global, client, query).await?,
         Action::Branch { source, name, at } => {
             let request = CreateDatabase {
                 from: Some(source),
@@ -134,12 +194,18 @@ pub async fn run(global: &Global, Command::Db(action): Command) -> Result<u8, Fa
             };
             confirm(global, "created", client.post(url(&name), &request).await?);
         }
-        Action::Import(transfer) => files::import(global, &client, transfer).await?,
-        Action::Export { transfer, at } => files::export(global, &client, transfer, at.parse()?).await?,
+        Action::Import(transfer) => files::import(global, client, transfer).await?,
+        Action::Export { transfer, at } => files::export(global, client, transfer, at.parse()?).await?,
+        Action::Set {
+            memory, new_password, ..
+        } if memory.is_some() || new_password => {
+            return Err(only_postgres("--memory and --new-password"));
+        }
         Action::Set {
             name,
             history,
             history_size,
+            ..
         } => {
             let request = ConfigureDatabase {
                 history_secs: history
@@ -172,16 +238,8 @@ pub async fn run(global: &Global, Command::Db(action): Command) -> Result<u8, Fa
             let request = RewindDatabase {
                 at: when::at(Some(&at))?.unwrap_or_default(),
             };
-            print(
-                global,
-                client.post(url(&name).segment("rewind"), &request).await?,
-                |DatabaseRewound { undo_at }| {
-                    output::line(format_args!("rewound database {name} to {}", request.at));
-                    output::line(format_args!(
-                        "to undo it, run `stead db rewind {name} --at {undo_at}`"
-                    ));
-                },
-            );
+            let rewound = client.post(url(&name).segment("rewind"), &request).await?;
+            report_rewind(global, &name, &request.at, rewound);
         }
         Action::Delete { name } => {
             client.call(Method::DELETE, url(&name)).await?;

@@ -1,0 +1,193 @@
+//! Takes bases, expires history and watches the archiver. The node that runs a server does this for it.
+
+use crate::HISTORY;
+use crate::archive::{Archive, Entry};
+use crate::history::{History, base_name};
+use crate::server::SERVICE;
+use crate::service::{Server, Servers, history_in, history_secs_in};
+use futures::future::join_all;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_event::Timestamp;
+use stead_metrics::prometheus_client::metrics::gauge::Gauge;
+use stead_module::{Failure, health};
+use stead_volumes::ROLLBACK_SNAPSHOT_PREFIX;
+use stead_workload::{Workload, database_of};
+use tokio::time::{Instant, timeout};
+
+/// A recovery replays the WAL since the last base, so more bases make it faster and take more space.
+const BASES_PER_HISTORY: u64 = 8;
+const MAX_BASE_INTERVAL_SECS: u64 = 86_400;
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+const RETRY: Duration = Duration::from_secs(5);
+/// The time that a rewind may take from staging its WAL to creating its volume.
+const STAGING_MILLIS: i64 = 3_600_000;
+
+/// Prints the current segment, and whether the archiver is failing. At a boundary, that is the segment that begins.
+const STATUS: &str = "psql -XAtc \"select pg_walfile_name(pg_current_wal_lsn() + 1), \
+    coalesce(last_failed_time > coalesce(last_archived_time, '-infinity'), false) from pg_stat_archiver\"";
+
+/// The last result for a server on this node, by its instance id.
+type Results = Mutex<BTreeMap<String, Checked>>;
+
+struct Checked {
+    database: String,
+    next: Instant,
+    problem: Option<String>,
+}
+
+pub fn start(servers: &Arc<Servers>) {
+    let (host, results, [running, failing]) = (
+        &servers.host,
+        Arc::new(Results::default()),
+        <[Gauge; 2]>::default(),
+    );
+    host.context().metrics.register(host.name(), |registry| {
+        registry.register(
+            "servers",
+            "PostgreSQL servers that are ready on this node",
+            running.clone(),
+        );
+        registry.register(
+            "failing_histories",
+            "Those of them whose history is not being recorded",
+            failing.clone(),
+        );
+    });
+    let checked = results.clone();
+    host.health_check(move || {
+        let results = checked.lock();
+        let checks = Vec::from_iter(results.values().filter_map(
+            |Checked {
+                 database, problem, ..
+             }| {
+                let summary = format!(
+                    "the history of database {database} is incomplete: {}",
+                    problem.as_ref()?
+                );
+                let next = format!("free disk space, and read `stead app logs PG-{database}`");
+                Some((HISTORY, health::warn("postgres-history", summary, next)))
+            },
+        ));
+        running.set(results.len() as i64);
+        failing.set(checks.len() as i64);
+        checks
+    });
+    host.spawn("PostgreSQL history", run(servers.clone(), results));
+}
+
+async fn run(servers: Arc<Servers>, results: Arc<Results>) {
+    let node = servers.host.context().node.0.clone();
+    loop {
+        let snapshot = servers.scheduler.snapshot().unwrap_or_default();
+        // A rollout can still be undone until its revision is the stable one.
+        let own = BTreeMap::from_iter(snapshot.active().filter_map(|workload| {
+            let (status, instance) = (&workload.status, workload.ready(SERVICE).next()?);
+            let is_settled = status.stable == Some(status.current) && instance.revision == status.current;
+            let database = database_of(&workload.name).filter(|_| is_settled && instance.node == node)?;
+            Some((workload.instance_id(instance), (database, workload)))
+        }));
+        results.lock().retain(|id, _| own.contains_key(id));
+        let mut checks = Vec::new();
+        for (id, (database, workload)) in &own {
+            if results
+                .lock()
+                .get(id)
+                .is_none_or(|last| last.next <= Instant::now())
+            {
+                checks.push(async {
+                    let result = Box::pin(maintain(&servers, workload)).await;
+                    let checked = Checked {
+                        database: database.to_string(),
+                        next: Instant::now() + *result.as_ref().unwrap_or(&RETRY),
+                        problem: result.err().map(|failure| failure.message),
+                    };
+                    results.lock().insert(id.clone(), checked);
+                });
+            }
+        }
+        join_all(checks).await;
+        let changed = servers.scheduler.changed(snapshot.revision);
+        match own.is_empty() {
+            true => changed.await,
+            false => drop(timeout(RETRY, changed).await),
+        }
+    }
+}
+
+/// Returns the time until the next check.
+async fn maintain(servers: &Servers, workload: &Workload) -> Result<Duration, Failure> {
+    let (server, context) = (servers.load(workload).await?, servers.host.context());
+    let lineage = &server.settings.lineage;
+    let status = servers.run(workload, STATUS).await?;
+    let (segment, is_failing) = status.split_once('|').unwrap_or_default();
+    context.caught_up().await?;
+    let (history, secs) = (
+        history_in(&servers.view(), lineage)?,
+        history_secs_in(&servers.view(), lineage)?,
+    );
+    let interval = (secs / BASES_PER_HISTORY).min(MAX_BASE_INTERVAL_SECS);
+    let last = history.current().and_then(|stored| stored.bases.last());
+    if last.is_none_or(|base| base.at.as_secs().abs_diff(context.now().as_secs()) >= interval) {
+        let (volume, snapshot) = (lineage.volume(), base_name(segment, context.now()));
+        servers
+            .volumes
+            .snapshot(&servers.system, &volume, &snapshot)
+            .await?;
+    }
+    let cutoff = context.retention_now().plus_secs(-(secs as i64));
+    expire(servers, &server, &history, cutoff).await?;
+    match is_failing {
+        "f" => Ok(CHECK_INTERVAL.min(Duration::from_secs(interval))),
+        _ => Err(Failure::new(HISTORY, "its server cannot archive WAL")),
+    }
+}
+
+/// Deletes what no time since `cutoff` needs. WAL goes last, so that every remaining base can be replayed.
+async fn expire(
+    servers: &Servers,
+    server: &Server,
+    history: &History,
+    cutoff: Timestamp,
+) -> Result<(), Failure> {
+    let Some((first, oldest)) = history.oldest_needed(cutoff) else {
+        return Ok(());
+    };
+    let (volumes, current) = (&servers.volumes, &server.settings.lineage);
+    for stored in &history.lineages {
+        let volume = &stored.volume;
+        let is_superseded = stored.lineage.millis < first.lineage.millis;
+        let has_failed = stored.bases.is_empty() && volume.created <= cutoff;
+        if stored.lineage != *current && (is_superseded || has_failed) {
+            volumes.delete(&servers.system, &volume.name, true).await?;
+            continue;
+        }
+        let bases = stored
+            .bases
+            .iter()
+            .take_while(|base| base.snapshot != oldest.snapshot);
+        let bases = bases
+            .filter(|_| stored.lineage == first.lineage)
+            .map(|base| &base.snapshot);
+        // The scheduler takes these before each restart, and needs them only until that has succeeded.
+        let rollbacks = volume
+            .snapshots
+            .iter()
+            .filter(|(name, at)| name.starts_with(ROLLBACK_SNAPSHOT_PREFIX) && *at <= cutoff);
+        for snapshot in Vec::from_iter(bases.chain(rollbacks.map(|(name, _)| name))) {
+            volumes
+                .delete_snapshot(&servers.system, &volume.name, snapshot)
+                .await?;
+        }
+    }
+    let staging_since = servers.host.context().retention_now().as_micros() / 1000 - STAGING_MILLIS;
+    let is_expired = |entry: &Entry| match (entry.lineage(), entry.segment()) {
+        (None, _) => false,
+        (Some(millis), Some(segment)) => (millis, segment) < (first.lineage.millis, &oldest.first_segment),
+        // These are the copies for a recovery, and the histories of PostgreSQL's timelines, which it also keeps itself.
+        (Some(millis), None) => millis <= current.millis || millis < staging_since,
+    };
+    Archive::new(&servers.host, current).delete(is_expired).await
+}
