@@ -146,9 +146,12 @@ async fn execute_script(
     let wrap = !(request.interactive || has(&["BEGIN", "VACUUM"]) || reads && statements.len() < 2);
     if wrap {
         let immediate = !reads && keywords != ["WITH"] && session.authorize(true).is_ok();
-        session
-            .execute(if immediate { "BEGIN IMMEDIATE" } else { "BEGIN" }, Vec::new())
-            .await?;
+        let begin = if immediate {
+            "BEGIN IMMEDIATE"
+        } else {
+            "BEGIN DEFERRED"
+        };
+        session.execute(begin, Vec::new()).await?;
     }
     for (sql, number) in statements.iter().zip(1..) {
         let parameters = request.parameters.iter().map(Value::from_json).collect();

@@ -3,6 +3,8 @@
 use crate::engine::{Control, Engine, Work};
 use crate::primary::{Head, Primary};
 use crate::queue::{Job, Queue, WRITERS};
+use crate::replay::ReadLog;
+use crate::reservation::{Ending, Reservation};
 use crate::view::View;
 use crate::{Context, Databases, Error, Procedure};
 use futures::future::BoxFuture;
@@ -14,6 +16,7 @@ use stead_module::auth::Caller;
 use stead_runtime::blocking_behind;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 const MAX_BACKENDS: usize = 1024;
 /// The idle timeout of a transaction whose write lock others are waiting for.
@@ -80,6 +83,8 @@ pub struct Backend {
     engine: Arc<Mutex<Engine>>,
     control: Arc<Control>,
     reads: Arc<Queue>,
+    read_log: Arc<ReadLog>,
+    reservation: Reservation,
     activity: Mutex<Activity>,
     idle_timeout: Duration,
     remote: bool,
@@ -118,6 +123,8 @@ impl Backend {
             ))),
             control,
             reads: databases.reads.clone(),
+            read_log: Arc::default(),
+            reservation: Reservation::default(),
             activity: Mutex::new(Activity {
                 number: 0,
                 idle_since: Some(Instant::now()),
@@ -146,6 +153,7 @@ impl Backend {
             && let Some(mut engine) = self.engine.try_lock()
         {
             engine.reset();
+            self.read_log.clear();
             (activity.in_transaction, activity.has_lock, activity.expired) = (false, false, true);
         }
         !self.remote || idle < REMOTE_IDLE_TIMEOUT
@@ -182,12 +190,15 @@ impl Backend {
         finish: fn(P::Output) -> Result<T, Error>,
     ) -> Reply<T> {
         let output = Arc::new(Mutex::new(None));
-        let slot = output.clone();
+        let (slot, read_log, request) = (output.clone(), self.read_log.clone(), procedure.clone());
         let work = move |db: &Context<'_>| {
-            *slot.lock() = Some(finish(procedure.run(db)?)?);
+            let result = request.run(db);
+            read_log.observe(db, options, &request, &result);
+            *slot.lock() = Some(finish(result?)?);
             Ok(())
         };
-        let reply = self.run(options, P::ATOMIC, Box::new(work)).await;
+        let sql = procedure.sql().unwrap_or_default();
+        let reply = self.run(options, sql, P::ATOMIC, Box::new(work)).await;
         reply.and_then(|()| Ok(output.lock().take()))
     }
 
@@ -196,7 +207,41 @@ impl Backend {
         (activity.in_transaction, activity.has_lock) = (in_transaction, has_lock);
     }
 
-    fn run(&self, options: Options, atomic: bool, mut work: Box<Work>) -> BoxFuture<'_, Reply<()>> {
+    /// Lets the first query of a transaction wait for the write lock. Fails only if the request is cancelled.
+    async fn reserve(&self, options: Options, sql: &str, cancelled: &CancellationToken) -> Result<(), Error> {
+        let may_reserve = options.in_transaction && options.may_write && !options.lock;
+        let Some(primary) = self.primary.as_ref().filter(|_| may_reserve) else {
+            return Ok(());
+        };
+        tokio::select! {
+            biased;
+            () = self.reservation.acquire(primary, sql, options.timeout) => Ok(()),
+            () = primary.stopped.cancelled() => Ok(()),
+            () = cancelled.cancelled() => self.control.check_limits(),
+        }
+    }
+
+    /// Starts or ends the reservation after a request. `reserved` tells whether the request used its lock.
+    fn update_reservation(&self, options: Options, sql: &str, reply: &Reply<()>, reserved: bool) {
+        let Some(primary) = &self.primary else { return };
+        let has_lock = self.activity.lock().has_lock;
+        let ending = match &reply.result {
+            Err(error) if error.is("40001") => Ending::Conflict,
+            _ if has_lock => Ending::Wrote { reserved },
+            _ if !reply.in_transaction => Ending::ReadOnly,
+            _ if options.in_transaction => return,
+            _ => return self.reservation.begin(sql),
+        };
+        self.reservation.end(&primary.scores, ending);
+    }
+
+    fn run<'a>(
+        &'a self,
+        options: Options,
+        sql: &'a str,
+        atomic: bool,
+        mut work: Box<Work>,
+    ) -> BoxFuture<'a, Reply<()>> {
         Box::pin(async move {
             let has_lock = match self.begin(options) {
                 Ok(has_lock) => has_lock,
@@ -208,6 +253,9 @@ impl Backend {
                 }
             };
             let (_running, cancelled) = (Running(self), self.control.start(options.timeout));
+            if let Err(error) = self.reserve(options, sql, &cancelled).await {
+                return Reply::refused(error, options);
+            }
             let locking = self
                 .primary
                 .as_ref()
@@ -215,15 +263,22 @@ impl Backend {
             // Until the outcome is known, so that an abandoned request expires like an idle transaction.
             self.set_transaction(true, has_lock || locking.is_some());
             let (engine, (sender, mut receiver)) = (self.engine.clone(), oneshot::channel());
+            let (read_log, reserved) = (
+                self.read_log.clone(),
+                locking.and_then(|_| self.reservation.take()),
+            );
+            let was_reserved = reserved.is_some();
             let job: Job = Box::new(move |lock| {
                 let mut engine = engine.lock();
-                engine.lock = lock.or(engine.lock.take());
-                let outcome = engine.run(options, atomic, &mut work);
+                let outcome = read_log.run(&mut engine, lock, options, (atomic, &mut *work));
                 let result = (outcome, engine.in_transaction(), engine.lock.is_some());
                 drop(engine);
                 _ = sender.send(result);
             });
-            let result = if let Some(primary) = locking {
+            let result = if has_lock || was_reserved {
+                WRITERS.run(move || job(reserved)).await;
+                receiver.await
+            } else if let Some(primary) = locking {
                 let ticket = primary.writes.push(job);
                 let wait = tokio::select! {
                     biased;
@@ -241,9 +296,6 @@ impl Backend {
                     }
                     Err(_) => receiver.await,
                 }
-            } else if has_lock {
-                WRITERS.run(move || job(None)).await;
-                receiver.await
             } else {
                 let ticket = self.reads.push(job);
                 tokio::select! {
@@ -262,6 +314,7 @@ impl Backend {
                 version: outcome.seen.0,
                 moved: false,
             };
+            self.update_reservation(options, sql, &reply, was_reserved);
             if let Some(primary) = &self.primary {
                 primary.databases.monitor.requests.inc();
                 if let Err(error) = primary.confirm(outcome.seen.1, outcome.committed).await {

@@ -11,6 +11,7 @@ use rusqlite::{Connection, OpenFlags, TransactionState};
 use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use stead_module::auth::Caller;
 use tokio::time::Instant;
@@ -23,24 +24,36 @@ const SCHEMA_COOKIE: u64 = 40;
 
 /// The limits of the running request.
 #[derive(Default)]
-pub struct Control(Mutex<Option<(CancellationToken, Instant, Duration)>>);
+pub struct Control {
+    limits: Mutex<Option<(CancellationToken, Instant, Duration)>>,
+    /// Set while the engine ends a transaction, and between requests.
+    suspended: AtomicBool,
+}
 
 impl Control {
     pub fn start(&self, timeout: Duration) -> CancellationToken {
         let cancelled = CancellationToken::new();
-        *self.0.lock() = Some((cancelled.clone(), Instant::now() + timeout, timeout));
+        *self.limits.lock() = Some((cancelled.clone(), Instant::now() + timeout, timeout));
         cancelled
     }
 
     pub fn cancel(&self) {
-        self.0
+        self.limits
             .lock()
             .iter()
             .for_each(|(cancelled, ..)| cancelled.cancel());
     }
 
     pub fn check(&self) -> Result<(), Error> {
-        match &*self.0.lock() {
+        match self.suspended.load(Ordering::Relaxed) {
+            true => Ok(()),
+            false => self.check_limits(),
+        }
+    }
+
+    /// Fails if the request was cancelled or has timed out, even while interrupts are suspended.
+    pub fn check_limits(&self) -> Result<(), Error> {
+        match &*self.limits.lock() {
             Some((cancelled, ..)) if cancelled.is_cancelled() => {
                 Err(Error::new("57014", "the statement was cancelled"))
             }
@@ -58,7 +71,7 @@ pub type Work = dyn FnMut(&Context<'_>) -> Result<(), Error> + Send;
 
 /// The outcome of a request.
 pub struct Outcome {
-    /// `Ok(false)` means that it needs the write lock, and has changed nothing.
+    /// `Ok(false)` means that it needs the write lock and the latest state, and has changed nothing.
     pub result: Result<bool, Error>,
     pub committed: bool,
     /// The version and journal position that it saw.
@@ -70,7 +83,7 @@ pub struct Engine {
     /// Opened on demand, and dropped when its cache may be wrong.
     connection: Option<Connection>,
     view: Arc<Mutex<View>>,
-    control: Arc<Control>,
+    pub control: Arc<Control>,
     cursors: RefCell<Cursors>,
     /// The caller, if this is the `system` database.
     system: Option<Caller>,
@@ -159,6 +172,7 @@ impl Engine {
     /// Runs a request. `atomic` work gets a transaction or savepoint of its own.
     pub fn run(&mut self, options: Options, atomic: bool, work: &mut Work) -> Outcome {
         let (view, mut committed) = (self.view.clone(), false);
+        self.control.suspended.store(false, Ordering::Relaxed);
         let result = vfs::enter(&view, |file_system| {
             // A panic in a procedure, or in rusqlite on a damaged schema, ends only this connection.
             catch_unwind(AssertUnwindSafe(|| {
@@ -241,11 +255,8 @@ impl Engine {
             result = self.control.check().and(result);
         }
         // Ending the transaction must not be interrupted.
-        self.control.0.lock().take();
-        let (wants_write, is_latest, has_primary) = {
-            let view = self.view.lock();
-            (view.wants_write, view.is_latest(), view.primary.is_some())
-        };
+        self.control.suspended.store(true, Ordering::Relaxed);
+        let wants_write = self.view.lock().wants_write;
         if atomic && result.is_ok() && !wants_write {
             result = execute(connection, "RELEASE stead").map_err(Error::from);
         }
@@ -262,14 +273,7 @@ impl Engine {
                 "25006",
                 "cannot write: the key, past state or system database is read-only",
             )),
-            true if is_latest || !has_primary || state(connection)? == TransactionState::None => Ok(false),
-            true => {
-                connection.execute_batch("ROLLBACK")?;
-                Err(Error::new(
-                    "40001",
-                    "another transaction committed after this one began to read; retry it, or use BEGIN IMMEDIATE",
-                ))
-            }
+            true => Ok(false),
         };
         if state(connection)? != TransactionState::Write {
             let mut view = self.view.lock();

@@ -18,6 +18,8 @@ mod pragmas;
 mod primary;
 mod procedure;
 mod queue;
+mod replay;
+mod reservation;
 mod resource;
 mod retention;
 mod routing;

@@ -5,6 +5,7 @@
 
 use crate::backend::Backend;
 use crate::queue::Queue;
+use crate::reservation::Scores;
 use crate::snapshot::{Pages, Snapshot};
 use crate::state::Image;
 use crate::{Databases, Error};
@@ -60,6 +61,8 @@ pub struct Primary {
     pub waiters: Arc<()>,
     /// The requests that wait for the write lock.
     pub writes: Arc<Queue>,
+    /// Decides which transactions reserve the write lock.
+    pub scores: Arc<Scores>,
     /// The free pages that are known to take no space.
     pub trimmed_bytes: AtomicU64,
     pub checkpoint_lock: tokio::sync::Mutex<()>,
@@ -96,6 +99,7 @@ impl Primary {
             write_lock: Arc::default(),
             waiters: Arc::default(),
             writes: Arc::default(),
+            scores: Arc::default(),
             trimmed_bytes: AtomicU64::new(0),
             checkpoint_lock: Default::default(),
             wake: Notify::new(),
@@ -141,6 +145,11 @@ impl Primary {
 
     pub async fn lock(&self) -> Result<WriteLock, Error> {
         let _waiting = self.waiters.clone();
+        self.lock_passively().await
+    }
+
+    /// Waits without counting as a waiter, so an idle transaction is not rolled back for it.
+    pub async fn lock_passively(&self) -> Result<WriteLock, Error> {
         let lock = self.write_lock.clone().lock_owned().await;
         while self.is_behind(2) {
             Box::pin(self.checkpoint()).await?;

@@ -38,6 +38,12 @@ pub trait Procedure: Serialize + DeserializeOwned + Send + Sync + 'static {
         false
     }
 
+    /// The statement that it runs, if it runs exactly one.
+    #[doc(hidden)]
+    fn sql(&self) -> Option<&str> {
+        None
+    }
+
     /// Does the work.
     fn run(&self, db: &Context<'_>) -> Result<Self::Output, Error>;
 }

@@ -205,6 +205,10 @@ impl Procedure for Execute {
         ["INSERT", "UPDATE", "DELETE", "REPLACE"].contains(&keyword(&self.sql).as_str())
     }
 
+    fn sql(&self) -> Option<&str> {
+        Some(&self.sql)
+    }
+
     fn commits(&self) -> bool {
         ["COMMIT", "END", "RELEASE", ";"].contains(&keyword(&self.sql).as_str())
     }

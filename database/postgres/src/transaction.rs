@@ -77,10 +77,13 @@ impl Connection {
             return Err(Error::new("25006", "cannot write in a read-only transaction"));
         }
         if self.transaction.is_open() && !self.transaction.started {
-            let immediate = writes || self.transaction.will_write && !self.is_read_only();
-            self.session
-                .execute(if immediate { "BEGIN IMMEDIATE" } else { "BEGIN" }, Vec::new())
-                .await?;
+            // Unlike a plain BEGIN, a deferred one never reserves the write lock.
+            let begin = match (self.is_read_only(), writes || self.transaction.will_write) {
+                (true, _) => "BEGIN DEFERRED",
+                (false, true) => "BEGIN IMMEDIATE",
+                (false, false) => "BEGIN",
+            };
+            self.session.execute(begin, Vec::new()).await?;
             self.transaction.started = true;
         }
         Ok(())
