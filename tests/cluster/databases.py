@@ -38,7 +38,8 @@ def request(node, database, query, key=None, **more):
 
 
 def call(node, path, document, key):
-    url, body = f"{node.ready['endpoints']['api']}/api/v1/databases/{path}", json.dumps(document).encode()
+    url = f"{node.ready['endpoints']['api']}/api/v1/databases/{path}"
+    body = document if isinstance(document, bytes) else json.dumps(document).encode()
     signed = AWSRequest("POST", url, data=body)
     S3SigV4Auth(Credentials(key["access_key"], key["secret_key"]), "stead", "us-east-1").add_auth(signed)
     try:

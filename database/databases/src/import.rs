@@ -1,24 +1,29 @@
 //! Imports. An upload is stored first, so a slow client holds no lock, and then applied in one transaction.
 
+mod convert;
+mod number;
+mod survey;
+
 use crate::api::Name;
-use crate::table_file::{Format, Row, TableFile, at_line};
+use crate::table_file::{Cell, Format, Row, TableFile, at_line};
+use convert::{Rule, Target};
 use futures::StreamExt;
+use number::Mark;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::fs::File;
 use std::time::Duration;
-use stead_database::rusqlite::{self, OptionalExtension, params_from_iter};
-use stead_database::{Column, Context, Databases, Details, Error, Procedure, Session, Type, Value, quote};
+use stead_database::rusqlite::params_from_iter;
+use stead_database::{Context, Databases, Details, Error, Procedure, Session, Value, quote};
 use stead_module::Failure;
 use stead_module::api::{Body, HeaderMap, Json, Path, Query, Service, body};
 use stead_module::auth::Caller;
 use stead_runtime::blocking;
+use survey::Survey;
 use tokio::io::AsyncWriteExt;
 
 const BATCH_BYTES: usize = 1 << 20;
-/// Beside the kinds of a [`Column`]: an integer that a float would round.
-const LARGE_INTEGER: u8 = 16;
 
 #[derive(Deserialize, JsonSchema)]
 pub struct RowsQuery {
@@ -26,6 +31,8 @@ pub struct RowsQuery {
     /// Keeps the apostrophe before CSV text that a spreadsheet would run as a formula.
     #[serde(default)]
     raw: bool,
+    /// The decimal mark of numbers in text. By default it is detected.
+    decimal: Option<Mark>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -33,6 +40,9 @@ pub struct ImportedRows {
     pub rows: u64,
     /// Whether the table is new.
     pub created: bool,
+    /// The guesses that the import has made. Each names its column.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// Receives the body if `allowed` has succeeded.
@@ -84,77 +94,31 @@ pub async fn file(
     databases.details(databases.show(&caller, &name).await?).map(Json)
 }
 
-/// In a file with decimal commas, `12.500` may mean 12500.
-fn is_ambiguous(text: &str, decimal_comma: bool) -> bool {
-    decimal_comma
-        && text
-            .split_once('.')
-            .is_some_and(|(whole, rest)| (1..=4).contains(&whole.len()) && whole != "0" && rest.len() == 3)
+/// Selects the [`Target`] of each column of a table.
+const TARGETS: &str = "SELECT name, type, [notnull], pk > 0, hidden > 1 FROM pragma_table_xinfo(?1)";
+
+/// Finds a column in the rows of [`TARGETS`].
+fn target(rows: &[Vec<Value>], table: &str, name: &str) -> Result<Target, Error> {
+    let found = rows.iter().find_map(|row| match &row[..] {
+        [
+            Value::Text(known),
+            Value::Text(declared),
+            not_null,
+            is_key,
+            generated,
+        ] if known.eq_ignore_ascii_case(name) => Some(Target {
+            declared: declared.clone(),
+            not_null: *not_null != Value::Integer(0),
+            is_key: *is_key != Value::Integer(0),
+            generated: *generated != Value::Integer(0),
+        }),
+        _ => None,
+    });
+    found.ok_or_else(|| Error::new("42703", format!("table {table} has no column {name:?}")))
 }
 
-/// Parses only text that the number would reproduce, so `007`, `+49` and long card numbers stay text.
-fn number(text: &str, decimal_comma: bool) -> Option<Value> {
-    let ambiguous = is_ambiguous(text, decimal_comma);
-    let text = match decimal_comma && !text.contains('.') {
-        true => text.replacen(',', ".", 1),
-        false => text.to_owned(),
-    };
-    let (whole, fraction) = text
-        .strip_prefix('-')
-        .unwrap_or(&text)
-        .split_once('.')
-        .unwrap_or((text.trim_start_matches('-'), "0"));
-    let digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
-    if ambiguous || !digits(whole) || !digits(fraction) || (whole.len() > 1 && whole.starts_with('0')) {
-        return None;
-    }
-    match text.contains('.') {
-        true => text
-            .parse()
-            .ok()
-            .filter(|_| whole.len() + fraction.trim_start_matches('0').len() <= 18)
-            .map(Value::Real),
-        false => text.parse().ok().map(Value::Integer),
-    }
-}
-
-/// Reads the whole file, and returns its columns with the narrowest types that fit.
-fn infer(mut file: TableFile) -> Result<Vec<(String, &'static str)>, Error> {
-    let mut kinds = Vec::new();
-    while let Some((_, values)) = file.next_row()? {
-        kinds.resize(file.columns.len(), 0);
-        for (column, value) in values {
-            let parsed = match &value {
-                Value::Text(text) if file.format == Format::Csv => number(text, file.decimal_comma),
-                _ => None,
-            };
-            kinds[column] |= match parsed.unwrap_or(value) {
-                Value::Null => 0,
-                Value::Integer(number) if number.unsigned_abs() > 1 << 53 => LARGE_INTEGER,
-                Value::Integer(_) => Column::INTEGER,
-                Value::Real(_) => Column::REAL,
-                _ => Column::TEXT,
-            };
-        }
-    }
-    kinds.resize(file.columns.len(), 0);
-    let narrowest = |kinds: u8| match kinds & !Column::INTEGER {
-        0 | LARGE_INTEGER if kinds != 0 => "INTEGER",
-        Column::REAL => "REAL",
-        _ => "TEXT",
-    };
-    Ok(file
-        .columns
-        .into_iter()
-        .zip(kinds.into_iter().map(narrowest))
-        .collect())
-}
-
-/// A column of the table.
-struct Target {
-    declared: String,
-    not_null: bool,
-    generated: bool,
+fn in_column(line: u64, column: &str, cause: String) -> Error {
+    at_line(line, format_args!("column {column}: {cause}"))
 }
 
 /// Inserts one batch.
@@ -163,44 +127,9 @@ pub struct Insert {
     table: String,
     columns: Vec<String>,
     format: Format,
+    /// Set only by older releases.
     decimal_comma: bool,
-    rows: Vec<Row>,
-}
-
-impl Insert {
-    /// Converts text as the column's declared type requires. SQLite would silently store any text in a numeric column.
-    fn convert(&self, value: &Value, target: &Target) -> Result<Value, String> {
-        let (text, of) = match (value, Type::of_column(&target.declared)) {
-            (Value::Null, Some(Type::Text)) if self.format == Format::Csv && target.not_null => {
-                return Ok(Value::Text(String::new()));
-            }
-            (Value::Text(text), Some(of)) => (text, of),
-            _ => return Ok(value.clone()),
-        };
-        if !matches!(of, Type::Int8 | Type::Float8 | Type::Numeric(_)) {
-            return of.parse_allowing_unix_time(text).map_err(|error| error.message);
-        }
-        let text = text.trim();
-        if is_ambiguous(text, self.decimal_comma) {
-            return Err(format!(
-                "{text:?} is ambiguous in a file with semicolons; write it without a dot"
-            ));
-        }
-        let plain = match text.to_ascii_lowercase().as_str() {
-            "false" => "0".into(),
-            "true" => "1".into(),
-            _ if self.decimal_comma => text.replacen(',', ".", 1),
-            _ => text.into(),
-        };
-        // Spreadsheets may write an integer as `1.0` or `1e3`.
-        match if of == Type::Int8 { Type::Numeric(0) } else { of }.parse(&plain) {
-            Ok(Value::Real(real)) if of == Type::Int8 && (real.fract() != 0.0 || real.abs() > 9e18) => {
-                Err(format!("\"{text:.40}\" is not a 64-bit integer"))
-            }
-            Err(error) if error.is("22P02") => Err(format!("{:?} is not a number", format!("{text:.40}"))),
-            result => result.map_err(|error| error.message),
-        }
-    }
+    rows: Vec<Row<Value>>,
 }
 
 impl Procedure for Insert {
@@ -212,24 +141,12 @@ impl Procedure for Insert {
     }
 
     fn run(&self, db: &Context<'_>) -> Result<(), Error> {
-        let mut lookup = db.prepare_cached("SELECT upper(type), [notnull], hidden > 1 FROM pragma_table_xinfo(?1) WHERE name = ?2 COLLATE NOCASE")?;
-        let mut targets = Vec::new();
-        for name in &self.columns {
-            let target = |row: &rusqlite::Row<'_>| {
-                Ok(Target {
-                    declared: row.get(0)?,
-                    not_null: row.get(1)?,
-                    generated: row.get(2)?,
-                })
-            };
-            let missing = || Error::new("42703", format!("table {} has no column {name:?}", self.table));
-            targets.push(
-                lookup
-                    .query_row([&self.table, name], target)
-                    .optional()?
-                    .ok_or_else(missing)?,
-            );
-        }
+        let columns = db.query(TARGETS, &[Value::Text(self.table.clone())])?.rows;
+        let targets = self
+            .columns
+            .iter()
+            .map(|name| target(&columns, &self.table, name));
+        let targets = targets.collect::<Result<Vec<_>, _>>()?;
         let is_stored = |(column, _): &&(usize, Value)| !targets[*column].generated;
         // Consecutive rows with the same columns share a statement.
         for rows in self.rows.chunk_by(|(_, a), (_, b)| {
@@ -250,9 +167,8 @@ impl Procedure for Insert {
             let mut insert = db.prepare_cached(&format!("INSERT INTO {} {values}", quote(&self.table)))?;
             for (line, values) in rows {
                 let convert = |(column, value): &(usize, Value)| {
-                    let invalid =
-                        |cause| at_line(*line, format_args!("column {}: {cause}", self.columns[*column]));
-                    self.convert(value, &targets[*column]).map_err(invalid)
+                    let stored = targets[*column].store(value, self.format, self.decimal_comma);
+                    stored.map_err(|cause| in_column(*line, &self.columns[*column], cause))
                 };
                 let values: Vec<_> = values
                     .iter()
@@ -272,61 +188,79 @@ impl Procedure for Insert {
     }
 }
 
-fn next_batch(file: &mut TableFile) -> Result<Vec<Row>, Error> {
+fn next_batch(file: &mut TableFile, rules: &[Rule]) -> Result<Vec<Row<Value>>, Error> {
     let (mut rows, mut bytes) = (Vec::new(), 0);
     while bytes < BATCH_BYTES
-        && let Some(row) = file.next_row()?
+        && let Some((line, cells)) = file.next_row()?
     {
-        bytes += size_of::<Row>() + row.1.iter().map(|(_, value)| value.size()).sum::<usize>();
-        rows.push(row);
+        let convert = |(column, cell): (usize, Cell)| match rules[column].apply(cell) {
+            Ok(value) => Ok((column, value)),
+            Err(cause) => Err(in_column(line, &file.columns[column], cause)),
+        };
+        let values = cells.into_iter().map(convert).collect::<Result<Vec<_>, _>>()?;
+        bytes += size_of::<Row<Value>>() + values.iter().map(|(_, value)| value.size()).sum::<usize>();
+        rows.push((line, values));
     }
     Ok(rows)
+}
+
+/// Creates the table if it is missing, and chooses how each column of the file is read.
+async fn prepare(
+    session: &mut Session,
+    table: &str,
+    survey: &Survey,
+    format: Format,
+) -> Result<(Vec<Rule>, ImportedRows), Error> {
+    let existing = session
+        .execute(TARGETS, vec![Value::Text(table.to_owned())])
+        .await?
+        .rows;
+    let (mut rules, mut notes, created) = (Vec::new(), Vec::new(), existing.is_empty());
+    for (column, name) in survey.columns.iter().enumerate() {
+        let target = (!created).then(|| target(&existing, table, name)).transpose()?;
+        let (rule, remarks) = Rule::choose(survey, column, target.as_ref(), format);
+        rules.push(rule);
+        notes.extend(remarks.iter().map(|remark| format!("column {name:?}: {remark}")));
+    }
+    if created {
+        if rules.is_empty() {
+            return Err(Error::invalid("the file has no columns"));
+        }
+        let define = |(column, name): (usize, &String)| format!("{} {}", quote(name), survey.infer(column));
+        let definitions: Vec<_> = survey.columns.iter().enumerate().map(define).collect();
+        let create = format!("CREATE TABLE {} ({})", quote(table), definitions.join(", "));
+        session.execute(&create, Vec::new()).await?;
+    }
+    Ok((
+        rules,
+        ImportedRows {
+            rows: 0,
+            created,
+            notes,
+        },
+    ))
 }
 
 async fn load(
     mut session: Session,
     table: String,
     upload: File,
-    RowsQuery { format, raw }: RowsQuery,
+    RowsQuery { format, raw, decimal }: RowsQuery,
 ) -> Result<ImportedRows, Error> {
     let copy = upload.try_clone()?;
-    let columns = blocking(move || infer(TableFile::open(copy, format, raw)?)).await?;
+    let survey = blocking(move || Survey::read(TableFile::open(copy, format, raw)?, decimal)).await?;
     let mut file = blocking(move || TableFile::open(upload, format, raw)).await?;
     session.set_timeout(Duration::from_secs(600));
     session.execute("BEGIN IMMEDIATE", Vec::new()).await?;
-    let existing = session
-        .execute(
-            "SELECT 1 FROM pragma_table_info(?1)",
-            vec![Value::Text(table.clone())],
-        )
-        .await?;
-    let mut imported = ImportedRows {
-        rows: 0,
-        created: existing.rows.is_empty(),
-    };
-    if imported.created {
-        if columns.is_empty() {
-            return Err(Error::invalid("the file has no columns"));
-        }
-        let definitions: Vec<_> = columns
-            .iter()
-            .map(|(name, kind)| format!("{} {kind}", quote(name)))
-            .collect();
-        session
-            .execute(
-                &format!("CREATE TABLE {} ({})", quote(&table), definitions.join(", ")),
-                Vec::new(),
-            )
-            .await?;
-    }
+    let (mut rules, mut imported) = prepare(&mut session, &table, &survey, format).await?;
     loop {
         let rows;
-        (rows, file) = blocking(move || (next_batch(&mut file), file)).await;
+        (rows, file, rules) = blocking(move || (next_batch(&mut file, &rules), file, rules)).await;
         let batch = Insert {
             table: table.clone(),
             columns: file.columns.clone(),
             format,
-            decimal_comma: file.decimal_comma,
+            decimal_comma: false,
             rows: rows?,
         };
         let count = batch.rows.len() as u64;

@@ -1,5 +1,8 @@
 //! Reads rows from CSV, as spreadsheets save it, and from JSON Lines. All functions block.
 
+mod quotes;
+
+use quotes::{QuoteError, StrictQuotes};
 use schemars::JsonSchema;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde::{Deserialize, Serialize};
@@ -8,7 +11,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Seek};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use stead_database::{Error, MAX_VALUE_BYTES, Value};
+use stead_database::{Error, MAX_VALUE_BYTES};
 
 const MAX_COLUMNS: usize = 2000;
 /// Detection looks at this much of the file.
@@ -22,8 +25,17 @@ pub enum Format {
     Jsonl,
 }
 
+/// A value as the file has it. CSV has only text and nulls.
+pub enum Cell {
+    Null,
+    Text(String),
+    /// A JSON number, with all its digits.
+    Number(String),
+    Boolean(bool),
+}
+
 /// The line on which a row starts, and its values by column. A JSON row may omit columns.
-pub type Row = (u64, Vec<(usize, Value)>);
+pub type Row<T> = (u64, Vec<(usize, T)>);
 
 /// Fails when more than one row's limit is read without a reset, so that an unclosed quote cannot exhaust memory.
 struct Limited(Box<dyn Read + Send>, Arc<AtomicUsize>);
@@ -39,7 +51,7 @@ impl Read for Limited {
 }
 
 enum Source {
-    Csv(csv::Reader<BufReader<Limited>>),
+    Csv(csv::Reader<StrictQuotes<BufReader<Limited>>>),
     Jsonl(BufReader<Limited>),
 }
 
@@ -53,8 +65,8 @@ pub struct TableFile {
 
     /// Grows as a JSON file is read.
     pub columns: Vec<String>,
-    /// Spreadsheets that separate with semicolons write `1,5`.
-    pub decimal_comma: bool,
+    /// The separator of CSV fields. A JSON file has a comma.
+    pub delimiter: u8,
     pub format: Format,
 }
 
@@ -83,15 +95,26 @@ impl<'de> Visitor<'de> for Members {
     }
 }
 
-/// Arrays, objects, and integers beyond 64 bits stay text, so that no digit is lost.
-fn json_value(json: &str) -> serde_json::Result<Value> {
-    let is_integer = json.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
-    Ok(
-        match json.starts_with(['[', '{']) || is_integer && json.parse::<i64>().is_err() {
-            true => Value::Text(json.to_owned()),
-            false => Value::from_json(&serde_json::from_str(json)?),
-        },
-    )
+/// Arrays and objects become text.
+fn json_cell(json: &str) -> serde_json::Result<Cell> {
+    if json.starts_with(['[', '{']) {
+        return Ok(Cell::Text(json.to_owned()));
+    }
+    Ok(match serde_json::from_str(json)? {
+        serde_json::Value::Null => Cell::Null,
+        serde_json::Value::Bool(value) => Cell::Boolean(value),
+        serde_json::Value::String(text) => Cell::Text(text),
+        _ => Cell::Number(json.to_owned()),
+    })
+}
+
+fn csv_error(line: u64, error: &csv::Error) -> Error {
+    match error.kind() {
+        csv::ErrorKind::Io(error) if error.get_ref().is_some_and(|cause| cause.is::<QuoteError>()) => {
+            Error::new("22P04", error.to_string())
+        }
+        _ => at_line(line, error),
+    }
 }
 
 pub fn at_line(line: u64, message: impl std::fmt::Display) -> Error {
@@ -164,17 +187,14 @@ impl TableFile {
             ));
         }
         let (delimiter, skipped) = match sample[..] {
+            _ if format == Format::Jsonl => (b',', 0),
             [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] => (delimiter, 5),
             _ => (separator(&sample), 0),
         };
         let crlf = sample.iter().find(|byte| b"\r\n".contains(byte)) == Some(&b'\r');
         let text = std::io::Cursor::new(sample.split_off(skipped)).chain(text);
-        // A field that is still open at the end swallows this line, which reveals a missing quote.
-        let text = text.chain(if format == Format::Csv {
-            &b"\r\n\0"[usize::from(!crlf)..]
-        } else {
-            b""
-        });
+        // With a line break after the last record too, all line numbers are counted alike.
+        let text = text.chain(&b"\r\n"[usize::from(!crlf)..]);
         let text = BufReader::new(Limited(Box::new(text), row_bytes.clone()));
         let source = match format {
             Format::Csv => Source::Csv(
@@ -182,7 +202,7 @@ impl TableFile {
                     .delimiter(delimiter)
                     .has_headers(false)
                     .flexible(true)
-                    .from_reader(text),
+                    .from_reader(StrictQuotes::new(text, delimiter)),
             ),
             Format::Jsonl => Source::Jsonl(text),
         };
@@ -193,7 +213,7 @@ impl TableFile {
             crlf,
             raw,
             columns: Vec::new(),
-            decimal_comma: format == Format::Csv && delimiter == b';',
+            delimiter,
             format,
         };
         if format == Format::Csv {
@@ -240,28 +260,29 @@ impl TableFile {
             let after = reader.position().line();
             let found = reader
                 .read_record(&mut record)
-                .map_err(|error| at_line(after, error))?;
+                .map_err(|error| csv_error(after, &error))?;
             // The reader stops after the LF that ends a record, but before the LF of a CRLF.
             let newlines = record.as_slice().matches('\n').count() as u64 + u64::from(!self.crlf);
             let line = reader.position().line().saturating_sub(newlines).max(after);
 
             match record.as_slice() {
-                text if !found || text == "\0" && record.len() == 1 => return Ok(None),
-                text if text.ends_with("\n\0") => return Err(at_line(after, "a quote is not closed")),
+                _ if !found => return Ok(None),
                 "" if record.len() > 1 => {}
+                // A line of spaces is a value only in a file with one column.
+                text if self.columns.len() != 1 && record.len() == 1 && text.trim().is_empty() => {}
                 _ => return Ok(Some((line, record.iter().map(str::to_owned).collect()))),
             }
         }
     }
 
     /// An empty CSV field is NULL.
-    pub fn next_row(&mut self) -> Result<Option<Row>, Error> {
+    pub fn next_row(&mut self) -> Result<Option<Row<Cell>>, Error> {
         let Source::Jsonl(reader) = &mut self.source else {
             let Some((line, mut fields)) = self.next_record()? else {
                 return Ok(None);
             };
             let wanted = self.columns.len();
-            if fields.len() < wanted || fields[wanted..].iter().any(|field| !field.is_empty()) {
+            if fields.len() < wanted || fields[wanted..].iter().any(|field| !field.trim().is_empty()) {
                 return Err(at_line(
                     line,
                     format_args!("expected {wanted} fields, found {}", fields.len()),
@@ -269,9 +290,9 @@ impl TableFile {
             }
             fields.truncate(wanted);
             let value = |field: String| match field.strip_prefix('\'') {
-                Some(text) if !self.raw && is_formula(text) => Value::Text(text.to_owned()),
-                _ if field.is_empty() => Value::Null,
-                _ => Value::Text(field),
+                Some(text) if !self.raw && is_formula(text) => Cell::Text(text.to_owned()),
+                _ if field.is_empty() => Cell::Null,
+                _ => Cell::Text(field),
             };
             return Ok(Some((line, fields.into_iter().map(value).enumerate().collect())));
         };
@@ -309,7 +330,7 @@ impl TableFile {
             if values.iter().any(|(known, _)| *known == column) {
                 return Err(at_line(line, format_args!("two members are named {name:?}")));
             }
-            values.push((column, json_value(json.get()).map_err(invalid)?));
+            values.push((column, json_cell(json.get()).map_err(invalid)?));
         }
         Ok(Some((line, values)))
     }

@@ -5,6 +5,7 @@
 //! on any node forwards its requests to the primary, which responds only when everything that a request saw is durable.
 
 mod admin;
+mod assign;
 mod backend;
 mod checkpoint;
 mod engine;

@@ -105,12 +105,15 @@ pub async fn import(global: &Global, client: &Client, transfer: Transfer) -> Res
         Some(table) => print(
             global,
             client::read(response?).await?,
-            |ImportedRows { rows, created }| {
+            |ImportedRows { rows, created, notes }| {
                 output::line(format_args!(
                     "imported {} into {}table {table}",
                     count(rows, "row"),
                     if created { "new " } else { "" }
                 ));
+                for note in notes {
+                    output::line(format_args!("note: {note}"));
+                }
             },
         ),
     }

@@ -1,0 +1,120 @@
+//! Rejects malformed quoting, which the `csv` crate would read as text that runs on to the next quote.
+//!
+//! It also drops the spaces around a quoted field. A quote inside an unquoted field, as in `5" nail`, is text.
+
+use std::collections::VecDeque;
+use std::io::{BufRead, Read};
+use stead_database::MAX_VALUE_BYTES;
+
+#[derive(Clone, Copy)]
+enum State {
+    /// At the start of a field, after this many spaces.
+    Start(usize),
+    Unquoted,
+    Quoted,
+    /// After a quote in a quoted field, which ends the field unless another quote follows.
+    Quote,
+    /// After a quoted field and a space.
+    Closed,
+}
+
+/// Its message names the line.
+#[derive(Debug)]
+pub struct QuoteError(String);
+
+impl std::fmt::Display for QuoteError {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for QuoteError {}
+
+struct Scanner {
+    delimiter: u8,
+    state: State,
+    previous: u8,
+    line: u64,
+    /// The line on which the last quoted field began.
+    opened: u64,
+    output: VecDeque<u8>,
+}
+
+impl Scanner {
+    fn error(&self, problem: impl std::fmt::Display) -> std::io::Error {
+        let advice = "put the whole field in quotes, and double each quote inside it";
+        std::io::Error::other(QuoteError(format!("line {}: {problem}; {advice}", self.opened)))
+    }
+
+    fn push(&mut self, byte: u8) -> std::io::Result<()> {
+        self.line += u64::from(byte == b'\r' || byte == b'\n' && self.previous != b'\r');
+        self.previous = byte;
+        let ends_field = byte == self.delimiter || byte == b'\r' || byte == b'\n';
+        self.state = match (self.state, byte) {
+            (State::Quoted, b'"') => State::Quote,
+            (State::Quoted, _) | (State::Quote, b'"') => State::Quoted,
+            (State::Start(_), b'"') => {
+                self.opened = self.line;
+                State::Quoted
+            }
+            (State::Start(spaces), b' ') if !ends_field && spaces < MAX_VALUE_BYTES => {
+                State::Start(spaces + 1)
+            }
+            (State::Start(spaces), _) => {
+                self.output.extend(std::iter::repeat_n(b' ', spaces));
+                if ends_field {
+                    State::Start(0)
+                } else {
+                    State::Unquoted
+                }
+            }
+            _ if ends_field => State::Start(0),
+            (State::Unquoted, _) => State::Unquoted,
+            (_, b' ') => State::Closed,
+            _ if self.line == self.opened => return Err(self.error("text follows a closing quote")),
+            _ => {
+                let problem = format_args!("a stray quote runs on to the quote in line {}", self.line);
+                return Err(self.error(problem));
+            }
+        };
+        if !matches!(self.state, State::Start(1..) | State::Closed) {
+            self.output.push_back(byte);
+        }
+        Ok(())
+    }
+}
+
+/// Reads CSV that ends with a line break.
+pub struct StrictQuotes<R>(R, Scanner);
+
+impl<R> StrictQuotes<R> {
+    pub fn new(input: R, delimiter: u8) -> Self {
+        let scanner = Scanner {
+            delimiter,
+            state: State::Start(0),
+            previous: 0,
+            line: 1,
+            opened: 1,
+            output: VecDeque::new(),
+        };
+        Self(input, scanner)
+    }
+}
+
+impl<R: BufRead> Read for StrictQuotes<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let Self(input, scanner) = self;
+        while scanner.output.is_empty() {
+            let chunk = input.fill_buf()?;
+            match (chunk.len(), scanner.state) {
+                (0, State::Quoted) => return Err(scanner.error("a quote is not closed")),
+                (0, _) => break,
+                (length, _) => {
+                    chunk.iter().try_for_each(|byte| scanner.push(*byte))?;
+                    input.consume(length);
+                }
+            }
+        }
+        scanner.output.read(buffer)
+    }
+}
