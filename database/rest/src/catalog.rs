@@ -4,8 +4,8 @@ use crate::kind::Kind;
 use crate::{Result, feed};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use stead_database::Error;
 use stead_database::rusqlite::{self, Connection, ErrorCode, Row};
+use stead_database::{Error, Value};
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct Catalog {
@@ -38,6 +38,20 @@ pub struct Column {
     /// Not part of `*`.
     pub is_hidden: bool,
     pub is_generated: bool,
+    /// The type as written. It is missing if the primary's release lacks the [functions](crate::functions).
+    #[serde(default)]
+    pub declared: Option<String>,
+    /// The column's first position in any index.
+    #[serde(default)]
+    pub index_position: Option<u32>,
+}
+
+impl Column {
+    /// Converts a well-formed JSON value that is to be stored.
+    pub fn assign(&self, json: &str) -> Result<Value> {
+        self.kind
+            .parse_json(json, &self.name, self.declared.as_deref().unwrap_or_default())
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -204,8 +218,9 @@ impl Catalog {
 }
 
 fn load_columns(db: &Connection, table: &mut Table) -> rusqlite::Result<()> {
-    let sql = r#"SELECT name, type, "notnull" OR (upper(type) = 'INTEGER' AND pk = 1 AND max(pk) OVER () = 1), hidden
-        FROM pragma_table_xinfo(?1) ORDER BY cid"#;
+    let sql = r#"SELECT name, type, "notnull" OR (upper(type) = 'INTEGER' AND pk = 1 AND max(pk) OVER () = 1), hidden,
+            (SELECT min(i.seqno) FROM pragma_index_list(?1) l, pragma_index_info(l.name) i WHERE i.cid = c.cid)
+        FROM pragma_table_xinfo(?1) c ORDER BY cid"#;
     table.columns = rows(db, sql, &table.name, |row| {
         Ok(Column {
             name: row.get(0)?,
@@ -213,6 +228,8 @@ fn load_columns(db: &Connection, table: &mut Table) -> rusqlite::Result<()> {
             not_null: row.get(2)?,
             is_hidden: row.get::<_, i64>(3)? == 1,
             is_generated: row.get::<_, i64>(3)? > 1,
+            declared: Some(row.get(1)?),
+            index_position: row.get(4)?,
         })
     })?;
     let sql = "SELECT name FROM pragma_table_xinfo(?1) WHERE pk > 0 ORDER BY pk";
@@ -224,6 +241,8 @@ fn load_columns(db: &Connection, table: &mut Table) -> rusqlite::Result<()> {
             not_null: true,
             is_hidden: true,
             is_generated: false,
+            declared: None,
+            index_position: None,
         });
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use crate::catalog::Catalog;
 use crate::execute::{Outcome, Plan, Reply, Step};
-use crate::{Result, graphql};
+use crate::{Result, functions, graphql};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -84,7 +84,18 @@ impl Connection {
     }
 
     async fn call(&mut self, plan: Plan) -> Result<Option<Vec<Outcome>>> {
-        let catalog = match self.session.call(plan).await? {
+        let reply = match self.session.call(plan).await {
+            // The primary has changed to an older release, whose catalog asks for no functions.
+            Err(error) if error.is("42883") && error.message.contains(functions::PREFIX) => {
+                let reload = Plan {
+                    version: None,
+                    steps: Vec::new(),
+                };
+                self.session.call(reload).await?
+            }
+            reply => reply?,
+        };
+        let catalog = match reply {
             Reply::Stale(catalog) => Catalog {
                 database_id: self.session.id(),
                 ..catalog

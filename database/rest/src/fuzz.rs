@@ -8,7 +8,8 @@ use crate::{Result, compile, message, rest};
 use stead_database::rusqlite::Connection;
 
 const SCHEMA: &str = "
-    CREATE TABLE a (id INTEGER PRIMARY KEY, name TEXT, data JSON, untyped, parent_id REFERENCES a);
+    CREATE TABLE a (id INTEGER PRIMARY KEY, name TEXT, data JSON, untyped, parent_id REFERENCES a,
+        at TIMESTAMPTZ UNIQUE, day DATE, ok BOOLEAN, key UUID UNIQUE, price NUMERIC(8, 2));
     CREATE TABLE b (id INTEGER PRIMARY KEY, name TEXT, a_id INTEGER REFERENCES a);
     CREATE TABLE c (id INTEGER PRIMARY KEY, name BLOB);
     CREATE TABLE a_c (a_id REFERENCES a, c_id REFERENCES c, PRIMARY KEY (a_id, c_id));";
@@ -25,6 +26,7 @@ pub fn fuzz_request(input: &[u8]) {
 /// Returns how many of the parsers accepted the input.
 fn accepted(input: &str) -> Result<usize> {
     let db = Connection::open_in_memory()?;
+    crate::functions::register(&db)?;
     db.execute_batch(SCHEMA)?;
     let catalog = Catalog::load(&db)?;
     let table = catalog.table("a")?;
@@ -84,7 +86,8 @@ mod tests {
     use proptest::sample::Index;
     use proptest::test_runner::{Config, RngSeed};
 
-    const REQUESTS: [&str; 7] = [
+    const REQUESTS: [&str; 8] = [
+        "select=ok,price::text,count()&at=gt.2030-01-31&or=(day.in.(2030-01-31),at.lt.5,ok.is.true,price.gte.1)&order=at,key",
         "select=id,x:name::text,data->a->>0,b!inner(name,a(id)),c(count)&b.name=like.a*&b.limit=2&order=name.desc",
         r#"or=(id.in.(1,2),not.and(name.eq."a,\"b",untyped.neq.5),data->"k'"->-1.gt.3)&offset=1"#,
         "select=p:parent_id(*),a(),c()&or=(a.not.is.null,c.is.null)&order=p(name).nullsfirst&name=ilike(any).{a,b}",

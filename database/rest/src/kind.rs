@@ -36,6 +36,10 @@ impl Kind {
 
     /// Parses a value from a URL or from a JSON string.
     pub fn parse(self, text: &str, column: &str) -> Result<Value> {
+        self.parse_declared(text, column, "")
+    }
+
+    fn parse_declared(self, text: &str, column: &str, declared: &str) -> Result<Value> {
         let in_column =
             |error: Error| Error::new(&error.sqlstate, format!("Column \"{column}\": {}", error.message));
         let (value, expected) = match self {
@@ -48,8 +52,8 @@ impl Kind {
                     .and_then(|digits| hex::decode(digits).ok());
                 (bytes.map(Value::Blob), "\\x followed by hexadecimal digits")
             }
-            Self::Canonical(of) => return of.parse_allowing_unix_time(text).map_err(in_column),
-            Self::Json => return Type::Json.parse(text).map_err(in_column),
+            Self::Canonical(of) => return of.parse_for_column(text, declared).map_err(in_column),
+            Self::Json => return Type::Json.parse_for_column(text, declared).map_err(in_column),
             Self::Text | Self::Any => return Ok(Value::Text(text.into())),
         };
         value.ok_or_else(|| {
@@ -58,20 +62,20 @@ impl Kind {
         })
     }
 
-    /// Converts a well-formed JSON value.
-    pub fn parse_json(self, json: &str, column: &str) -> Result<Value> {
+    /// Converts a well-formed JSON value, within the limits of the `declared` type. A filter's value has no limits.
+    pub fn parse_json(self, json: &str, column: &str, declared: &str) -> Result<Value> {
         match self {
             _ if json == "null" => Ok(Value::Null),
-            Self::Json => self.parse(json, column),
+            Self::Json => self.parse_declared(json, column, declared),
             Self::Any => Ok(scalar(json)),
             _ if json.starts_with('"') => match serde_json::from_str::<String>(json) {
-                Ok(text) => self.parse(&text, column),
+                Ok(text) => self.parse_declared(&text, column, declared),
                 Err(error) => Err(Error::new(
                     "22P02",
                     format!("Invalid string for column \"{column}\": {error}"),
                 )),
             },
-            _ => self.parse(json, column),
+            _ => self.parse_declared(json, column, declared),
         }
     }
 
@@ -83,6 +87,11 @@ impl Kind {
                 let text = String::from_utf8_lossy(bytes);
                 if self == Self::Json && serde_json::from_str::<IgnoredAny>(&text).is_ok() {
                     return output.push_str(&text);
+                }
+                if self == Self::Boolean
+                    && let Ok(value) = Type::Bool.parse(&text)
+                {
+                    return output.push_str(&(value != Value::Integer(0)).to_string());
                 }
                 self.iso_timestamp(&text).map_or_else(|| text.into(), Into::into)
             }

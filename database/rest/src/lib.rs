@@ -8,6 +8,7 @@ mod compile;
 mod connection;
 mod execute;
 mod feed;
+mod functions;
 mod fuzz;
 mod graphql;
 mod kind;
@@ -35,6 +36,7 @@ impl Module for RestModule {
         Manifest::new(NAME, "Databases over REST and GraphQL")
             .listen("http", 3000)
             .declare(stead_database::procedure::<execute::Plan>())
+            .declare(stead_database::Extension(functions::register))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

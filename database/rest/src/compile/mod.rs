@@ -1,5 +1,6 @@
 //! Compiles queries to SQL. Values are bound, and identifiers come from the catalog.
 
+mod typed;
 mod write;
 
 pub use write::{check_insert_size, write};
@@ -36,7 +37,7 @@ pub fn select(query: &Query, parent: Option<&Relation>, shape: Shape) -> Result<
         let groups: Vec<_> = columns
             .iter()
             .filter(|column| *column != COUNT)
-            .cloned()
+            .map(|column| typed::group_key(query.table, column))
             .collect();
         text += &format!(" GROUP BY {}", groups.join(", "));
     }
@@ -124,11 +125,14 @@ fn output_expression(operand: &Operand) -> String {
     let column = quote(&operand.column.name);
     match (&operand.path, operand.kind()) {
         (Some(path), Kind::Json) => format!("{column} -> {}", literal(path)),
-        (None, Kind::Json) => {
-            format!("iif(typeof({column}) = 'blob' AND json_valid({column}, 8), json({column}), {column})")
-        }
+        (None, Kind::Json) => json_text(&column),
         _ => expression(operand, ""),
     }
+}
+
+/// The value of a JSON column, with SQLite's binary JSON as text.
+fn json_text(column: &str) -> String {
+    format!("iif(typeof({column}) = 'blob' AND json_valid({column}, 8), json({column}), {column})")
 }
 
 /// An operand's SQL value. A JSON path is a literal, so that an index on the same expression applies.
@@ -136,7 +140,9 @@ fn expression(operand: &Operand, prefix: &str) -> String {
     let column = format!("{prefix}{}", quote(&operand.column.name));
     match (operand.path.as_ref().map(|path| literal(path)), operand.as_text) {
         (None, false) => column,
-        (None, true) => format!("CAST({column} AS TEXT)"),
+        (None, true) => {
+            typed::text(operand.column, &column).unwrap_or_else(|| format!("CAST({column} AS TEXT)"))
+        }
         (Some(path), false) => format!("({column} ->> {path})"),
         (Some(path), true) => {
             format!(
@@ -269,6 +275,10 @@ impl Builder {
     ) -> Result<String> {
         let left = expression(operand, &format!("t{level}."));
         self.bytes += left.len();
+        if let Some(condition) = self.typed_test(table, operand, test, level, is_required)? {
+            self.bytes += condition.len();
+            return Ok(condition);
+        }
         Ok(match test {
             Test::Compare(operator, value) => format!("{left} {operator} {}", self.bind(value)),
             Test::Is(keyword) => format!("{left} IS {keyword}"),
@@ -283,6 +293,8 @@ impl Builder {
             }
             Test::Like { pattern, ignore_case } => {
                 let glob = self.bind(&Value::Text(pattern::glob(pattern)));
+                let text = typed::text(operand.column, &left).filter(|_| operand.path.is_none());
+                let left = text.unwrap_or(left);
                 match ignore_case {
                     true => format!("lower({left}) GLOB lower({glob})"),
                     false => format!("{left} GLOB {glob}"),
@@ -315,26 +327,23 @@ impl Builder {
     fn order(&mut self, query: &Query) -> Result<Vec<String>> {
         let mut terms = Vec::new();
         for order in &query.order {
-            let mut term = match order.embedded {
-                None => expression(&order.operand, "t0."),
-                Some(index) => {
+            let level = usize::from(order.embedded.is_some());
+            for mut term in typed::sort_keys(&order.operand, level) {
+                if let Some(index) = order.embedded {
                     let (relation, inner) = embedded(query, index)?;
-                    format!(
-                        "(SELECT {} {})",
-                        expression(&order.operand, "t1."),
-                        self.related(relation, inner, 0)?
-                    )
+                    term = format!("(SELECT {term} {})", self.related(relation, inner, 0)?);
                 }
-            };
-            term += if order.descending { " DESC" } else { "" };
-            if !order.operand.column.not_null || order.operand.path.is_some() || order.embedded.is_some() {
-                term += if order.nulls_first {
-                    " NULLS FIRST"
-                } else {
-                    " NULLS LAST"
-                };
+                term += if order.descending { " DESC" } else { "" };
+                if !order.operand.column.not_null || order.operand.path.is_some() || order.embedded.is_some()
+                {
+                    term += if order.nulls_first {
+                        " NULLS FIRST"
+                    } else {
+                        " NULLS LAST"
+                    };
+                }
+                terms.push(term);
             }
-            terms.push(term);
         }
         Ok(terms)
     }

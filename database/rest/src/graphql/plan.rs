@@ -253,7 +253,7 @@ impl<'a> Planner<'a> {
     fn row(&self, table: usize, object: &Value) -> Result<Row<'a>> {
         let cell = |(name, value): (&Name, &Value)| {
             let column = self.column(table, name)?;
-            Ok((column, sql_value(column, value)?))
+            Ok((column, column.assign(&json(value)?)?))
         };
         members(object)?.map(cell).collect()
     }
@@ -290,8 +290,11 @@ fn condition<'a>(column: &'a Column, operator: &str, value: &Value) -> Result<Fi
 }
 
 fn sql_value(column: &Column, value: &Value) -> Result<stead_database::Value> {
-    let json = serde_json::to_string(value).map_err(|error| Error::invalid(error.to_string()))?;
-    column.kind.parse_json(&json, &column.name)
+    column.kind.parse_json(&json(value)?, &column.name, "")
+}
+
+fn json(value: &Value) -> Result<String> {
+    serde_json::to_string(value).map_err(|error| Error::invalid(error.to_string()))
 }
 
 /// GraphQL accepts a single value in place of a list.

@@ -44,7 +44,7 @@ pub fn rows<'a>(
                 .column(name)
                 .map_err(|error| Error::new("PGRST204", error.message))?;
             let json = object.get(name).map_or("null", |value| value.get());
-            Ok((column, column.kind.parse_json(json, name)?))
+            Ok((column, column.assign(json)?))
         };
         names.into_iter().map(cell).collect::<Result<Row>>()
     };

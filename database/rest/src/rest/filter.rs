@@ -5,7 +5,7 @@ use super::url::{find_embedded, operand};
 use crate::kind::{self, Kind};
 use crate::query::{Filter, OPERATORS, Operand, Query, Test, check_depth};
 use crate::{Result, pattern};
-use stead_database::{Error, Value};
+use stead_database::{Error, Type, Value};
 
 /// The left side of a condition.
 pub enum Subject<'a> {
@@ -133,7 +133,12 @@ fn test(operand: &Operand, operator: &str, text: &str) -> Result<Test> {
 /// The values that a URL's text can mean, the most likely first. A column without a type can hold both 5 and '5'.
 fn candidates(operand: &Operand, text: &str) -> Result<Vec<Value>> {
     let value = match operand.kind() {
-        Kind::Json if operand.path.is_some() => kind::scalar(text),
+        // Unlike PostgREST, this accepts a string without its quotes.
+        Kind::Json if operand.path.is_some() => match Type::Json.parse(text) {
+            _ if operand.column.declared.is_none() => kind::scalar(text),
+            Ok(json) => json,
+            Err(_) => Value::Text(kind::json_string(text)),
+        },
         Kind::Any => {
             let number = kind::number(text).or_else(|| kind::boolean(text));
             return Ok(number.into_iter().chain([Value::Text(text.into())]).collect());
