@@ -240,7 +240,7 @@ def test_quotes(node, end):
             load(node, content.replace("\n", end))
     assert load(
         node,
-        '"a" , "b"\n5" nail, "1,234.5" \n  \n  x,2\n'.replace("\n", end),
+        '"a" ,"b"\n5" nail, "1,234.5" \n  \n  x,2\n'.replace("\n", end),
         "a text, b real",
     ) == ([['5" nail', 1234.5], ["  x", 2]], "")
     rows, notes = load(node, 'a,b\n"5 inch,2\nnail 3",3\n'.replace("\n", end))
@@ -339,3 +339,9 @@ def test_the_command_prints_notes(node, tmp_path):
         output.splitlines()[1]
         == 'note: column "amount": stored "N/A" in line 3 as NULL'
     )
+
+
+def test_padding_that_the_header_shares_is_dropped_and_a_row_of_totals_is_noted(node):
+    rows, notes = load(node, 'n, day, name\n1, 2030-01-31, " a"\n1, , Total\n')
+    assert rows == [[1, "2030-01-31", " a"], [1, None, "Total"]]
+    assert 'column "name": "Total" in line 3 may label a row of totals' in notes

@@ -170,6 +170,20 @@ fn separator(sample: &[u8]) -> u8 {
         .map_or(b',', |(_, separator)| separator)
 }
 
+/// Whether a space follows each separator of the first line, as in `item, amount`.
+fn has_padded_header(sample: &[u8], delimiter: u8) -> bool {
+    let header = sample
+        .trim_ascii_start()
+        .split(|byte| b"\r\n".contains(byte))
+        .next();
+    let mut names = header
+        .unwrap_or_default()
+        .split(|byte| *byte == delimiter)
+        .skip(1)
+        .peekable();
+    names.peek().is_some() && names.all(|name| name.starts_with(b" "))
+}
+
 impl TableFile {
     /// `raw` keeps the apostrophe before a formula.
     pub fn open(file: File, format: Format, raw: bool) -> Result<Self, Error> {
@@ -191,6 +205,7 @@ impl TableFile {
             [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] => (delimiter, 5),
             _ => (separator(&sample), 0),
         };
+        let is_padded = has_padded_header(&sample[skipped..], delimiter);
         let crlf = sample.iter().find(|byte| b"\r\n".contains(byte)) == Some(&b'\r');
         let text = std::io::Cursor::new(sample.split_off(skipped)).chain(text);
         // With a line break after the last record too, all line numbers are counted alike.
@@ -202,7 +217,7 @@ impl TableFile {
                     .delimiter(delimiter)
                     .has_headers(false)
                     .flexible(true)
-                    .from_reader(StrictQuotes::new(text, delimiter)),
+                    .from_reader(StrictQuotes::new(text, delimiter, is_padded)),
             ),
             Format::Jsonl => Source::Jsonl(text),
         };

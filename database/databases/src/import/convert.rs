@@ -96,12 +96,12 @@ impl Rule {
                 let notes = survey
                     .text_note(column)
                     .into_iter()
-                    .chain(survey.quote_note(column));
+                    .chain(survey.row_notes(column));
                 return (Self::Verbatim, notes.collect());
             }
         };
         let mut notes = match rule {
-            Self::Verbatim => return (rule, Vec::from_iter(survey.quote_note(column))),
+            Self::Verbatim => return (rule, survey.row_notes(column)),
             Self::Untyped => return (rule, Vec::new()),
             Self::Typed { of, .. } if !is_number_type(of) => Vec::new(),
             _ => survey.number_notes(column),

@@ -7,8 +7,11 @@ use super::number::{Mark, Number, Storage, is_missing};
 use crate::table_file::{Cell, Format, TableFile};
 use stead_database::Error;
 
+pub const CHOOSE_MARK: &str = "set the decimal option to point or comma";
 /// A column stays text without a note if fewer than one in this many values look like numbers.
 const NUMBER_SHARE: u64 = 5;
+/// The labels of a last row that sums up the others.
+const TOTALS: [&str; 6] = ["total", "totals", "grand total", "sum", "summe", "gesamt"];
 
 /// The first value of some kind.
 #[derive(Default)]
@@ -47,6 +50,8 @@ struct Profile {
     large_integer: Example,
     json_string: Example,
     swallowed_row: Example,
+    /// Set only if the last value is a label such as `Total`.
+    total: Example,
     unit: Option<&'static str>,
     other_unit: Example,
     without_unit: Example,
@@ -166,11 +171,15 @@ impl Survey {
             profiles.resize_with(file.columns.len(), Profile::default);
             for (column, cell) in cells {
                 let profile: &mut Profile = &mut profiles[column];
+                profile.total = Example::default();
                 match cell {
                     Cell::Null => {}
                     Cell::Boolean(_) => profile.numbers += 1,
                     Cell::Number(text) => profile.observe_number(line, &text, &text),
                     Cell::Text(text) => {
+                        let label = text.trim().trim_end_matches(':');
+                        let is_total = TOTALS.iter().any(|total| total.eq_ignore_ascii_case(label));
+                        profile.total.offer(is_total && !is_json, line, &text);
                         let is_number = profile.observe_text(line, &text, forced);
                         profile.json_string.offer(is_json && is_number, line, &text);
                         profile
@@ -342,13 +351,20 @@ impl Survey {
         })
     }
 
-    /// The note for a column in which two stray quotes may have joined rows.
-    pub fn quote_note(&self, column: usize) -> Option<String> {
-        let example = self.profiles[column].swallowed_row.describe()?;
-        Some(format!(
-            "{example} spans lines that look like rows; check for stray quotes"
-        ))
+    /// The notes for a text column which suggests that rows are missing, or that the last one is not data.
+    pub fn row_notes(&self, column: usize) -> Vec<String> {
+        let profile = &self.profiles[column];
+        let doubts = [
+            (
+                &profile.swallowed_row,
+                "spans lines that look like rows; check for stray quotes",
+            ),
+            (
+                &profile.total,
+                "may label a row of totals, which was imported like the others",
+            ),
+        ];
+        let note = |(example, doubt): (&Example, &str)| Some(format!("{} {doubt}", example.describe()?));
+        doubts.into_iter().filter_map(note).collect()
     }
 }
-
-pub const CHOOSE_MARK: &str = "set the decimal option to point or comma";

@@ -1,6 +1,7 @@
 //! Rejects malformed quoting, which the `csv` crate would read as text that runs on to the next quote.
 //!
-//! It also drops the spaces around a quoted field. A quote inside an unquoted field, as in `5" nail`, is text.
+//! It also drops the spaces around a quoted field, and those before any field if the header has them too. A quote
+//! inside an unquoted field, as in `5" nail`, is text.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, Read};
@@ -32,6 +33,7 @@ impl std::error::Error for QuoteError {}
 
 struct Scanner {
     delimiter: u8,
+    is_padded: bool,
     state: State,
     previous: u8,
     line: u64,
@@ -61,7 +63,8 @@ impl Scanner {
                 State::Start(spaces + 1)
             }
             (State::Start(spaces), _) => {
-                self.output.extend(std::iter::repeat_n(b' ', spaces));
+                self.output
+                    .extend(std::iter::repeat_n(b' ', if self.is_padded { 0 } else { spaces }));
                 if ends_field {
                     State::Start(0)
                 } else {
@@ -88,9 +91,10 @@ impl Scanner {
 pub struct StrictQuotes<R>(R, Scanner);
 
 impl<R> StrictQuotes<R> {
-    pub fn new(input: R, delimiter: u8) -> Self {
+    pub fn new(input: R, delimiter: u8, is_padded: bool) -> Self {
         let scanner = Scanner {
             delimiter,
+            is_padded,
             state: State::Start(0),
             previous: 0,
             line: 1,
