@@ -203,7 +203,7 @@ def test_invalid_typed_values_are_rejected(node, tmp_path):
     api, path = create(node, TYPED), tmp_path / "t.csv"
     for column, text in [
         ("ts", "garbage"), ("d", "12/31/2026"), ("d", "2026-02-30"), ("at", "25:00"), ("u", "0f8f"),
-        ("n", "0.12345678901234567890"), ("i", "1.5"), ("b", "2"), ("j", "{a}"), ("j", "1e999"),
+        ("n", "12345678901234567890.12"), ("i", "1.5"), ("b", "2"), ("j", "{a}"), ("j", "1e999"),
     ]:  # fmt: skip
         body = f'{{"j": {text}}}'.encode() if column == "j" else {column: text}
         assert api("POST", "t", body).status == api("GET", f"t?{column}=eq.{text}").status == 400, text

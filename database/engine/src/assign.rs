@@ -3,8 +3,8 @@
 use crate::{Error, Type, Value};
 
 impl Type {
-    /// Like [`Self::parse_allowing_unix_time`], but rounds a numeric to the scale in `declared` and checks its
-    /// precision. Fails if the column would store another number.
+    /// Like [`Self::parse_allowing_unix_time`], but rounds a numeric to the scale in `declared` and checks
+    /// its precision. Fails if the column would store another number.
     #[doc(hidden)]
     pub fn parse_for_column(self, text: &str, declared: &str) -> Result<Value, Error> {
         let precision = || declared.split(['(', ',', ')']).nth(1)?.trim().parse().ok();

@@ -1,9 +1,10 @@
 //! Moves a transaction that has only read to the latest state, so that it can write.
 //!
-//! The backend logs each request of such a transaction with a digest of its result. If another transaction commits
-//! before the first write, the requests run again under the write lock. Equal results mean that the client has seen
-//! exactly what it would have seen by starting now, so the transaction is serializable at this point. Comparing results
-//! instead of pages lets transactions share a page, and needs no knowledge of the schema or of SQLite's cache.
+//! The backend logs each request of such a transaction with a digest of its result. If another transaction
+//! commits before the first write, the requests run again under the write lock. Equal results mean that the
+//! client has seen exactly what it would have seen by starting now, so the transaction is serializable at
+//! this point. Comparing results instead of pages lets transactions share a page, and needs no knowledge of
+//! the schema or of SQLite's cache.
 
 use crate::backend::Options;
 use crate::engine::{Engine, Outcome, Work};

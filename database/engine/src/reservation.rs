@@ -1,9 +1,9 @@
 //! Reserves the write lock for a transaction that reads first and is likely to write.
 //!
-//! Two transactions that read a row and then update it can both commit only if the second waits before it reads. So the
-//! first query of a transaction waits for the write lock, unless transactions that start with that query usually do
-//! not write. A reservation is only a scheduling hint: it expires without harm to its transaction, and
-//! [`replay`](crate::replay) keeps every transaction serializable with or without one.
+//! Two transactions that read a row and then update it can both commit only if the second waits before it
+//! reads. So the first query of a transaction waits for the write lock, unless transactions that start with
+//! that query usually do not write. A reservation is only a scheduling hint: it expires without harm to its
+//! transaction, and [`replay`](crate::replay) keeps every transaction serializable with or without one.
 
 use crate::keyword;
 use crate::primary::{Primary, WriteLock};

@@ -218,8 +218,10 @@ impl Catalog {
 }
 
 fn load_columns(db: &Connection, table: &mut Table) -> rusqlite::Result<()> {
-    let sql = r#"SELECT name, type, "notnull" OR (upper(type) = 'INTEGER' AND pk = 1 AND max(pk) OVER () = 1), hidden,
-            (SELECT min(i.seqno) FROM pragma_index_list(?1) l, pragma_index_info(l.name) i WHERE i.cid = c.cid)
+    let sql = r#"SELECT name, type, "notnull" OR (upper(type) = 'INTEGER' AND pk = 1 AND max(pk) OVER () = 1),
+            hidden,
+            (SELECT min(i.seqno) FROM pragma_index_list(?1) l, pragma_index_info(l.name) i
+             WHERE i.cid = c.cid)
         FROM pragma_table_xinfo(?1) c ORDER BY cid"#;
     table.columns = rows(db, sql, &table.name, |row| {
         Ok(Column {

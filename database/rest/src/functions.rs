@@ -1,5 +1,5 @@
-//! The SQL functions of compiled queries. They let a stored value count as a value of its column's type, however an
-//! imported SQLite file or an SQL statement has spelled it.
+//! The SQL functions of compiled queries. They let a stored value count as a value of its column's type,
+//! however an imported SQLite file or an SQL statement has spelled it.
 
 use crate::Result;
 use serde_json::Value as Json;
@@ -50,7 +50,8 @@ pub fn register(db: &Connection) -> rusqlite::Result<()> {
     })
 }
 
-/// A value that SQLite compares and sorts as PostgreSQL does the type. Fails if the value does not have the type.
+/// A value that SQLite compares and sorts as PostgreSQL does the type. Fails if the value does not have the
+/// type.
 pub fn key(of: Type, value: Value) -> Result<Value> {
     let invalid = |value: &Value| of.invalid(value.to_json().to_string().trim_matches('"'));
     let key = match (of, &value) {

@@ -87,7 +87,8 @@ mod tests {
     use proptest::test_runner::{Config, RngSeed};
 
     const REQUESTS: [&str; 8] = [
-        "select=ok,price::text,count()&at=gt.2030-01-31&or=(day.in.(2030-01-31),at.lt.5,ok.is.true,price.gte.1)&order=at,key",
+        "select=ok,price::text,count()&at=gt.2030-01-31\
+         &or=(day.in.(2030-01-31),at.lt.5,ok.is.true,price.gte.1)&order=at,key",
         "select=id,x:name::text,data->a->>0,b!inner(name,a(id)),c(count)&b.name=like.a*&b.limit=2&order=name.desc",
         r#"or=(id.in.(1,2),not.and(name.eq."a,\"b",untyped.neq.5),data->"k'"->-1.gt.3)&offset=1"#,
         "select=p:parent_id(*),a(),c()&or=(a.not.is.null,c.is.null)&order=p(name).nullsfirst&name=ilike(any).{a,b}",

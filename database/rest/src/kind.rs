@@ -62,7 +62,7 @@ impl Kind {
         })
     }
 
-    /// Converts a well-formed JSON value, within the limits of the `declared` type. A filter's value has no limits.
+    /// Converts a well-formed JSON value, within the limits of the `declared` type. A filter has none.
     pub fn parse_json(self, json: &str, column: &str, declared: &str) -> Result<Value> {
         match self {
             _ if json == "null" => Ok(Value::Null),

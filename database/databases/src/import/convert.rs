@@ -1,7 +1,8 @@
 //! Converts a file's cells to the values of a table's columns.
 //!
-//! The node that has the file removes its notation, which takes a [survey](super::survey) of all rows. The primary then
-//! applies the column's type. So a primary of an older release receives only numbers that it reads correctly.
+//! The node that has the file removes its notation, which takes a [survey](super::survey) of all rows. The
+//! primary then applies the column's type. So a primary of an older release receives only numbers that it
+//! reads correctly.
 
 use super::number::{Mark, Number, is_missing};
 use super::survey::{CHOOSE_MARK, Notation, Survey};

@@ -1,4 +1,5 @@
-//! Reads one number as spreadsheets and people write it: `1,234.50`, `1.234,50`, `1 234`, `(€12)`, `15%` or `1e-05`.
+//! Reads one number as spreadsheets and people write it: `1,234.50`, `1.234,50`, `1 234`, `(€12)`, `15%` or
+//! `1e-05`.
 
 use schemars::JsonSchema;
 use serde::Deserialize;

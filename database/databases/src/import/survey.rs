@@ -1,7 +1,7 @@
 //! The first pass over a file. It finds out which columns hold numbers, and how they are written.
 //!
-//! Every guess that could change a value produces a note that names the column. A value that stays ambiguous is never
-//! read as a number.
+//! Every guess that could change a value produces a note that names the column. A value that stays ambiguous
+//! is never read as a number.
 
 use super::number::{Mark, Number, Storage, is_missing};
 use crate::table_file::{Cell, Format, TableFile};
@@ -160,7 +160,8 @@ fn swallows_rows(text: &str, delimiter: u8, column: usize, columns: usize) -> bo
     let count = |line: &str| line.bytes().filter(|byte| *byte == delimiter).count();
     let counts: Vec<_> = text.split('\n').map(count).collect();
     matches!(&counts[..], [first, middle @ .., last]
-        if first + column + 1 == columns && *last == column && middle.iter().all(|count| count + 1 == columns))
+        if first + column + 1 == columns && *last == column
+            && middle.iter().all(|count| count + 1 == columns))
 }
 
 impl Survey {
@@ -336,7 +337,10 @@ impl Survey {
         };
         notes.extend(guess.map(|(example, mark)| {
             let (name, other) = (mark.name(), mark.other().name());
-            format!("read {example} with a {name} as the decimal mark; if that is wrong, set the decimal option to {other}")
+            format!(
+                "read {example} with a {name} as the decimal mark; \
+                 if that is wrong, set the decimal option to {other}"
+            )
         }));
         notes
     }

@@ -1,7 +1,7 @@
 //! Rejects malformed quoting, which the `csv` crate would read as text that runs on to the next quote.
 //!
-//! It also drops the spaces around a quoted field, and those before any field if the header has them too. A quote
-//! inside an unquoted field, as in `5" nail`, is text.
+//! It also drops the spaces around a quoted field, and those before any field if the header has them too. A
+//! quote inside an unquoted field, as in `5" nail`, is text.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, Read};

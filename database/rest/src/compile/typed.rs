@@ -1,7 +1,9 @@
-//! Compares, sorts and groups by a column's declared type, even if a stored value is not in its canonical form.
+//! Compares, sorts and groups by a column's declared type, even if a stored value is not in its canonical
+//! form.
 //!
-//! A comparison applies to the value's [key](functions::key), which no index holds. So it comes with a wider condition on
-//! the column itself, which an index can answer. SQLite sorts numbers before text, so `column >= ''` finds the text.
+//! A comparison applies to the value's [key](functions::key), which no index holds. So it comes with a wider
+//! condition on the column itself, which an index can answer. SQLite sorts numbers before text, so `column >=
+//! ''` finds the text.
 
 use super::{Builder, expression, json_text, literal};
 use crate::catalog::{Column, Table};
@@ -74,7 +76,8 @@ pub fn text(column: &Column, stored: &str) -> Option<String> {
     .then(|| format!("CAST({}text({stored}, {declared}) AS TEXT)", functions::PREFIX))
 }
 
-/// The ORDER BY terms of an operand. An indexed column sorts by its stored values, so that a page needs no scan.
+/// The ORDER BY terms of an operand. An indexed column sorts by its stored values, so that a page needs no
+/// scan.
 pub fn sort_keys(operand: &Operand, level: usize) -> Vec<String> {
     let prefix = format!("t{level}.");
     let needs_key = |typed: &Typed| match typed.of {
@@ -105,7 +108,8 @@ pub fn group_key(table: &Table, output: &str) -> String {
     }
 }
 
-/// The date `days` after the date of a key. Every spelling of a timestamp starts within a day of its date in UTC.
+/// The date `days` after the date of a key. Every spelling of a timestamp starts within a day of its date in
+/// UTC.
 fn shifted_date(key: &Value, days: i64) -> Option<Value> {
     let Value::Text(text) = key else { return None };
     let date = Type::Date.parse_datetime(text, false)?;
