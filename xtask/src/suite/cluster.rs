@@ -69,6 +69,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("volume_failover", &["mkfs.ext4", "nbdinfo", "qemu-img"]),
     ("timeseries", &["curl", "promtool"]),
     ("postgres", &["/usr/lib/postgresql/15/bin/pgbench"]),
+    ("rest_types", &["/usr/lib/postgresql/15/bin/pgbench"]),
     ("tls", &["curl", "pebble"]),
     ("webdav", &["curl", "litmus"]),
     (

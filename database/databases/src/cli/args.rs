@@ -66,6 +66,9 @@ pub struct Transfer {
     /// Don't add or remove the apostrophe before CSV text that a spreadsheet would run as a formula
     #[arg(long)]
     pub raw: bool,
+    /// The decimal mark of the numbers in an imported file [default: detected]
+    #[arg(long, value_name = "MARK", value_parser = ["point", "comma"])]
+    pub decimal: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]

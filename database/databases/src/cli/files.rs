@@ -51,6 +51,7 @@ impl Transfer {
                 .segment("tables")
                 .segment(&table)
                 .with("format", format)
+                .maybe("decimal", self.decimal.as_deref())
                 .maybe("raw", self.raw.then_some("true")),
             Some(table),
         ))
@@ -105,12 +106,15 @@ pub async fn import(global: &Global, client: &Client, transfer: Transfer) -> Res
         Some(table) => print(
             global,
             client::read(response?).await?,
-            |ImportedRows { rows, created }| {
+            |ImportedRows { rows, created, notes }| {
                 output::line(format_args!(
                     "imported {} into {}table {table}",
                     count(rows, "row"),
                     if created { "new " } else { "" }
                 ));
+                for note in notes {
+                    output::line(format_args!("note: {note}"));
+                }
             },
         ),
     }
