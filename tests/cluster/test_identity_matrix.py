@@ -113,7 +113,7 @@ def request_for(node, method, path):
         "kind": "db",
     }
     names |= {"access_key": node.ready["access_key"], "code": "STEAD-0101", "guide": "outage"}
-    query = f"time=2020-01-01T00%3A00%3A00Z&bucket=box&key=key&path=box%2Fkey&stream=bucket%2Fbox&format=csv&user=box&action=s3%3AListBucket&resource=box&of=box%2Fkey&fencing_token={node.lock}"
+    query = f"time=2020-01-01T00%3A00%3A00Z&bucket=box&key=key&path=box%2Fkey&stream=bucket%2Fbox&format=csv&user=box&action=s3%3AListBucket&resource=box&of=box%2Fkey&query=up&fencing_token={node.lock}"
     bodies = {
         "builds": {"tag": "box:built", "context": f"sha256:{'0' * 64}", "dockerfile": "FROM scratch"},
         "copy": {"source_bucket": "box", "source_key": "key", "bucket": "box", "key": "copy"},

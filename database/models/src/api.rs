@@ -2,6 +2,7 @@
 
 use crate::attachments::{Attachment, AttachmentSweep};
 use crate::json::check_integers;
+use crate::series::promql::{self, PromqlQuery, PromqlResult};
 use crate::store::at;
 use crate::{Models, Operation};
 use futures::{StreamExt, TryStreamExt};
@@ -52,6 +53,8 @@ pub fn routes() -> Vec<Endpoint> {
     let routes = [
         post("/api/v1/databases/{name}/transaction", tag, "Commits a list of operations, all or none", transaction)
             .query::<AtQuery>().takes::<Vec<Operation>>().json::<OperationResults>(),
+        get("/api/v1/databases/{name}/promql", tag, "Evaluates a PromQL expression", promql::evaluate)
+            .query::<PromqlQuery>().json::<PromqlResult>(),
         post(attachments, tag, "Stores content for OBJECT columns", add).query::<AddQuery>().takes_bytes().json::<Attachment>(),
         get(attachments, tag, "Lists attachments and the values of OBJECT columns", list).query::<ListQuery>().json::<Vec<Attachment>>(),
         get("/api/v1/databases/{name}/attachments/{cid}", tag, "Returns the content of an attachment", read)

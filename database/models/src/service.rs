@@ -2,6 +2,7 @@
 
 use crate::Settings;
 use crate::operation::{Operation, Transaction};
+use crate::series::prometheus::MAX_QUERIES;
 use crate::state::{RetentionEnabled, retention_subject};
 use crate::store::require_at_most;
 use serde_json::Value as Json;
@@ -11,6 +12,7 @@ use stead_event::Timestamp;
 use stead_metrics::prometheus_client::metrics::counter::Counter;
 use stead_module::auth::{Caller, Identity};
 use stead_module::{Failure, Host};
+use tokio::sync::Semaphore;
 
 const MAX_OPERATIONS: usize = 10_000;
 
@@ -22,6 +24,9 @@ pub struct Models {
     pub(crate) system: Caller,
     pub(crate) expired_rows: Counter,
     pub(crate) released_attachments: Counter,
+    pub(crate) promql_samples: Counter,
+    /// Permits for time series queries, which all tenants share.
+    pub(crate) queries: Arc<Semaphore>,
     operations: Counter,
 }
 
@@ -40,6 +45,10 @@ impl Models {
             system: Caller::new(Identity::local(host.name()), Default::default()),
             expired_rows: counter(|main| &main.expired_rows),
             released_attachments: counter(|main| &main.released_attachments),
+            promql_samples: counter(|main| &main.promql_samples),
+            queries: main
+                .as_ref()
+                .map_or_else(|| Semaphore::new(MAX_QUERIES).into(), |main| main.queries.clone()),
             operations: counter(|main| &main.operations),
         };
         host.context().metrics.register(host.name(), |registry| {
@@ -58,6 +67,11 @@ impl Models {
                     "released_attachments",
                     "Attachments released to garbage collection",
                     &models.released_attachments,
+                ),
+                (
+                    "promql_samples",
+                    "Samples that PromQL queries and remote reads have read",
+                    &models.promql_samples,
                 ),
             ] {
                 registry.register(name, help, counter.clone());

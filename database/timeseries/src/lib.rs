@@ -1,6 +1,9 @@
-//! Accepts InfluxDB line protocol and Prometheus remote write, and records the node's own metrics.
+//! Serves InfluxDB line protocol and Prometheus's remote write, remote read and query API, and records the node's
+//! own metrics.
 
 mod history;
+mod query;
+mod remote_read;
 mod remote_write;
 mod server;
 
@@ -10,13 +13,13 @@ use stead_module::{Failure, Host, Manifest, Module, async_trait};
 
 const NAME: &str = "timeseries";
 
-/// Writes time series to databases. Register it after the `models` module.
+/// Writes and queries the time series of databases. Register it after the `models` module.
 pub struct TimeSeriesModule;
 
 #[async_trait]
 impl Module for TimeSeriesModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new(NAME, "InfluxDB line protocol and Prometheus remote write")
+        Manifest::new(NAME, "InfluxDB line protocol and the Prometheus APIs")
             .listen("http", 8086)
             .routes([history::route()])
     }

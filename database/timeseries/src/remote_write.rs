@@ -10,27 +10,27 @@ const MAX_SERIES_BYTES: usize = 1 << 20;
 const SERIES_KEY: u8 = 0x0a;
 
 #[derive(Message)]
-struct TimeSeries {
+pub struct TimeSeries {
     #[prost(message, repeated, tag = "1")]
-    labels: Vec<Label>,
+    pub labels: Vec<Label>,
     #[prost(message, repeated, tag = "2")]
-    samples: Vec<Sample>,
+    pub samples: Vec<Sample>,
 }
 
 #[derive(Message)]
-struct Label {
+pub struct Label {
     #[prost(string, tag = "1")]
-    name: String,
+    pub name: String,
     #[prost(string, tag = "2")]
-    value: String,
+    pub value: String,
 }
 
 #[derive(Message)]
-struct Sample {
+pub struct Sample {
     #[prost(double, tag = "1")]
-    value: f64,
+    pub value: f64,
     #[prost(int64, tag = "2")]
-    timestamp_ms: i64,
+    pub timestamp_ms: i64,
 }
 
 fn malformed(cause: impl std::fmt::Display) -> Error {
@@ -58,14 +58,12 @@ pub fn decode(mut message: &[u8]) -> Result<Batch, Error> {
     Ok(batch)
 }
 
-fn add(batch: &mut Batch, mut series: TimeSeries) -> Result<(), Error> {
+fn add(batch: &mut Batch, series: TimeSeries) -> Result<(), Error> {
     let labels = series.labels.into_iter().filter(|label| !label.value.is_empty());
     let mut tags: Tags = labels.map(|label| (label.name, label.value)).collect();
     let name = tags
         .remove("__name__")
         .ok_or_else(|| malformed("a series has no __name__ label"))?;
-    // SQLite cannot store NaN, which Prometheus also uses as its staleness marker.
-    series.samples.retain(|sample| !sample.value.is_nan());
     if series.samples.is_empty() {
         return Ok(());
     }
@@ -106,7 +104,7 @@ mod tests {
                 samples: values.iter().zip(0..).map(|(&value, timestamp_ms)| Sample { value, timestamp_ms }).collect(),
             };
             let mut message = [vec![SERIES_KEY], series.encode_length_delimited_to_vec()].concat();
-            prop_assert_eq!(decode(&message).unwrap().points(), values.iter().filter(|value| !value.is_nan()).count());
+            prop_assert_eq!(decode(&message).unwrap().points(), values.len());
             let position = position.index(message.len());
             prop_assert!(position == 0 || decode(&message[..position]).is_err());
             message[position] = byte;

@@ -1,7 +1,7 @@
-//! The HTTP endpoints.
+//! Routes HTTP requests, authenticates them, and serves writes.
 
-use crate::{NAME, remote_write};
-
+use crate::query::{self, Endpoint};
+use crate::{NAME, remote_read, remote_write};
 use bytes::Bytes;
 use http::header::{self, HeaderValue};
 use http::request::Parts;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use stead_database::{Databases, Error, MAX_VALUE_BYTES};
 use stead_metrics::Answered;
 use stead_metrics::prometheus_client::metrics::counter::Counter;
+use stead_models::Models;
 use stead_models::series::parse_lines;
 use stead_module::api::query_value;
 use stead_module::auth::Caller;
@@ -24,7 +25,7 @@ use tokio::sync::Semaphore;
 /// Batches that are decoded or being written, which bounds their memory. Others wait.
 const MAX_BATCHES: usize = 16;
 
-struct Refusal(StatusCode, String);
+pub struct Refusal(pub StatusCode, pub String);
 
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
@@ -39,7 +40,7 @@ impl From<Error> for Refusal {
     }
 }
 
-fn bad_request(message: impl ToString) -> Refusal {
+pub fn bad_request(message: impl ToString) -> Refusal {
     Refusal(StatusCode::BAD_REQUEST, message.to_string())
 }
 
@@ -58,8 +59,10 @@ enum Format {
 
 #[derive(Clone)]
 pub struct Server {
-    host: Host,
-    databases: Arc<Databases>,
+    pub host: Host,
+    pub databases: Arc<Databases>,
+    pub models: Arc<Models>,
+    pub reads: Arc<Semaphore>,
     batches: Arc<Semaphore>,
     points: Counter,
 }
@@ -70,21 +73,7 @@ impl Service for Server {
     async fn call(&self, peer: Peer, request: Request<listen::Body>) -> Response<Full<Bytes>> {
         let (context, (parts, body)) = (self.host.context(), request.into_parts());
         let started = context.clock.instant();
-        let (operation, outcome) = match (&parts.method, parts.uri.path()) {
-            (&Method::GET | &Method::HEAD, "/ping") => ("Ping", Ok(())),
-            (&Method::POST, "/write" | "/api/v2/write") => {
-                ("Write", self.write(peer, &parts, body, Format::Lines).await)
-            }
-            (&Method::POST, "/api/v1/prom/write") => (
-                "RemoteWrite",
-                self.write(peer, &parts, body, Format::RemoteWrite).await,
-            ),
-            _ => {
-                let message = "use POST /write, /api/v2/write or /api/v1/prom/write; InfluxQL, Flux and PromQL are not supported";
-                ("Other", Err(Refusal(StatusCode::NOT_FOUND, message.into())))
-            }
-        };
-        let response = respond(outcome);
+        let (operation, response) = self.route(peer, &parts, body).await;
         let (status, took) = (response.status().as_u16(), context.clock.instant() - started);
         context.metrics.answered(Answered {
             gateway: NAME,
@@ -125,7 +114,7 @@ fn respond(outcome: Result<(), Refusal>) -> Response<Full<Bytes>> {
     response
 }
 
-fn header_text(parts: &Parts, name: header::HeaderName) -> &str {
+pub fn header_text(parts: &Parts, name: header::HeaderName) -> &str {
     parts
         .headers
         .get(name)
@@ -133,7 +122,13 @@ fn header_text(parts: &Parts, name: header::HeaderName) -> &str {
         .unwrap_or_default()
 }
 
-fn decompress(body: Bytes, encoding: &str) -> Result<Bytes, Refusal> {
+pub fn database_parameter(parts: &Parts) -> Result<String, Refusal> {
+    let parameter = |name| query_value(parts.uri.query().unwrap_or_default(), name);
+    let database = parameter("db").or_else(|| parameter("bucket"));
+    database.ok_or_else(|| bad_request("name the database with ?db=NAME or ?bucket=NAME"))
+}
+
+pub fn decompress(body: Bytes, encoding: &str) -> Result<Bytes, Refusal> {
     let invalid =
         |error: &dyn std::error::Error| bad_request(format!("the body is not valid {encoding}: {error}"));
     let mut plain = Vec::new();
@@ -173,9 +168,73 @@ impl Server {
         Ok(Self {
             host: host.clone(),
             databases: host.require()?,
+            models: host.require()?,
+            reads: Arc::new(Semaphore::new(remote_read::MAX_READS)),
             batches: Arc::new(Semaphore::new(MAX_BATCHES)),
             points,
         })
+    }
+
+    /// Returns the name of the operation, and its response.
+    async fn route(
+        &self,
+        peer: Peer,
+        parts: &Parts,
+        body: listen::Body,
+    ) -> (&'static str, Response<Full<Bytes>>) {
+        let path = parts.uri.path();
+        if let Some((database, endpoint)) = path
+            .strip_prefix("/prometheus/")
+            .and_then(|rest| rest.split_once("/api/v1/"))
+        {
+            // A data source URL may end in a slash.
+            let (database, endpoint) = (database.trim_end_matches('/'), Endpoint::parse(endpoint));
+            let outcome = self.query(peer, (parts, body), database, endpoint).await;
+            return (endpoint.operation(), query::respond(outcome));
+        }
+        let (operation, outcome) = match (&parts.method, path) {
+            (&Method::GET | &Method::HEAD, "/ping") => ("Ping", Ok(())),
+            (&Method::POST, "/write" | "/api/v2/write") => {
+                ("Write", self.write(peer, parts, body, Format::Lines).await)
+            }
+            (&Method::POST, "/api/v1/prom/write") => (
+                "RemoteWrite",
+                self.write(peer, parts, body, Format::RemoteWrite).await,
+            ),
+            (&Method::POST, "/api/v1/prom/read") => match self.remote_read(peer, parts, body).await {
+                Ok(response) => return ("RemoteRead", response),
+                Err(refusal) => ("RemoteRead", Err(refusal)),
+            },
+            _ => {
+                let message = "use POST /write, /api/v2/write, /api/v1/prom/write or /api/v1/prom/read, \
+                               or the Prometheus URL /prometheus/DATABASE; InfluxQL and Flux are not supported";
+                ("Other", Err(Refusal(StatusCode::NOT_FOUND, message.into())))
+            }
+        };
+        (operation, respond(outcome))
+    }
+
+    /// Fails if the caller's key is revoked before the body is complete.
+    pub async fn read_body(
+        &self,
+        caller: &Caller,
+        body: listen::Body,
+        limit: usize,
+    ) -> Result<Bytes, Refusal> {
+        let body = self
+            .host
+            .context()
+            .until_revoked(&caller.identity, Limited::new(body, limit).collect())
+            .await
+            .map_err(|error| Refusal(StatusCode::UNAUTHORIZED, error.to_string()))?
+            .map_err(|error| match error.is::<LengthLimitError>() {
+                true => Refusal(
+                    StatusCode::PAYLOAD_TOO_LARGE,
+                    format!("the body exceeds {limit} bytes"),
+                ),
+                false => bad_request(error),
+            })?;
+        Ok(body.to_bytes())
     }
 
     async fn write(
@@ -187,9 +246,7 @@ impl Server {
     ) -> Result<(), Refusal> {
         let caller = self.authenticate(peer, parts).await?;
         let parameter = |name| query_value(parts.uri.query().unwrap_or_default(), name);
-        let database = parameter("db").or_else(|| parameter("bucket"));
-        let database =
-            database.ok_or_else(|| bad_request("name the database with ?db=NAME or ?bucket=NAME"))?;
+        let database = database_parameter(parts)?;
         if header_text(parts, header::CONTENT_TYPE).contains("io.prometheus.write.v2") {
             return Err(Refusal(
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
@@ -198,28 +255,17 @@ impl Server {
         }
         let mut session = self.databases.connect(caller.clone(), &database).await?;
         session.authorize(true)?;
-        let body = self
-            .host
-            .context()
-            .until_revoked(&caller.identity, Limited::new(body, MAX_VALUE_BYTES).collect())
-            .await
-            .map_err(|error| Refusal(StatusCode::UNAUTHORIZED, error.to_string()))?
-            .map_err(|error| match error.is::<LengthLimitError>() {
-                true => too_large(),
-                false => bad_request(error),
-            })?;
+        let body = self.read_body(&caller, body, MAX_VALUE_BYTES).await?;
         let _permit = self.batches.acquire().await;
         let (precision, now) = (parameter("precision"), self.host.context().now());
         let encoding = header_text(parts, header::CONTENT_ENCODING).to_ascii_lowercase();
         let decode = move || match format {
             Format::Lines => Ok(parse_lines(
-                &decompress(body.to_bytes(), &encoding)?,
+                &decompress(body, &encoding)?,
                 precision.as_deref(),
                 now,
             )?),
-            Format::RemoteWrite => {
-                Ok::<_, Refusal>(remote_write::decode(&decompress(body.to_bytes(), "snappy")?)?)
-            }
+            Format::RemoteWrite => Ok::<_, Refusal>(remote_write::decode(&decompress(body, "snappy")?)?),
         };
         let batch = blocking(decode).await?;
         let points = batch.points();
@@ -230,7 +276,7 @@ impl Server {
         Ok(())
     }
 
-    async fn authenticate(&self, peer: Peer, parts: &Parts) -> Result<Caller, Refusal> {
+    pub async fn authenticate(&self, peer: Peer, parts: &Parts) -> Result<Caller, Refusal> {
         let caller = self.host.authenticate(peer, parts, &["token", "bearer"]).await;
         let hint =
             "send an access key and its secret as Basic credentials, or as `Authorization: Token KEY:SECRET`";

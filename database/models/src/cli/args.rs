@@ -3,6 +3,7 @@
 use crate::documents::{DocCount, DocDelete, DocFind, DocGet, DocIndex, DocPatch};
 use crate::graph::{GraphDelete, GraphEdge, GraphGet, GraphNeighbors, GraphNode, GraphPath, GraphTraverse};
 use crate::search::{SearchCreate, SearchDrop, SearchQuery};
+use crate::series::promql::PromqlQuery;
 use crate::series::{SeriesExpire, SeriesList, SeriesQuery, SeriesRetention};
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -137,6 +138,11 @@ pub enum Series {
         #[arg(long, value_name = "NAME=VALUE", value_parser = stead_cli::pair)]
         tag: Vec<(String, String)>,
     },
+    /// Evaluate a PromQL expression
+    #[command(
+        after_help = "Example:\n  stead series promql shop 'avg by (host) (cpu_load)' --from 1h --step 5m"
+    )]
+    Promql(In<PromqlQuery>),
     /// Show, set or remove retention policies and rollups
     #[command(
         after_help = "Example:\n  stead series retention shop --keep 7d --rollup 1h --keep-rollups 365d"

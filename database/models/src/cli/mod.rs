@@ -136,6 +136,14 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
             query.operation.tags.extend(tag);
             split(query, show::points)
         }
+        Command::Series(Series::Promql(In { database, operation })) => {
+            let url = url(&database, "promql")
+                .with("query", &operation.query)
+                .maybe("from", operation.from.as_deref())
+                .maybe("to", operation.to.as_deref())
+                .maybe("step", operation.step.as_deref());
+            return print(global, &client.get(url).await?, show::promql);
+        }
         Command::Series(Series::Retention(arguments)) => split(arguments, show::policies),
         Command::Series(Series::Expire(In { database, .. })) => {
             let mut deleted = 0;

@@ -1,7 +1,9 @@
 //! Prints the results of operations as text.
 
+use crate::series::times;
 use serde_json::{Value as Json, json};
 use stead_cli::output::{self, Align, Table};
+use stead_promql::Labels;
 
 fn text(value: &Json) -> String {
     match value {
@@ -70,6 +72,35 @@ pub fn points(result: &Json) {
         &rows.collect(),
         &[("FIELD", "/0"), ("TAGS", "/1"), ("TIME", "/2"), ("VALUE", "/3")],
     );
+}
+
+pub fn promql(response: &Json) {
+    let result = &response["data"]["result"];
+    let row = |labels: &Json, sample: &Json| {
+        let labels = serde_json::from_value::<Labels>(labels.clone()).unwrap_or_default();
+        let millis = (sample[0].as_f64().unwrap_or_default() * 1000.0).round() as i64;
+        json!([
+            labels.to_string(),
+            times::format(millis.saturating_mul(1_000_000)),
+            sample[1]
+        ])
+    };
+    let mut rows = Vec::new();
+    if result[0].is_number() {
+        rows.push(row(&Json::Null, result));
+    }
+    for series in items(result) {
+        let samples = series["values"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .chain(series.get("value"));
+        rows.extend(samples.map(|sample| row(&series["metric"], sample)));
+    }
+    table(&rows.into(), &[("SERIES", "/0"), ("TIME", "/1"), ("VALUE", "/2")]);
+    for warning in items(&response["warnings"]) {
+        output::aside(format_args!("warning: {}", text(warning)));
+    }
 }
 
 pub fn policies(result: &Json) {

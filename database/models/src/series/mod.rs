@@ -1,8 +1,11 @@
 //! Time series. A series is one field of a measurement with one set of tags.
 //!
 //! Every point is either in `stead_points` or summarized in `stead_rollups`, never in both. Queries combine the two.
+//! SQLite cannot store NaN, so such samples are in `stead_nans`. Only the Prometheus interfaces read that table.
 
 mod lines;
+pub mod prometheus;
+pub(crate) mod promql;
 mod query;
 mod retention;
 mod summary;
@@ -54,6 +57,16 @@ CREATE VIEW stead_samples AS
         CAST(iif(typeof(value) = 'text', value, NULL) AS TEXT) AS text
     FROM stead_series JOIN stead_points ON series = id;";
 
+/// Created by the first NaN. The trigger also runs on older releases, which reuse the ids of expired series.
+const NANS_SCHEMA: &str = "
+CREATE TABLE stead_nans(
+    series INTEGER NOT NULL, time INTEGER NOT NULL, stale INTEGER NOT NULL,
+    PRIMARY KEY (series, time)
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER stead_nans_cleanup AFTER DELETE ON stead_series BEGIN
+    DELETE FROM stead_nans WHERE series = old.id;
+END;";
+
 /// Tag values by name.
 pub type Tags = BTreeMap<String, String>;
 
@@ -64,6 +77,9 @@ struct Series {
     /// JSON with sorted keys.
     tags: String,
     points: Vec<(i64, Value)>,
+    /// The time of each NaN, and whether it is a staleness marker. An older primary ignores them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    nans: Vec<(i64, bool)>,
 }
 
 /// Points that are written together or not at all. A later point replaces one with the same series and time.
@@ -96,6 +112,7 @@ impl Batch {
             field: field.into(),
             tags,
             points: Vec::new(),
+            nans: Vec::new(),
         });
         Ok(self.series.len() - 1)
     }
@@ -103,7 +120,11 @@ impl Batch {
     /// Adds a point at `time` nanoseconds since 1970.
     pub fn push(&mut self, series: usize, time: i64, value: Value) -> Result<(), Error> {
         self.points += 1;
-        self.series[series].points.push((time, value));
+        let series = &mut self.series[series];
+        match value {
+            Value::Real(value) if value.is_nan() => series.nans.push((time, stead_promql::is_stale(value))),
+            _ => series.points.push((time, value)),
+        }
         require_at_most(self.points, MAX_POINTS, "points in a batch")
     }
 
@@ -136,6 +157,7 @@ impl Procedure for Batch {
                 None => create.insert(key)?,
             };
             rows.extend(series.points.iter().map(|(time, value)| (id, *time, value)));
+            insert_nans(db, id, &series.nans)?;
         }
         // Inserting in key order visits each page once. The sort is stable, so the last duplicate wins.
         rows.sort_by_key(|(id, time, _)| (*id, *time));
@@ -157,6 +179,18 @@ impl Procedure for Batch {
         }
         Ok(())
     }
+}
+
+fn insert_nans(db: &Context<'_>, series: i64, nans: &[(i64, bool)]) -> Result<(), Error> {
+    if !nans.is_empty() {
+        ensure(db, "stead_nans", NANS_SCHEMA)?;
+        let mut insert = db.prepare_cached("INSERT OR REPLACE INTO stead_nans VALUES (?1, ?2, ?3)")?;
+        for (time, is_stale) in nans {
+            db.check()?;
+            insert.execute((series, time, is_stale))?;
+        }
+    }
+    Ok(())
 }
 
 /// Writes points.

@@ -107,15 +107,21 @@ impl SeriesExpire {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
         let mut deleted = 0;
         if exists(db, "stead_retention")? {
+            let has_nans = exists(db, "stead_nans")?;
+            let expired_nans = match has_nans {
+                true => "OR EXISTS (SELECT 1 FROM stead_nans WHERE series = id AND time <= ?1 - keep)",
+                false => "",
+            };
             // Selects only series with expired rows, so that a pass with nothing to do takes no write lock.
-            let mut select = db.prepare_cached(
+            let mut select = db.prepare_cached(&format!(
                 "SELECT id, ?1 - keep, rollup, ?1 - keep_rollups - rollup FROM stead_series AS s
                  JOIN stead_retention AS policy ON policy.measurement =
                      coalesce((SELECT measurement FROM stead_retention WHERE measurement = s.measurement), ?2)
                  WHERE EXISTS (SELECT 1 FROM stead_points WHERE series = id AND time <= ?1 - keep)
                     OR EXISTS (SELECT 1 FROM stead_rollups WHERE series = id AND time <= ?1 - keep_rollups - rollup)
-                 LIMIT ?3",
-            )?;
+                    {expired_nans}
+                 LIMIT ?3"
+            ))?;
             let parameters = (times::nanos(db.retention_now), DEFAULT_POLICY, MAX_DELETED as i64);
             let due = select.query_map(parameters, |row| row.try_into())?;
             for (series, points_until, width, rollups_until) in due.collect::<Result<Vec<_>, _>>()? {
@@ -126,6 +132,7 @@ impl SeriesExpire {
                     points_until,
                     width,
                     rollups_until,
+                    has_nans,
                     MAX_DELETED - deleted,
                 )?;
                 if deleted >= MAX_DELETED {
@@ -144,12 +151,14 @@ fn expire(
     points_until: Option<i64>,
     width: Option<i64>,
     rollups_until: Option<i64>,
+    has_nans: bool,
     limit: usize,
 ) -> Result<usize, Error> {
     let mut deleted = 0;
     for (table, until, width) in [
         ("stead_points", points_until, width),
         ("stead_rollups", rollups_until, None),
+        ("stead_nans", points_until.filter(|_| has_nans), None),
     ] {
         let Some(until) = until.filter(|_| deleted < limit) else {
             continue;
@@ -166,6 +175,10 @@ fn expire(
         }
         let sql = format!("DELETE FROM {table} WHERE series = ?1 AND time <= ?2");
         deleted += db.prepare_cached(&sql)?.execute((series, until))?;
+    }
+    let sql = "SELECT 1 FROM stead_nans WHERE series = ?1";
+    if has_nans && db.prepare_cached(sql)?.exists([series])? {
+        return Ok(deleted);
     }
     let sql =
         "DELETE FROM stead_series WHERE id = ?1 AND NOT EXISTS (SELECT 1 FROM stead_points WHERE series = ?1)

@@ -1,0 +1,282 @@
+//! Reads stored series as Prometheus samples. Strings are skipped, and times are rounded down to milliseconds.
+
+use super::names;
+use crate::series::Tags;
+use crate::store::{exists, require_at_most};
+use std::collections::BTreeSet;
+use stead_database::rusqlite::OptionalExtension;
+use stead_database::rusqlite::types::ValueRef;
+use stead_database::{Context, Error};
+use stead_promql::{Labels, METRIC_NAME, Matcher, ROLLUP_LABEL, STALE, Sample};
+
+const NANOS_PER_MILLI: i64 = 1_000_000;
+const MAX_SELECTED_SERIES: usize = 100_000;
+const MAX_SELECTED_LABEL_BYTES: usize = 32 << 20;
+
+/// Each of these selects times and values of series `?1` from time `?2` to `?3` inclusive, oldest first.
+const POINTS: &str = "SELECT time, value FROM stead_points WHERE series = ?1 AND time BETWEEN ?2 AND ?3
+                      AND typeof(value) IN ('real', 'integer') ORDER BY time";
+/// NULL stands for NaN, and text for the staleness marker.
+const NANS: &str = "SELECT time, iif(stale, 'stale', NULL) FROM stead_nans
+                    WHERE series = ?1 AND time BETWEEN ?2 AND ?3 ORDER BY time";
+
+/// The values of the rollup label, and their expressions.
+const ROLLUP_COLUMNS: [(&str, &str); 6] = [
+    ("mean", "sum / count"),
+    ("sum", "sum"),
+    ("min", "min"),
+    ("max", "max"),
+    ("count", "count"),
+    ("last", "last"),
+];
+
+/// The series of one database.
+pub struct Stored<'a> {
+    db: &'a Context<'a>,
+    has_series: bool,
+    has_nans: bool,
+    /// The entry of [`ROLLUP_COLUMNS`] that the current selector names.
+    rollup: Option<(&'static str, &'static str)>,
+    /// The ids of the current selection.
+    selected: Vec<i64>,
+    /// The names of metrics whose rollups a selector did not read.
+    pub rolled_up: BTreeSet<String>,
+    pub samples_read: u64,
+}
+
+/// The nanoseconds that round down to a range of milliseconds.
+fn nanos(from: i64, to: i64) -> (i64, i64) {
+    let after = to.saturating_add(1).saturating_mul(NANOS_PER_MILLI);
+    (from.saturating_mul(NANOS_PER_MILLI), after.saturating_sub(1))
+}
+
+impl<'a> Stored<'a> {
+    pub fn open(db: &'a Context<'a>) -> Result<Self, Error> {
+        Ok(Self {
+            db,
+            has_series: exists(db, "stead_series")?,
+            has_nans: exists(db, "stead_nans")?,
+            rollup: None,
+            selected: Vec::new(),
+            rolled_up: BTreeSet::new(),
+            samples_read: 0,
+        })
+    }
+
+    /// Visits the id and labels of each matching series, until `visit` returns false.
+    pub fn scan(
+        &mut self,
+        matchers: &[Matcher],
+        visit: &mut dyn FnMut(&Self, i64, Labels) -> Result<bool, Error>,
+    ) -> Result<(), Error> {
+        let (rollups, matchers): (Vec<_>, Vec<_>) =
+            matchers.iter().partition(|each| each.name() == ROLLUP_LABEL);
+        self.rollup = rollup_column(&rollups)?;
+        if !self.has_series {
+            return Ok(());
+        }
+        let on_name: Vec<_> = matchers
+            .iter()
+            .filter(|matcher| matcher.name() == METRIC_NAME)
+            .collect();
+        let required = on_name.iter().find_map(|matcher| matcher.required_value());
+        let sql = "SELECT id, field, tags FROM stead_series WHERE measurement = ?1";
+        let mut select = self.db.prepare_cached(sql)?;
+        for measurement in self.measurements(required)? {
+            let mut rows = select.query([&measurement])?;
+            while let Some(row) = rows.next()? {
+                self.db.check()?;
+                let name = names::metric_name(&measurement, &row.get::<_, String>(1)?);
+                if !on_name.iter().all(|matcher| matcher.accepts(&name)) {
+                    continue;
+                }
+                let tags: Tags = serde_json::from_str(&row.get::<_, String>(2)?).map_err(|_| {
+                    Error::invalid("the tags in stead_series must be a JSON object of strings")
+                })?;
+                let labels = names::labels(&name, &tags);
+                if matchers.iter().all(|matcher| matcher.matches(&labels))
+                    && !visit(self, row.get(0)?, labels)?
+                {
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The measurements that may have a metric name, or all. It skips from one to the next in the index.
+    fn measurements(&self, name: Option<&str>) -> Result<Vec<String>, Error> {
+        let prefix = name.map_or("", names::measurement_prefix);
+        let next = |sql, after: &str| -> Result<Option<String>, Error> {
+            Ok(self
+                .db
+                .prepare_cached(sql)?
+                .query_row([after], |row| row.get(0))?)
+        };
+        let mut found = Vec::new();
+        let mut current = next(
+            "SELECT min(measurement) FROM stead_series WHERE measurement >= ?1",
+            prefix,
+        )?;
+        while let Some(measurement) = current.filter(|measurement| measurement.starts_with(prefix)) {
+            self.db.check()?;
+            current = next(
+                "SELECT min(measurement) FROM stead_series WHERE measurement > ?1",
+                &measurement,
+            )?;
+            if name.is_none_or(|name| names::may_have_name(&measurement, name)) {
+                found.push(measurement);
+            }
+        }
+        Ok(found)
+    }
+
+    pub fn has_samples(&self, id: i64, from: i64, to: i64) -> Result<bool, Error> {
+        let (from, to) = nanos(from, to);
+        let finds = |sql| self.db.prepare_cached(sql)?.exists((id, from, to));
+        Ok(finds(POINTS)? || (self.has_nans && finds(NANS)?))
+    }
+
+    /// Whether points of the range were merged into a rollup.
+    pub fn has_rollups(&self, id: i64, from: i64, to: i64) -> Result<bool, Error> {
+        let (from, to) = nanos(from, to);
+        let sql = "SELECT last_time >= ?2 AND typeof(last) IN ('real', 'integer') FROM stead_rollups
+                   WHERE series = ?1 AND time <= ?3 ORDER BY time DESC LIMIT 1";
+        let overlaps = self
+            .db
+            .prepare_cached(sql)?
+            .query_row((id, from, to), |row| row.get(0));
+        Ok(overlaps.optional()?.unwrap_or(false))
+    }
+
+    /// The matching series that have data in the range, sorted by their labels.
+    pub fn select(&mut self, matchers: &[Matcher], from: i64, to: i64) -> Result<Vec<(Labels, i64)>, Error> {
+        let (mut selected, mut rolled_up, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+        self.scan(matchers, &mut |stored, id, labels| {
+            let has_rollups = stored.has_rollups(id, from, to)?;
+            if has_rollups && stored.rollup.is_none() {
+                rolled_up.insert(labels.get(METRIC_NAME).to_owned());
+            }
+            if (has_rollups && stored.rollup.is_some()) || stored.has_samples(id, from, to)? {
+                bytes += labels.encoded_bytes();
+                selected.push((labels, id));
+                require_at_most(selected.len(), MAX_SELECTED_SERIES, "series in a selector")?;
+                require_at_most(bytes, MAX_SELECTED_LABEL_BYTES, "bytes of labels in a selector")?;
+            }
+            Ok(true)
+        })?;
+        self.rolled_up.append(&mut rolled_up);
+        selected.sort();
+        match selected.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+            Some([(labels, first), (_, second)]) => Err(Error::new(
+                super::EXECUTION,
+                format!("the rows {first} and {second} of stead_series are both named {labels}: rename one"),
+            )),
+            _ => Ok(selected),
+        }
+    }
+
+    /// Reads a series of the last selection. A result of `limit` samples or more may be incomplete.
+    pub fn samples(&mut self, id: i64, from: i64, to: i64, limit: usize) -> Result<Vec<Sample>, Error> {
+        let (from, to) = nanos(from, to);
+        let read = |sql: &str| self.read_rows(sql, (id, from, to), limit);
+        let mut points = read(POINTS)?;
+        let mut samples = match self.rollup {
+            Some((name, column)) => {
+                // A point is a rollup of one value.
+                if name == "count" {
+                    points.iter_mut().for_each(|point| point.1 = 1.0);
+                }
+                read(&format!(
+                    "SELECT last_time, {column} FROM stead_rollups WHERE series = ?1 AND time <= ?3
+                     AND last_time BETWEEN ?2 AND ?3 AND typeof(last) IN ('real', 'integer') ORDER BY last_time"
+                ))?
+            }
+            None if self.has_nans => read(NANS)?,
+            None => Vec::new(),
+        };
+        if !samples.is_empty() {
+            // The sort is stable, so a point takes precedence at the same time.
+            points.append(&mut samples);
+            points.sort_by_key(|(time, _)| *time);
+            points.dedup_by_key(|(time, _)| *time);
+        }
+        self.samples_read += points.len() as u64;
+        Ok(points)
+    }
+
+    /// Keeps the last row of each millisecond.
+    fn read_rows(&self, sql: &str, range: (i64, i64, i64), limit: usize) -> Result<Vec<Sample>, Error> {
+        let mut select = self.db.prepare_cached(sql)?;
+        let (mut rows, mut samples) = (select.query(range)?, Vec::<Sample>::new());
+        while samples.len() < limit
+            && let Some(row) = rows.next()?
+        {
+            let time = row.get::<_, i64>(0)?.div_euclid(NANOS_PER_MILLI);
+            let value = match row.get_ref(1)? {
+                ValueRef::Real(value) => value,
+                ValueRef::Integer(value) => value as f64,
+                ValueRef::Text(_) => STALE,
+                _ => f64::NAN,
+            };
+            match samples.last_mut() {
+                Some(last) if last.0 == time => last.1 = value,
+                _ => samples.push((time, value)),
+            }
+        }
+        Ok(samples)
+    }
+}
+
+fn rollup_column(matchers: &[&Matcher]) -> Result<Option<(&'static str, &'static str)>, Error> {
+    let value = match matchers {
+        [] => return Ok(None),
+        [matcher] => matcher.required_value(),
+        _ => None,
+    };
+    let column = ROLLUP_COLUMNS.into_iter().find(|(name, _)| Some(*name) == value);
+    column.map(Some).ok_or_else(|| {
+        Error::invalid(format!(
+            "{ROLLUP_LABEL} takes one = matcher: mean, sum, min, max, count or last"
+        ))
+    })
+}
+
+fn source_error(error: Error) -> stead_promql::Error {
+    stead_promql::Error::Source(error.into())
+}
+
+impl stead_promql::Source for Stored<'_> {
+    fn select(
+        &mut self,
+        matchers: &[Matcher],
+        from: i64,
+        to: i64,
+    ) -> Result<Vec<(usize, Labels)>, stead_promql::Error> {
+        let labels: Vec<_>;
+        (labels, self.selected) = Stored::select(self, matchers, from, to)
+            .map_err(source_error)?
+            .into_iter()
+            .unzip();
+        Ok(labels.into_iter().enumerate().collect())
+    }
+
+    fn read(
+        &mut self,
+        series: usize,
+        from: i64,
+        to: i64,
+        limit: usize,
+        samples: &mut Vec<Sample>,
+    ) -> Result<(), stead_promql::Error> {
+        let read = self
+            .samples(self.selected[series], from, to, limit)
+            .map_err(source_error)?;
+        samples.extend_from_slice(&read[..read.len().min(limit)]);
+        Ok(())
+    }
+
+    fn check(&mut self) -> Result<(), stead_promql::Error> {
+        self.db.check().map_err(source_error)
+    }
+}
