@@ -280,6 +280,12 @@ def probe_registry(node, key):
     return over_http("registry", f"/v2/box/blobs/{blob}", ("POST", "/v2/box/blobs/uploads/"))(node, key)
 
 
+def probe_timeseries(node, key):
+    write = ("POST", "/write?db=box", f"cpu,host={CANARY} value=1")
+    assert http(node, "timeseries", node.ready, *write).status == 204
+    return over_http("timeseries", "/prometheus/box/api/v1/query?query=cpu", write)(node, key)
+
+
 def probe_nfs(node, _):
     with pytest.raises(NfsError):
         Nfs(node).mount("/box")
@@ -313,11 +319,7 @@ PROTOCOLS = {
     "web": (probe_web, "main-reader", "main-writer"),
     "webdav": (over_http("webdav", "/box/key", ("PUT", "/box/written", "x")), "main-reader", "main-writer"),
     "rest": (over_http("rest", "/box/key", ("POST", "/box/key", '{"a": 1}')), "main-reader", "main-writer"),
-    "timeseries": (
-        over_http("timeseries", "/box/key", ("POST", "/write?db=box", "cpu value=1")),
-        "main-admin",
-        "main-writer",
-    ),
+    "timeseries": (probe_timeseries, "main-reader", "main-writer"),
     "postgres": (probe_postgres, "main-reader", "main-writer"),
     "redis": (probe_redis, "main-reader", "main-writer"),
     # Attaching a volume is a write. Readers get only its snapshots.

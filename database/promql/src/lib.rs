@@ -1,8 +1,8 @@
 //! Evaluates PromQL with the semantics of Prometheus 2.
 //!
-//! The crate does no I/O and reads no clock: a [`Source`] supplies the samples and the deadline. Every expression is
-//! evaluated once for all steps, and the raw samples of only one series are in memory at a time.
-//! Times are milliseconds since 1970.
+//! The crate does no I/O and reads no clock: a [`Source`] supplies the samples and the deadline. Every
+//! expression is evaluated once for all steps, and the raw samples of only one series are in memory at a
+//! time. Times are milliseconds since 1970.
 
 mod aggregate;
 mod binary;
@@ -79,7 +79,8 @@ pub trait Source {
     /// The series that match, with their handles. It may include series that have no samples in the range.
     fn select(&mut self, matchers: &[Matcher], from: i64, to: i64) -> Result<Vec<(usize, Labels)>, Error>;
 
-    /// Appends up to `limit` samples of a series of the last selection, oldest first, including [`STALE`] markers.
+    /// Appends up to `limit` samples of a series of the last selection, oldest first, including [`STALE`]
+    /// markers.
     fn read(
         &mut self,
         series: usize,

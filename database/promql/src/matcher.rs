@@ -68,7 +68,8 @@ pub fn compile_matchers(specs: &[MatcherSpec]) -> Result<Vec<Matcher>, Error> {
     specs.iter().map(|spec| regexes.matcher(spec.clone())).collect()
 }
 
-/// The regular expressions of one query. Dashboards repeat a pattern in every selector, so each is compiled once.
+/// The regular expressions of one query. Dashboards repeat a pattern in every selector, so each is compiled
+/// once.
 #[derive(Default)]
 pub struct Regexes(HashMap<String, Regex>);
 
@@ -119,8 +120,8 @@ impl Regexes {
     }
 }
 
-/// Rewrites what RE2 and the `regex` crate read differently. In RE2, `\d`, `\s`, `\w` and `\b` are ASCII, a brace
-/// that starts no repetition is literal, and classes have neither nesting nor set operators.
+/// Rewrites what RE2 and the `regex` crate read differently. In RE2, `\d`, `\s`, `\w` and `\b` are ASCII, a
+/// brace that starts no repetition is literal, and classes have neither nesting nor set operators.
 fn translate(pattern: &str) -> String {
     let (mut output, mut rest, mut in_class) = (String::new(), pattern, false);
     while let Some(first) = rest.chars().next() {
@@ -134,8 +135,8 @@ fn translate(pattern: &str) -> String {
                     .find(|prefix| rest.starts_with(prefix));
                 (prefix.map_or(1, str::len), None)
             }
-            '[' => match rest.find(":]").filter(|_| rest.starts_with("[:")) {
-                Some(end) => (end + 2, None),
+            '[' => match named_class(rest) {
+                Some(length) => (length, None),
                 None => (1, Some(r"\[".into())),
             },
             ']' => {
@@ -151,6 +152,14 @@ fn translate(pattern: &str) -> String {
         rest = &rest[length..];
     }
     output
+}
+
+/// The length of a class such as `[:alpha:]` at the start of the text.
+fn named_class(text: &str) -> Option<usize> {
+    let rest = text
+        .strip_prefix("[:")?
+        .trim_start_matches(|c: char| c == '^' || c.is_ascii_lowercase());
+    rest.strip_prefix(":]").map(|rest| text.len() - rest.len())
 }
 
 fn escape(text: &str) -> (usize, Option<String>) {

@@ -77,7 +77,8 @@ fn count_pairs(window: &Window<'_>, counts: fn(f64, f64) -> bool) -> Option<f64>
     Some(pairs.filter(|pair| counts(pair[0].1, pair[1].1)).count() as f64)
 }
 
-/// The change between the first and the last sample, extended to the ends of the range and divided by `divisor`.
+/// The change between the first and the last sample, extended to the ends of the range and divided by
+/// `divisor`.
 fn extrapolate(window: &Window<'_>, is_counter: bool, divisor: f64) -> Option<f64> {
     let [first, .., last] = window.samples else {
         return None;

@@ -1,7 +1,8 @@
 //! Prepares a query for `promql-parser`, which is not written for untrusted input.
 //!
-//! The parser recurses without a limit, panics on a duration out of range, and compiles every pattern as a Rust
-//! regular expression of up to 10 MiB. So its tokens are checked first, and each matcher is replaced by `="INDEX"`.
+//! The parser recurses without a limit, panics on a duration out of range, and compiles every pattern as a
+//! Rust regular expression of up to 10 MiB. So its tokens are checked first, and each matcher is replaced by
+//! `="INDEX"`.
 
 use crate::{Error, MAX_QUERY_BYTES, MatchOp, parse_duration, require_at_most, unsupported};
 use lrpar::{Lexeme, Lexer};
@@ -10,7 +11,22 @@ use promql_parser::util::{escape_string, unquote_string};
 use std::ops::Range;
 
 const MAX_NESTING: usize = 64;
-const MAX_OPERATORS: usize = 128;
+/// Bounds the recursion of the parser and the evaluator.
+const MAX_DEPTH: usize = 200;
+
+/// The text inside one pair of parentheses.
+#[derive(Default)]
+struct Level {
+    operators: usize,
+    deepest_child: usize,
+}
+
+impl Level {
+    /// An upper bound on the depth of its syntax tree, since its operators may form one chain.
+    fn depth(&self) -> usize {
+        self.operators + self.deepest_child
+    }
+}
 
 /// A query without the values of its matchers, and their comparisons and values by index.
 pub struct Scanned {
@@ -31,13 +47,17 @@ pub fn scan(query: &str) -> Result<Scanned, Error> {
         .map(|lexeme| (lexeme.tok_id(), lexeme.span().start()..lexeme.span().end()))
         .collect();
     let (mut text, mut matchers) = (String::new(), Vec::new());
-    let (mut depth, mut operators, mut in_braces) = (0_usize, 0, false);
+    let (mut level, mut outer_levels, mut in_braces) = (Level::default(), Vec::new(), false);
     for (index, (id, span)) in tokens.iter().enumerate() {
         let neighbor = |offset| Some(tokens.get(index.checked_add_signed(offset)?)?.0);
         let mut word = query[span.clone()].to_owned();
         match *id {
-            token::T_LEFT_PAREN => depth += 1,
-            token::T_RIGHT_PAREN => depth = depth.saturating_sub(1),
+            token::T_LEFT_PAREN => outer_levels.push(std::mem::take(&mut level)),
+            token::T_RIGHT_PAREN => {
+                let depth = level.depth() + 1;
+                level = outer_levels.pop().unwrap_or_default();
+                level.deepest_child = level.deepest_child.max(depth);
+            }
             token::T_LEFT_BRACE | token::T_RIGHT_BRACE => in_braces = *id == token::T_LEFT_BRACE,
             token::T_STRING if in_braces => {
                 let op = neighbor(-1).and_then(match_op);
@@ -62,10 +82,18 @@ pub fn scan(query: &str) -> Result<Scanned, Error> {
             token::T_IDENTIFIER if word == "holt_winters" && neighbor(1) == Some(token::T_LEFT_PAREN) => {
                 word = "double_exponential_smoothing".into();
             }
-            id => operators += usize::from(TokenType::new(id).is_operator()),
+            id => level.operators += usize::from(TokenType::new(id).is_operator()),
         }
-        require_at_most(depth, MAX_NESTING, "levels of parentheses in a query")?;
-        require_at_most(operators, MAX_OPERATORS, "operators in a query")?;
+        require_at_most(
+            outer_levels.len(),
+            MAX_NESTING,
+            "levels of parentheses in a query",
+        )?;
+        require_at_most(
+            level.depth(),
+            MAX_DEPTH,
+            "chained or nested operations in a query",
+        )?;
         text.push_str(&word);
         text.push(' ');
     }

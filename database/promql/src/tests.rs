@@ -130,7 +130,7 @@ fn invalid_and_unsupported_queries_are_refused() {
             "rollups do not record resets",
         ),
         (&nested, "levels of parentheses"),
-        (&long, "operators in a query"),
+        (&long, "chained or nested operations"),
         (&"m".repeat(MAX_QUERY_BYTES + 1), "bytes in a query"),
         (&format!("m{{{regexes}}}"), "different regular expressions"),
     ] {
@@ -144,7 +144,7 @@ fn invalid_and_unsupported_queries_are_refused() {
 #[test]
 fn the_deepest_queries_fit_in_the_stack_of_a_thread() {
     for (call, end) in [("abs(", ")"), ("sum(", ")"), ("last_over_time(", "[10s:10s])")] {
-        let query = format!("{}m{}{}", call.repeat(64), " or m".repeat(128), end.repeat(64));
+        let query = format!("{}(m{}){}", call.repeat(63), " or m".repeat(136), end.repeat(63));
         assert!(Memory::new(&[("a", &[1.0])]).values(&query).starts_with("0:1"));
     }
 }

@@ -5,8 +5,11 @@ use crate::plan::{At, Matrix, MatrixInput, RangeFunction, Scalar, Selector, Shif
 use crate::{Error, Labels, Sample, Series, is_stale, require_at_most};
 use std::collections::HashSet;
 
-/// Windows are read one by one, and the samples between them skipped, if the step exceeds a window by this factor.
+/// Windows are read one by one, and the samples between them skipped, if the step exceeds a window by this
+/// factor.
 const SPARSE_FACTOR: i64 = 4;
+/// The work of one read from the source, in values.
+const READ_COST: usize = 100;
 
 /// Receives the labels and samples of one series.
 type Visitor<'v, 'a> = &'v mut dyn FnMut(&mut Evaluator<'a>, Labels, &[Sample]) -> Result<(), Error>;
@@ -54,6 +57,7 @@ impl<'a> Evaluator<'a> {
         for (series, labels) in selected {
             samples.clear();
             for (from, to) in &spans {
+                self.work(READ_COST)?;
                 self.source
                     .read(series, *from, *to, limit + 1 - samples.len(), &mut samples)?;
                 require_at_most(samples.len(), limit, "samples of one series; use a shorter range")?;
@@ -61,7 +65,7 @@ impl<'a> Evaluator<'a> {
             self.read_samples += samples.len();
             let unit = "samples read by a query; select fewer series or use a shorter range";
             require_at_most(self.read_samples, self.limits.read_samples, unit)?;
-            self.work(samples.len() + 100 * spans.len())?;
+            self.work(samples.len())?;
             if !samples.is_empty() {
                 visit(self, labels, &samples)?;
             }

@@ -1,5 +1,5 @@
-//! Serves InfluxDB line protocol and Prometheus's remote write, remote read and query API, and records the node's
-//! own metrics.
+//! Serves InfluxDB line protocol and Prometheus's remote write, remote read and query API, and records the
+//! node's own metrics.
 
 mod history;
 mod query;

@@ -207,7 +207,8 @@ impl Server {
             },
             _ => {
                 let message = "use POST /write, /api/v2/write, /api/v1/prom/write or /api/v1/prom/read, \
-                               or the Prometheus URL /prometheus/DATABASE; InfluxQL and Flux are not supported";
+                               or the Prometheus URL /prometheus/DATABASE; \
+                               InfluxQL and Flux are not supported";
                 ("Other", Err(Refusal(StatusCode::NOT_FOUND, message.into())))
             }
         };

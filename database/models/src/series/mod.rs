@@ -1,7 +1,7 @@
 //! Time series. A series is one field of a measurement with one set of tags.
 //!
 //! Every point is either in `stead_points` or summarized in `stead_rollups`, never in both. Queries combine the two.
-//! SQLite cannot store NaN, so such samples are in `stead_nans`. Only the Prometheus interfaces read that table.
+//! SQLite cannot store NaN, so such samples are in `stead_nans`. Only the Prometheus APIs read them.
 
 mod lines;
 pub mod prometheus;
@@ -57,13 +57,13 @@ CREATE VIEW stead_samples AS
         CAST(iif(typeof(value) = 'text', value, NULL) AS TEXT) AS text
     FROM stead_series JOIN stead_points ON series = id;";
 
-/// Created by the first NaN. The trigger also runs on older releases, which reuse the ids of expired series.
+/// Created by the first NaN. The trigger also runs on older releases, which reuse series ids.
 const NANS_SCHEMA: &str = "
 CREATE TABLE stead_nans(
     series INTEGER NOT NULL, time INTEGER NOT NULL, stale INTEGER NOT NULL,
     PRIMARY KEY (series, time)
 ) STRICT, WITHOUT ROWID;
-CREATE TRIGGER stead_nans_cleanup AFTER DELETE ON stead_series BEGIN
+CREATE TRIGGER IF NOT EXISTS stead_nans_cleanup AFTER DELETE ON stead_series BEGIN
     DELETE FROM stead_nans WHERE series = old.id;
 END;";
 

@@ -1,4 +1,5 @@
-//! PromQL, label discovery and sample export. Each is a procedure, so it runs on the primary and on one snapshot.
+//! PromQL, label discovery and sample export. Each is a procedure, so it runs on the primary and on one
+//! snapshot.
 
 mod names;
 mod source;

@@ -1,4 +1,5 @@
-//! Reads stored series as Prometheus samples. Strings are skipped, and times are rounded down to milliseconds.
+//! Reads stored series as Prometheus samples. Strings are skipped, and times are rounded down to
+//! milliseconds.
 
 use super::names;
 use crate::series::Tags;
@@ -189,7 +190,8 @@ impl<'a> Stored<'a> {
                 }
                 read(&format!(
                     "SELECT last_time, {column} FROM stead_rollups WHERE series = ?1 AND time <= ?3
-                     AND last_time BETWEEN ?2 AND ?3 AND typeof(last) IN ('real', 'integer') ORDER BY last_time"
+                     AND last_time BETWEEN ?2 AND ?3 AND typeof(last) IN ('real', 'integer')
+                     ORDER BY last_time"
                 ))?
             }
             None if self.has_nans => read(NANS)?,
