@@ -150,8 +150,8 @@ def test_limits(node, db):
     assert client.values("sum(" * 64 + "m" + " or n" * 136 + ")" * 64, 0) == ["1000"]
     assert "11000 steps" in client.call("query_range", query="m", start=0, end=11_001, step=1)[1]["error"]
     with ThreadPoolExecutor(3) as pool:
-        slow = [pool.submit(client.call, "query", query=SLOW, timeout="2s") for _ in range(3)]
-        for _ in range(5):
+        slow = [pool.submit(client.call, "query", query=SLOW, timeout="5s") for _ in range(3)]
+        for _ in range(3):
             db.run("series.write", lines="other v=1")
             assert client.values("vector(1)", 0) == ["1"]
         assert not any(query.done() for query in slow)

@@ -53,12 +53,12 @@ def test_generated_queries(db, reference, count):
     assert outcomes["equal"] > count / 2, outcomes
 
 
-def test_timestamp_applies_an_offset_that_prometheus_ignores(db, reference):
-    at = START + 200
+def test_timestamp_applies_both_modifiers_unlike_prometheus(db, reference):
+    at = START + 600
     query, selector = "timestamp({} @ {})".format, 'up{job="api", instance="a:1"}'
-    shifted = query(f"{selector} offset 2m", at)
-    assert Client.of(db).values(shifted, at) == reference.values(query(selector, at - 120), at) != []
-    assert reference.values(shifted, at) != reference.values(query(selector, at - 120), at)
+    shifted = query(f"{selector} offset -2m", at)
+    assert Client.of(db).values(shifted, at) == reference.values(query(selector, at + 120), at) != []
+    assert reference.values(shifted, at) != reference.values(query(selector, at + 120), at)
 
 
 def test_discovery(db, reference):
