@@ -52,6 +52,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("posix_acl", Bytes(stead_files::fuzz_acl)),
     ("postgres", Bytes(stead_gateway_postgres::fuzz_input)),
     ("recovery_kit", Text(stead_backups::fuzz_kit)),
+    ("promql", Text(stead_promql::fuzz_query)),
     ("redis", Bytes(stead_gateway_redis::fuzz_requests)),
     ("remote_write", Bytes(stead_gateway_timeseries::fuzz_remote_write)),
     ("rest_request", Bytes(stead_gateway_rest::fuzz_request)),

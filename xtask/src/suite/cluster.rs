@@ -67,6 +67,8 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("vms_hardware", &["as", "xorriso", "/usr/share/ovmf/OVMF.fd"]),
     ("volumes", &["curl", "fio", "nbdinfo", "qemu-img"]),
     ("volume_failover", &["mkfs.ext4", "nbdinfo", "qemu-img"]),
+    ("dashboards", &["promtool"]),
+    ("promql", &["promtool"]),
     ("timeseries", &["curl", "promtool"]),
     ("postgres", &["/usr/lib/postgresql/15/bin/pgbench"]),
     ("rest_types", &["/usr/lib/postgresql/15/bin/pgbench"]),

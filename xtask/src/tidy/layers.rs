@@ -106,6 +106,7 @@ const FENCES: &[(&str, &[&str])] = &[
     ("fuser", &["storage/fuse"]),
     ("rusqlite", &["database/engine"]),
     ("pgwire", &["database/postgres"]),
+    ("promql-parser", &["database/promql"]),
     ("mlua", &["database/redis"]),
     ("async-graphql", &["database/rest"]),
     ("argon2", &["identity/accounts"]),
