@@ -1,10 +1,15 @@
-//! The procedures that run on the primary: a batch of requests from many clients, and the removal of expired keys.
+//! The procedures that run on the primary: a batch of requests from many clients, and the removal of keys.
+//!
+//! Nodes of different releases exchange these types. A new field needs a default, and an older release
+//! ignores it.
 
-use crate::commands;
+use crate::eviction::{self, Space};
 use crate::parser::{self, Words};
 use crate::pubsub::Message;
 use crate::reply::{Fault, Reply, Result};
 use crate::store::{Store, Watch, check_reply_size};
+use crate::waiters::{self, Waiter};
+use crate::{commands, limit};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -20,7 +25,7 @@ pub enum Request {
     Command(Words),
     /// Runs the commands unless a watched key has changed.
     Transaction(Vec<Watch>, Vec<Words>),
-    /// Returns the version of each key.
+    /// Returns the version of each key. For a queued client, it [polls](waiters::poll) instead.
     Versions(Vec<Bytes>),
 }
 
@@ -35,9 +40,22 @@ impl Request {
     }
 
     fn run(&self, store: &Store, writes: bool) -> Result {
+        store.full.set(writes && eviction::evict(store)? == Space::Full);
+        if let Some(waiter) = &mut *store.waiter.borrow_mut() {
+            (waiter.behind, waiter.covered) = (None, false);
+        }
         match self {
-            Self::Command(words) => commands::run(store, words),
-            Self::Versions(keys) => keys.iter().map(|key| Ok(store.watch(key)?.1)).collect(),
+            Self::Command(words) => {
+                let reply = commands::run(store, words);
+                if !matches!(reply, Ok(Reply::Blocked(_))) {
+                    waiters::leave(store);
+                }
+                reply
+            }
+            Self::Versions(keys) => match waiters::poll(store, keys)? {
+                Some(reply) => Ok(reply),
+                None => keys.iter().map(|key| Ok(store.watch(key)?.1)).collect(),
+            },
             Self::Transaction(watches, commands) if writes => {
                 store.atomically(|| transaction(store, watches, commands))
             }
@@ -50,6 +68,12 @@ fn transaction(store: &Store, watches: &[Watch], commands: &[Words]) -> Result {
     for watch in watches {
         if store.watch(&watch.0)? != *watch {
             return Ok(Reply::NilArray);
+        }
+    }
+    // The size limit refuses a transaction as a whole.
+    if store.full.get() {
+        for words in commands {
+            limit::admit(store, commands::find(words)?.0, words)?;
         }
     }
     let mut size = 0;
@@ -78,13 +102,16 @@ pub fn isolate(store: &Store, result: Result) -> std::result::Result<Reply, Erro
 }
 
 /// Consecutive requests of one connection.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct Job {
     pub requests: Vec<Request>,
     /// Whether a request may write, and the client is authorized to.
     pub writes: bool,
     /// Whether the job needs a batch of its own, because its last batch failed.
     pub alone: bool,
+    /// Set for a blocking command. A job without requests gives up the waiter's place.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiter: Option<Waiter>,
 }
 
 /// The replies to a job's first requests. The others did not run, and the connection submits them again.
@@ -92,12 +119,17 @@ pub struct Job {
 pub struct Outcome {
     pub replies: Vec<Reply>,
     pub published: Vec<Message>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiter: Option<Waiter>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub struct Batch {
     pub jobs: Vec<Job>,
     pub script_timeout: Duration,
+    /// The database's id.
+    #[serde(default)]
+    pub database: Option<u64>,
 }
 
 impl Procedure for Batch {
@@ -109,12 +141,16 @@ impl Procedure for Batch {
     }
 
     fn run(&self, db: &Context<'_>) -> std::result::Result<Vec<Outcome>, Error> {
-        let store = Store::new(db, self.writes())?;
+        let store = Store::new(db, self.database, self.writes())?;
         let end = store.clock.instant() + BATCH_TIME;
         let (mut outcomes, mut size) = (Vec::with_capacity(self.jobs.len()), 0);
         for job in &self.jobs {
             let mut outcome = Outcome::default();
             store.writable.set(job.writes);
+            store.waiter.replace(job.waiter.clone());
+            if job.requests.is_empty() {
+                waiters::leave(&store);
+            }
             for request in &job.requests {
                 let now = store.clock.instant();
                 if size > BATCH_BYTES || (size > 0 && now > end) {
@@ -127,17 +163,20 @@ impl Procedure for Batch {
                 outcome.replies.push(reply);
                 outcome.published.extend(published);
             }
+            outcome.waiter = store.waiter.take();
             outcomes.push(outcome);
         }
         Ok(outcomes)
     }
 }
 
-/// Deletes some expired keys, and returns whether more may remain.
+/// Deletes some expired keys, evicts some if the size limit requires it, and returns whether more may remain.
 #[derive(Serialize, Deserialize)]
 pub struct Sweep {
     /// Retention time. Cluster time hides a key, but may be too far ahead to justify deleting it.
     pub retention_ms: i64,
+    #[serde(default)]
+    pub database: Option<u64>,
 }
 
 impl Procedure for Sweep {
@@ -151,18 +190,13 @@ impl Procedure for Sweep {
 
     fn run(&self, db: &Context<'_>) -> std::result::Result<bool, Error> {
         const KEYS: usize = 500;
-        let store = Store::new(db, false)?;
-        let sweep = || {
-            let sql = format!("SELECT id FROM stead_redis_keys WHERE expires_ms <= ?1 LIMIT {KEYS}");
-            let expired: Vec<(i64,)> = store.rows(&sql, [store.now_ms.min(self.retention_ms)])?;
-            for id in &expired {
-                store.execute("DELETE FROM stead_redis_keys WHERE id = ?1", *id)?;
-            }
-            Ok(expired.len() == KEYS)
-        };
-        sweep().map_err(|fault| match fault {
-            Fault::Database(error) => error,
-            Fault::Reply(message) => Error::invalid(message),
-        })
+        let store = Store::new(db, self.database, false)?;
+        store.primary.queues.lock().remove_idle(store.uptime_ms);
+        let sql = format!("SELECT id FROM stead_redis_keys WHERE expires_ms <= ?1 LIMIT {KEYS}");
+        let expired: Vec<(i64,)> = store.rows(&sql, [store.now_ms.min(self.retention_ms)])?;
+        for id in &expired {
+            store.execute("DELETE FROM stead_redis_keys WHERE id = ?1", *id)?;
+        }
+        Ok(expired.len() == KEYS || eviction::evict(&store)? == Space::Evicting)
     }
 }

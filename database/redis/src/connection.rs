@@ -8,7 +8,8 @@ use crate::parser::{Parser, Words};
 use crate::pubsub::Subscriber;
 use crate::reply::{Fault, Reply, Result, fail};
 use crate::store::Watch;
-use crate::{MAX_MESSAGE_BYTES, Server};
+use crate::waiters::Waiter;
+use crate::{MAX_MESSAGE_BYTES, Server, transfer};
 use bytes::BytesMut;
 use std::collections::VecDeque;
 use std::io;
@@ -62,6 +63,8 @@ pub struct Connection {
     pub closing: bool,
     /// The last identity that authenticated. Its revocation ends the connection.
     pub signed_in: watch::Sender<Option<Arc<Identity>>>,
+    /// Set while a blocking command runs.
+    pub waiter: Option<Waiter>,
     /// Requests that have not run yet, and whether each may write.
     pending: VecDeque<(Request, bool)>,
     pending_bytes: usize,
@@ -83,6 +86,7 @@ pub async fn serve(server: Arc<Server>, stream: Stream, peer: Peer) {
         state: State::default(),
         closing: false,
         signed_in: watch::Sender::default(),
+        waiter: None,
         pending: VecDeque::new(),
         pending_bytes: 0,
         reader,
@@ -118,6 +122,7 @@ async fn revoked(host: Host, mut signed_in: watch::Receiver<Option<Arc<Identity>
 impl Drop for Connection {
     fn drop(&mut self) {
         self.server.clients.lock().remove(self.id);
+        drop(self.leave_queues());
     }
 }
 
@@ -203,6 +208,10 @@ impl Connection {
                     self.drain().await?;
                     Some(self.run_blocking(words, command.access != Access::Read).await)
                 }
+                Ok(Some((words, command))) if transfer::applies(command.name, &words) => {
+                    self.drain().await?;
+                    Some(Box::pin(self.transfer(command.name, words)).await)
+                }
                 Ok(Some((words, command))) => {
                     return self.enqueue(words, command.access != Access::Read).await;
                 }
@@ -257,7 +266,7 @@ impl Connection {
     }
 
     /// Runs one or more of the first requests.
-    async fn submit(&mut self, mut requests: &[(Request, bool)]) -> Result<Vec<Reply>> {
+    pub async fn submit(&mut self, mut requests: &[(Request, bool)]) -> Result<Vec<Reply>> {
         let (Binding { session, dispatcher }, mut alone) = (self.bind().await?, false);
         loop {
             // The primary refuses each write of a job that was not authorized to write.
@@ -269,10 +278,14 @@ impl Connection {
                 requests: requests.iter().map(|(request, _)| request.clone()).collect(),
                 writes,
                 alone,
+                waiter: self.waiter.clone(),
             };
             match dispatcher.submit(job).await {
                 Ok(outcome) if outcome.replies.is_empty() => {}
                 Ok(outcome) => {
+                    if let Some(waiter) = &mut self.waiter {
+                        *waiter = outcome.waiter.unwrap_or_default();
+                    }
                     for message in outcome.published {
                         self.server.broker.publish(session.id(), message).await;
                     }
@@ -300,22 +313,34 @@ impl Connection {
             .ok_or("the primary sent no reply")?)
     }
 
-    /// Returns false at the deadline, or if the connection ends. A client that has left must not pop an element.
+    /// Also returns at the deadline, and sets `closing` if the connection ends: a client that has left must
+    /// not pop.
     pub async fn wait_for_change(
         &mut self,
-        changes: &mut tokio::sync::watch::Receiver<()>,
+        mut changes: Option<&mut watch::Receiver<()>>,
         deadline: Option<Instant>,
-    ) -> bool {
+    ) {
         while !self.closing {
+            let due = async {
+                match deadline {
+                    // The timer would round up to its next tick.
+                    Some(deadline) if deadline <= Instant::now() => {}
+                    Some(deadline) => sleep_until(deadline).await,
+                    None => std::future::pending().await,
+                }
+            };
+            let changed = async { Some(changes.as_mut()?.changed().await) };
             tokio::select! {
                 biased;
                 () = self.shutdown.wait() => self.closing = true,
                 open = fill(&mut self.reader, &mut self.input, READ_AHEAD_BYTES) => self.closing = !open,
-                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => break,
-                changed = changes.changed() => return changed.is_ok(),
+                () = due => break,
+                Some(changed) = changed => {
+                    self.closing = changed.is_err();
+                    break;
+                }
             }
         }
-        false
     }
 
     pub fn reply(&mut self, reply: Reply) {

@@ -143,7 +143,7 @@ impl Connection {
                 return self.server.broker.inspect(session.id(), args);
             }
             "script" => return self.script(args).await,
-            _ => return self.introspect(args),
+            _ => return self.introspect(args).await,
         }
         Ok(Reply::Ok)
     }
@@ -226,13 +226,21 @@ impl Connection {
     }
 
     async fn open(&mut self, selected: String) -> Result<()> {
+        self.state.binding = Some(self.connect(&selected).await?);
+        self.server.clients.lock().get(self.id).database = Some(selected.clone());
+        self.state.selected = Some(selected);
+        Ok(())
+    }
+
+    /// Opens a database by its number or name.
+    pub async fn connect(&mut self, selected: &str) -> Result<Binding> {
         let number = integer(selected.as_bytes());
         let name = match number {
             Some(0) => "redis".to_owned(),
             Some(number @ 1..NUMBERED_DATABASES) => format!("redis-{number}"),
             Some(_) => return fail("DB index is out of range"),
             None if selected == stead_database::SYSTEM => return fail("the system database holds no keys"),
-            None => selected.clone(),
+            None => selected.to_owned(),
         };
         let (caller, server) = (self.caller()?.clone(), self.server.clone());
         let session = match server.databases.connect(caller.clone(), &name).await {
@@ -244,18 +252,16 @@ impl Connection {
             }
             session => session?,
         };
-        let dispatcher = Dispatcher::get(&server, &session);
+        let tenant = caller.identity.tenant().unwrap_or(&server.host.context().tenant);
+        let dispatcher = Dispatcher::get(&server, &session, tenant.to_string());
         let client = (
             caller.identity.access_key.clone(),
             self.peer.remote.map(|remote| remote.ip()),
         );
-        self.state.binding = Some(Binding {
+        Ok(Binding {
             session: dispatcher.share(client, session),
             dispatcher,
-        });
-        server.clients.lock().get(self.id).database = Some(selected.clone());
-        self.state.selected = Some(selected);
-        Ok(())
+        })
     }
 
     async fn watch(&mut self, keys: &[Bytes]) -> Result<()> {

@@ -1,6 +1,9 @@
 //! The sessions that a node's connections share for one database. They turn queued jobs into batches.
 
 use crate::batch::{BATCH_BYTES, Batch, Job, Outcome, Request, Sweep};
+use crate::limit::Usage;
+use crate::metrics::Labels;
+use crate::primary::PrimaryState;
 use crate::{Metrics, Server, Settings};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -41,7 +44,7 @@ pub struct Dispatcher {
 
 impl Dispatcher {
     /// The dispatcher of the session's database.
-    pub fn get(server: &Server, session: &Session) -> Arc<Self> {
+    pub fn get(server: &Server, session: &Session, tenant: String) -> Arc<Self> {
         let mut dispatchers = server.dispatchers.lock();
         if let Some(dispatcher) = dispatchers.get(&session.id()).and_then(Weak::upgrade) {
             return dispatcher;
@@ -80,12 +83,14 @@ impl Dispatcher {
         });
         dispatchers.insert(session.id(), Arc::downgrade(&dispatcher));
         let (this, all, watcher, sweeper) = (dispatcher.clone(), server.dispatchers.clone(), link(), link());
-        let host = server.host.clone();
+        let (host, metrics) = (server.host.clone(), server.metrics.clone());
+        let labels = [("tenant", tenant), ("database", session.database().to_owned())];
         server.host.spawn("redis-expiry", async move {
             tokio::select! {
                 () = this.announce_changes(watcher) => {}
-                () = this.sweep_until_idle(&host, sweeper, all) => {}
+                () = this.sweep_until_idle(&host, sweeper, all, &metrics, &labels) => {}
             }
+            metrics.set_usage(&labels, &Usage::default());
         });
         dispatcher
     }
@@ -102,13 +107,14 @@ impl Dispatcher {
         shared
     }
 
-    /// Runs a job that the caller has authorized.
-    pub async fn submit(&self, job: Job) -> Result<Outcome, Error> {
+    /// Queues a job that the caller has authorized. It runs even if the result is dropped.
+    pub fn submit(&self, job: Job) -> impl Future<Output = Result<Outcome, Error>> + use<> {
         let (responder, response) = oneshot::channel();
         _ = if job.writes { &self.writes } else { &self.reads }.send((job, responder));
-        response
-            .await
-            .unwrap_or_else(|_| Err(Error::new("08007", "the worker has stopped")))
+        async {
+            let stopped = |_| Err(Error::new("08007", "the worker has stopped"));
+            response.await.unwrap_or_else(stopped)
+        }
     }
 
     /// Fires after each commit, and sometimes without one.
@@ -124,12 +130,7 @@ impl Dispatcher {
                 self.watched.notified().await;
             }
             // The empty batch reads the version. Announcing after it covers every earlier commit.
-            let read = link
-                .call(Batch {
-                    jobs: Vec::new(),
-                    script_timeout: Duration::ZERO,
-                })
-                .await;
+            let read = link.run(Vec::new(), Duration::ZERO).await;
             self.changes.send_replace(());
             let waited = match link.session.as_mut().filter(|_| read.is_ok()) {
                 Some(session) => session.changed(session.version(), Duration::MAX).await.is_ok(),
@@ -141,12 +142,36 @@ impl Dispatcher {
         }
     }
 
-    async fn sweep_until_idle(self: &Arc<Self>, host: &Host, mut link: Link, dispatchers: Dispatchers) {
+    async fn sweep_until_idle(
+        self: &Arc<Self>,
+        host: &Host,
+        mut link: Link,
+        dispatchers: Dispatchers,
+        metrics: &Metrics,
+        labels: &Labels,
+    ) {
         let mut idle = 0;
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             let retention_ms = host.context().retention_now().as_micros() / 1000;
-            while link.call(Sweep { retention_ms }).await == Ok(true) {}
+            let database = Some(link.id);
+            while link
+                .call(Sweep {
+                    retention_ms,
+                    database,
+                })
+                .await
+                == Ok(true)
+            {}
+            let job = Job {
+                requests: vec![Usage::request()],
+                ..Job::default()
+            };
+            let outcomes = link.run(vec![job], Duration::ZERO).await.unwrap_or_default();
+            if let Some(reply) = outcomes.first().and_then(|outcome| outcome.replies.first()) {
+                metrics.set_usage(labels, &Usage::from_reply(reply));
+            }
+            PrimaryState::drop_idle(host.context().clock.instant());
             // The lock keeps a new connection from finding a dispatcher that is about to stop.
             let mut dispatchers = dispatchers.lock();
             idle = if Arc::strong_count(self) == 1 { idle + 1 } else { 0 };
@@ -167,6 +192,16 @@ struct Link {
 }
 
 impl Link {
+    async fn run(&mut self, jobs: Vec<Job>, script_timeout: Duration) -> Result<Vec<Outcome>, Error> {
+        let database = Some(self.id);
+        self.call(Batch {
+            jobs,
+            script_timeout,
+            database,
+        })
+        .await
+    }
+
     async fn call<P: Procedure>(&mut self, procedure: P) -> Result<P::Output, Error> {
         let session = match &mut self.session {
             Some(session) => session,
@@ -228,14 +263,7 @@ impl Worker {
         }
         let (jobs, responders): (_, Vec<_>) = batch.into_iter().unzip();
         self.metrics.batches.inc();
-        match self
-            .link
-            .call(Batch {
-                jobs,
-                script_timeout: self.script_timeout,
-            })
-            .await
-        {
+        match self.link.run(jobs, self.script_timeout).await {
             Ok(outcomes) => {
                 for (outcome, responder) in outcomes.into_iter().zip(responders) {
                     _ = responder.send(Ok(outcome));

@@ -1,22 +1,26 @@
 //! PING, CLIENT, INFO, CONFIG and COMMAND: what client libraries ask about the server.
 
-use crate::args::{Args, printable};
+use crate::args::Args;
+use crate::batch::Request;
 use crate::connection::Connection;
-use crate::reply::{Reply, Result, fail, replies};
+use crate::limit::Usage;
+use crate::reply::{Fault, Reply, Result, fail, replies};
 use crate::{MAX_CONNECTIONS, commands, control, glob};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use stead_module::net::Peer;
 
 /// The Redis version whose commands are supported. Clients use it to detect features.
 pub const VERSION: &str = "7.2.0";
 
+/// INFO leaves out the figures of a database that does not respond within this time.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Facts that clients check before they trust a server with their data.
-const CONFIGURATION: [(&str, &str); 7] = [
+const CONFIGURATION: [(&str, &str); 5] = [
     ("appendfsync", "always"),
     ("appendonly", "yes"),
     ("databases", "16"),
-    ("maxmemory", "0"),
-    ("maxmemory-policy", "noeviction"),
     ("notify-keyspace-events", ""),
     ("save", ""),
 ];
@@ -81,8 +85,9 @@ impl Clients {
 }
 
 impl Connection {
-    pub fn introspect(&mut self, args: &mut Args) -> Result {
-        let reply = match args.name {
+    pub async fn introspect(&mut self, args: &mut Args<'_>) -> Result {
+        let name = args.name;
+        let reply = match name {
             "ping" => match (
                 args.optional(Args::bytes)?,
                 self.state.subscriber.is_some() && !self.state.resp3,
@@ -91,7 +96,9 @@ impl Connection {
                 (text, false) => text.map_or(Reply::Status("PONG".into()), Reply::from),
             },
             "echo" => args.bytes()?.into(),
-            "info" => self.info(args).into(),
+            "info" => self.info(args).await.into(),
+            "config" if args.flag("get") => self.get_configuration(args).await?,
+            "config" if args.flag("set") => self.set_configuration(args).await?,
             _ => self.subcommand(args)?,
         };
         args.end().map(|()| reply)
@@ -119,24 +126,6 @@ impl Connection {
                     .lock()
                     .describe(|_, client| client.access_key == *key)
                     .into(),
-                ("config", "get") => {
-                    let patterns = args
-                        .rest()
-                        .iter()
-                        .map(|pattern| glob::checked(pattern))
-                        .collect::<Result<Vec<_>>>()?;
-                    let wanted = |name: &str| {
-                        patterns
-                            .iter()
-                            .any(|pattern| glob::matches(pattern, name.as_bytes()))
-                    };
-                    let settings = CONFIGURATION.into_iter().filter(|(name, _)| wanted(name));
-                    Reply::Map(
-                        settings
-                            .flat_map(|(name, value)| [name.into(), value.into()])
-                            .collect(),
-                    )
-                }
                 ("command", "count") => names.len().into(),
                 ("command", "list") => names.into_iter().collect(),
                 ("command", "docs") => args.take(args.len()).map(|_| Reply::Map(Vec::new()))?,
@@ -144,6 +133,53 @@ impl Connection {
                 (_, other) => return args.unknown_subcommand(other),
             },
         )
+    }
+
+    /// The figures of the selected database. A client that cannot open it, and has yet to select another,
+    /// sees none.
+    async fn usage(&mut self) -> Result<Usage> {
+        match self.bind().await {
+            Err(Fault::Database(error)) if ["3D000", "28000", "42501"].contains(&error.sqlstate.as_str()) => {
+                return Ok(Usage::default());
+            }
+            bound => bound?,
+        };
+        Ok(Usage::from_reply(&self.call(Usage::request(), false).await?))
+    }
+
+    async fn get_configuration(&mut self, args: &mut Args<'_>) -> Result {
+        let patterns = args
+            .rest()
+            .iter()
+            .map(|pattern| glob::checked(pattern).map(<[u8]>::to_ascii_lowercase));
+        let patterns = patterns.collect::<Result<Vec<_>>>()?;
+        let wanted = |name: &str| {
+            patterns
+                .iter()
+                .any(|pattern| glob::matches(pattern, name.as_bytes()))
+        };
+        let mut settings: BTreeMap<_, _> = CONFIGURATION
+            .map(|(name, value)| (name, Reply::from(value)))
+            .into();
+        if wanted("maxmemory") || wanted("maxmemory-policy") {
+            let limit = self.usage().await?.limit;
+            settings.insert("maxmemory", limit.max_bytes.to_string().into());
+            settings.insert("maxmemory-policy", limit.policy.name().into());
+        }
+        let settings = settings.into_iter().filter(|(name, _)| wanted(name));
+        Ok(Reply::Map(
+            settings.flat_map(|(name, value)| [name.into(), value]).collect(),
+        ))
+    }
+
+    async fn set_configuration(&mut self, args: &mut Args<'_>) -> Result {
+        if !self.caller()?.identity.is_administrator() {
+            return Err(Fault::Reply(
+                "NOPERM only an administrator may run CONFIG SET".into(),
+            ));
+        }
+        let words = [&["config".into(), "set".into()], args.pairs()?.as_flattened()].concat();
+        self.call(Request::Command(words), true).await
     }
 
     pub fn set_name(&self, name: &[u8]) -> Result<()> {
@@ -156,7 +192,23 @@ impl Connection {
         Ok(())
     }
 
-    fn info(&self, args: &mut Args) -> String {
+    async fn info(&mut self, args: &mut Args<'_>) -> String {
+        let wanted: Vec<_> = std::iter::from_fn(|| args.option()).collect();
+        let is_shown = |title: &str| {
+            let names = [title, "all", "default", "everything"];
+            wanted.is_empty()
+                || wanted
+                    .iter()
+                    .any(|wanted| names.iter().any(|name| name.eq_ignore_ascii_case(wanted)))
+        };
+        let (mut memory, mut evicted) = (String::new(), String::new());
+        if (is_shown("memory") || is_shown("stats"))
+            && let Ok(Ok(usage)) = tokio::time::timeout(USAGE_TIMEOUT, Box::pin(self.usage())).await
+        {
+            let (used, max, policy) = (usage.used_bytes, usage.limit.max_bytes, usage.limit.policy.name());
+            memory = format!("used_memory:{used} maxmemory:{max} maxmemory_policy:{policy}");
+            evicted = format!(" evicted_keys:{}", usage.evicted_keys);
+        }
         let (server, metrics) = (&self.server, &self.server.metrics);
         let (uptime, stead) = (
             server.host.context().clock.instant() - server.started,
@@ -177,27 +229,16 @@ impl Connection {
                     "connected_clients:{connected} blocked_clients:{blocked} maxclients:{MAX_CONNECTIONS}"
                 ),
             ),
-            ("Memory", "maxmemory:0 maxmemory_policy:noeviction".into()),
+            ("Memory", memory),
             ("Persistence", "loading:0 aof_enabled:1".into()),
             (
                 "Stats",
-                format!("total_commands_processed:{commands} total_error_replies:{errors}"),
+                format!("total_commands_processed:{commands} total_error_replies:{errors}{evicted}"),
             ),
             ("Replication", "role:master connected_slaves:0".into()),
             ("Cluster", "cluster_enabled:0".into()),
         ];
-        let wanted: Vec<_> = args
-            .rest()
-            .iter()
-            .map(|name| printable(name).to_ascii_lowercase())
-            .collect();
-        let all = wanted.is_empty()
-            || wanted
-                .iter()
-                .any(|name| ["all", "default", "everything"].contains(&&name[..]));
-        let shown = sections
-            .iter()
-            .filter(|(title, _)| all || wanted.contains(&title.to_ascii_lowercase()));
+        let shown = sections.iter().filter(|(title, _)| is_shown(title));
         let text: Vec<_> = shown
             .map(|(title, fields)| format!("# {title}\r\n{}\r\n", fields.replace(' ', "\r\n")))
             .collect();

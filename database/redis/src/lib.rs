@@ -4,6 +4,7 @@
 //! connections into batches, and the database's primary runs each batch as one transaction. A write whose outcome is
 //! unknown is reported as such, and never retried. Subscriptions and cached scripts live only in a node's memory.
 
+mod accesses;
 mod args;
 mod batch;
 mod blocking;
@@ -11,23 +12,30 @@ mod commands;
 mod connection;
 mod control;
 mod dispatcher;
+mod eviction;
+mod geohash;
 mod glob;
 mod introspection;
+mod limit;
 mod lua;
+mod metrics;
 mod parser;
+mod primary;
 mod pubsub;
+mod rdb;
 mod reply;
 mod scripts;
 mod store;
 #[cfg(test)]
 mod tests;
+mod transfer;
+mod waiters;
 
+use metrics::Metrics;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Instant;
 use stead_database::{Databases, procedure};
-use stead_metrics::prometheus_client::metrics::counter::Counter;
-use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::{Failure, Host, Manifest, Module, async_trait, net};
 
 const MAX_CONNECTIONS: usize = 10_000;
@@ -56,15 +64,6 @@ struct Server {
     metrics: Metrics,
     secure: bool,
     started: Instant,
-}
-
-#[derive(Clone, Default)]
-struct Metrics {
-    commands: Counter,
-    errors: Counter,
-    batches: Counter,
-    unknown_outcomes: Counter,
-    blocked_clients: Gauge,
 }
 
 #[async_trait]
@@ -101,33 +100,12 @@ impl Module for RedisModule {
     }
 }
 
-impl Metrics {
-    fn register(host: &Host) -> Self {
-        let metrics = Self::default();
-        host.context().metrics.register(host.name(), |registry| {
-            let Self {
-                commands,
-                errors,
-                batches,
-                unknown_outcomes,
-                blocked_clients,
-            } = metrics.clone();
-            registry.register("commands", "Commands received", commands);
-            registry.register("errors", "Error replies sent", errors);
-            registry.register("batches", "Batches of commands sent to a primary", batches);
-            registry.register(
-                "unknown_outcomes",
-                "Batches that may or may not have committed",
-                unknown_outcomes,
-            );
-            registry.register(
-                "blocked_clients",
-                "Clients waiting in a blocking command",
-                blocked_clients,
-            );
-        });
-        metrics
-    }
+/// Checks that no RESTORE payload or HyperLogLog string causes a panic, and that valid ones survive a round
+/// trip.
+#[doc(hidden)]
+pub fn fuzz_payloads(input: &[u8]) {
+    rdb::fuzz(input);
+    commands::hyperloglog::fuzz(input);
 }
 
 /// Checks that requests parse alike however they are split, and that no pattern makes a matcher panic.

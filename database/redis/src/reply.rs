@@ -38,6 +38,15 @@ impl From<rusqlite::Error> for Fault {
     }
 }
 
+impl From<Fault> for stead_database::Error {
+    fn from(fault: Fault) -> Self {
+        match fault {
+            Fault::Database(error) => error,
+            Fault::Reply(message) => Self::invalid(message),
+        }
+    }
+}
+
 impl From<Fault> for Reply {
     fn from(fault: Fault) -> Self {
         let error = match fault {
@@ -77,6 +86,8 @@ pub enum Reply {
     Streams(Vec<Reply>),
     /// A blocking command found nothing. It is nil where the client cannot wait.
     Blocked(Box<Blocked>),
+    /// A double with its own formatting. Nodes of older releases cannot decode it.
+    Decimal(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -136,7 +147,7 @@ impl Reply {
     pub fn size(&self) -> usize {
         Self::OVERHEAD
             + match self {
-                Self::Status(text) | Self::Error(text) => text.len(),
+                Self::Status(text) | Self::Error(text) | Self::Decimal(text) => text.len(),
                 Self::Bulk(bytes) => bytes.len(),
                 Self::Array(items)
                 | Self::Set(items)
@@ -173,6 +184,8 @@ impl Reply {
             Self::Integer(number) => _ = write!(out, ":{number}\r\n"),
             Self::Double(number) if resp3 => _ = write!(out, ",{}\r\n", format_double(*number)),
             Self::Double(number) => Self::from(format_double(*number)).encode(out, resp3),
+            Self::Decimal(text) if resp3 => _ = write!(out, ",{text}\r\n"),
+            Self::Decimal(text) => Self::from(text.clone()).encode(out, resp3),
             Self::Bulk(bytes) => {
                 _ = write!(out, "${}\r\n", bytes.len());
                 out.extend_from_slice(bytes);

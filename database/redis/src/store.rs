@@ -1,11 +1,15 @@
 //! The keyspace tables, as commands on the primary see them. Expired keys are invisible here.
 
 use crate::MAX_MESSAGE_BYTES;
+use crate::limit::{self, Limit};
+use crate::primary::PrimaryState;
 use crate::pubsub::Message;
 use crate::reply::{Fault, Reply, Result, fail};
+use crate::waiters::Waiter;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 use std::time::Instant;
 use stead_database::Context;
 use stead_database::rusqlite::{self, Params, Row};
@@ -56,20 +60,36 @@ pub struct Store<'a> {
     pub loaded: Cell<usize>,
     /// Messages to deliver after the commit.
     pub published: RefCell<Vec<Message>>,
+    pub primary: Arc<PrimaryState>,
+    /// The age of the primary's state. Unlike cluster time, it never jumps.
+    pub uptime_ms: i64,
+    pub limit: Cell<Limit>,
+    /// Whether the database was over its size limit when the current request began.
+    pub full: Cell<bool>,
+    /// Set if the current command may block.
+    pub waiter: RefCell<Option<Waiter>>,
     /// Until the first write creates the tables, every query is empty.
     has_tables: bool,
 }
 
 impl<'a> Store<'a> {
-    pub fn new(db: &'a Context<'a>, writes: bool) -> rusqlite::Result<Self> {
-        let sql = "SELECT 1 FROM sqlite_schema WHERE name = 'stead_redis_keys'";
-        let has_tables = db.prepare_cached(sql)?.exists(())?;
+    pub fn new(db: &'a Context<'a>, database: Option<u64>, writes: bool) -> Result<Self> {
+        let sql = "SELECT total(name = 'stead_redis_keys') > 0, total(name = ?1) > 0 FROM sqlite_schema";
+        let (has_tables, has_limit): (bool, bool) = db
+            .prepare_cached(sql)?
+            .query_row([limit::TABLE], |row| row.try_into())?;
         if writes && !has_tables {
             db.execute_batch(include_str!("schema.sql"))?;
         }
         let clock = Clock::system();
-        Ok(Self {
+        let primary = PrimaryState::get(database, clock.instant());
+        let store = Self {
             db,
+            uptime_ms: (clock.instant() - primary.created).as_millis() as i64,
+            primary,
+            limit: Cell::default(),
+            full: Cell::new(false),
+            waiter: RefCell::default(),
             now_ms: db.now().as_micros() / 1000,
             writable: Cell::new(false),
             deadline: Cell::new(clock.instant()),
@@ -77,7 +97,25 @@ impl<'a> Store<'a> {
             loaded: Cell::new(0),
             published: RefCell::default(),
             has_tables: has_tables || writes,
-        })
+        };
+        if has_limit {
+            store.limit.set(Limit::load(&store)?);
+        }
+        Ok(store)
+    }
+
+    /// For the tables that only some databases have.
+    pub fn has_table(&self, name: &str) -> Result<bool> {
+        Ok(self.number("SELECT 1 FROM sqlite_schema WHERE name = ?1", [name])? == 1)
+    }
+
+    /// Notes that a command has used an existing key. This changes only the primary's memory.
+    pub fn record_access(&self, name: &[u8]) {
+        let for_eviction = self.limit.get().policy.needs_accesses();
+        self.primary
+            .accesses
+            .lock()
+            .record(name, self.uptime_ms, for_eviction);
     }
 
     /// Runs a statement, and returns the number of changed rows.
@@ -179,8 +217,12 @@ impl<'a> Store<'a> {
     /// A key that is missing or has the type `kind`.
     pub fn get(&self, name: &[u8], kind: &str) -> Result<Key> {
         match self.find(name)? {
-            key if key.exists() && key.kind != kind => Err(wrong_type()),
-            key => Ok(key),
+            key if !key.exists() => Ok(key),
+            key if key.kind != kind => Err(wrong_type()),
+            key => {
+                self.record_access(name);
+                Ok(key)
+            }
         }
     }
 
@@ -201,6 +243,7 @@ impl<'a> Store<'a> {
         }
         let sql = "INSERT INTO stead_redis_keys (id, key, type) VALUES (?1, ?2, ?3)";
         self.execute(sql, (old.map(|(id,)| id), name, kind))?;
+        self.record_access(name);
         Ok(Key {
             id: self.db.last_insert_rowid(),
             kind: kind.into(),

@@ -1,10 +1,19 @@
 //! Property tests of the parsers. The commands are compared with Valkey in `tests/cluster`.
 
+use crate::geohash::{Point, Shape};
 use crate::parser::parse_in_chunks;
 use crate::reply::{Reply, format_double};
-use crate::{args, fuzz_requests, glob, lua};
+use crate::{args, commands, fuzz_requests, glob, lua};
 use mlua::{Function, Lua, MultiValue, Value};
 use proptest::prelude::*;
+
+pub fn seeded(cases: u32) -> ProptestConfig {
+    ProptestConfig {
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        cases,
+        ..Default::default()
+    }
+}
 
 /// The definition of a glob without sets or escapes.
 fn glob_by_recursion(pattern: &[u8], text: &[u8]) -> bool {
@@ -18,7 +27,7 @@ fn glob_by_recursion(pattern: &[u8], text: &[u8]) -> bool {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), cases: 2000, ..Default::default() })]
+    #![proptest_config(seeded(2000))]
 
     #[test]
     fn commands_round_trip_in_any_chunks(words in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..9), 1..5), chunk in 1..20_usize) {
@@ -31,6 +40,33 @@ proptest! {
     #[test]
     fn no_input_panics(input in r"([*$][-0-9]{0,2}(99999999999999999)?\r\n|[a%bf1()^$?*+ \[\]\\\r\n-]){0,20}") {
         fuzz_requests(input.as_bytes());
+    }
+
+    #[test]
+    fn a_search_covers_every_point_of_its_shape(
+        (longitude, latitude) in (-180.0..=180.0, -85.05..=85.05),
+        (east, north) in (-1.0..=1.0_f64, -1.0..=1.0_f64),
+        exponent in -5.0..2.6,
+        is_box: bool,
+    ) {
+        let (center, degrees) = (Point { longitude, latitude }, 10_f64.powf(exponent));
+        let point = Point {
+            longitude: (longitude + east * degrees + 540.0).rem_euclid(360.0) - 180.0,
+            latitude: latitude + north * degrees,
+        };
+        let (score, point) = (point.score(), Point::from_score(point.score()));
+        // The smallest shape that contains the point.
+        let corner = Point { latitude: point.latitude, ..center };
+        let shape = match is_box {
+            true => Shape::Box {
+                width_m: 2.0 * point.distance_m(corner),
+                height_m: 2.0 * corner.distance_m(center),
+            },
+            false => Shape::Circle { radius_m: center.distance_m(point) },
+        };
+        let cover = shape.cover(center);
+        prop_assert!(shape.locate(center, point).is_some() && cover.len() <= 32);
+        prop_assert_eq!(cover.iter().filter(|scores| scores.contains(&(score as u64))).count(), 1);
     }
 
     #[test]
@@ -58,5 +94,16 @@ proptest! {
             values.iter().map(Value::to_string).collect::<Result<Vec<_>, _>>().ok()
         });
         prop_assert_eq!(expected, actual);
+    }
+}
+
+proptest! {
+    #![proptest_config(seeded(100))]
+
+    #[test]
+    fn any_sketch_has_an_estimate(runs in prop::collection::vec(0x80..=0xff_u8, 0..300), noise: Vec<u8>) {
+        let zeros = 16_383 - runs.iter().map(|code| u16::from(code & 3) + 1).sum::<u16>();
+        commands::hyperloglog::fuzz(&[&runs[..], &(0x4000 | zeros).to_be_bytes()].concat());
+        commands::hyperloglog::fuzz(&noise);
     }
 }

@@ -1,4 +1,4 @@
-//! Consumer groups of streams, and XINFO.
+//! Consumer groups of streams.
 
 use super::streams::{
     FIRST, Header, Id, LAST, Read, STREAM, entries, entries_after, format_id, parse_bound, parse_id,
@@ -7,6 +7,7 @@ use super::{Command, block, read, write};
 use crate::args::{Args, SYNTAX, printable};
 use crate::reply::{Fault, Reply, Result, fail, replies};
 use crate::store::{Key, Store};
+use crate::waiters::{self, Wanted};
 
 pub const COMMANDS: &[Command] = &[
     write("xgroup", -4, manage),
@@ -15,16 +16,15 @@ pub const COMMANDS: &[Command] = &[
     write("xclaim", -6, claim),
     write("xautoclaim", -6, claim_idle),
     read("xpending", -3, pending),
-    read("xinfo", -3, info),
 ];
 
 /// An entry, its consumer, the time of its last delivery, and the number of deliveries.
-type Pending = (Id, Vec<u8>, i64, i64);
+pub type Pending = (Id, Vec<u8>, i64, i64);
 
-struct Group<'a> {
+pub struct Group<'a> {
     store: &'a Store<'a>,
     key: Key,
-    id: i64,
+    pub id: i64,
     last: Id,
 }
 
@@ -37,7 +37,7 @@ impl<'a> Group<'a> {
             .map(|(id, last)| Self { store, key, id, last }))
     }
 
-    fn get(store: &'a Store<'a>, key: &[u8], name: &[u8]) -> Result<Self> {
+    pub fn get(store: &'a Store<'a>, key: &[u8], name: &[u8]) -> Result<Self> {
         Self::find(store, key, name)?.ok_or_else(|| {
             let (key, name) = (printable(key), printable(name));
             Fault::Reply(format!("NOGROUP No such key '{key}' or consumer group '{name}'"))
@@ -66,7 +66,7 @@ impl<'a> Group<'a> {
         )
     }
 
-    fn pending(
+    pub fn pending(
         &self,
         (low, high): (Id, Id),
         consumer: Option<&[u8]>,
@@ -203,10 +203,15 @@ fn read_group(store: &Store, args: &mut Args) -> Result {
     let [group, consumer] = read.group else {
         return fail("Missing GROUP option for XREADGROUP");
     };
+    let wanted = Wanted::Group(group.clone());
     for (name, id) in read.keys.iter().zip(read.ids) {
         let group = Group::get(store, name, group)?;
         if id == ">" {
-            let found = group.deliver_new(consumer, &read)?;
+            let found =
+                match read.timeout_ms.is_none() || waiters::may_take(store, &wanted, name, &group.key)? {
+                    true => group.deliver_new(consumer, &read)?,
+                    false => Vec::new(),
+                };
             group.seen(consumer, !found.is_empty())?;
             if !found.is_empty() {
                 streams.extend([name.into(), Reply::Array(found)]);
@@ -220,7 +225,7 @@ fn read_group(store: &Store, args: &mut Args) -> Result {
         }
     }
     match streams.is_empty() {
-        true => block(store, read.keys, read.timeout_ms, Vec::new()),
+        true => block(store, read.keys, Some(&wanted), read.timeout_ms, Vec::new()),
         false => Ok(Reply::Streams(streams)),
     }
 }
@@ -370,47 +375,4 @@ fn pending_summary(group: &Group) -> Result {
         last.map(format_id),
         consumers
     ]))
-}
-
-#[rustfmt::skip]
-fn info(store: &Store, args: &mut Args) -> Result {
-    let (subcommand, stream) = (args.option().ok_or(SYNTAX)?, args.bytes()?);
-    let key = Some(store.get(stream, STREAM)?).filter(Key::exists).ok_or("no such key")?;
-    let header = Header::load(store, &key)?;
-    let reply = match subcommand.as_str() {
-        "stream" => {
-            let end = |descending| entries(store, &key, (FIRST, LAST), 1, descending).map(|mut found| found.pop().unzip());
-            let ((first_id, first), (_, last)) = (end(false)?, end(true)?);
-            let groups = store.number("SELECT count(*) FROM stead_redis_groups WHERE key_id = ?1", [key.id])?;
-            Reply::Map(replies![
-                "length", key.size, "last-generated-id", format_id(header.last),
-                "max-deleted-entry-id", format_id(header.max_deleted), "entries-added", header.added,
-                "recorded-first-entry-id", format_id(first_id.unwrap_or(FIRST)), "groups", groups,
-                "first-entry", first, "last-entry", last,
-            ])
-        }
-        "groups" => {
-            let sql = "SELECT name, last_entry, (SELECT count(*) FROM stead_redis_consumers WHERE group_id = g.id),
-                    (SELECT count(*) FROM stead_redis_pending WHERE group_id = g.id),
-                    (SELECT count(*) FROM stead_redis_streams WHERE key_id = ?1 AND entry > g.last_entry)
-                FROM stead_redis_groups g WHERE key_id = ?1 ORDER BY name";
-            let reply = |(name, last, consumers, pending, lag): (Vec<u8>, Id, i64, i64, i64)| Reply::Map(replies![
-                "name", name, "consumers", consumers, "pending", pending, "last-delivered-id", format_id(last),
-                "entries-read", header.added - lag, "lag", lag,
-            ]);
-            store.rows(sql, [key.id])?.into_iter().map(reply).collect()
-        }
-        "consumers" => {
-            let sql = "SELECT name, (SELECT count(*) FROM stead_redis_pending WHERE group_id = ?1 AND consumer = name),
-                    ?2 - seen_ms, coalesce(?2 - active_ms, -1)
-                FROM stead_redis_consumers WHERE group_id = ?1 ORDER BY name";
-            let reply = |(name, pending, idle, inactive): (Vec<u8>, i64, i64, i64)| {
-                Reply::Map(replies!["name", name, "pending", pending, "idle", idle, "inactive", inactive])
-            };
-            let group = Group::get(store, stream, args.bytes()?)?;
-            store.rows(sql, (group.id, store.now_ms))?.into_iter().map(reply).collect()
-        }
-        other => return args.unknown_subcommand(other),
-    };
-    args.end().map(|()| reply)
 }

@@ -29,7 +29,7 @@ pub const COMMANDS: &[Command] = &[
     read("hrandfield", -2, |store, args| members::random(store, args, HASH, Some("withvalues"))),
 ];
 
-fn get(store: &Store, key: &Key, name: &[u8]) -> Result<Option<Vec<u8>>> {
+pub fn get(store: &Store, key: &Key, name: &[u8]) -> Result<Option<Vec<u8>>> {
     let sql = "SELECT value FROM stead_redis_members WHERE key_id = ?1 AND name = ?2";
     Ok(store.rows(sql, (key.id, name))?.pop().map(|(value,)| value))
 }

@@ -45,6 +45,9 @@ fn count(store: &Store, args: &mut Args, delete: bool) -> Result {
             count += 1;
             if delete {
                 store.remove(name)?;
+                store.primary.accesses.lock().forget(name);
+            } else if args.name == "touch" {
+                store.record_access(name);
             }
         }
     }
@@ -123,6 +126,7 @@ fn rename(store: &Store, args: &mut Args, overwrite: bool) -> Result {
     }
     check_key(to)?;
     store.remove(to)?;
+    store.record_access(to);
     let sql = "UPDATE stead_redis_keys SET key = ?2, version = random() WHERE id = ?1";
     Ok(store.execute(sql, (key.id, &to[..]))?.into())
 }
@@ -235,6 +239,7 @@ fn dbsize(store: &Store, _: &mut Args) -> Result {
 fn flush(store: &Store, args: &mut Args) -> Result {
     args.optional(|args| args.either("sync", "async"))?;
     args.end()?;
+    *store.primary.accesses.lock() = Default::default();
     store
         .execute("DELETE FROM stead_redis_keys", ())
         .map(|_| Reply::Ok)

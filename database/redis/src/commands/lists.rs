@@ -4,6 +4,7 @@ use super::{Command, MultiPop, Span, block, direction, members, read, timeout_ms
 use crate::args::{Args, SYNTAX};
 use crate::reply::{Reply, Result, fail};
 use crate::store::{Key, Store};
+use crate::waiters::{self, Wanted};
 
 const LIST: &str = "list";
 const HEAD: bool = false;
@@ -47,6 +48,16 @@ fn load(store: &Store, key: &Key, span: Span, from_tail: bool) -> Result<Vec<Ele
         );
         store.rows(&sql, (key.id, span.count, offset))
     })
+}
+
+pub fn all(store: &Store, key: &Key) -> Result<Vec<Vec<u8>>> {
+    let elements = load(store, key, Span::new(key.size, 0, -1), HEAD)?;
+    Ok(elements.into_iter().map(|(_, value)| value).collect())
+}
+
+/// Replaces `destination` with a list, and replies with its length.
+pub fn save(store: &Store, destination: &[u8], values: &[impl AsRef<[u8]>]) -> Result {
+    push(store, &store.replace(destination, LIST)?, values, TAIL)
 }
 
 fn put(store: &Store, key: &Key, position: i64, value: &[u8]) -> Result<i64> {
@@ -117,14 +128,14 @@ fn pop(store: &Store, args: &mut Args, tail: bool) -> Result {
 }
 
 fn pop_first(store: &Store, args: &mut Args, tail: bool) -> Result {
-    MultiPop::single(args, tail)?.run(store, LIST, |key| {
+    MultiPop::single(args, tail)?.run(store, &Wanted::List, |key| {
         Ok(vec![take(store, key, 1, tail)?.pop().into()])
     })
 }
 
 fn pop_many(store: &Store, args: &mut Args) -> Result {
     let pop = MultiPop::counted(args, "right", "left")?;
-    pop.run(store, LIST, |key| {
+    pop.run(store, &Wanted::List, |key| {
         Ok(vec![
             take(store, key, pop.count, pop.descending)?.into_iter().collect(),
         ])
@@ -139,8 +150,10 @@ fn transfer(store: &Store, args: &mut Args) -> Result {
     };
     let timeout = args.optional(|args| timeout_ms(args.bytes()?))?;
     let source = store.get(&names[0], LIST)?;
-    let Some((_, value)) = load(store, &source, Span::new(source.size, 0, 0), from_tail)?.pop() else {
-        return timeout.map_or(Ok(Reply::Nil), |_| block(store, &names[..1], timeout, Vec::new()));
+    let count = (source.exists() && waiters::may_take(store, &Wanted::List, &names[0], &source)?).into();
+    let Some((_, value)) = load(store, &source, Span { offset: 0, count }, from_tail)?.pop() else {
+        let wait = |_| block(store, &names[..1], Some(&Wanted::List), timeout, Vec::new());
+        return timeout.map_or(Ok(Reply::Nil), wait);
     };
     // Pushing first keeps a rotated list from becoming empty and losing its expiry time.
     push(store, &store.open(&names[1], LIST)?, &[&value], to_tail)?;

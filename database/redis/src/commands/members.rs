@@ -137,7 +137,10 @@ impl Combination {
             key if key.kind == "zset" && command.starts_with('z') => Ok((key, 1.0)),
             _ => Err(wrong_type()),
         };
-        let sources = names.iter().map(source).collect::<Result<_>>()?;
+        let sources: Vec<(Key, f64)> = names.iter().map(source).collect::<Result<_>>()?;
+        for (name, _) in names.iter().zip(&sources).filter(|(_, (key, _))| key.exists()) {
+            store.record_access(name);
+        }
         Ok(Self {
             sources,
             aggregate: |left, right| left + right,

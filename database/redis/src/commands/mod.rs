@@ -1,18 +1,27 @@
 //! The commands that run on the primary. Each submodule has a table of its commands.
 
+mod bitmaps;
 mod consumer_groups;
+mod dump;
+mod geo;
 mod hashes;
+pub mod hyperloglog;
 mod keys;
+mod lcs;
 mod lists;
 mod members;
+mod object;
 mod sets;
+mod sort;
 mod sorted_sets;
+mod stream_info;
 mod streams;
 mod strings;
 
 use crate::args::{Args, SYNTAX, float, printable};
 use crate::reply::{Blocked, Fault, Reply, Result, fail};
-use crate::store::{Store, check_reply_size};
+use crate::store::{Store, Watch, check_reply_size};
+use crate::waiters::{self, Wanted};
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -49,7 +58,9 @@ impl Command {
     }
 
     pub fn may_block(&self) -> bool {
-        self.name.starts_with('b') || self.name.starts_with("xread")
+        ["bl", "br", "bz", "xread"]
+            .iter()
+            .any(|prefix| self.name.starts_with(prefix))
     }
 }
 
@@ -63,15 +74,25 @@ const fn write(name: &'static str, arity: i8, handler: Handler) -> Command {
 
 pub static COMMANDS: LazyLock<HashMap<&'static [u8], &'static Command>> = LazyLock::new(|| {
     let tables = [
+        bitmaps::COMMANDS,
         consumer_groups::COMMANDS,
+        dump::COMMANDS,
+        geo::COMMANDS,
         hashes::COMMANDS,
+        hyperloglog::COMMANDS,
         keys::COMMANDS,
+        lcs::COMMANDS,
         lists::COMMANDS,
+        object::COMMANDS,
         sets::COMMANDS,
+        sort::COMMANDS,
         sorted_sets::COMMANDS,
+        stream_info::COMMANDS,
         streams::COMMANDS,
         strings::COMMANDS,
+        crate::limit::COMMANDS,
         crate::lua::COMMANDS,
+        crate::lua::functions::COMMANDS,
     ];
     tables
         .into_iter()
@@ -94,17 +115,21 @@ pub fn run(store: &Store, words: &[Bytes]) -> Result {
     let (command, mut args) = find(words)?;
     store.loaded.set(0);
     let mut work = || {
+        crate::limit::admit(store, command, words)?;
         let reply = (command.handler)(store, &mut args)?;
         check_reply_size(reply.size()).map(|()| reply)
     };
     match (command.access, store.writable.get()) {
-        (Access::Write | Access::AtomicWrite, false) => Err(Fault::Reply(format!(
-            "NOPERM '{}' writes, but this key or script is read-only",
-            command.name
-        ))),
+        (Access::Write | Access::AtomicWrite, false) => Err(read_only(command.name)),
         (Access::Write | Access::Script, true) => store.atomically(work),
         _ => work(),
     }
+}
+
+pub fn read_only(command: &str) -> Fault {
+    Fault::Reply(format!(
+        "NOPERM '{command}' writes, but this key or script is read-only"
+    ))
 }
 
 /// A range of ranks in a list, sorted set or string.
@@ -154,11 +179,27 @@ fn timeout_ms(text: &[u8]) -> Result<u64> {
 }
 
 /// The reply of a command that found nothing in `keys`. Without a timeout, it does not block.
-fn block(store: &Store, keys: &[Bytes], timeout_ms: Option<u64>, resolved: Vec<Bytes>) -> Result {
+///
+/// A command that consumes elements names what it wants, and waits in a queue.
+fn block(
+    store: &Store,
+    keys: &[Bytes],
+    wanted: Option<&Wanted>,
+    timeout_ms: Option<u64>,
+    resolved: Vec<Bytes>,
+) -> Result {
     let Some(timeout_ms) = timeout_ms else {
         return Ok(Reply::NilArray);
     };
-    let keys = keys.iter().map(|key| store.watch(key)).collect::<Result<_>>()?;
+    let queued = wanted.is_some_and(|wanted| waiters::wait(store, wanted, keys));
+    let watch = |key: &Bytes| {
+        if queued {
+            Ok(Watch(key.clone(), None))
+        } else {
+            store.watch(key)
+        }
+    };
+    let keys = keys.iter().map(watch).collect::<Result<_>>()?;
     Ok(Reply::Blocked(Box::new(Blocked {
         keys,
         timeout_ms,
@@ -208,15 +249,15 @@ impl<'a> MultiPop<'a> {
     fn run(
         &self,
         store: &Store,
-        kind: &str,
+        wanted: &Wanted,
         pop: impl Fn(&crate::store::Key) -> Result<Vec<Reply>>,
     ) -> Result {
         for name in self.keys {
-            let key = store.get(name, kind)?;
-            if key.exists() {
+            let key = store.get(name, wanted.kind())?;
+            if key.exists() && waiters::may_take(store, wanted, name, &key)? {
                 return Ok([name.into()].into_iter().chain(pop(&key)?).collect());
             }
         }
-        block(store, self.keys, self.timeout_ms, Vec::new())
+        block(store, self.keys, Some(wanted), self.timeout_ms, Vec::new())
     }
 }

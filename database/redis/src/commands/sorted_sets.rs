@@ -5,6 +5,7 @@ use super::{Command, MultiPop, Span, direction, read, write};
 use crate::args::{Args, SYNTAX, float};
 use crate::reply::{Reply, Result, fail, replies};
 use crate::store::{Key, Store};
+use crate::waiters::Wanted;
 use bytes::Bytes;
 use stead_database::Value;
 
@@ -166,7 +167,7 @@ impl Range {
     }
 }
 
-fn add(store: &Store, args: &mut Args) -> Result {
+pub fn add(store: &Store, args: &mut Args) -> Result {
     let (name, mut options) = (args.bytes()?, [false; 6]);
     while args.name == "zadd"
         && let Some(index) = ["nx", "xx", "gt", "lt", "ch", "incr"]
@@ -256,7 +257,7 @@ fn count(store: &Store, args: &mut Args, by: By) -> Result {
 }
 
 /// The first argument of a command that stores its result.
-fn destination<'a>(args: &mut Args<'a>) -> Result<Option<&'a Bytes>> {
+pub fn destination<'a>(args: &mut Args<'a>) -> Result<Option<&'a Bytes>> {
     args.name.ends_with("store").then(|| args.bytes()).transpose()
 }
 
@@ -347,12 +348,12 @@ fn pop(store: &Store, args: &mut Args, descending: bool) -> Result {
 }
 
 fn pop_first(store: &Store, args: &mut Args, descending: bool) -> Result {
-    MultiPop::single(args, descending)?.run(store, ZSET, |key| take(store, key, 1, descending))
+    MultiPop::single(args, descending)?.run(store, &Wanted::SortedSet, |key| take(store, key, 1, descending))
 }
 
 fn pop_many(store: &Store, args: &mut Args) -> Result {
     let pop = MultiPop::counted(args, "max", "min")?;
-    pop.run(store, ZSET, |key| {
+    pop.run(store, &Wanted::SortedSet, |key| {
         let popped = take(store, key, pop.count, pop.descending)?;
         Ok(vec![
             popped.chunks(2).map(|pair| Reply::Array(pair.to_vec())).collect(),

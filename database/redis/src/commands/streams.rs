@@ -14,6 +14,7 @@ pub const COMMANDS: &[Command] = &[
     write("xadd", -5, add),
     write("xdel", -3, delete),
     write("xtrim", -4, trim),
+    write("xsetid", -3, set_id),
     read("xlen", 2, |store, args| members::size(store, args, STREAM)),
     read("xrange", -4, |store, args| range(store, args, false)),
     read("xrevrange", -4, |store, args| range(store, args, true)),
@@ -83,7 +84,7 @@ impl Header {
         }
     }
 
-    fn save(&self, store: &Store, key: &Key) -> Result<()> {
+    pub fn save(&self, store: &Store, key: &Key) -> Result<()> {
         store
             .execute(
                 "UPDATE stead_redis_keys SET value = ?2 WHERE id = ?1",
@@ -114,28 +115,49 @@ fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T> {
     rmp_serde::from_slice(bytes).or_else(|error| fail(format!("the stored stream is invalid: {error}")))
 }
 
-/// Up to `count` entries between two inclusive bounds, each with its reply. A negative count means all.
-pub fn entries(
+/// Up to `count` entries between two inclusive bounds, each with its fields. A negative count means all.
+pub fn load(
     store: &Store,
     key: &Key,
     (low, high): (Id, Id),
     count: i64,
     descending: bool,
-) -> Result<Vec<(Id, Reply)>> {
+) -> Result<Vec<(Id, Vec<Bytes>)>> {
     let sql = format!(
         "SELECT entry, fields FROM stead_redis_streams WHERE key_id = ?1 AND entry BETWEEN ?2 AND ?3
             ORDER BY entry {} LIMIT ?4 + 0",
         direction(descending)
     );
-    let reply = |(id, fields): (Id, Vec<u8>)| {
-        let fields: Reply = decode::<Vec<Bytes>>(&fields)?.into_iter().collect();
-        Ok((id, Reply::Array(replies![format_id(id), fields])))
+    let rows: Vec<(Id, Vec<u8>)> = store.rows(&sql, (key.id, low, high, count))?;
+    rows.into_iter()
+        .map(|(id, fields)| Ok((id, decode(&fields)?)))
+        .collect()
+}
+
+/// Like [`load`], with each entry's reply.
+pub fn entries(
+    store: &Store,
+    key: &Key,
+    bounds: (Id, Id),
+    count: i64,
+    descending: bool,
+) -> Result<Vec<(Id, Reply)>> {
+    let reply = |(id, fields)| {
+        (
+            id,
+            Reply::Array(replies![format_id(id), Reply::from_iter::<Vec<Bytes>>(fields)]),
+        )
     };
-    store
-        .rows(&sql, (key.id, low, high, count))?
+    Ok(load(store, key, bounds, count, descending)?
         .into_iter()
         .map(reply)
-        .collect()
+        .collect())
+}
+
+/// Adds an entry. The caller must update the header and touch the key.
+pub fn put(store: &Store, key: &Key, id: Id, fields: &[Bytes]) -> Result<()> {
+    let sql = "INSERT INTO stead_redis_streams (key_id, entry, fields) VALUES (?1, ?2, ?3)";
+    store.execute(sql, (key.id, id, encode(fields)?)).map(drop)
 }
 
 pub fn entries_after(store: &Store, key: &Key, id: Id, count: i64) -> Result<Vec<(Id, Reply)>> {
@@ -195,17 +217,57 @@ fn add(store: &Store, args: &mut Args) -> Result {
         store.open(name, STREAM)?
     };
     let mut header = Header::load(store, &key)?;
-    (header.last, header.added) = (header.next_id(id, store.now_ms as u64)?, header.added + 1);
+    (header.last, header.added) = (
+        header.next_id(id, store.now_ms as u64)?,
+        header.added.saturating_add(1),
+    );
     if !key.exists() {
         return Ok(Reply::Nil);
     }
-    let sql = "INSERT INTO stead_redis_streams (key_id, entry, fields) VALUES (?1, ?2, ?3)";
-    store.execute(sql, (key.id, header.last, encode(fields.as_flattened())?))?;
+    put(store, &key, header.last, fields.as_flattened())?;
     header.save(store, &key)?;
     let trimmed = trim.map_or(Ok(0), |trim| trim.apply(store, &key, key.size + 1))?;
     store
         .touch(&key, 1 - trimmed)
         .map(|()| format_id(header.last).into())
+}
+
+fn set_id(store: &Store, args: &mut Args) -> Result {
+    let (name, last) = (args.bytes()?, parse_id(args.bytes()?, 0)?);
+    let (mut added, mut max_deleted) = (None, FIRST);
+    while let Some(option) = args.option() {
+        match option.as_str() {
+            "entriesadded" => added = Some(args.at_least(0)?),
+            "maxdeletedid" => max_deleted = parse_id(args.bytes()?, 0)?,
+            _ => return fail(SYNTAX),
+        }
+    }
+    if last < max_deleted {
+        return fail("The ID specified in XSETID is smaller than the provided max_deleted_entry_id");
+    }
+    let key = Some(store.get(name, STREAM)?)
+        .filter(Key::exists)
+        .ok_or("no such key")?;
+    let old = Header::load(store, &key)?;
+    if last < old.max_deleted || !entries_after(store, &key, last, 1)?.is_empty() {
+        return fail(
+            "The ID specified in XSETID is smaller than the target stream top item, or a deleted one",
+        );
+    }
+    if added.is_some_and(|added| added < key.size) {
+        return fail("The entries_added specified in XSETID is smaller than the target stream length");
+    }
+    let header = Header {
+        last,
+        max_deleted: if max_deleted == FIRST {
+            old.max_deleted
+        } else {
+            max_deleted
+        },
+        added: added.unwrap_or(old.added),
+    };
+    header.save(store, &key)?;
+    store.touch(&key, 0).map(|()| Reply::Ok)
 }
 
 fn trim(store: &Store, args: &mut Args) -> Result {
@@ -310,7 +372,7 @@ fn read_new(store: &Store, args: &mut Args) -> Result {
         resolved.push(format_id(after).into());
     }
     match streams.is_empty() {
-        true => block(store, read.keys, read.timeout_ms, resolved),
+        true => block(store, read.keys, None, read.timeout_ms, resolved),
         false => Ok(Reply::Streams(streams)),
     }
 }

@@ -15,6 +15,7 @@ pub const COMMANDS: &[Command] = &[
     read("mget", -2, mget),
     read("strlen", 2, |store, args| Ok(get(store, args.bytes()?)?.map_or(0, |value| value.len()).into())),
     read("getrange", 4, getrange),
+    read("substr", 4, getrange),
     Command::new("set", -3, Access::AtomicWrite, set),
     write("setex", 4, |store, args| setex(store, args, "ex")),
     write("psetex", 4, |store, args| setex(store, args, "px")),
@@ -38,16 +39,20 @@ const OVERFLOW: &str = "increment or decrement would overflow";
 /// A new value, and the reply.
 pub type Update = Result<(Vec<u8>, Reply)>;
 
-fn get(store: &Store, name: &[u8]) -> Result<Option<Vec<u8>>> {
+pub fn get(store: &Store, name: &[u8]) -> Result<Option<Vec<u8>>> {
     let sql = "SELECT type = 'string', value FROM stead_redis_keys
         WHERE key = ?1 AND (expires_ms IS NULL OR expires_ms > ?2)";
     match store.row(sql, (name, store.now_ms))? {
         Some((false, _)) => Err(wrong_type()),
-        row => Ok(row.and_then(|(_, value)| value)),
+        Some((true, value)) => {
+            store.record_access(name);
+            Ok(value)
+        }
+        None => Ok(None),
     }
 }
 
-fn put(store: &Store, name: &[u8], value: &[u8], expires_ms: Option<i64>) -> Result<()> {
+pub fn put(store: &Store, name: &[u8], value: &[u8], expires_ms: Option<i64>) -> Result<()> {
     check_key(name)?;
     check_length(value.len())?;
     let sql = "INSERT INTO stead_redis_keys (key, type, value, expires_ms) VALUES (?1, 'string', ?2, ?3)
@@ -56,10 +61,11 @@ fn put(store: &Store, name: &[u8], value: &[u8], expires_ms: Option<i64>) -> Res
     if upsert()? == 0 {
         store.atomically(|| store.replace(name, "string").and_then(|_| upsert()))?;
     }
+    store.record_access(name);
     Ok(())
 }
 
-fn check_length(length: usize) -> Result<()> {
+pub fn check_length(length: usize) -> Result<()> {
     match length {
         ..=MAX_STRING_BYTES => Ok(()),
         _ => fail("the string exceeds 15 MiB"),
@@ -67,7 +73,7 @@ fn check_length(length: usize) -> Result<()> {
 }
 
 /// Replaces a value, and keeps its expiry time.
-fn update(store: &Store, name: &[u8], change: impl FnOnce(Option<Vec<u8>>) -> Update) -> Result {
+pub fn update(store: &Store, name: &[u8], change: impl FnOnce(Option<Vec<u8>>) -> Update) -> Result {
     let (value, reply) = change(get(store, name)?)?;
     put(store, name, &value, store.find(name)?.expires_ms).map(|()| reply)
 }

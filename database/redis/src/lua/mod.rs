@@ -1,6 +1,9 @@
-//! EVAL. Each script gets a new Lua 5.1 state, which has no access to the host and is limited in memory and time.
+//! Runs scripts and functions. Each call gets a new Lua 5.1 state, which has no access to the host and is
+//! limited in memory and time.
 
 mod codecs;
+pub mod functions;
+mod header;
 pub mod pattern;
 
 use crate::args::Args;
@@ -9,6 +12,7 @@ use crate::commands::{self, Access, Command};
 use crate::reply::{Fault, Reply, Result, fail, format_double};
 use crate::store::Store;
 use bytes::Bytes;
+use header::{Flags, Source};
 use mlua::chunk::ChunkMode;
 use mlua::{
     Function, HookTriggers, IntoLua, Lua, LuaOptions, LuaString, StdLib, Table, Value, Variadic, VmState,
@@ -73,31 +77,68 @@ fn compile(source: &[u8]) -> mlua::Result<(Lua, Function)> {
 }
 
 pub fn check_syntax(source: &[u8]) -> Result<()> {
-    Ok(compile(source).map(drop)?)
+    Ok(compile(Source::script(source)?.0).map(drop)?)
+}
+
+/// What to do with a piece of code.
+#[derive(Clone, Copy)]
+enum Entry<'a> {
+    Script,
+    /// Runs a library, and returns the functions that it registers.
+    Registration,
+    /// Runs a library, and then calls this function.
+    Function(&'a str),
 }
 
 fn eval(store: &Store, args: &mut Args) -> Result {
-    let (source, count) = (args.bytes()?, args.at_least(0)?);
+    let (code, flags) = Source::script(args.bytes()?)?;
+    invoke(store, args, code, Entry::Script, flags)
+}
+
+/// Runs code with the arguments `numkeys key... argument...`. Code that declares flags is checked before it
+/// starts.
+fn invoke(store: &Store, args: &mut Args, code: &[u8], entry: Entry, flags: Option<Flags>) -> Result {
+    let count = args.at_least(0)?;
     let keys = args
         .take(count as usize)
         .or(fail("Number of keys can't be greater than number of args"))?;
-    let writable = store
+    let (writable, full) = (store.writable.get(), store.full.get());
+    let read_only = args.name.ends_with("_ro");
+    match flags.filter(|flags| !flags.read_only()) {
+        Some(_) if read_only => return fail("Can not execute a script with write flag using *_ro command."),
+        Some(flags) if full && !flags.allows_oom() => return Err(crate::limit::exceeded()),
+        _ => {}
+    }
+    store
         .writable
-        .replace(store.writable.get() && args.name == "eval");
-    let result = run(store, source, keys, args.rest());
+        .set(writable && !read_only && !flags.is_some_and(Flags::read_only));
+    store.full.set(full && flags.is_none());
+    let result = run(store, code, entry, keys, args.rest());
     store.writable.set(writable);
+    store.full.set(full);
     result
 }
 
-fn run(store: &Store, source: &[u8], keys: &[Bytes], arguments: &[Bytes]) -> Result {
-    let (lua, script) = compile(source)?;
-    for (name, words) in [("KEYS", keys), ("ARGV", arguments)] {
+/// The values that the prelude needs, apart from its functions.
+fn inputs(lua: &Lua, entry: Entry, keys: &[Bytes], arguments: &[Bytes]) -> Result<Table> {
+    let host = codecs::library(lua)?;
+    for (name, words) in [("keys", keys), ("arguments", arguments)] {
         let table = lua.create_table()?;
         words
             .iter()
             .try_for_each(|word| table.raw_push(lua.create_string(word)?))?;
-        lua.globals().raw_set(name, table)?;
+        host.raw_set(name, table)?;
     }
+    host.raw_set("library", !matches!(entry, Entry::Script))?;
+    if let Entry::Function(name) = entry {
+        host.raw_set("entry", name)?;
+    }
+    host.raw_set("version", crate::introspection::VERSION)?;
+    Ok(host)
+}
+
+fn run(store: &Store, code: &[u8], entry: Entry, keys: &[Bytes], arguments: &[Bytes]) -> Result {
+    let (lua, script) = compile(code)?;
     // A failure of the database ends the script, as a timeout does. The script cannot catch either.
     let fatal = Rc::new(RefCell::new(None));
     let (failed, clock, deadline) = (fatal.clone(), store.clock.clone(), store.deadline.get());
@@ -116,7 +157,7 @@ fn run(store: &Store, source: &[u8], keys: &[Bytes], arguments: &[Bytes]) -> Res
         .every_nth_instruction(INSTRUCTIONS_PER_CHECK);
     lua.set_hook(triggers, move |_, _| hook().map(|()| VmState::Continue))?;
 
-    let host = codecs::library(&lua)?;
+    let host = inputs(&lua, entry, keys, arguments)?;
     host.raw_set("seed", store.random(i32::MAX.into())?)?;
     host.raw_set("check", lua.create_function(move |_, ()| check())?)?;
     host.raw_set(
@@ -185,10 +226,17 @@ fn call(store: &Store, values: &[Value]) -> Result {
         }
     };
     let words = values.iter().map(word).collect::<Result<Vec<_>>>()?;
-    match commands::find(&words)?.0.name.starts_with("eval") {
-        true => fail("This command is not allowed from script"),
-        false => commands::run(store, &words),
+    let command = commands::find(&words)?.0;
+    if ["eval", "fcall", "function", "config"]
+        .iter()
+        .any(|prefix| command.name.starts_with(prefix))
+    {
+        return fail("This command is not allowed from script");
     }
+    let reply = commands::run(store, &words)?;
+    // As in Redis, the size limit does not stop a script after its first write, which may have freed space.
+    store.full.update(|full| full && command.access != Access::Write);
+    Ok(reply)
 }
 
 /// Converts a reply as RESP2 would present it.
@@ -201,6 +249,7 @@ fn to_lua(lua: &Lua, reply: Reply) -> mlua::Result<Value> {
         Reply::Nil | Reply::NilArray | Reply::Blocked(_) => Ok(Value::Boolean(false)),
         Reply::Integer(number) => Ok(Value::Number(number as f64)),
         Reply::Double(number) => format_double(number).into_lua(lua),
+        Reply::Decimal(text) => text.into_lua(lua),
         Reply::Bulk(bytes) => lua.create_string(bytes).map(Value::String),
         Reply::Streams(items) => to_lua(
             lua,

@@ -1,4 +1,4 @@
--- Builds the sandbox, and runs the script in it.
+-- Builds the sandbox, and runs a script or a library in it.
 local script, call, host = ...
 local protected, check, find, type, unpack = pcall, host.check, host.find, type, unpack
 local sub, gsub, rep, concat = string.sub, string.gsub, string.rep, table.concat
@@ -92,6 +92,7 @@ end
 cjson, cmsgpack, bit = host.cjson, host.cmsgpack, host.bit
 redis = {
   pcall = call, sha1hex = host.sha1hex, LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
+  REDIS_VERSION = host.version, REDIS_VERSION_NUM = 0x070200,
   log = function() end,
   replicate_commands = function() return true end,
   error_reply = function(text) return { err = find(text, " ", 1, true) and text or "ERR " .. text } end,
@@ -103,9 +104,41 @@ redis = {
   end,
 }
 server = redis
+if not host.library then KEYS, ARGV = host.keys, host.arguments end
 setmetatable(_G, {
   __index = function(_, name) error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2) end,
   __newindex = function() error("Attempt to modify a readonly table", 2) end,
 })
-local ok, result = protected(script)
+
+-- A library can register functions only while it loads, and run commands only afterwards.
+local function run_library()
+  local api, callbacks, registered = redis, {}, {}
+  local raising_call = api.call
+  local fields = { function_name = "string", callback = "function", description = "string", flags = "table" }
+  local function register(...)
+    local options, callback = ...
+    if select("#", ...) == 2 then
+      options = { function_name = options, callback = callback }
+    elseif select("#", ...) ~= 1 or type(options) ~= "table" then
+      error("redis.register_function needs a name and a callback, or one table", 2)
+    end
+    for field, value in pairs(options) do
+      if type(value) ~= fields[field] then
+        error("invalid " .. tostring(field) .. " in redis.register_function", 2)
+      end
+    end
+    if not (options.function_name and options.callback) then
+      error("redis.register_function needs a function_name and a callback", 2)
+    end
+    callbacks[options.function_name] = options.callback
+    insert(registered, { options.function_name, concat(options.flags or {}, ","), options.description })
+  end
+  api.call, api.pcall, api.register_function = nil, nil, register
+  script()
+  if not host.entry then return registered end
+  api.call, api.pcall, api.register_function = raising_call, call, nil
+  return callbacks[host.entry](host.keys, host.arguments)
+end
+
+local ok, result = protected(host.library and run_library or script)
 return ok, result

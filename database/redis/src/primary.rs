@@ -1,0 +1,51 @@
+//! What a database's primary keeps only in memory: the queues of blocked clients, and when keys were used.
+//!
+//! Both are hints that decide an order, and never whether data exists. So they need no replication, and it is
+//! harmless that a rolled-back batch leaves its changes here.
+
+use crate::accesses::Accesses;
+use crate::waiters::Queues;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The state of a database is dropped when it has had no batch for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// By database id, with the time of the last use. It is global because a procedure receives only its
+/// connection.
+static DATABASES: Mutex<BTreeMap<u64, (Arc<PrimaryState>, Instant)>> = Mutex::new(BTreeMap::new());
+
+pub struct PrimaryState {
+    pub created: Instant,
+    pub queues: Mutex<Queues>,
+    pub accesses: Mutex<Accesses>,
+}
+
+impl PrimaryState {
+    /// A node of an older release sends no database id, and gets a temporary state.
+    pub fn get(database: Option<u64>, now: Instant) -> Arc<Self> {
+        let create = || {
+            Arc::new(Self {
+                created: now,
+                queues: Mutex::default(),
+                accesses: Mutex::default(),
+            })
+        };
+        let Some(database) = database else {
+            return create();
+        };
+        let mut all = DATABASES.lock();
+        let (state, used) = all.entry(database).or_insert_with(|| (create(), now));
+        *used = now;
+        state.clone()
+    }
+
+    /// Frees the state of databases that were deleted, or whose primary has moved.
+    pub fn drop_idle(now: Instant) {
+        DATABASES
+            .lock()
+            .retain(|_, (_, used)| now.saturating_duration_since(*used) < IDLE_TIMEOUT);
+    }
+}
