@@ -7,6 +7,7 @@ import pytest
 import redis
 from conftest import made
 from nodes import PATIENCE, wait_for
+from servers import free_port, running
 
 SETTINGS = '[modules]\nenable = ["redis"]\n'
 
@@ -92,6 +93,82 @@ def library(node, key=None, **options):
 def wait_blocked(node, count, key=None):
     client = connect(node, key)
     wait_for(lambda: b"blocked_clients:%d\r" % count in client("INFO", "clients"))
+
+
+def info(client, field):
+    lines = client("INFO").decode().splitlines()
+    return int(dict(line.split(":", 1) for line in lines if ":" in line)[field])
+
+
+def items(reply):
+    """The elements of a set or map, in either protocol."""
+    return reply[1] if isinstance(reply, tuple) else reply
+
+
+def fields(reply):
+    return dict(zip(items(reply)[::2], items(reply)[1::2], strict=True))
+
+
+def scored(reply):
+    """Members with numeric scores, because Valkey does not always print the shortest form."""
+    pairs = reply if isinstance(reply[0], list) else fields(reply).items()
+    return [(name, float(items(score))) for name, score in pairs]
+
+
+def content(client, key):
+    """Everything about a key that DUMP must preserve, and its expiry time."""
+    kind = client("TYPE", key)
+    read = {
+        "none": lambda: None,
+        "string": lambda: client("GET", key),
+        "list": lambda: client("LRANGE", key, 0, -1),
+        "set": lambda: sorted(items(client("SMEMBERS", key))),
+        "hash": lambda: fields(client("HGETALL", key)),
+        "zset": lambda: scored(client("ZRANGE", key, 0, -1, "WITHSCORES")),
+        "stream": lambda: stream_details(
+            client("XINFO", "STREAM", key, "FULL", "COUNT", 0)
+        ),
+    }
+    return kind, client("PEXPIRETIME", key), read[kind]()
+
+
+def stream_details(reply, without=()):
+    """An XINFO reply without Valkey's internal sizes and estimates."""
+    details = fields(reply)
+    for name in [
+        b"radix-tree-keys",
+        b"radix-tree-nodes",
+        b"entries-read",
+        b"lag",
+        *without,
+    ]:
+        details.pop(name, None)
+    for name in [b"groups", b"consumers"]:
+        if isinstance(details.get(name), list):
+            details[name] = [stream_details(item, without) for item in details[name]]
+    return details
+
+
+@pytest.fixture
+def valkey(tmp_path):
+    """A client of the real server, which checks restored payloads thoroughly."""
+    port = free_port()
+    options = [
+        "--port",
+        str(port),
+        "--bind",
+        "127.0.0.1",
+        "--save",
+        "",
+        "--dir",
+        tmp_path,
+        "--logfile",
+        "log",
+    ]
+    with running(
+        ["valkey-server", *options, "--sanitize-dump-payload", "yes"], port, LC_ALL="C"
+    ):
+        yield Client(port)
 
 
 @pytest.fixture(scope="module")

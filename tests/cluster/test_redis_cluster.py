@@ -1,7 +1,7 @@
 """The Redis protocol on three nodes."""
 
 from nodes import wait_for
-from resp import SETTINGS, Error, connect, wait_blocked
+from resp import SETTINGS, Error, connect, info, wait_blocked
 
 
 def start(cluster):
@@ -71,3 +71,50 @@ def test_a_write_to_a_lost_primary_is_not_repeated(cluster):
         ), reply
     else:
         assert value == reply == acknowledged + 1
+
+
+def block(nodes, order, command):
+    """Blocks one client on each of the numbered nodes, one after the other."""
+    waiters = []
+    for position, number in enumerate(order):
+        waiters.append(connect(nodes[number], nodes[0].ready))
+        waiters[-1].send(command)
+        wait_blocked(nodes[number], order[: position + 1].count(number), nodes[0].ready)
+    return waiters
+
+
+def test_blocked_clients_of_all_nodes_are_served_in_order(cluster):
+    nodes, (first, second, _) = start(cluster)
+    waiters = block(nodes, [2, 0, 1, 2, 1, 0], ["BLPOP", "jobs", 0])
+    assert second("RPUSH", "jobs", *range(6)) == 6
+    assert [int(waiter.read()[1]) for waiter in waiters] == list(range(6))
+
+    # The clients of a node that stops responding neither take an element nor hold up the others.
+    waiters = block(nodes, [2, 2, 1, 0], ["BLPOP", "jobs", 0])
+    nodes[2].pause()
+    assert first("RPUSH", "jobs", "a", "b") == 2
+    assert [waiter.read()[1] for waiter in waiters[2:]] == [b"a", b"b"]
+    nodes[2].go_on()
+    assert first("RPUSH", "jobs", "c", "d") == 2
+    assert {waiter.read()[1] for waiter in waiters[:2]} == {b"c", b"d"}
+
+
+def test_functions_and_the_size_limit_survive_the_primary(cluster):
+    nodes, (_, second, third) = start(cluster)
+    library = "#!lua name=cache\nredis.register_function('put', function(k, v) return redis.call('set', k[1], v[1]) end)"
+    assert second("FUNCTION", "LOAD", library) == b"cache"
+    assert (
+        second("CONFIG", "SET", "maxmemory", "20kb", "maxmemory-policy", "allkeys-lru")
+        == "OK"
+    )
+    assert third("CONFIG", "GET", "maxmemory") == [b"maxmemory", b"20480"]
+    puts = [["FCALL", "put", 1, number, bytes(1000)] for number in range(80)]
+    assert set(third.pipeline(puts[:40])) == {"OK"}
+    evicted = info(second, "evicted_keys")
+    nodes[0].kill()
+    wait_for(lambda: third("GET", 39) == bytes(1000))
+    assert set(third.pipeline(puts[40:])) == {"OK"}
+    assert (
+        info(second, "evicted_keys") >= evicted + 40 > 60
+        and info(second, "used_memory") < 22_000
+    )

@@ -5,8 +5,7 @@ import random
 import re
 
 import pytest
-from resp import Client, Error, client, node  # noqa: F401
-from servers import free_port, running
+from resp import Error, client, content, fields, node, stream_details, valkey  # noqa: F401
 
 # `<x>` is a random value from VALUES, `[x]` is optional, `{x}` repeats, and `a|b` is a choice.
 COMMANDS = """
@@ -27,27 +26,72 @@ sintercard 2 <e> <e> [limit <n>]; srandmember <e> 99; spop <e> 0|99
 zadd <z> {<f> <m>} {<f> <m>}; zadd <z> [nx|xx] [gt|lt] [ch] [incr] <f> <m>; zincrby <z> <f> <m>; zrem|zmscore <z> {<m>}
 zscore <z> <m>; zcard <z>; zrank|zrevrank <z> <m> [withscore]; zcount|zremrangebyscore <z> <b> <b>
 zrange <z> <i> <i> [rev] [withscores]; zrevrange <z> <i> <i> [withscores]; zremrangebyrank <z> <i> <i>
-zrange <z> <b> <b> byscore [rev] [limit <i> <i>] [withscores]; zrange <z> 0 -1 withscores
-zrangebyscore|zrevrangebyscore <z> <b> <b> [withscores] [limit <i> <i>]; zrangestore <z> <z> <i> <i> [rev]
+zrange <z> <b> <b> byscore [rev] [limit <n> <i>] [withscores]; zrange <z> 0 -1 withscores
+zrangebyscore|zrevrangebyscore <z> <b> <b> [withscores] [limit <n> <i>]; zrangestore <z> <z> <i> <i> [rev]
 zpopmin|zpopmax <z> [<n>]; zmpop 2 <z> <z> min|max [count <n>]; bzpopmin|bzpopmax <z> 0.001
 zunion|zinter 2 <z> <z> [weights <i> <i>] [aggregate sum|min|max] [withscores]; zdiff 2 <z> <e> [withscores]
 zunionstore|zinterstore|zdiffstore <z> 2 <z> <e>; zintercard 2 <z> <z>
-zadd lex {0 <m>}; zlexcount|zremrangebylex lex <a> <a>; zrangebylex|zrevrangebylex lex <a> <a> [limit <n> <i>]
+zadd lex {0 <m>}; zlexcount|zremrangebylex lex <a> <a>; zrangebylex|zrevrangebylex lex <a> <a> [limit <i> <i>]
 xadd <x> [nomkstream] [maxlen 9] <next> {<m> <v>}; xadd <x> <next> <m> <v>; xadd <x> <d> <m> <v>; xlen <x>
 xrange|xrevrange <x> <r> <r> [count <n>]; xdel <x> {<d>}; xtrim <x> maxlen 4|6; xtrim <x> minid <d>
 xread [count <n>] streams <x> <x> <d> 0|$; xgroup create <x> <c> 0|$ [mkstream]; xgroup setid <x> <c> <d>
 xgroup createconsumer|delconsumer <x> <c> <c>; xreadgroup group <c> <c> [count <n>] [noack] streams <x> >
 xreadgroup group <c> <c> streams <x> >|0; xack <x> <c> {<d>}; xpending <x> <c> [- + 9 <c>]; xpending <x> <c> <r> <r> <n>
 xclaim <x> <c> <c> 0 {<d>} [justid]; xautoclaim <x> <c> <c> 0 0 [count 2] [justid]; xinfo groups <x>
+xsetid <x> <d>|<next> [entriesadded 3|99] [maxdeletedid <d>]; xinfo stream <x>; xinfo stream <x> full [count <n>]
+copy <k> <k> [replace]; copy <x> <x> replace; substr <s> <i> <i>; object refcount <k>; restore <k> 0 <v> [replace]
+lcs <bits> <bits> [len]; lcs <bits> <bits> idx [minmatchlen <i>] [withmatchlen]; set <bits> <text>
+setbit <bits> <offset> 0|1|1|2; getbit <bits> <offset>; get <bits>; bitop not <bits> <bits>
+bitcount <bits>; bitcount <bits> <index> <index> [bit|byte]; bitop and|or|xor|not <bits> {<bits>}
+bitpos <bits> 0|1 [<index>]; bitpos <bits> 0|1 <index> <index> [bit|byte]
+bitfield <bits> {[overflow wrap|sat|fail] set|incrby <type> <field> <amount>} [get <type> <field>]
+bitfield|bitfield_ro <bits> {get <type> <field>}; bitfield_ro <bits> set u8 0 1
+pfadd <hll> {<any>} {<any>}; pfadd <hll> [<m>]; pfcount {<hll>} [h1|s1]; pfmerge <hll> [{<hll>}]
+sort|sort_ro <l> [limit <i> <i>] [asc|desc] alpha; sort <e> alpha [desc] store <l>; sort <z> alpha [limit <n> <n>]
+sort|sort_ro <sort> [by w*|o*->f] [limit <i> <i>] [get #] [get w*] [get o*->f] [get none] [desc]
+sort sort1|sort3 by nosort [limit <n> <i>] [desc]; sort <sort> [by w*] [get w*] store l1; sort <sort> by w* alpha get w*
+geoadd <geo> [nx|xx] [ch] {<lon> <lat> <m>}; geopos|geohash <geo> {<m>}; geodist <geo> <m> <m> [<unit>]
+geosearch <geo> fromlonlat <lon> <lat> byradius <far> <unit> asc|desc [count <n>] [withcoord] [withdist] [withhash]
+geosearch <geo> frommember <m> bybox <far> <far> <unit> asc|desc [withdist]; geosearch <geo> frommember <m> asc count 1
+georadius|georadius_ro <geo> <lon> <lat> <far> <unit> count <n> [desc] [withdist]; zrange <geo> 0 -1 withscores
+georadiusbymember|georadiusbymember_ro <geo> <m> <far> <unit> asc [withcoord]
+geosearchstore <geo> <geo> fromlonlat <lon> <lat> bybox <far> <far> km [count 5]
+geosearchstore z1 <geo> frommember <m> byradius <far> <unit> storedist; georadius <geo> <lon> <lat> <far> mi store|storedist z2
 """
 TEMPLATES = [
     template.strip() for template in re.split("[;\n]", COMMANDS) if template.strip()
 ]
 KEYS = {kind: [f"{kind}1", f"{kind}2"] for kind in "shlezx"}
 ALL_KEYS = list(itertools.chain(*KEYS.values()))
+# These hold only values of their own format, whose bytes may differ between the servers.
+KEYS |= {kind: [f"{kind}1", f"{kind}2"] for kind in ["bits", "hll", "geo"]} | {
+    "sort": ["sort1", "sort2", "sort3"]
+}
 VALUES = {
     **{kind: keys * 25 + ALL_KEYS[::4] for kind, keys in KEYS.items()},
+    **{kind: KEYS[kind] for kind in ["hll", "geo", "sort"]},
     "k": ALL_KEYS,
+    "text": [
+        "",
+        "ohmytext",
+        "mynewtext",
+        "abababba",
+        "babbaab",
+        b"\xff\xff\xf0",
+        b"\xff\xff",
+        b"\0\0\1",
+    ],
+    "offset": [*range(40), 1000, -1, 2**32, "x"],
+    "index": [*range(-30, 30), *range(-4, 4), *range(-4, 4), 999, -999],
+    "type": ["u1", "u4", "u8", "u63", "i1", "i5", "i8", "i32", "i64"] * 3
+    + ["u64", "i0"],
+    "field": [0, 0, 3, 7, 8, 61, "#0", "#1", "#3"],
+    "amount": [0, 1, -1, 7, 127, 128, -129, 255, 2**31, 2**62, -(2**62)],
+    "any": range(10_000),
+    "w": [*range(8)],
+    "unit": ["m", "km", "km", "mi", "mi", "FT"],
+    "far": [0, 50, 200, 1000, 3000],
+    "c": ["one", "one", "two"],
     "v": ["", "1", "-7", "007", "text", "a\r\n\0é", str(2**63 - 1)],
     "m": ["", "a", "b", "c", "d", "aa", "é", "1"],
     "i": [*range(-5, 6)] * 3 + [99, -99, "x"],
@@ -57,7 +101,6 @@ VALUES = {
     "b": ["-inf", "+inf"] * 4 + [0, 1, 2, "(1", "(2", "(inf", "(-inf"],
     "a": ["-", "+", "[a", "(a", "[c", "(c", "[", "a"],
     "g": ["*", "?1", "[a-h]*", "[^s]2", "*a", "\\a"],
-    "c": ["one", "one", "two"],
 }
 UNORDERED = {"keys", "smembers", "sunion", "sinter", "sdiff", "spop", "srandmember"}
 
@@ -70,6 +113,10 @@ SETUP = {
     "e": "sadd <e> {<m>}",
     "z": "zadd <z> {<f> <m>}; zadd lex {0 <m>}; sadd <e> <m>",
     "x": "xadd <x> <next> <m> <v>; xgroup create <x> <c> 0; xreadgroup group <c> <c> count 2 streams <x> >",
+    "bits": "set <bits> <text>; setbit <bits> <offset> 1",
+    "hll": "pfadd <hll> {<any>}",
+    "sort": "rpush sort1 {<w>}; sadd sort2 <w>; zadd sort3 <f> <w>; set w0|w1|w2|w5|w7 <i>; hset o1|o2|o3|o5 f <i>",
+    "geo": "geoadd <geo> {<lon> <lat> <m>}",
 }
 
 
@@ -84,10 +131,14 @@ def generate(seed):
             "<next>": [f"{clock[0]}-0", f"{clock[0]}-*"],
             "<d>": [recent],
             "<r>": ["-", "+", recent, f"({recent}"],
+            # Both sides of the antimeridian.
+            "<lon>": [rng.uniform(172, 180), rng.uniform(-180, -172)],
+            "<lat>": [rng.uniform(50, 60)] * 30 + [86],
         }
+        if "|" in word:
+            return value(rng.choice(word.split("|")))
         return rng.choice(
-            special.get(word)
-            or (VALUES[word[1:-1]] if word[0] == "<" else word.split("|"))
+            special.get(word) or (VALUES[word[1:-1]] if word[0] == "<" else [word])
         )
 
     def command(template):
@@ -140,31 +191,15 @@ def normalize(reply, name=None):
         return reply
     if name == "xpending" and all(isinstance(row, list) for row in reply):
         return [row[:2] + row[3:] for row in reply]
+    if name == "xinfo" and b"length" in reply:
+        details = stream_details(reply, [b"seen-time", b"active-time"])
+        for group in details[b"groups"] if b"entries" in details else []:
+            for owner in [group, *group[b"consumers"]]:
+                owner[b"pending"] = [[*row[:-2], row[-1]] for row in owner[b"pending"]]
+        return details
     if name == "xinfo":
         return [(row if isinstance(row, list) else row[1])[:8] for row in reply]
     return sorted(reply) if name in UNORDERED else [normalize(item) for item in reply]
-
-
-@pytest.fixture
-def valkey(tmp_path):
-    port = free_port()
-    with running(
-        [
-            "valkey-server",
-            "--port",
-            str(port),
-            "--bind",
-            "127.0.0.1",
-            "--save",
-            "",
-            "--dir",
-            tmp_path,
-            "--logfile",
-            "log",
-        ],
-        port,
-    ):
-        yield Client(port)
 
 
 def compare(ours, theirs, commands):
@@ -172,10 +207,23 @@ def compare(ours, theirs, commands):
         commands, ours.pipeline(commands), theirs.pipeline(commands), strict=True
     ):
         assert normalize(actual, words[0]) == normalize(expected, words[0]), (
-            words,
-            actual,
-            expected,
+            f"{words}: {actual} != {expected}"
         )
+
+
+def exchange(ours, theirs, key):
+    """Each server continues with the other's DUMP of the key."""
+    before = [content(server, key) for server in [ours, theirs]]
+    payloads = [server("DUMP", key) for server in [ours, theirs]]
+    for server, payload, expected in zip([theirs, ours], payloads, before, strict=True):
+        if payload is not None:
+            assert (
+                server(
+                    "RESTORE", key, max(expected[1], 0), payload, "REPLACE", "ABSTTL"
+                )
+                == "OK"
+            )
+        assert normalize(list(content(server, key))) == normalize(list(expected))
 
 
 @pytest.mark.parametrize(
@@ -186,8 +234,10 @@ def test_random_commands(client, valkey, seed):  # noqa: F811
     assert not any(
         isinstance(server("HELLO", 2 + seed % 2), Error) for server in [client, valkey]
     )
-    for commands in itertools.islice(generate(seed), 30):
+    for commands in itertools.islice(generate(seed), 40):
         compare(client, valkey, commands)
+        for key in commands[0][1:]:
+            exchange(client, valkey, key)
 
 
 SCRIPTS = r"""
@@ -201,6 +251,9 @@ return undefined_variable
 global = 1
 return (
 return redis.sha1hex("text")
+redis.call("geoadd", "g", 1, 2, "a") return redis.call("geopos", "g", "a", "b")
+return redis.call("fcall", "f", 0)
+return redis.call("config", "set", "maxmemory", 1)
 return cjson.encode({1, "a/\"\n\1é", 0.1, 1e15, 1 / 3, 1700000000000, {}, {x = cjson.null}, {[3] = true}, {[0] = false}})
 local v = cjson.decode('{"a": [1, null, "\\u00e9"], "b": 2.5}') return {v.a[1], v.a[2] == cjson.null, v.a[3], tostring(v.b)}
 return cjson.decode("{")
@@ -224,6 +277,127 @@ def test_scripts(client, valkey):  # noqa: F811
             for script in SCRIPTS.strip().splitlines()
         ],
     )
+
+
+LIBRARY = """#!lua name=counters
+local function add(keys, arguments) return redis.call("incrby", keys[1], arguments[1]) end
+redis.register_function("add", add)
+redis.register_function{function_name = "peek", callback = function(keys) return redis.call("get", keys[1]) end,
+  flags = {"no-writes", "allow-stale"}, description = "Reads a counter"}
+"""
+INVALID_LIBRARIES = [
+    "return 1",
+    "#!lua name=x",
+    "#!lua\nredis.register_function('f', function() end)",
+    "#!python name=x\nredis.register_function('f', function() end)",
+    "#!lua name=a-b\nredis.register_function('f', function() end)",
+    "#!lua name=x other=y\nredis.register_function('f', function() end)",
+    *(
+        f"#!lua name=x\n{code}"
+        for code in [
+            "local nothing",
+            "redis.register_function(",
+            "redis.register_function('add', function() end)",
+            "redis.register_function('a b', function() end)",
+            "redis.register_function('f', 1)",
+            "redis.register_function('f', function() end) redis.register_function('f', function() end)",
+            "redis.register_function{function_name = 'f'}",
+            "redis.register_function{function_name = 'f', callback = function() end, flags = {'fast'}}",
+            "redis.register_function{function_name = 'f', callback = function() end, other = 1}",
+            "redis.register_function('f', function() end) redis.call('set', 'k', 1)",
+            "redis.register_function('f', function() end) global = 1",
+        ]
+    ),
+]
+
+
+@pytest.mark.parametrize("protocol", [2, 3])
+def test_functions(client, valkey, protocol):  # noqa: F811
+    def listing(server, *options):
+        libraries = [
+            fields(library) for library in server("function", "list", *options)
+        ]
+        return [
+            library | {b"functions": sorted(library[b"functions"], key=str)}
+            for library in libraries
+        ]
+
+    for server in [client, valkey]:
+        server("hello", protocol)
+    load = [
+        ["function", "load", source]
+        for source in [LIBRARY, LIBRARY, *INVALID_LIBRARIES]
+    ]
+    calls = """function stats; fcall add 1 n 5; fcall ADD 1 n 2; fcall_ro peek 1 n; fcall peek 1 n; fcall_ro add 1 n 1
+        fcall add 2 n; fcall add -1; fcall add 1 n x; fcall missing 0; flushall; fcall add 1 n 1; function kill"""
+    calls = [call.split() for call in re.split("[;\n]", calls)]
+    scripts = [
+        [name, f"#!lua{options}\nreturn redis.call('get', 'n')", 0]
+        for name in ["eval", "eval_ro"]
+        for options in [
+            "",
+            " flags=no-writes,allow-oom",
+            " flags=fast",
+            " name=x",
+            "jit",
+        ]
+    ]
+    compare(
+        client,
+        valkey,
+        [
+            ["function", "flush"],
+            *load,
+            ["function", "load", "replace", LIBRARY],
+            *calls,
+            *scripts,
+        ],
+    )
+    for options in [[], ["withcode"], ["libraryname", "COUNT*"], ["libraryname", "x"]]:
+        assert listing(client, *options) == listing(valkey, *options)
+    for payload in [server("function", "dump") for server in [client, valkey]]:
+        restore = ["function", "restore", payload]
+        removal = [["function", "delete", "counters"]] * 2
+        policies = [
+            [*restore, policy] for policy in ["append", "replace", "flush", "other"]
+        ]
+        compare(
+            client,
+            valkey,
+            [
+                *removal,
+                *calls,
+                restore,
+                *policies,
+                ["function", "restore", payload[1:]],
+                *calls,
+            ],
+        )
+
+
+def test_encodings(client, valkey):  # noqa: F811
+    values = [
+        [7],
+        ["text"],
+        ["x" * 200],
+        range(100),
+        range(600),
+        [f"{n:0200}" for n in range(200)],
+    ]
+    for number, items in enumerate(values):
+        pairs = [word for item in items for word in [1, item]]
+        writes = [
+            ["set", items[0]],
+            ["rpush", *items],
+            ["sadd", *items],
+            ["hset", *pairs[::-1]],
+            ["zadd", *pairs],
+        ]
+        for name, *arguments in writes:
+            key = f"{name}{number}"
+            compare(
+                client, valkey, [[name, key, *arguments], ["object", "encoding", key]]
+            )
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
