@@ -54,6 +54,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("recovery_kit", Text(stead_backups::fuzz_kit)),
     ("promql", Text(stead_promql::fuzz_query)),
     ("redis", Bytes(stead_gateway_redis::fuzz_requests)),
+    ("redis_payload", Bytes(stead_gateway_redis::fuzz_payloads)),
     ("remote_write", Bytes(stead_gateway_timeseries::fuzz_remote_write)),
     ("rest_request", Bytes(stead_gateway_rest::fuzz_request)),
     ("schema", Text(stead_schema::fuzz)),
