@@ -4,7 +4,7 @@ import json
 import tomllib
 
 import mirrors
-from compute import Registry, digest, layer, up
+from compute import Registry, digest, layer, stead, up
 from nodes import wait_for
 from test_functions import invoke
 
@@ -47,6 +47,30 @@ class Apps(Kind):
 
     def verify(self, node, tag):
         equal(self.deploy(node, tag, "--dry-run")["changed"], False)
+
+
+class ManagedPostgres(Kind):
+    """A database with its history. Its server is stopped between the steps."""
+
+    modules, separate = ("managed-postgres",), True
+
+    def sql(self, node, tag, statement):
+        return stead(node, "app", "exec", f"PG-{tag}", "postgres", "--", "psql", "-Atc", statement, tag, input="").stdout.strip()
+
+    def write(self, node, tag):
+        wait_for(lambda: "apps" in node.run("compute", "nodes", "--json").stdout)
+        stead(node, "db", "create", tag, "--engine", "postgres")
+        self.sql(node, tag, "create table t as select 1 as n")
+        at = self.sql(node, tag, "select to_json(now() at time zone 'UTC') #>> '{}'")
+        self.sql(node, tag, "update t set n = 2")
+        stead(node, "app", "stop", f"PG-{tag}")
+        return f"{at}Z"
+
+    def verify(self, node, tag):
+        stead(node, "app", "start", f"PG-{tag}")
+        equal(self.sql(node, tag, "table t"), "2")
+        stead(node, "db", "rewind", tag, "--at", self.receipts[tag])
+        equal(self.sql(node, tag, "table t"), "1")
 
 
 class Pipelines(Kind):
