@@ -130,7 +130,7 @@ class Registry:
 def remove_workloads(node):
     """Ends what a node leaves running on purpose."""
     root = Path(node.data) / "compute"
-    for file in root.glob("volumes/*/pid"):
+    for file in [*root.glob("volumes/*/pid"), *root.glob("containers/*.bucket-*/pid")]:
         with contextlib.suppress(OSError, ValueError):
             if str(root) in Path(f"/proc/{int(file.read_text())}/cmdline").read_text():
                 os.kill(int(file.read_text()), signal.SIGKILL)

@@ -1,5 +1,6 @@
 """Managed PostgreSQL on one node, with real clients."""
 
+import contextlib
 import re
 import subprocess
 import threading
@@ -120,6 +121,7 @@ def test_a_rewind_without_its_wal_fails_and_changes_nothing(node):
     failure = stead(node, "db", "rewind", "gap", "--at", at, check=False).stderr
     assert "keeps its previous state" in failure and "recovery ended before" in failure, failure
     assert query(address, "insert into t values (3)", ROWS) == [1, 2, 3]
+    assert "is missing from bucket" in wait_for(lambda: re.findall(".*postgres-history.*|.*history of database gap.*", node.run("doctor", check=False).stdout))[0]
     stead(node, "app", "stop", "PG-gap")
     with pytest.raises(psycopg.OperationalError, match="is stopped"):
         psycopg.connect(address)
@@ -127,6 +129,38 @@ def test_a_rewind_without_its_wal_fails_and_changes_nothing(node):
     assert query(url(node, "stopped"), ROWS) == [1, 2, 3]
     for name in ("gap", "stopped"):
         stead(node, "db", "delete", name)
+
+
+def test_a_rewind_stops_before_a_dropped_database_and_keeps_the_settings(node):
+    address = create(node, "dropped")
+    query(address, "create table t as select 1 as n", "alter system set work_mem = '32MB'", "select pg_create_physical_replication_slot('old')")
+    query(address, "checkpoint")
+    at = now(address)
+    query(address.replace("/dropped?", "/postgres?"), "drop database dropped with (force)")
+    failure = stead(node, "db", "rewind", "dropped", "--at", at, check=False).stderr
+    stead(node, "db", "rewind", "dropped", "--at", re.findall(r"drops a database.* --at (\S+)", failure)[-1])
+    assert query(address, "select n || current_setting('work_mem') || (select count(*) from pg_replication_slots) from t") == ["132MB0"]
+    stead(node, "db", "rewind", "dropped", "--at", node.json("db", "show", "dropped")["oldest"])
+    assert query(address, "select to_regclass('t')") == [None]
+    stead(node, "db", "delete", "dropped")
+
+
+def test_a_server_returns_after_a_crash_and_after_a_bad_setting(node):
+    address = create(node, "fragile")
+    query(address, "create table t as select 1 as n", "select count(*) from pg_timezone_names")
+    with pytest.raises(psycopg.OperationalError):
+        query(address, "copy t to program 'kill -KILL $PPID'")
+
+    def works():
+        with contextlib.suppress(psycopg.OperationalError):
+            return query(address, ROWS) == [1]
+
+    wait_for(works, 90)
+    query(address, "alter system set shared_preload_libraries = 'missing'")
+    assert 'could not access file "missing"' in stead(node, "db", "upgrade", "fragile", check=False).stderr
+    stead(node, "db", "set", "fragile", "--reset-settings")
+    assert works()
+    stead(node, "db", "delete", "fragile")
 
 
 def test_old_history_expires(node):
@@ -228,6 +262,7 @@ def test_a_role_reaches_only_its_databases(node):
     assert call(node, key, "POST", "postgres/team-copy", {"from": "shop"})[0] == 403
     assert call(node, key, "POST", "apps/PG-shop/sessions", {"command": ["env"]})[0] == 403
     assert call(node, key, "POST", "postgres/team-own", {})[0] == 200
+    assert [one["name"] for one in call(node, key, "GET", "postgres")[1]] == ["team-own"]
     password = call(node, key, "POST", "postgres/team-own/credentials", {})[1]["password"]
     assert query(url(node, "team-own"), "select 1") == [1]
     assert password not in node.log() + node.run("app", "logs", "PG-team-own").stdout + node.run("log", "--from", "1", "--json").stdout

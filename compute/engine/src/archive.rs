@@ -78,6 +78,16 @@ fn destination(root: &Path, name: &Path) -> io::Result<PathBuf> {
     Ok(path)
 }
 
+/// Creates a directory below `root` that every user may write to, unless the path exists.
+pub(crate) fn create_sticky(root: &Path, name: &Path) -> io::Result<()> {
+    if locate(root, name).is_ok() {
+        return Ok(());
+    }
+    let path = destination(root, name)?;
+    fs::create_dir(&path)?;
+    fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o1777))
+}
+
 fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, root: &Path, is_layer: bool) -> io::Result<()> {
     let (path, kind) = (destination(root, &entry.path()?)?, entry.header().entry_type());
     let name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -13,7 +13,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_runtime::blocking;
-use stead_workload::{Image, Options, Task};
+use stead_workload::{Image, MountKind, Options, Task};
 use tokio::process::Command;
 
 const LAYER_CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -231,6 +231,11 @@ impl Container {
             self.directory.join("config.json"),
             oci::configuration(self, setup)?.to_string(),
         )?;
+        // Older runtimes give a tmpfs the mode of its mount point, and create a missing one with 755. A restarted
+        // container could then not write to it. The runtime reports a path that cannot be created.
+        for mount in setup.task.mounts_of(MountKind::Tmpfs) {
+            let _ = archive::create_sticky(&self.rootfs(), mount.target.trim_start_matches('/').as_ref());
+        }
         let (granted, rootfs, mut lower) = (capabilities::Set::of(setup.task), self.rootfs(), Vec::new());
         for layer in &setup.image.layers {
             lower.push(self.root.join(layers::relative_path(layer)?));

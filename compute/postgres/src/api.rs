@@ -9,13 +9,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_event::{NodeId, Timestamp};
 use stead_module::api::{
-    ApiError, Endpoint, Json, JsonBody, Path, Service, StatusCode, delete, get, post, put,
+    Access, ApiError, Endpoint, Json, JsonBody, Path, Service, StatusCode, delete, get, post, put,
 };
 use stead_module::auth::Caller;
 use stead_module::{Failure, codes};
 use stead_runtime::TaskKind;
 use stead_scheduler::invalid;
-use stead_workload::{Phase, database_of};
+use stead_workload::{Kind, Phase, State, database_of};
 
 /// A managed PostgreSQL database.
 #[derive(Serialize, JsonSchema)]
@@ -80,6 +80,9 @@ struct ChangePostgres {
     memory_bytes: Option<u64>,
     #[serde(default)]
     new_password: bool,
+    /// Discards the settings of `ALTER SYSTEM`.
+    #[serde(default)]
+    reset_settings: bool,
     /// Starts the installed package, or the image that its name means now.
     #[serde(default)]
     upgrade: bool,
@@ -116,7 +119,8 @@ type Name = Path<String>;
 pub fn routes() -> Vec<Endpoint> {
     let (tag, database) = ("postgres", "/api/v1/postgres/{name}");
     vec![
-        get("/api/v1/postgres", tag, "Lists the managed PostgreSQL databases", list).json::<Vec<PostgresInfo>>(),
+        get("/api/v1/postgres", tag, "Lists the caller's PostgreSQL databases", list)
+            .access(Access::Authenticated).json::<Vec<PostgresInfo>>(),
         get(database, tag, "Describes a PostgreSQL database", show).json::<PostgresInfo>(),
         post(database, tag, "Creates a PostgreSQL database or a branch, which starts in the background", create)
             .takes::<CreatePostgres>().json::<PostgresInfo>(),
@@ -143,8 +147,30 @@ fn time(text: &str) -> Result<Timestamp, Failure> {
         .map_err(|_| invalid(format!("{text:?} is not a time such as 2026-11-20T09:00:00Z")))
 }
 
-fn describe(servers: &Servers, Server { workload, settings }: Server) -> Result<PostgresInfo, Failure> {
-    let (view, lineage, status) = (servers.view(), &settings.lineage, workload.status);
+async fn describe(
+    servers: &Servers,
+    Server { workload, settings }: Server,
+) -> Result<PostgresInfo, ApiError> {
+    let (lineage, mut status) = (&settings.lineage, workload.status);
+    // Without a quorum or disk space, only the node's report shows that a server is down.
+    let reported = servers
+        .scheduler
+        .info(Kind::App, &workload.name)
+        .await?
+        .0
+        .instances;
+    if let Some(down) = reported
+        .into_iter()
+        .find(|one| one.ready && one.state != Some(State::Ready))
+        && status.phase == Phase::Running
+    {
+        let fallback = || "its node does not respond".to_owned();
+        (status.phase, status.message) = (
+            Phase::Degraded,
+            down.state.map_or_else(fallback, |_| down.message),
+        );
+    }
+    let view = servers.view();
     let history = history_in(&view, lineage)?;
     let first = history.lineages.first().map(|stored| stored.volume.created);
     let created = first.unwrap_or(Timestamp::from_micros(lineage.millis * 1000));
@@ -188,17 +214,17 @@ fn describe(servers: &Servers, Server { workload, settings }: Server) -> Result<
 }
 
 async fn info(servers: &Servers, name: &str) -> Reply<PostgresInfo> {
-    Ok(Json(describe(
-        servers,
-        servers.open(name).await.map_err(refusal)?,
-    )?))
+    describe(servers, servers.open(name).await.map_err(refusal)?)
+        .await
+        .map(Json)
 }
 
-async fn list(Service(servers): Service<Servers>) -> Reply<Vec<PostgresInfo>> {
-    let (snapshot, mut all) = (servers.scheduler.snapshot()?, Vec::new());
+async fn list(Service(servers): Service<Servers>, caller: Caller) -> Reply<Vec<PostgresInfo>> {
+    let (snapshot, who, mut all) = (servers.scheduler.snapshot()?, &caller.identity, Vec::new());
+    let is_visible = |name| who.is_administrator() || who.role_allows("postgres:Read", name);
     for workload in &snapshot.workloads {
-        if database_of(&workload.name).is_some() && workload.status.phase != Phase::Removing {
-            all.push(describe(&servers, servers.load(workload).await?)?);
+        if database_of(&workload.name).is_some_and(is_visible) && workload.status.phase != Phase::Removing {
+            all.push(describe(&servers, servers.load(workload).await?).await?);
         }
     }
     all.sort_by(|one, other| one.name.cmp(&other.name));
@@ -258,6 +284,7 @@ async fn change(
         history_secs,
         memory_bytes,
         new_password,
+        reset_settings,
         upgrade,
         image,
     } = request;
@@ -267,6 +294,7 @@ async fn change(
         memory_bytes,
         history_secs,
         new_password,
+        reset_settings,
         upgrade,
     };
     Box::pin(servers.change(&caller, &name, &choices))

@@ -5,6 +5,7 @@
 
 use crate::history::{Base, Lineage};
 use futures::{StreamExt, TryStreamExt};
+use std::collections::BTreeSet;
 use stead_event::Position;
 use stead_module::auth::{Caller, Identity};
 use stead_module::{Failure, Host};
@@ -14,6 +15,8 @@ use stead_view::names::ListQuery;
 const PAGE: usize = 1000;
 const CONCURRENT_COPIES: usize = 16;
 const SEGMENT_NAME_BYTES: usize = 24;
+/// A segment has 16 MiB, and a group 4 GiB.
+const SEGMENTS_PER_GROUP: u64 = 256;
 const RESTORE: &str = "restore-";
 
 /// An object of the bucket.
@@ -22,7 +25,17 @@ pub struct Entry {
     pub bytes: u64,
 }
 
+/// The position of a segment in the WAL. Its name has a timeline, a group and a number, each as eight hexadecimal digits.
+fn segment_number(name: &str) -> Option<u64> {
+    let part = |range| u64::from_str_radix(name.get(range)?, 16).ok();
+    Some(part(8..16)? * SEGMENTS_PER_GROUP + part(16..SEGMENT_NAME_BYTES)?)
+}
+
 impl Entry {
+    fn is_archived_by(&self, lineage: &Lineage) -> bool {
+        self.lineage() == Some(lineage.millis) && self.key.ends_with(".gz")
+    }
+
     /// The [`Lineage::millis`] of its lineage.
     pub fn lineage(&self) -> Option<i64> {
         i64::from_str_radix(self.key.split_once('-')?.0, 16).ok()
@@ -90,6 +103,24 @@ impl Archive {
         Ok(tokio::task::block_in_place(|| self.list_at(None))?)
     }
 
+    /// The first segment from `first` on that is missing, although a later one or `last` was archived.
+    pub fn first_gap(&self, lineage: &Lineage, first: &str, last: &str) -> Result<Option<String>, Failure> {
+        let entries = self.list()?;
+        let own = entries.iter().filter(|entry| entry.is_archived_by(lineage));
+        let stored = BTreeSet::from_iter(own.filter_map(|entry| segment_number(entry.segment()?)));
+        let end = stored.last().copied().max(segment_number(last));
+        let gap = segment_number(first)
+            .zip(end)
+            .and_then(|(start, end)| (start..=end).find(|one| !stored.contains(one)));
+        Ok(gap.map(|number| {
+            format!(
+                "{first:.8}{:08X}{:08X}",
+                number / SEGMENTS_PER_GROUP,
+                number % SEGMENTS_PER_GROUP
+            )
+        }))
+    }
+
     /// Copies objects, given their keys in `source` and here.
     async fn copy(
         &self,
@@ -131,7 +162,7 @@ impl Archive {
         let entries = source.list()?;
         let keys = entries
             .iter()
-            .filter(|entry| entry.lineage() == Some(old.millis) && entry.key.ends_with(".gz"))
+            .filter(|entry| entry.is_archived_by(old))
             .filter_map(|entry| {
                 let segment = entry
                     .segment()

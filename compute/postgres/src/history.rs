@@ -94,6 +94,8 @@ impl Stored {
 pub enum Source<'a> {
     /// A volume as it is.
     Latest(&'a Stored),
+    /// A base as it is.
+    Base(&'a Stored, &'a Base),
     /// A base, and the WAL up to a time.
     Replay(&'a Stored, &'a Base, Timestamp),
 }
@@ -144,6 +146,7 @@ impl History {
             .last()
             .and_then(|last| last.bases.iter().rfind(|base| base.at <= at));
         match (&begun[..], base) {
+            ([.., last], Some(base)) if base.at == at => Ok(Source::Base(last, base)),
             ([.., last], Some(base)) => Ok(Source::Replay(last, base, at)),
             // The time of a rewind stands for all that it has replaced.
             ([.., replaced, last], None) if last.volume.created == at => Ok(Source::Latest(replaced)),

@@ -2,7 +2,7 @@
 
 use crate::HISTORY;
 use crate::archive::{Archive, Entry};
-use crate::history::{History, base_name};
+use crate::history::{Base, History, base_name};
 use crate::server::SERVICE;
 use crate::service::{Server, Servers, history_in, history_secs_in};
 use futures::future::join_all;
@@ -25,8 +25,9 @@ const RETRY: Duration = Duration::from_secs(5);
 /// The time that a rewind may take from staging its WAL to creating its volume.
 const STAGING_MILLIS: i64 = 3_600_000;
 
-/// Prints the current segment, and whether the archiver is failing. At a boundary, that is the segment that begins.
-const STATUS: &str = "psql -XAtc \"select pg_walfile_name(pg_current_wal_lsn() + 1), \
+/// Prints the current segment, the last archived one, and whether the archiver is failing. At a boundary, the current
+/// segment is the one that begins.
+const STATUS: &str = "psql -XAtc \"select pg_walfile_name(pg_current_wal_lsn() + 1), last_archived_wal, \
     coalesce(last_failed_time > coalesce(last_archived_time, '-infinity'), false) from pg_stat_archiver\"";
 
 /// The last result for a server on this node, by its instance id.
@@ -99,10 +100,11 @@ async fn run(servers: Arc<Servers>, results: Arc<Results>) {
             {
                 checks.push(async {
                     let result = Box::pin(maintain(&servers, workload)).await;
+                    let (delay, problem) = result.unwrap_or_else(|failure| (RETRY, Some(failure.message)));
                     let checked = Checked {
                         database: database.to_string(),
-                        next: Instant::now() + *result.as_ref().unwrap_or(&RETRY),
-                        problem: result.err().map(|failure| failure.message),
+                        next: Instant::now() + delay,
+                        problem,
                     };
                     results.lock().insert(id.clone(), checked);
                 });
@@ -117,12 +119,14 @@ async fn run(servers: Arc<Servers>, results: Arc<Results>) {
     }
 }
 
-/// Returns the time until the next check.
-async fn maintain(servers: &Servers, workload: &Workload) -> Result<Duration, Failure> {
+/// Returns the time until the next check, and a fault of the archive.
+async fn maintain(servers: &Servers, workload: &Workload) -> Result<(Duration, Option<String>), Failure> {
     let (server, context) = (servers.load(workload).await?, servers.host.context());
     let lineage = &server.settings.lineage;
     let status = servers.run(workload, STATUS).await?;
-    let (segment, is_failing) = status.split_once('|').unwrap_or_default();
+    let [segment, archived, is_failing] = Vec::from_iter(status.split('|'))[..] else {
+        return Err(Failure::new(HISTORY, "its server's status is unreadable"));
+    };
     context.caught_up().await?;
     let (history, secs) = (
         history_in(&servers.view(), lineage)?,
@@ -130,7 +134,11 @@ async fn maintain(servers: &Servers, workload: &Workload) -> Result<Duration, Fa
     );
     let interval = (secs / BASES_PER_HISTORY).min(MAX_BASE_INTERVAL_SECS);
     let last = history.current().and_then(|stored| stored.bases.last());
-    if last.is_none_or(|base| base.at.as_secs().abs_diff(context.now().as_secs()) >= interval) {
+    let archive = Archive::new(&servers.host, lineage);
+    let gap_after = |base: &Base| archive.first_gap(lineage, &base.first_segment, archived);
+    let is_old = |base: &Base| base.at.as_secs().abs_diff(context.now().as_secs()) >= interval;
+    // A new base makes the times after a gap recoverable.
+    if last.is_none_or(is_old) || last.map(gap_after).transpose()?.flatten().is_some() {
         let (volume, snapshot) = (lineage.volume(), base_name(segment, context.now()));
         servers
             .volumes
@@ -139,10 +147,22 @@ async fn maintain(servers: &Servers, workload: &Workload) -> Result<Duration, Fa
     }
     let cutoff = context.retention_now().plus_secs(-(secs as i64));
     expire(servers, &server, &history, cutoff).await?;
-    match is_failing {
-        "f" => Ok(CHECK_INTERVAL.min(Duration::from_secs(interval))),
-        _ => Err(Failure::new(HISTORY, "its server cannot archive WAL")),
-    }
+    let needed = history
+        .oldest_needed(cutoff)
+        .filter(|(stored, _)| stored.lineage == *lineage);
+    let oldest = needed
+        .map(|(_, base)| base)
+        .or(history.current().and_then(|stored| stored.bases.first()));
+    let problem = match oldest.map(gap_after).transpose()?.flatten() {
+        _ if is_failing != "f" => Some("its server cannot archive WAL".to_owned()),
+        gap => gap.map(|segment| {
+            format!(
+                "WAL segment {segment} is missing from bucket {}",
+                lineage.bucket()
+            )
+        }),
+    };
+    Ok((CHECK_INTERVAL.min(Duration::from_secs(interval)), problem))
 }
 
 /// Deletes what no time since `cutoff` needs. WAL goes last, so that every remaining base can be replayed.

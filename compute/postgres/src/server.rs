@@ -2,6 +2,7 @@
 
 use crate::history::Lineage;
 use std::collections::BTreeMap;
+use stead_event::Timestamp;
 use stead_module::{Failure, codes};
 use stead_workload::{
     BucketMount, Definition, Deployment, File, HealthCheck, Image, Mount, MountKind, Options,
@@ -19,6 +20,7 @@ const ROLLOUT_TIMEOUT_SECS: u64 = 86_400;
 /// The time for the checkpoint of a shutdown, and for archiving the last segment.
 const STOP_MILLIS: u64 = 120_000;
 const SHARED_MEMORY_BYTES: u64 = 1 << 30;
+const SETTINGS_FILE: &str = "/stead/settings.conf";
 
 /// The source of the PostgreSQL programs.
 #[derive(Clone)]
@@ -47,6 +49,36 @@ pub fn host_name(database: &str) -> String {
     format!("{database}.postgres.internal")
 }
 
+/// The work that a lineage needs before its first start.
+#[derive(Clone, Default)]
+pub struct Recovery {
+    /// The time to which WAL is replayed, as PostgreSQL prints it. Empty for none.
+    pub target: String,
+    /// The time of the base.
+    pub base: String,
+    /// Replaces the `ALTER SYSTEM` settings of the base, which WAL does not contain.
+    pub settings: Option<String>,
+}
+
+impl Recovery {
+    pub fn replay(target: Timestamp, base: Timestamp) -> Self {
+        let text = target.to_string().replace('T', " ");
+        let (seconds, fraction) = text
+            .trim_end_matches('Z')
+            .split_once('.')
+            .unwrap_or((text.trim_end_matches('Z'), ""));
+        let fraction = fraction.trim_end_matches('0');
+        Self {
+            target: format!(
+                "{seconds}{}{fraction}+00",
+                if fraction.is_empty() { "" } else { "." }
+            ),
+            base: base.to_string(),
+            settings: None,
+        }
+    }
+}
+
 /// One revision of a server.
 #[derive(Clone)]
 pub struct Settings {
@@ -56,8 +88,9 @@ pub struct Settings {
     /// Hexadecimal, so that it needs no quoting in SQL or in a URL.
     pub password: String,
     pub lineage: Lineage,
-    /// The time to which the lineage's first start recovers, in PostgreSQL's format. Empty for none.
-    pub target: String,
+    pub recovery: Recovery,
+    /// The nonce of the revision that discards the `ALTER SYSTEM` settings.
+    pub reset: String,
     /// Random. A new value makes the server restart, and apply its name and password.
     pub nonce: String,
 }
@@ -78,7 +111,16 @@ impl Settings {
                 memory_bytes: task.memory_bytes,
                 password: variable("STEAD_PASSWORD")?,
                 lineage: Lineage::parse(&task.mounts_of(MountKind::Volume).next()?.source)?,
-                target: variable("STEAD_TARGET")?,
+                recovery: Recovery {
+                    target: variable("STEAD_TARGET")?,
+                    base: variable("STEAD_BASE")?,
+                    settings: task
+                        .files
+                        .iter()
+                        .find(|file| file.target == SETTINGS_FILE)
+                        .map(|file| file.content.clone()),
+                },
+                reset: variable("STEAD_RESET")?,
                 nonce: variable("STEAD_REVISION")?,
             })
         };
@@ -99,7 +141,9 @@ impl Settings {
             ("STEAD_LINEAGE", self.lineage.key()),
             ("STEAD_PASSWORD", self.password.clone()),
             ("STEAD_REVISION", self.nonce.clone()),
-            ("STEAD_TARGET", self.target.clone()),
+            ("STEAD_RESET", self.reset.clone()),
+            ("STEAD_TARGET", self.recovery.target.clone()),
+            ("STEAD_BASE", self.recovery.base.clone()),
         ];
         if let Program::Package(major) = self.program {
             variables.push(("STEAD_PACKAGE", major.to_string()));
@@ -147,10 +191,18 @@ impl Settings {
                     ..Mount::default()
                 },
             ],
-            files: vec![
+            files: [
                 file("/stead/server.sh", include_str!("server.sh").into()),
                 file("/etc/passwd", format!("postgres:x:{USER}:{USER}::/tmp:/bin/sh\n")),
-            ],
+            ]
+            .into_iter()
+            .chain(
+                self.recovery
+                    .settings
+                    .clone()
+                    .map(|text| file(SETTINGS_FILE, text)),
+            )
+            .collect(),
             memory_bytes: self.memory_bytes,
             shm_bytes: Some(SHARED_MEMORY_BYTES),
             health: Some(HealthCheck {

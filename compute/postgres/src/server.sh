@@ -32,29 +32,73 @@ create_cluster() {
 
 # The volume is a new copy of another. PostgreSQL removes the signal file when it has reached the target.
 begin_lineage() {
-    rm -f "$PGDATA/recovery.signal" "$PGDATA/standby.signal"
+    # Inherited slots have no clients, and would retain WAL for ever.
+    rm -rf "$PGDATA/recovery.signal" "$PGDATA/standby.signal" "$state/recovery.log" "$PGDATA"/pg_replslot/*
     if [ -n "$STEAD_TARGET" ]; then : > "$PGDATA/recovery.signal"; fi
-    sync "$PGDATA"
+    if [ -e /stead/settings.conf ]; then cat /stead/settings.conf > "$PGDATA/postgresql.auto.conf"; fi
+    sync -f "$state"
     record lineage "$STEAD_LINEAGE"
+}
+
+# Prints the last match of a pattern in the log of the recovery.
+logged() {
+    sed -n "s/.*$1.*/\\1/p" "$state/recovery.log" 2> /dev/null | tail -n 1
+}
+
+# Prints the transaction that ended exactly at the target.
+target_transaction() {
+    logged "recovery stopping before [a-z]* of transaction \\([0-9]*\\), time $STEAD_TARGET"
+}
+
+# Replays the WAL up to the first commit at or after the target, and stops before it.
+replay() {
+    postgres "$@" -c "recovery_target_time=$STEAD_TARGET" -c recovery_target_inclusive=off \
+        -c recovery_target_action=shutdown 2>&1 | tee "$state/recovery.log" &
+    wait $!
+    sync "$state/recovery.log"
+    grep -q 'recovery stopping before' "$state/recovery.log"
+}
+
+# DROP DATABASE deletes the files before it commits, so a replay that ends just before that commit includes it.
+check_recovery() {
+    if [ -n "$STEAD_TARGET" ] && [ "$(recorded recovered)" != "$STEAD_LINEAGE" ] && [ -z "$(target_transaction)" ] &&
+        [ -n "$(psql -XAtc 'select 1 from pg_database where datconnlimit = -2')" ]; then
+        last=$(logged '[Ll]ast completed transaction was at log time \(.*\)+00')
+        last=$(printf '%s\n' "${last:+$(echo "$last" | tr ' ' T)Z}" "$STEAD_BASE" | LC_ALL=C sort | tail -n 1)
+        echo "stead: the next transaction drops a database; to stop before it, use --at $last"
+        exit 1
+    fi
+    record recovered "$STEAD_LINEAGE"
 }
 
 # Recovers the data, and gives the owner and its database their name and password. No client can connect yet.
 set_up() {
-    postgres "$@" -c listen_addresses= -c hot_standby=off -c archive_mode=off -c log_statement=none \
-        -c log_min_error_statement=panic -c log_min_duration_statement=-1 \
-        -c "restore_command=gzip -dc $wal-restore-%f.gz > %p 2> /dev/null" \
-        -c "recovery_target_time=$STEAD_TARGET" -c recovery_target_timeline=current \
-        -c recovery_target_action=promote &
+    if [ "$STEAD_RESET" = "$STEAD_REVISION" ] && [ -s "$PGDATA/postgresql.auto.conf" ]; then
+        mv "$PGDATA/postgresql.auto.conf" "$PGDATA/postgresql.auto.conf.old"
+    fi
+    set -- "$@" -c listen_addresses= -c hot_standby=off -c archive_mode=off -c log_statement=none \
+        -c log_min_error_statement=panic -c log_min_duration_statement=-1 -c recovery_target_timeline=current \
+        -c "restore_command=gzip -dc $wal-restore-%f.gz > %p 2> /dev/null"
+    if [ -e "$PGDATA/recovery.signal" ]; then
+        set -- "$@" -c lc_messages=C -c timezone=UTC -c log_checkpoints=on -c log_min_messages=warning \
+            -c log_destination=stderr -c logging_collector=off
+        grep -qs 'recovery stopping before' "$state/recovery.log" || replay "$@"
+        transaction=$(target_transaction)
+        target=${transaction:+recovery_target_xid=$transaction}
+        mkfifo /tmp/log
+        tee -a "$state/recovery.log" < /tmp/log &
+        postgres "$@" -c "${target:-recovery_target_time=$STEAD_TARGET}" -c recovery_target_action=promote \
+            > /tmp/log 2>&1 &
+    else
+        postgres "$@" &
+    fi
     server=$!
     trap 'kill -INT $server; wait $server; exit 1' INT TERM
     until grep -qs '^ready' "$PGDATA/postmaster.pid"; do
         kill -0 $server 2> /dev/null
         sleep 0.05
     done
-    until psql -XAtc select > /dev/null 2>&1; do
-        kill -0 $server 2> /dev/null
-        sleep 0.5
-    done
+    check_recovery
     PGOPTIONS='-c default_transaction_read_only=off' \
         psql -Xq -v ON_ERROR_STOP=1 -v "old=$(recorded name)" -v "new=$STEAD_DATABASE" << EOF
 select format('alter role %I rename to %I', :'old', :'new')
@@ -82,7 +126,7 @@ rm -f "$PGDATA/postmaster.pid"
 printf '%s\n' 'local all all trust' 'host all all all scram-sha-256' 'host replication all all scram-sha-256' \
     > /tmp/pg_hba.conf
 set -- "$@" -c port=5432 -c unix_socket_directories=/tmp -c hba_file=/tmp/pg_hba.conf -c fsync=on \
-    -c full_page_writes=on -c recovery_init_sync_method=syncfs
+    -c full_page_writes=on -c recovery_init_sync_method=syncfs -c restart_after_crash=off
 [ "$(recorded revision)" = "$STEAD_REVISION" ] || set_up "$@"
 
 # The rename keeps a fenced server from truncating a segment that its successor has archived.

@@ -3,7 +3,7 @@
 use crate::NOT_FOUND;
 use crate::archive::Archive;
 use crate::history::{History, Lineage, Source};
-use crate::server::{Program, SERVICE, Settings, package_program};
+use crate::server::{Program, Recovery, SERVICE, Settings, package_program};
 use crate::state::{ARCHIVES, Changed, Configured, Created, Deleted, Rewound};
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +40,11 @@ echo 'the server does not archive its WAL' >&2
 exit 1
 "#;
 
+/// Prints the `ALTER SYSTEM` settings and [`END`], whose absence shows that the output was cut off.
+const SETTINGS: &str =
+    r#"touch "$PGDATA/postgresql.auto.conf"; cat "$PGDATA/postgresql.auto.conf"; echo '# end'"#;
+const END: &str = "# end";
+
 /// Managed PostgreSQL databases.
 pub struct Servers {
     pub host: Host,
@@ -63,6 +68,8 @@ pub struct Choices {
     pub memory_bytes: Option<u64>,
     pub history_secs: Option<u64>,
     pub new_password: bool,
+    /// Discards the `ALTER SYSTEM` settings.
+    pub reset_settings: bool,
     /// Resolves the image's name again, and restarts the server.
     pub upgrade: bool,
 }
@@ -172,7 +179,8 @@ impl Servers {
                 id: self.random::<4>(),
                 millis: self.host.context().now().as_micros() / 1000,
             },
-            target: String::new(),
+            recovery: Recovery::default(),
+            reset: String::new(),
             nonce: self.random::<8>(),
         }
     }
@@ -346,16 +354,20 @@ impl Servers {
                     .await?;
                 (stored, None)
             }
+            Source::Base(stored, base) => (stored, Some(base.snapshot.as_str())),
             Source::Replay(stored, base, at) => {
                 let [new, old] =
                     [&settings.lineage, &stored.lineage].map(|one| Archive::new(&self.host, one));
                 new.create().await?;
                 new.stage(&settings.lineage, &old, &stored.lineage, base).await?;
-                // PostgreSQL does not know the zone Z yet when it reads its settings.
-                settings.target = at.to_string().replace('T', " ").replace('Z', "+00");
+                settings.recovery = Recovery::replay(at, base.at);
                 (stored, Some(base.snapshot.as_str()))
             }
         };
+        if at.is_some() {
+            let text = self.run(&original.workload, SETTINGS).await.ok();
+            settings.recovery.settings = text.and_then(|text| Some(text.strip_suffix(END)?.to_owned()));
+        }
         let (volume, mut attempts) = (settings.lineage.volume(), 0);
         loop {
             let clone = self
@@ -401,7 +413,7 @@ impl Servers {
             .lineages
             .pop();
         let mut settings = Settings {
-            target: String::new(),
+            recovery: Recovery::default(),
             nonce: self.random::<8>(),
             ..original.settings.clone()
         };
@@ -463,8 +475,12 @@ impl Servers {
             settings.password = self.random::<20>();
             changes.push("a new password".into());
         }
+        changes.extend(choices.reset_settings.then(|| "the default settings".to_owned()));
         if !changes.is_empty() {
             settings.nonce = self.random::<8>();
+            if choices.reset_settings {
+                settings.reset = settings.nonce.clone();
+            }
             settings = self.resolve(caller, &settings).await?;
         }
         Ok((settings, changes.join(" and ")))

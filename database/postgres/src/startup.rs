@@ -228,7 +228,8 @@ async fn authenticate(server: &Server, wire: &mut Wire, user: &str, peer: Peer) 
     let denied = || {
         Error::new(
             "28P01",
-            "password authentication failed: use an access key and its secret",
+            "password authentication failed: use an access key and its secret, or the name of a managed \
+             PostgreSQL database as the user or the database",
         )
     };
     let unavailable = |error: String| Error::new("57P03", error);

@@ -71,6 +71,7 @@ class ManagedPostgres(Kind):
         equal(self.sql(node, tag, "table t"), "2")
         stead(node, "db", "rewind", tag, "--at", self.receipts[tag])
         equal(self.sql(node, tag, "table t"), "1")
+        stead(node, "app", "stop", f"PG-{tag}")
 
 
 class Pipelines(Kind):

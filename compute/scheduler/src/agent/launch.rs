@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use stead_engine::{Container, Setup};
 use stead_images::Images;
 use stead_module::state::Blob;
-use stead_workload::{Image, State, Task};
+use stead_workload::{Image, State, Task, database_of};
 
 /// An instance that lacks only its process.
 pub struct Prepared {
@@ -59,6 +59,10 @@ impl Supervisor {
             agent.scheduler.configure_client(database, &mut task).await?;
         }
         self.remove_children().await?;
+        // Crash recovery must read what the volume has. Before Linux 6.15, a failed write can stay in the page cache.
+        if database_of(&assignment.workload.name).is_some() {
+            agent.release_volumes(&self.id).await?;
+        }
         self.pull(&assignment.image).await?;
         container.mount(&assignment.image).await?;
         let (volumes, disk) = match task.machine {

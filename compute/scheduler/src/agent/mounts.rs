@@ -65,6 +65,7 @@ pub fn system_mounts() -> impl Iterator<Item = Mount> {
         "/bin",
         "/etc/alternatives",
         "/etc/ld.so.cache",
+        "/etc/localtime",
     ]
     .into_iter()
     .filter(|path| Path::new(path).exists())

@@ -220,7 +220,9 @@ impl Agent {
         )
         .await?;
         // The loop device must stay buffered: direct I/O sends concurrent writes, which QEMU's FUSE export can corrupt.
-        let device = ext4::mount(&disk, &target, "noatime,nodev,nosuid,discard,errors=remount-ro").await?;
+        // After a failed write of file data, the page cache has what the volume lacks, so that too must end the mount.
+        let options = "noatime,nodev,nosuid,discard,errors=remount-ro,data_err=abort";
+        let device = ext4::mount(&disk, &target, options).await?;
         // Follows a volume that has grown. Unlike an offline resize, this is safe in a crash.
         if ext4::has_room_to_grow(&device).await?
             && let Err(error) = run("resize2fs", &[&device]).await

@@ -176,7 +176,7 @@ pub enum Action {
         #[command(flatten)]
         at: At,
     },
-    /// Change a database's history, or PostgreSQL's memory or password
+    /// Change a database's history, or PostgreSQL's memory, password or settings
     #[command(
         after_help = "Examples:\n  stead db set shop --history 7d\n  stead db set shop --history-size 10GiB"
     )]
@@ -184,7 +184,7 @@ pub enum Action {
         /// The database
         name: String,
         /// A duration such as 12h or 7d
-        #[arg(long, value_name = "DURATION", required_unless_present_any = ["history_size", "memory", "new_password"])]
+        #[arg(long, value_name = "DURATION", required_unless_present_any = ["history_size", "memory", "new_password", "reset_settings"])]
         history: Option<String>,
         /// A size such as 10GiB, or `auto`: the database's size plus 64 MiB, for each day of history
         #[arg(long, value_name = "SIZE", value_parser = budget)]
@@ -195,6 +195,9 @@ pub enum Action {
         /// Restart PostgreSQL with a new password
         #[arg(long)]
         new_password: bool,
+        /// Restart PostgreSQL without the settings of ALTER SYSTEM
+        #[arg(long)]
+        reset_settings: bool,
     },
     /// Move a database's journal into a checkpoint
     #[command(after_help = "Example:\n  stead db recover shop --force")]

@@ -137,12 +137,14 @@ fn show(server: Server) {
     table.print();
 }
 
-/// The last errors in a server's log, if the caller may read it.
-async fn recent_errors(client: &Client, app: &str) -> String {
-    let logs: Value = client
-        .get(Url::new("/api/v1/apps").segment(app).segment("logs"))
-        .await
-        .unwrap_or_default();
+/// A server's log after a cursor, or its end. It is null unless the caller may read it.
+async fn logs(client: &Client, app: &str, cursor: Option<&str>) -> Value {
+    let url = Url::new("/api/v1/apps").segment(app).segment("logs");
+    client.get(url.maybe("cursor", cursor)).await.unwrap_or_default()
+}
+
+/// The last errors in a log.
+fn recent_errors(logs: &Value) -> String {
     let lines = logs["lines"]
         .as_array()
         .into_iter()
@@ -154,7 +156,8 @@ async fn recent_errors(client: &Client, app: &str) -> String {
             .any(|mark| line.contains(mark))
             && !line.contains("the database system is")
     };
-    let errors = Vec::from_iter(lines.filter(is_error));
+    let mut errors = Vec::from_iter(lines.filter(is_error));
+    errors.dedup();
     let last = &errors[errors.len().saturating_sub(LOG_LINES)..];
     last.iter()
         .map(|line| format!("\n  {}", output::escape_line(line)))
@@ -163,10 +166,13 @@ async fn recent_errors(client: &Client, app: &str) -> String {
 
 /// Waits until the latest change has finished, and returns the description.
 async fn wait(client: &Client, name: &str) -> Result<Value, Failure> {
-    let (started, mut reported) = (Instant::now(), None);
+    let (started, mut reported, mut earlier) = (Instant::now(), None, None);
     loop {
         let description = client.get(url(name)).await?;
         let server: Server = decode(&description)?;
+        if earlier.is_none() {
+            earlier = Some(logs(client, &server.app, None).await);
+        }
         let problem = match (&server.rollback, server.phase.as_str()) {
             (None, _) if server.ready => return Ok(description),
             (Some(reason), phase) if phase != "pending" => Some(format!(
@@ -176,10 +182,14 @@ async fn wait(client: &Client, name: &str) -> Result<Value, Failure> {
             _ => None,
         };
         if let Some(problem) = problem {
-            let message = problem + &recent_errors(client, &server.app).await;
-            return Err(
-                Failure::new(codes::CONFLICT, message).next(format!("read `stead app logs {}`", server.app))
-            );
+            let cursor = earlier.as_ref().and_then(|logs| logs["cursor"].as_str());
+            let message = problem + &recent_errors(&logs(client, &server.app, cursor).await);
+            let hint = match server.rollback {
+                Some(_) => String::new(),
+                None => format!("; the database exists until you run `stead db delete {name}`"),
+            };
+            let next = format!("read `stead app logs {}`{hint}", server.app);
+            return Err(Failure::new(codes::CONFLICT, message).next(next));
         }
         if started.elapsed() >= QUIET && reported.as_ref() != Some(&server.message) {
             let reason = if server.message.is_empty() {
@@ -323,6 +333,7 @@ pub async fn run(
             history,
             memory,
             new_password,
+            reset_settings,
             ..
         } => {
             let secs = history
@@ -330,10 +341,13 @@ pub async fn run(
                 .map(when::duration)
                 .transpose()?
                 .map(|history| history.as_secs());
-            let request =
-                json!({ "history_secs": secs, "memory_bytes": memory, "new_password": new_password });
+            let request = json!({ "history_secs": secs, "memory_bytes": memory, "new_password": new_password,
+                "reset_settings": reset_settings });
             let changed = change(client, &name, &request).await?;
-            match new_password || memory.is_some_and(|bytes| bytes != server.memory_bytes.unwrap_or(0)) {
+            match new_password
+                || reset_settings
+                || memory.is_some_and(|bytes| bytes != server.memory_bytes.unwrap_or(0))
+            {
                 true => finish(global, client, "changed", &name).await?,
                 false => print(global, changed, |_| {
                     output::line(format_args!("changed database {name}"))

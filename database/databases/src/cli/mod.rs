@@ -97,7 +97,11 @@ fn list(databases: &[serde_json::Value]) -> Result<(), Failure> {
         } = managed::decode(database)?;
         table.row([
             info.name,
-            database["engine"].as_str().unwrap_or("sqlite").to_owned(),
+            match database["phase"].as_str() {
+                None => "sqlite".to_owned(),
+                Some("running") => "postgres".to_owned(),
+                Some(phase) => format!("postgres ({phase})"),
+            },
             size(info.size_bytes),
             size(history_bytes),
             info.node.unwrap_or_else(|| "idle".to_owned()),
@@ -197,9 +201,12 @@ async fn dispatch(global: &Global, client: &Client, action: Action) -> Result<u8
         Action::Import(transfer) => files::import(global, client, transfer).await?,
         Action::Export { transfer, at } => files::export(global, client, transfer, at.parse()?).await?,
         Action::Set {
-            memory, new_password, ..
-        } if memory.is_some() || new_password => {
-            return Err(only_postgres("--memory and --new-password"));
+            memory,
+            new_password,
+            reset_settings,
+            ..
+        } if memory.is_some() || new_password || reset_settings => {
+            return Err(only_postgres("--memory, --new-password and --reset-settings"));
         }
         Action::Set {
             name,
