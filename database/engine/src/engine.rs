@@ -1,7 +1,8 @@
 //! One SQLite connection, and the rules by which its requests read, lock and commit. All methods block.
 
 use crate::backend::Options;
-use crate::primary::WriteLock;
+use crate::primary::{Primary, WriteLock};
+use crate::sql::{Spellings, Translator};
 use crate::statement::Cursors;
 use crate::vfs::{self, File};
 use crate::view::View;
@@ -85,6 +86,7 @@ pub struct Engine {
     view: Arc<Mutex<View>>,
     pub control: Arc<Control>,
     cursors: RefCell<Cursors>,
+    translator: RefCell<Translator>,
     /// The caller, if this is the `system` database.
     system: Option<Caller>,
     schema_cookie: [u8; 4],
@@ -99,13 +101,33 @@ fn state(connection: &Connection) -> rusqlite::Result<TransactionState> {
     connection.transaction_state(Some(rusqlite::MAIN_DB))
 }
 
+/// The connections to a primary share what they learn about its columns.
+fn spellings(databases: &Databases, primary: &Arc<Primary>) -> Arc<Spellings> {
+    let mut all = databases.spellings.lock();
+    if let Some((_, known)) = all
+        .iter()
+        .find(|(owner, _)| owner.as_ptr() == Arc::as_ptr(primary))
+    {
+        return known.clone();
+    }
+    all.retain(|(owner, _)| owner.strong_count() > 0);
+    let spellings = Arc::<Spellings>::default();
+    all.push((Arc::downgrade(primary), spellings.clone()));
+    spellings
+}
+
 impl Engine {
     pub fn new(databases: Arc<Databases>, view: View, control: Arc<Control>, system: Option<Caller>) -> Self {
         let cursors = Cursors::new(
             databases.storage.clone(),
             u64::from_le_bytes(databases.host.context().rng.bytes()),
         );
+        let spellings = view
+            .primary
+            .as_ref()
+            .map(|primary| spellings(&databases, primary));
         Self {
+            translator: Translator::new(spellings.unwrap_or_default()).into(),
             databases,
             connection: None,
             view: Arc::new(Mutex::new(view)),
@@ -144,6 +166,10 @@ impl Engine {
             &self.databases.host,
         );
         sandbox::configure(&connection)?;
+        let observe = self
+            .translator
+            .borrow()
+            .attach(&connection, host.context().rng.clone())?;
         for (_, Extension(install)) in host.registry().declared() {
             install(&connection)?;
         }
@@ -163,6 +189,7 @@ impl Engine {
         }
         let (control, fixed) = (self.control.clone(), self.system.is_some());
         connection.authorizer(Some(move |context: rusqlite::hooks::AuthContext<'_>| {
+            observe(&context.action);
             sandbox::authorize(&context, fixed)
         }))?;
         connection.progress_handler(PROGRESS_STEPS, Some(move || control.check().is_err()))?;
@@ -235,11 +262,16 @@ impl Engine {
             Some(connection) => connection,
             None => self.open(file_system)?,
         };
-        self.schema_cookie = cookie;
+        if std::mem::replace(&mut self.schema_cookie, cookie) != cookie {
+            self.translator.get_mut().schema_changed(cookie);
+        }
         let (connection, now) = (
             &*self.connection.insert(connection),
             self.databases.host.context().now(),
         );
+        if !options.in_transaction {
+            self.translator.get_mut().start_transaction(now);
+        }
         let nested = !connection.is_autocommit();
         if atomic {
             execute(connection, "SAVEPOINT stead")?;
@@ -248,6 +280,7 @@ impl Engine {
             connection,
             control: &self.control,
             cursors: &self.cursors,
+            translator: &self.translator,
             now,
             may_write: options.may_write,
         });

@@ -186,6 +186,9 @@ impl From<rusqlite::Error> for Error {
             rusqlite::Error::SqliteFailure(error, None) => (error, error.to_string()),
             other => return Self::new("22000", other.to_string()),
         };
+        if let Some(error) = crate::sql::runtime::restore(&message) {
+            return error;
+        }
         let sqlstate = sqlstate(error, &message);
         match sqlstate {
             "0A000" => Self::new(

@@ -29,6 +29,8 @@ mod script;
 mod service;
 mod session;
 mod snapshot;
+#[doc(hidden)]
+pub mod sql;
 mod state;
 mod statement;
 mod takeover;

@@ -2,12 +2,13 @@
 
 use crate::backend::{Backend, Options, Reply};
 use crate::engine::Control;
+use crate::sql::Translator;
 use crate::statement::{Cursors, Rows};
 use crate::{Error, Value, rpc};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use rusqlite::Connection;
+use rusqlite::{CachedStatement, Connection};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::cell::RefCell;
@@ -88,6 +89,7 @@ pub struct Context<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) control: &'a Arc<Control>,
     pub(crate) cursors: &'a RefCell<Cursors>,
+    pub(crate) translator: &'a RefCell<Translator>,
     pub(crate) now: Timestamp,
     pub(crate) may_write: bool,
 }
@@ -120,6 +122,14 @@ impl Context<'_> {
     pub fn interrupted(&self) -> impl Fn() -> bool + Send + Sync + 'static + use<> {
         let control = self.control.clone();
         move || control.check().is_err()
+    }
+
+    /// Prepares a statement on a user's tables, so that it computes and converts by their declared types.
+    pub fn prepare_typed(&self, sql: &str) -> Result<CachedStatement<'_>, Error> {
+        let translation = self.translator.borrow_mut().translate(self, sql, sql)?;
+        Ok(self
+            .connection
+            .prepare_cached(translation.sql.as_deref().unwrap_or(sql))?)
     }
 
     /// Runs one statement of a user, and returns up to 16 MiB of rows. It cannot end the transaction.

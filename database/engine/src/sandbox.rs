@@ -3,10 +3,8 @@
 use crate::MAX_VALUE_BYTES;
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
-use rusqlite::functions::FunctionFlags;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
-use rusqlite::types::ValueRef;
 
 /// Pragmas that may have an argument. They inspect the database, or change only the connection or user data.
 const PRAGMAS: &str = "analysis_limit application_id case_sensitive_like defer_foreign_keys foreign_key_check \
@@ -15,30 +13,6 @@ const PRAGMAS: &str = "analysis_limit application_id case_sensitive_like defer_f
 /// Pragmas that may only be read.
 const READABLE_PRAGMAS: &str = "auto_vacuum collation_list compile_options data_version database_list encoding \
     freelist_count function_list journal_mode module_list page_count page_size schema_version synchronous";
-
-type Unary = fn(f64) -> f64;
-/// The bundled SQLite has no mathematical functions.
-const MATH: [(&str, Unary); 11] = [
-    ("ceil", f64::ceil),
-    ("ceiling", f64::ceil),
-    ("floor", f64::floor),
-    ("sqrt", f64::sqrt),
-    ("exp", f64::exp),
-    ("ln", f64::ln),
-    ("log10", f64::log10),
-    ("sin", f64::sin),
-    ("cos", f64::cos),
-    ("asin", f64::asin),
-    ("acos", f64::acos),
-];
-
-fn number(value: ValueRef<'_>) -> Option<f64> {
-    match value {
-        ValueRef::Integer(number) => Some(number as f64),
-        ValueRef::Real(number) => Some(number),
-        other => other.as_str().ok()?.parse().ok(),
-    }
-}
 
 pub fn configure(connection: &Connection) -> rusqlite::Result<()> {
     connection.busy_timeout(std::time::Duration::ZERO)?;
@@ -53,22 +27,7 @@ pub fn configure(connection: &Connection) -> rusqlite::Result<()> {
     connection.set_limit(Limit::SQLITE_LIMIT_EXPR_DEPTH, 500)?;
     connection.set_limit(Limit::SQLITE_LIMIT_TRIGGER_DEPTH, 100)?;
     connection.set_limit(Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, 1000)?;
-    rusqlite::vtab::series::load_module(connection)?;
-    let flags =
-        FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC | FunctionFlags::SQLITE_INNOCUOUS;
-    for (name, function) in MATH {
-        connection.create_scalar_function(name, 1, flags, move |call| {
-            Ok(number(call.get_raw(0)).map(function))
-        })?;
-    }
-    for name in ["pow", "power"] {
-        connection.create_scalar_function(name, 2, flags, |call| {
-            Ok(number(call.get_raw(0))
-                .zip(number(call.get_raw(1)))
-                .map(|(base, exponent)| base.powf(exponent)))
-        })?;
-    }
-    Ok(())
+    rusqlite::vtab::series::load_module(connection)
 }
 
 /// `fixed` is for a connection that must keep `query_only`.

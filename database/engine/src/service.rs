@@ -5,13 +5,14 @@ use crate::files::Storage;
 use crate::monitor::Monitor;
 use crate::primary::{Head, Primary};
 use crate::queue::Queue;
+use crate::sql::Spellings;
 use crate::state::{DATABASES, Database};
 use crate::{Error, SYSTEM, Session, Settings, worker};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stead_event::{NodeId, Timestamp};
 use stead_journal::Journals;
@@ -36,6 +37,8 @@ pub struct Databases {
     pub(crate) storage: Arc<Storage>,
     /// The databases that this node is working on, by id.
     pub(crate) claims: Mutex<HashMap<Position, Option<Arc<Primary>>>>,
+    /// What the typed analysis has learned about the columns of each primary.
+    pub(crate) spellings: Mutex<Vec<(Weak<Primary>, Arc<Spellings>)>>,
     pub(crate) sessions: Arc<Semaphore>,
     /// The requests of all databases that need no write lock.
     pub(crate) reads: Arc<Queue>,
@@ -89,6 +92,7 @@ impl Databases {
                 .as_ref()
                 .map_or_else(|| Storage::new(host), |main| main.storage.clone()),
             claims: Mutex::default(),
+            spellings: Mutex::default(),
             sessions: main.as_ref().map_or_else(
                 || Arc::new(Semaphore::new(MAX_SESSIONS)),
                 |main| main.sessions.clone(),

@@ -2,6 +2,7 @@
 //! client holds neither a thread nor a snapshot.
 
 use crate::files::{Spool, Storage};
+use crate::sql::{Declared, INFERRED, Kind, Translation};
 use crate::vfs::File;
 use crate::{Context, Error, MAX_VALUE_BYTES, Procedure, Value, keyword, rpc, split};
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,7 @@ const MAX_CURSORS: usize = 16;
 pub struct Column {
     /// The name or alias.
     pub name: String,
-    /// The type in the table's definition. An expression has none.
+    /// The type in the table's definition. An expression has none, except for the PostgreSQL gateway.
     pub declared_type: Option<String>,
     /// The storage classes of the values in the whole result, as a set of bits.
     pub kinds: u8,
@@ -86,13 +87,21 @@ fn single(sql: &str) -> Result<Option<&str>, Error> {
     }
 }
 
-fn columns(statement: &rusqlite::Statement<'_>) -> Vec<Column> {
+fn columns(statement: &rusqlite::Statement<'_>, translation: &Translation) -> Vec<Column> {
     let column = |column: rusqlite::Column<'_>| Column {
         name: column.name().to_owned(),
         declared_type: column.decl_type().map(str::to_owned),
         kinds: 0,
     };
-    statement.columns().map(column).collect()
+    let mut columns: Vec<_> = statement.columns().map(column).collect();
+    if translation.postgres && translation.columns.len() == columns.len() {
+        for (column, output) in columns.iter_mut().zip(translation.columns.iter().flatten()) {
+            if output.kind != Kind::Any && !(output.is_column && column.declared_type.is_some()) {
+                column.declared_type = Some(format!("{INFERRED}{}", Declared::from(output.kind)));
+            }
+        }
+    }
+    columns
 }
 
 /// For each of SQLite's parameters that the text uses, its index and the number of the value that it takes.
@@ -105,26 +114,61 @@ fn parameters(statement: &rusqlite::Statement<'_>) -> impl Iterator<Item = (usiz
     })
 }
 
+type Emit<'a> = &'a mut dyn FnMut(Vec<Vec<Value>>) -> Result<(), Error>;
+
 /// Passes each full chunk to `emit`, and returns the rest.
 fn run(
     db: &Context<'_>,
-    sql: &str,
+    request: &str,
     values: &[Value],
     limit: usize,
-    emit: &mut dyn FnMut(Vec<Vec<Value>>) -> Result<(), Error>,
+    emit: Emit<'_>,
 ) -> Result<Rows, Error> {
-    let Some(sql) = single(sql)? else {
+    let Some(sql) = single(request)? else {
         return Ok(Rows::default());
     };
+    let translation = db.translator.borrow_mut().translate(db, request, sql)?;
+    let Some(setup) = &translation.setup else {
+        return step(db, (sql, &translation), values, limit, emit);
+    };
+    let undo = if db.is_autocommit() {
+        "ROLLBACK"
+    } else {
+        "ROLLBACK TO stead_setup; RELEASE stead_setup"
+    };
+    db.execute_batch("SAVEPOINT stead_setup")?;
+    let result = db.execute_batch(setup).map_err(Error::from);
+    let result = result.and_then(|()| step(db, (sql, &translation), values, limit, emit));
+    if !db.is_autocommit() {
+        db.execute_batch(if result.is_ok() {
+            "RELEASE stead_setup"
+        } else {
+            undo
+        })?;
+    }
+    result
+}
+
+fn step(
+    db: &Context<'_>,
+    (sql, translation): (&str, &Translation),
+    values: &[Value],
+    limit: usize,
+    emit: Emit<'_>,
+) -> Result<Rows, Error> {
+    let keyword = keyword(sql);
     // A pragma may take effect when it is prepared.
-    let reusable = keyword(sql) != "PRAGMA";
+    let reusable = keyword != "PRAGMA";
     if !reusable && !db.is_autocommit() && crate::pragmas::setting(sql) == Some("foreign_keys") {
         return Err(Error::new(
             "25001",
             "PRAGMA foreign_keys has no effect inside a transaction; put a BEGIN after it, and in psql send it alone",
         ));
     }
-    let (mut statement, changes) = (db.prepare_cached(sql)?, db.total_changes());
+    let (mut statement, changes) = (
+        db.prepare_cached(translation.sql.as_deref().unwrap_or(sql))?,
+        db.total_changes(),
+    );
     let wanted: Vec<_> = parameters(&statement).collect();
     let count = wanted.iter().map(|(_, number)| *number).max().unwrap_or(0);
     if count != values.len() {
@@ -164,21 +208,23 @@ fn run(
     }
     drop(rows);
     // Only now, because a schema change makes SQLite prepare the statement again when it starts.
-    result.columns = columns(&statement);
+    result.columns = columns(&statement, translation);
     result
         .columns
         .iter_mut()
         .zip(kinds)
         .for_each(|(column, kinds)| column.kinds = kinds);
     result.changes = if db.total_changes() == changes
-        || matches!(keyword(sql).as_str(), "CREATE" | "DROP" | "ALTER" | "COMMIT")
+        || matches!(keyword.as_str(), "CREATE" | "DROP" | "ALTER" | "COMMIT")
     {
         0
     } else {
         db.changes()
     };
     result.last_insert_id = db.last_insert_rowid();
-    if !reusable {
+    if keyword == "REINDEX" {
+        db.translator.borrow().rescan();
+    } else if !reusable {
         statement.discard();
     }
     Ok(result)
@@ -300,13 +346,20 @@ impl Procedure for Describe {
         let Some(sql) = single(&self.0)? else {
             return Ok(Description::default());
         };
-        let statement = db.prepare(sql)?;
+        let translation = db.translator.borrow_mut().translate(db, &self.0, sql)?;
+        let statement = db.prepare(
+            translation
+                .setup
+                .as_deref()
+                .or(translation.sql.as_deref())
+                .unwrap_or(sql),
+        )?;
         let parameters = parameters(&statement)
             .map(|(_, number)| number)
             .max()
             .unwrap_or(0);
         Ok(Description {
-            columns: columns(&statement),
+            columns: columns(&statement, &translation),
             parameters,
             read_only: statement.readonly(),
         })

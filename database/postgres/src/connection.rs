@@ -4,8 +4,8 @@ use crate::NAME;
 use crate::extended::Prepared;
 use crate::results::{Cursor, Outcome, Returning, fields_of};
 use crate::sql::command::{self, Command};
+use crate::sql::explain;
 use crate::sql::lexer::Tokens;
-use crate::sql::rewrite::restore_sqlstate;
 use crate::startup::{Backend, Login};
 use crate::statement::Statement;
 use crate::transaction::Transaction;
@@ -85,7 +85,7 @@ impl Connection {
             let result = match self.wire.receive().await {
                 Ok(Frontend::Terminate(_)) => return Ok(()),
                 _ if discarding && kind != b'S' && !self.wire.broken => continue,
-                Ok(message) => self.handle(message).await.map_err(restore_sqlstate),
+                Ok(message) => self.handle(message).await.map_err(explain),
                 Err(error) => Err(error),
             };
             if let b'Q' | b'E' = kind {

@@ -7,7 +7,7 @@ use crate::connection::Connection;
 use crate::results::{Outcome, check_formats, is_binary};
 use crate::sql::command::Command;
 use crate::statement::{Parameter, Statement};
-use crate::types::{PostgresType, Type, decode};
+use crate::types::{INTERVAL_OID, PostgresType, Type, decode, decode_interval};
 use crate::wire::protocol_error;
 use pgwire::messages::data::ParameterDescription;
 use pgwire::messages::extendedquery::{
@@ -15,6 +15,7 @@ use pgwire::messages::extendedquery::{
 };
 use std::collections::HashMap;
 use std::sync::Arc;
+use stead_database::sql::Kind;
 use stead_database::{Error, Value};
 
 const MAX_STATEMENTS: usize = 1000;
@@ -152,7 +153,8 @@ impl Connection {
         for (index, (bytes, parameter)) in message.parameters.iter().zip(&statement.parameters).enumerate() {
             let binary = is_binary(&message.parameter_format_codes, index);
             let value = bytes.as_ref().map_or(Ok(Value::Null), |bytes| {
-                match (parameter.of, parameter.declared) {
+                match (parameter.kind.stored(), parameter.declared) {
+                    _ if parameter.kind == Kind::Interval => decode_interval(bytes, binary),
                     (Some(of), _) => decode(bytes, of, binary),
                     (None, Some(oid)) if binary => Err(Error::new(
                         "0A000",
@@ -208,9 +210,10 @@ impl Connection {
             let statement = self.prepared.statement(&name)?;
             let fields = Box::pin(self.announce(&statement)).await?;
             let oid = |parameter: &Parameter| {
-                parameter
-                    .declared
-                    .unwrap_or_else(|| parameter.of.unwrap_or(Type::Text).postgres().oid())
+                parameter.declared.unwrap_or_else(|| match parameter.kind {
+                    Kind::Interval => INTERVAL_OID,
+                    kind => kind.stored().unwrap_or(Type::Text).postgres().oid(),
+                })
             };
             self.wire.send(ParameterDescription::new(
                 statement.parameters.iter().map(oid).collect(),

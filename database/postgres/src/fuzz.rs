@@ -2,10 +2,9 @@
 
 use crate::copy::format::{BINARY_HEADER, Reader, Record};
 use crate::copy::options::{Format, Options};
-use crate::sql::infer::{Inference, Schema, TableColumn};
 use crate::sql::lexer::Tokens;
 use crate::sql::{catalog, command, rewrite};
-use crate::types::{Type, decode, encode};
+use crate::types::{Type, decode, decode_interval, encode};
 use crate::variables::Variables;
 use stead_database::Error;
 
@@ -17,6 +16,7 @@ const TYPES: &str =
 pub fn fuzz_input(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     let _ = analyze(&text);
+    let _ = (decode_interval(input, false), decode_interval(input, true));
     let _ = Variables::new([("options".into(), text.into())].into());
     for of in TYPES.split(' ').filter_map(Type::of_cast) {
         for (binary_input, binary_output) in [(false, false), (false, true), (true, false), (true, true)] {
@@ -36,19 +36,9 @@ fn analyze(sql: &str) -> Result<(), Error> {
     let _ = (
         catalog::translate(&tokens),
         command::parse(&tokens),
-        rewrite::rewrite(&tokens),
+        rewrite(&tokens),
     );
-    let column = TableColumn {
-        name: "a".into(),
-        declared: Some(Type::Int8),
-        insertable: true,
-    };
-    Inference::new(
-        &tokens,
-        &Schema::from([("t".into(), vec![column])]),
-        vec![None; 2],
-    )
-    .hints(true);
+    stead_database::sql::fuzz_sql(sql.as_bytes());
     Ok(())
 }
 

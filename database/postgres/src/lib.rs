@@ -19,7 +19,7 @@ mod wire;
 pub use fuzz::fuzz_input;
 
 use std::sync::Arc;
-use stead_database::{Databases, Extension, procedure};
+use stead_database::{Databases, procedure};
 use stead_module::net::tls::Acceptor;
 use stead_module::net::{self, Peer};
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
@@ -55,7 +55,6 @@ impl Module for PostgresModule {
             .settings::<Settings>()
             .declare(procedure::<copy::InsertRows>())
             .declare(procedure::<results::Returning>())
-            .declare(Extension(sql::rewrite::register))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

@@ -2,28 +2,104 @@
 
 use crate::connection::Connection;
 use crate::sql::command::Command;
-use crate::sql::infer::Hints;
 use crate::statement::Statement;
-use crate::types::{PostgresType, Type, encode};
+use crate::types::{INTERVAL_OID, PostgresType, Type, encode, encode_interval};
 use crate::wire::{STALE_PLAN, protocol_error};
 use pgwire::messages::data::{FieldDescription, NoData, RowDescription};
 use pgwire::messages::extendedquery::PortalSuspended;
 use pgwire::messages::response::{CommandComplete, EmptyQueryResponse};
 use serde::{Deserialize, Serialize};
+use stead_database::sql::{Declared, INFERRED, Kind, Output};
 use stead_database::{Column, Context, Error, Procedure, Rows, Value};
 
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Field {
     pub name: String,
     pub of: Type,
+    /// An interval is text to members that lack this field.
+    #[serde(default)]
+    pub is_interval: bool,
+}
+
+/// What the gateway's own analysis knows about a result column.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Hint {
+    /// The primary's type takes precedence, but a primary of an earlier release reports none.
+    pub inferred: Option<Type>,
+    /// SQLite's name for an expression without an alias, and PostgreSQL's name for it.
+    pub rename: Option<(String, String)>,
+}
+
+/// Hints for the result columns. `None` marks a `*` whose columns are unknown.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Hints(Vec<Option<Hint>>);
+
+impl Hints {
+    pub fn new(columns: Vec<Option<Output>>) -> Self {
+        let hint = |output: Output| Hint {
+            inferred: output.kind.stored(),
+            rename: output.label.map(|label| (output.name, label)),
+        };
+        Self(columns.into_iter().map(|output| output.map(hint)).collect())
+    }
+
+    /// The approximate size in memory.
+    pub fn bytes(&self) -> usize {
+        self.0.len() * 2 * size_of::<Hint>()
+    }
+
+    /// Items before the first `*` count from the start, and items after the last one from the end.
+    pub fn get(&self, index: usize, columns: usize) -> Option<&Hint> {
+        let leading = self.0.iter().map_while(Option::as_ref).nth(index);
+        leading.or_else(|| {
+            self.0
+                .iter()
+                .rev()
+                .map_while(Option::as_ref)
+                .nth(columns - 1 - index)
+        })
+    }
+}
+
+/// The type that the primary reports for a column, and whether it was inferred for an expression.
+pub fn reported(column: &Column) -> (Kind, bool) {
+    let name = column.declared_type.as_deref().unwrap_or_default();
+    match (
+        name.strip_prefix(INFERRED),
+        Declared::of_column(name.trim_start_matches(INFERRED)).kind,
+    ) {
+        (None, Kind::Int4) => (Kind::Int8, false),
+        (inferred, kind) => (kind, inferred.is_some()),
+    }
 }
 
 pub type Fields = Vec<Field>;
 
 impl Field {
+    pub fn new(name: String, of: Type) -> Self {
+        Self {
+            name,
+            of,
+            is_interval: false,
+        }
+    }
+
     pub fn encode(&self, value: &Value, binary: bool, out: &mut Vec<u8>) -> Result<(), Error> {
-        encode(value, self.of, binary, out).ok_or_else(|| {
-            let (name, expected, found) = (&self.name, self.of.postgres(), value.to_json().to_string());
+        let encoded = if self.is_interval {
+            encode_interval(value, binary, out)
+        } else {
+            encode(value, self.of, binary, out)
+        };
+        encoded.ok_or_else(|| {
+            let (name, expected, found) = (
+                &self.name,
+                if self.is_interval {
+                    "interval"
+                } else {
+                    self.of.postgres().name()
+                },
+                value.to_json().to_string(),
+            );
             let advice = "correct the value, or select it with a cast";
             Error::new(
                 "42804",
@@ -40,17 +116,21 @@ pub fn fields_of(columns: &[Column], hints: &Hints, announced: Option<Fields>) -
         let renamed = hint
             .and_then(|hint| hint.rename.as_ref())
             .filter(|(text, _)| *text == column.name);
-        let declared = column.declared_type.as_deref().and_then(Type::of_column);
-        let of = declared
+        let (kind, is_inferred) = reported(column);
+        let inferred = || kind.stored().or(hint?.inferred);
+        let of = (kind.stored().filter(|_| !is_inferred))
             .or_else(|| Some(announced.as_ref()?.get(index)?.of))
-            .or_else(|| Type::of_values(column.kinds, hint.and_then(|hint| hint.inferred)));
+            .or_else(|| Type::of_values(column.kinds, inferred()));
         Field {
             name: renamed.map_or(&column.name, |(_, label)| label).clone(),
-            of: of.unwrap_or(Type::Text),
+            of: of.filter(|_| kind != Kind::Interval).unwrap_or(Type::Text),
+            is_interval: kind == Kind::Interval,
         }
     };
     let fields: Fields = columns.iter().enumerate().map(field).collect();
-    let same = |(old, new): (&Field, &Field)| old.name == new.name && old.of.postgres() == new.of.postgres();
+    let same = |(old, new): (&Field, &Field)| {
+        old.name == new.name && old.of.postgres() == new.of.postgres() && old.is_interval == new.is_interval
+    };
     match announced {
         Some(old) if old.len() != fields.len() || !old.iter().zip(&fields).all(same) => {
             Err(Error::new("0A000", STALE_PLAN))
@@ -183,8 +263,13 @@ impl Connection {
         }
         check_formats(formats, fields.len())?;
         let describe = |(index, field): (usize, &Field)| {
-            let (oid, format) = (field.of.postgres().oid(), is_binary(formats, index).into());
-            FieldDescription::new(field.name.clone(), 0, 0, oid, field.of.size(), -1, format)
+            let (oid, size) = if field.is_interval {
+                (INTERVAL_OID, 16)
+            } else {
+                (field.of.postgres().oid(), field.of.size())
+            };
+            let format = is_binary(formats, index).into();
+            FieldDescription::new(field.name.clone(), 0, 0, oid, size, -1, format)
         };
         self.wire.send(RowDescription::new(
             fields.iter().enumerate().map(describe).collect(),

@@ -1,27 +1,31 @@
 //! Prepares and describes statements.
 
 use crate::connection::Connection;
-use crate::results::{Fields, fields_of};
+use crate::results::{Fields, Hints, fields_of, reported};
 use crate::sql::command::{self, Command, Verb};
-use crate::sql::infer::{Hints, Inference, Schema, TableColumn};
 use crate::sql::lexer::Tokens;
-use crate::sql::{catalog, rewrite::rewrite};
-use crate::types::{PostgresType, Type};
+use crate::sql::{catalog, rewrite};
+use crate::types::{INTERVAL_OID, PostgresType, Type};
 use parking_lot::Mutex;
+use std::sync::Arc;
+use stead_database::sql::{Dialect, Kind, Partial, Table, Translation, translate};
 use stead_database::{Column, Error, Status, Value};
 
+/// Each round reads the tables that the last one found in views.
+const MAX_SCHEMA_ROUNDS: usize = 16;
+const MAX_TABLES_PER_ROUND: usize = 64;
 /// The OIDs with which a client leaves the type of a parameter to the server.
 const UNSPECIFIED: [u32; 2] = [0, 705];
 
 pub struct Parameter {
     /// The OID that the client declared.
     pub declared: Option<u32>,
-    /// `None` if the declared type is not supported, or inference found none.
-    pub of: Option<Type>,
+    /// Unknown if the declared type is not supported, or the analysis found none.
+    pub kind: Kind,
 }
 
 pub struct Statement {
-    /// The text in SQLite's syntax.
+    /// The text in SQLite's grammar, after a comment that selects PostgreSQL's rules.
     pub sql: String,
     pub command: Command,
     pub parameters: Vec<Parameter>,
@@ -32,6 +36,23 @@ pub struct Statement {
     pub hints: Hints,
     /// The last description that the client received. It decodes later results with it.
     pub announced: Mutex<Option<Fields>>,
+}
+
+/// Whether a result has only columns and stars, whose names and types the primary reports.
+fn has_plain_result(tokens: &Tokens<'_>) -> bool {
+    let mut keywords = tokens
+        .top_level(0..tokens.len())
+        .filter(|&at| tokens.at(at).is_any("select returning"));
+    keywords.all(|keyword| {
+        let mut items = tokens.select_list(keyword, tokens.len()).into_iter().flatten();
+        items.all(|at| {
+            tokens.at(at).is_name()
+                && !tokens.at(at).is_any("true false null")
+                && !tokens.at(at).lowercase().starts_with("current_")
+                || tokens.at(at).is(".")
+                || tokens.at(at).is("*") && !tokens.before(at, 1).is_name()
+        })
+    })
 }
 
 impl Connection {
@@ -52,29 +73,46 @@ impl Connection {
             .filter(|_| !is_catalog);
         let used_parameters = numbers.max().map_or(0, |index| index + 1);
         let declared = |index| oids.get(index).copied().filter(|oid| !UNSPECIFIED.contains(oid));
-        let mut types: Vec<_> = (0..used_parameters.max(oids.len()))
-            .map(|index| Type::of_oid(declared(index)?))
-            .collect();
-        let (mut hints, mut has_returning) = (Hints::default(), false);
+        let kind = |index| match declared(index) {
+            Some(INTERVAL_OID) => Kind::Interval,
+            oid => oid.and_then(Type::of_oid).map_or(Kind::Unknown, Kind::from),
+        };
+        let mut kinds: Vec<_> = (0..used_parameters.max(oids.len())).map(kind).collect();
+        let (mut sql, mut hints, mut has_returning) =
+            (tokens.text(0..tokens.len()).to_owned(), Hints::default(), false);
         if let Command::Sql(Verb::Select | Verb::Insert | Verb::Update | Verb::Delete) = command
             && !is_catalog
         {
             has_returning = tokens
                 .top_level(0..tokens.len())
                 .any(|at| tokens.at(at).is("returning"));
-            (types, hints) = self.infer(&tokens, types, false).await?;
-        }
-        let parameter = |(index, inferred)| {
-            let declared = declared(index);
-            Parameter {
-                declared,
-                of: declared.map_or(inferred, Type::of_oid),
+            let needs_schema = (0..used_parameters).any(|index| declared(index).is_none());
+            if needs_schema || !has_plain_result(&tokens) {
+                let translation = self.analyze(&sql, kinds.clone(), needs_schema).await?;
+                for (index, (kind, inferred)) in kinds.iter_mut().zip(translation.parameters).enumerate() {
+                    if declared(index).is_none() {
+                        // Every integer column holds 64 bits.
+                        *kind = if inferred == Kind::Int4 {
+                            Kind::Int8
+                        } else {
+                            inferred
+                        };
+                    }
+                }
+                hints = Hints::new(translation.columns);
             }
+        }
+        if matches!(command, Command::Sql(_)) && !is_catalog {
+            sql.insert_str(0, &Dialect::postgres(kinds.clone()).comment());
+        }
+        let parameter = |(index, kind)| Parameter {
+            declared: declared(index),
+            kind,
         };
         Ok(Statement {
-            sql: tokens.text(0..tokens.len()).into(),
+            sql,
             command,
-            parameters: types.into_iter().enumerate().map(parameter).collect(),
+            parameters: kinds.into_iter().enumerate().map(parameter).collect(),
             used_parameters,
             is_catalog,
             has_returning,
@@ -83,56 +121,65 @@ impl Connection {
         })
     }
 
-    async fn infer(
+    /// Finds the types of parameters and results. The primary analyzes the statement again, and reports any error.
+    async fn analyze(
         &mut self,
-        tokens: &Tokens<'_>,
-        types: Vec<Option<Type>>,
-        all: bool,
-    ) -> Result<(Vec<Option<Type>>, Hints), Error> {
-        let infer = |schema: &Schema| {
-            let inference = Inference::new(tokens, schema, types.clone());
-            let result = (inference.parameters(), inference.hints(all));
-            let tables = inference.tables_needed();
-            (
-                result,
-                (!tables.is_empty()).then(|| serde_json::json!(tables).to_string()),
-            )
-        };
-        match infer(&Schema::new()) {
-            (result, None) => Ok(result),
-            (_, Some(tables)) => Ok(infer(&self.schema(tables).await?).0),
+        sql: &str,
+        kinds: Vec<Kind>,
+        with_schema: bool,
+    ) -> Result<Translation, Error> {
+        let (dialect, mut catalog) = (Dialect::postgres(kinds), Partial::default());
+        let mut translation = translate(sql, &dialect, &mut catalog);
+        for _ in 0..MAX_SCHEMA_ROUNDS {
+            if !with_schema || catalog.missing.is_empty() {
+                break;
+            }
+            let count = catalog.missing.len().min(MAX_TABLES_PER_ROUND);
+            let names: Vec<_> = catalog.missing.drain(..count).collect();
+            let tables = self.tables(&names).await?;
+            catalog.tables.extend(
+                names
+                    .into_iter()
+                    .zip(tables.into_iter().map(|table| table.map(Arc::new))),
+            );
+            translation = translate(sql, &dialect, &mut catalog);
         }
+        Ok(translation.unwrap_or_default())
     }
 
-    /// Reads the columns of the tables in a JSON array. It skips names that are not tables or views.
-    pub async fn schema(&mut self, tables: String) -> Result<Schema, Error> {
-        const SQL: &str = "select t.value, c.name, c.type, c.hidden \
-            from (select distinct value from json_each(?1)) t cross join pragma_table_xinfo(t.value) c";
-        let mut rows = self.session.execute(SQL, vec![Value::Text(tables)]).await?;
-        let mut schema = Schema::new();
+    /// Reads the definitions of some tables in one request.
+    pub async fn tables(&mut self, names: &[String]) -> Result<Vec<Option<Table>>, Error> {
+        let query = |index: usize| {
+            let query = Table::QUERY
+                .replace("?2", "NULL")
+                .replace("?1", &format!("?{}", index + 1));
+            format!("SELECT *, {index} FROM ({query})")
+        };
+        let sql = (0..names.len())
+            .map(query)
+            .collect::<Vec<_>>()
+            .join(" UNION ALL ");
+        let mut result = self
+            .session
+            .execute(&sql, names.iter().cloned().map(Value::Text).collect())
+            .await?;
+        let mut rows = vec![Vec::new(); names.len()];
         loop {
-            for row in std::mem::take(&mut rows.rows) {
-                if let Ok(
-                    [
-                        Value::Text(table),
-                        Value::Text(name),
-                        Value::Text(declared),
-                        hidden,
-                    ],
-                ) = <[_; 4]>::try_from(row)
+            for mut row in std::mem::take(&mut result.rows) {
+                if let Some(Value::Integer(index)) = row.pop()
+                    && let Some(rows) = rows.get_mut(index as usize)
                 {
-                    let (declared, insertable) = (Type::of_column(&declared), hidden == Value::Integer(0));
-                    schema.entry(table).or_default().push(TableColumn {
-                        name,
-                        declared,
-                        insertable,
-                    });
+                    rows.push(row);
                 }
             }
-            if !rows.more {
-                return Ok(schema);
+            if !result.more {
+                return Ok(names
+                    .iter()
+                    .zip(rows)
+                    .map(|(name, rows)| Table::from_rows(name, &rows))
+                    .collect());
             }
-            self.session.fetch(&mut rows).await?;
+            self.session.fetch(&mut result).await?;
         }
     }
 
@@ -145,21 +192,15 @@ impl Connection {
             _ => return Ok(Fields::default()),
         };
         let mut columns = self.session.describe(&statement.sql).await?.columns;
-        let is_declared = |column: &Column| {
-            column
-                .declared_type
-                .as_deref()
-                .and_then(Type::of_column)
-                .is_some()
-        };
-        let mut hints = Hints::default();
+        let is_declared = |column: &Column| reported(column).0 != Kind::Any;
+        let mut hints = statement.hints.clone();
         if !columns.iter().all(is_declared) {
-            let types = statement
+            let kinds = statement
                 .parameters
                 .iter()
-                .map(|parameter| parameter.of)
+                .map(|parameter| parameter.kind)
                 .collect();
-            hints = self.infer(&Tokens::new(&statement.sql)?, types, true).await?.1;
+            hints = Hints::new(self.analyze(&statement.sql, kinds, true).await?.columns);
             let inferred = |index| {
                 hints
                     .get(index, columns.len())
@@ -180,19 +221,26 @@ impl Connection {
 
     /// Learns the storage classes of a query's columns from its first rows, with placeholder parameters.
     async fn sample(&mut self, statement: &Statement, columns: &mut [Column]) -> Result<(), Error> {
-        let placeholder = |parameter: &Parameter| match parameter.of {
-            Some(Type::Int4 | Type::Int8) => Value::Integer(1),
+        let placeholder = |parameter: &Parameter| match parameter.kind {
+            Kind::Int4 | Kind::Int8 => Value::Integer(1),
             _ => Value::Null,
         };
         let parameters = statement.parameters[..statement.used_parameters]
             .iter()
             .map(placeholder)
             .collect();
+        let dialect = Dialect::postgres(
+            statement
+                .parameters
+                .iter()
+                .map(|parameter| parameter.kind)
+                .collect(),
+        );
         self.session.set_timeout(self.variables.statement_timeout());
         match self
             .session
             .execute(
-                &format!("select * from ({}) limit 100", statement.sql),
+                &format!("{}select * from ({}) limit 100", dialect.comment(), statement.sql),
                 parameters,
             )
             .await

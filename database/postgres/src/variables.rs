@@ -182,10 +182,7 @@ impl Variables {
     }
 
     pub fn show(&self, name: Option<&str>, read_only: bool) -> Result<Cursor, Error> {
-        let field = |name: &str| Field {
-            name: name.into(),
-            of: Type::Text,
-        };
+        let field = |name: &str| Field::new(name.into(), Type::Text);
         let value = |(name, default, _): (&str, &str, Rule)| match name {
             "transaction_read_only" if read_only => Value::Text("on".into()),
             _ => Value::Text(self.current.get(name).map_or(default, String::as_str).into()),

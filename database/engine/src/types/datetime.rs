@@ -27,8 +27,14 @@ impl Type {
             Time::parse(time, format).ok()?
         };
         let offset = offset(zone.trim())?;
+        // Values have a resolution of one microsecond.
+        let nanos = time.nanosecond() % 1000;
+        let rounds_up = nanos > 500 || nanos == 500 && time.microsecond() % 2 == 1;
         let moment = date
             .with_time(time)
+            .checked_add(Duration::nanoseconds(
+                1000 * i64::from(rounds_up) - i64::from(nanos),
+            ))?
             .checked_sub(if to_utc { offset } else { Duration::ZERO })?;
         (1..=9999).contains(&moment.year()).then_some(moment)
     }

@@ -42,7 +42,7 @@ impl Procedure for InsertRows {
     fn run(&self, db: &Context<'_>) -> Result<(), Error> {
         let (table, columns) = (quote(&self.table), quote_all(&self.columns));
         let placeholders = vec!["?"; self.columns.len()].join(", ");
-        let mut insert = db.prepare_cached(&format!(
+        let mut insert = db.prepare_typed(&format!(
             "insert into {table} ({columns}) values ({placeholders})"
         ))?;
         for (number, row) in (self.first_row..).zip(&self.rows) {
@@ -112,9 +112,11 @@ impl Connection {
         copy: &Copy,
     ) -> Result<Vec<Field>, Error> {
         let columns = self
-            .schema(serde_json::json!([table]).to_string())
+            .tables(&[table.into()])
             .await?
-            .remove(table);
+            .pop()
+            .flatten()
+            .map(|table| table.columns);
         let columns = columns.ok_or_else(|| Error::new("42P01", format!("no such table: {table}")))?;
         let mut chosen: Vec<_> = columns
             .iter()
@@ -135,17 +137,20 @@ impl Connection {
         let binary_input = copy.from_client && copy.options.format == Format::Binary;
         if let Some(column) = chosen
             .iter()
-            .find(|column| binary_input && column.declared.is_none())
+            .find(|column| binary_input && Type::of_column(&column.type_name).is_none())
         {
             return Err(Error::new(
                 "0A000",
                 format!("binary COPY requires a known type for column {}", column.name),
             ));
         }
-        let fields = chosen
-            .into_iter()
-            .map(|column| (column.name.clone(), column.declared.unwrap_or(Type::Text)));
-        Ok(fields.map(|(name, of)| Field { name, of }).collect())
+        let fields = chosen.into_iter().map(|column| {
+            (
+                column.name.clone(),
+                Type::of_column(&column.type_name).unwrap_or(Type::Text),
+            )
+        });
+        Ok(fields.map(|(name, of)| Field::new(name, of)).collect())
     }
 
     async fn copy_in(&mut self, table: &str, fields: &[Field], options: &Options) -> Result<u64, Error> {

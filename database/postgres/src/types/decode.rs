@@ -1,6 +1,7 @@
-//! Converts parameters, `COPY` fields and the operands of casts to stored values.
+//! Converts parameters and `COPY` fields to stored values.
 
-use super::{PostgresType, Type, datetime, encode, numeric};
+use super::{PostgresType, Type, datetime, numeric};
+use stead_database::sql::Interval;
 use stead_database::{Error, Value};
 
 pub fn utf8(bytes: &[u8]) -> Result<&str, Error> {
@@ -43,29 +44,14 @@ pub fn decode(bytes: &[u8], of: Type, binary: bool) -> Result<Value, Error> {
     }
 }
 
-pub fn cast(value: Value, to: Type) -> Result<Value, Error> {
-    match (value, to) {
-        (Value::Null, _) => Ok(Value::Null),
-        (blob @ Value::Blob(_), Type::Bytea) => Ok(blob),
-        (Value::Integer(number), Type::Bool) => Ok(Value::Integer((number != 0).into())),
-        (Value::Real(number), Type::Int4 | Type::Int8) => to.parse(&number.round().to_string()),
-        (Value::Real(number), Type::Numeric(scale @ 1..)) => {
-            let factor = 10_f64.powi(scale.min(15).into());
-            Value::real(
-                Some((number * factor).round() / factor)
-                    .filter(|rounded| rounded.is_finite())
-                    .unwrap_or(number),
-            )
-        }
-        // A float, so that dividing it does not truncate.
-        (Value::Integer(number), Type::Numeric(_)) if number.unsigned_abs() <= 1 << 53 => {
-            Value::real(number as f64)
-        }
-        (Value::Text(text), _) => to.parse(&text),
-        (value, _) => {
-            let mut text = Vec::new();
-            encode(&value, Type::Text, false, &mut text).ok_or_else(|| to.invalid(""))?;
-            to.parse(utf8(&text)?)
-        }
+pub fn decode_interval(bytes: &[u8], binary: bool) -> Result<Value, Error> {
+    if !binary {
+        return Interval::of(&Value::Text(utf8(bytes)?.into())).map(Value::from);
     }
+    let (micros, rest) = bytes.split_first_chunk().unwrap_or((&[0; 8], &[]));
+    let ([days, months], []) = rest.as_chunks() else {
+        return Err(Error::new("22P03", "invalid binary value for type interval"));
+    };
+    let [months, days] = [months, days].map(|field| i32::from_be_bytes(*field).into());
+    Interval::new(months, days, i64::from_be_bytes(*micros).into()).map(Value::from)
 }

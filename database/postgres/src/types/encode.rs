@@ -3,6 +3,7 @@
 use super::{Type, datetime, numeric};
 use std::io::Write;
 use stead_database::Value;
+use stead_database::sql::{Interval, float_text};
 
 /// Appends a value that is not NULL. Returns `None` if the type cannot represent it exactly.
 pub fn encode(value: &Value, of: Type, binary: bool, out: &mut Vec<u8>) -> Option<()> {
@@ -16,7 +17,7 @@ pub fn encode(value: &Value, of: Type, binary: bool, out: &mut Vec<u8>) -> Optio
             encode(&Value::Integer(*number as i64), of, binary, out)?
         }
         (Type::Float8, Value::Real(number)) if binary => out.extend(number.to_be_bytes()),
-        (Type::Float8 | Type::Text, Value::Real(number)) => float(*number, out)?,
+        (Type::Float8 | Type::Text, Value::Real(number)) => out.extend(float_text(*number).bytes()),
         (Type::Float8, Value::Integer(number)) if *number as f64 as i128 == i128::from(*number) => {
             encode(&Value::Real(*number as f64), of, binary, out)?
         }
@@ -65,11 +66,16 @@ pub fn encode(value: &Value, of: Type, binary: bool, out: &mut Vec<u8>) -> Optio
     Some(())
 }
 
-fn float(number: f64, out: &mut Vec<u8>) -> Option<()> {
-    match number.abs() {
-        f64::INFINITY => write!(out, "{}Infinity", if number < 0.0 { "-" } else { "" }),
-        0.0 | 1e-4..1e15 => write!(out, "{number}"),
-        _ => write!(out, "{number:e}"),
+pub fn encode_interval(value: &Value, binary: bool, out: &mut Vec<u8>) -> Option<()> {
+    let interval = Interval::of(value).ok()?;
+    if !binary {
+        return write!(out, "{interval}").ok();
     }
-    .ok()
+    out.extend(interval.micros.to_be_bytes());
+    out.extend(
+        [interval.days, interval.months]
+            .into_iter()
+            .flat_map(i32::to_be_bytes),
+    );
+    Some(())
 }

@@ -5,12 +5,14 @@ mod decode;
 mod encode;
 mod numeric;
 
-pub use decode::{cast, decode, utf8};
-pub use encode::encode;
+pub use decode::{decode, decode_interval, utf8};
+pub use encode::{encode, encode_interval};
 pub use stead_database::Type;
 
 use pgwire::api::Type as Postgres;
 use stead_database::Column;
+
+pub const INTERVAL_OID: u32 = 1186;
 
 /// The properties of a type that only this protocol needs.
 pub trait PostgresType: Copy {
@@ -18,10 +20,6 @@ pub trait PostgresType: Copy {
     fn of_oid(oid: u32) -> Option<Self>;
     /// The type for a column without a declared type: `hint`, if it suits the storage classes in `kinds`.
     fn of_values(kinds: u8, hint: Option<Self>) -> Option<Self>;
-    /// The type of an arithmetic result.
-    fn widen(self, other: Self) -> Option<Self>;
-    /// Whether SQLite's `CAST` knows the type.
-    fn is_native(self) -> bool;
     fn postgres(self) -> &'static Postgres;
     /// The size of the binary form, or -1 if it varies.
     fn size(self) -> i16;
@@ -37,7 +35,8 @@ impl PostgresType for Type {
         let suitable = |hint: &Self| {
             let accepted = match hint {
                 Self::Bool | Self::Int4 | Self::Int8 => Column::INTEGER,
-                Self::Float8 | Self::Numeric(_) => NUMBERS,
+                Self::Float8 => NUMBERS,
+                Self::Numeric(_) => NUMBERS | Column::BLOB,
                 Self::Bytea => Column::BLOB,
                 Self::Json | Self::Jsonb => NUMBERS | Column::TEXT,
                 _ => Column::TEXT,
@@ -51,30 +50,6 @@ impl PostgresType for Type {
             kinds if kinds & !NUMBERS == 0 => Some(Self::Float8),
             _ => Some(Self::Text),
         })
-    }
-
-    fn widen(self, other: Self) -> Option<Self> {
-        let rank = |operand| match operand {
-            Self::Bool | Self::Int4 | Self::Int8 => Some((0, Self::Int8)),
-            Self::Numeric(scale) => Some((1 + u16::from(scale), operand)),
-            Self::Float8 => Some((u16::MAX, operand)),
-            _ => None,
-        };
-        let (left, right) = (rank(self)?, rank(other)?);
-        Some(if self == Self::Bool && other == self {
-            self
-        } else if left.0 < right.0 {
-            right.1
-        } else {
-            left.1
-        })
-    }
-
-    fn is_native(self) -> bool {
-        matches!(
-            self,
-            Self::Int4 | Self::Int8 | Self::Float8 | Self::Numeric(_) | Self::Text
-        )
     }
 
     fn postgres(self) -> &'static Postgres {

@@ -9,6 +9,14 @@ pub fn format(value: &Value, scale: u8) -> Option<String> {
     let text = match value {
         Value::Integer(number) => number.to_string(),
         Value::Real(number) if number.is_finite() => number.to_string(),
+        // The digits of a result that no number holds exactly.
+        Value::Blob(digits) => {
+            let text = str::from_utf8(digits).ok()?;
+            let unsigned = text.strip_prefix('-').unwrap_or(text).replacen('.', "", 1);
+            let is_number =
+                (1..=2000).contains(&unsigned.len()) && unsigned.bytes().all(|byte| byte.is_ascii_digit());
+            is_number.then(|| text.into())?
+        }
         _ => return None,
     };
     let ((whole, fraction), scale) = (text.split_once('.').unwrap_or((&text, "")), usize::from(scale));

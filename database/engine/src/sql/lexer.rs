@@ -1,6 +1,8 @@
 //! Splits a statement into tokens by SQLite's rules, and pairs its brackets.
 
-use stead_database::Error;
+#![allow(missing_docs, clippy::len_without_is_empty)]
+
+use crate::Error;
 
 /// Bounds the memory that one statement takes.
 const MAX_TOKENS: usize = 1_000_000;
@@ -11,6 +13,7 @@ const KEYWORDS: &str = "all and as between by case collate cross default distinc
     right select set then union using values when where window";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
 pub enum Kind {
     Word,
     QuotedName,
@@ -22,6 +25,7 @@ pub enum Kind {
 }
 
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub struct Token<'a> {
     pub kind: Kind,
     pub text: &'a str,

@@ -1,0 +1,145 @@
+//! Explicit casts, and the conversion of a value for a column.
+
+use super::typed::{Form, Typed};
+use super::{Analyzer, Place, Result};
+use crate::sql::runtime::convert::Purpose;
+use crate::sql::runtime::in_column;
+use crate::sql::{Declared, Kind, Table, TableColumn, literal};
+use crate::{Error, Value};
+
+/// Whether any value of one type converts to the other.
+fn converts(from: Kind, to: Kind) -> bool {
+    let is_scalar = |kind: Kind| kind.is_number() || kind == Kind::Bool;
+    from.is_open()
+        || from.common(to).is_some()
+        || from == Kind::Text
+        || matches!(to, Kind::Any | Kind::Text)
+        || matches!(
+            (from, to),
+            (Kind::Time, Kind::Interval) | (Kind::Bytea, Kind::Uuid | Kind::Json | Kind::Jsonb)
+        )
+        || from.is_timestamp() && to == Kind::Time
+        || from.is_json() && is_scalar(to)
+        || is_scalar(from) && to.is_json()
+}
+
+impl Analyzer<'_> {
+    /// `name` is the type as it was written.
+    pub fn cast(&mut self, value: Typed, to: Declared, name: &str) -> Result<Typed> {
+        self.infer(&value, to.kind);
+        let value = if to.kind == Kind::Text || to.kind.is_json() {
+            self.json_text(value)
+        } else {
+            value
+        };
+        if !converts(value.kind, to.kind) {
+            return Err(Error::new(
+                "42846",
+                format!("cannot cast type {} to {to}", value.kind.name()),
+            ));
+        }
+        self.edits += 1;
+        if let Some(folded) = self.fold(&value, to, Purpose::Cast) {
+            return folded;
+        }
+        let is_exact = value.kind.same(to.kind) && to.size.is_none() && to.kind != Kind::Int4;
+        if is_exact && (!value.is_column || to.kind.is_temporal()) && !self.is_irregular(&value)? {
+            return Ok(Typed {
+                declared: true,
+                is_column: false,
+                ..value
+            });
+        }
+        let (sql, name) = (&value.sql, literal(name));
+        Ok(match to.kind {
+            Kind::Numeric(_) => {
+                let kind = if to.size.is_some() {
+                    to.kind
+                } else {
+                    Kind::Numeric(value.kind.scale())
+                };
+                let sql = format!("pg_cast({sql}, {name}, {})", value.type_literal());
+                Typed::new(sql, kind, true).with_form(Form::Digits)
+            }
+            // The short form matches the indexes that earlier releases created.
+            _ if value.kind.is_open() || value.kind == Kind::Text => {
+                Typed::new(format!("pg_cast({sql}, {name})"), to.kind, true)
+            }
+            _ => Typed::new(
+                format!("pg_cast({sql}, {name}, {})", value.type_literal()),
+                to.kind,
+                true,
+            ),
+        })
+    }
+
+    /// The value to store in a column.
+    pub fn assign(&mut self, mut value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
+        let to = column.declared;
+        self.infer(&value, to.kind);
+        let is_bytea_literal = self.postgres && to.kind == Kind::Bytea && value.kind == Kind::Unknown;
+        if !column.is_typed() && !is_bytea_literal || table.is_strict() && !value.is_wide() {
+            return Ok(self.plain(value));
+        }
+        if to.kind == Kind::Text {
+            value = self.text(value)?;
+            // The column's affinity converts a number.
+            value.kind = Kind::Any;
+            if to.size.is_none() {
+                return Ok(value);
+            }
+        } else if value.sql == "CURRENT_TIMESTAMP" && to.kind == Kind::Date {
+            return Ok(Typed::new(self.edit("CURRENT_DATE".into()), Kind::Date, true));
+        }
+        let label = table.label(column);
+        // SQLite applications store Unix times, and durations in seconds.
+        let is_unix_time = value.kind.is_number() && (to.kind.is_timestamp() || to.kind == Kind::Interval);
+        if is_unix_time && !self.postgres {
+            value = self.plain(value);
+            if value.constant.take().is_some() && self.place == Place::Definition {
+                return Ok(value);
+            }
+        } else if !converts(value.kind, to.kind) {
+            let message = format!(
+                "column {label} has type {to}, but the value has type {}",
+                value.kind.name()
+            );
+            return Err(Error::new("42804", message));
+        }
+        if self.fits(&value, to)? {
+            return Ok(value);
+        }
+        let is_binary_uuid = to.kind == Kind::Uuid && matches!(value.constant, Some(Value::Blob(_)));
+        if !is_binary_uuid && let Some(folded) = self.fold(&value, to, Purpose::Assign) {
+            return folded.map_err(|error| in_column(error, &label));
+        }
+        let sql = format!(
+            "stead_assign({}, '{to}', {}, {})",
+            value.sql,
+            value.type_literal(),
+            literal(&label)
+        );
+        Ok(Typed::new(self.edit(sql), to.kind, true))
+    }
+
+    /// Whether every value of an expression can be stored as it is.
+    fn fits(&mut self, value: &Typed, to: Declared) -> Result<bool> {
+        let (from, is_whole) = (value.kind, value.kind.is_integer() || value.kind == Kind::Bool);
+        let has_size = to.size.is_none()
+            || value.size == to.size && from.scale() == to.kind.scale()
+            || value.sql == "CURRENT_TIMESTAMP";
+        let has_type = match to.kind {
+            // SQLite's own integer arithmetic overflows to a float.
+            Kind::Int4 | Kind::Int8 => {
+                is_whole && (value.declared || self.postgres || self.place == Place::Definition)
+            }
+            Kind::Numeric(_) => is_whole || from.is_numeric() && value.constant.is_none(),
+            Kind::Float => from.is_number(),
+            Kind::Text => true,
+            Kind::Timestamp | Kind::Timestamptz => from.is_timestamp(),
+            Kind::Json | Kind::Jsonb => from.is_json(),
+            kind => from == kind,
+        };
+        Ok(has_type && has_size && !value.is_wide() && !self.is_irregular(value)?)
+    }
+}

@@ -1,0 +1,517 @@
+//! Calls of scalar, aggregate and window functions.
+
+use super::compare::Comparison;
+use super::typed::{Form, Typed, list};
+use super::{Analyzer, Result, clause, lowercase, show, unsupported};
+use crate::sql::runtime::math::{BINARY, UNARY};
+use crate::sql::{Declared, Kind};
+use crate::{Error, Value};
+use sqlite3_parser::ast::{
+    Distinctness, Expr, FrameBound, FrameMode, FunctionCallOrder, FunctionTail, Over, Window,
+};
+
+/// The result types of the functions that need no translation.
+const RESULTS: [(Kind, &str); 10] = [
+    (
+        Kind::Int4,
+        "length octet_length instr unicode ntile json_array_length",
+    ),
+    (
+        Kind::Int8,
+        "count random changes last_insert_rowid row_number rank dense_rank sign unixepoch",
+    ),
+    (
+        Kind::Float,
+        "avg total round julianday pi percent_rank cume_dist bm25",
+    ),
+    (
+        Kind::Text,
+        "lower upper trim ltrim rtrim replace printf format hex quote typeof char concat concat_ws group_concat \
+        string_agg strftime json_type snippet highlight left right",
+    ),
+    (
+        Kind::Json,
+        "json json_object json_array json_group_array json_group_object json_set json_insert json_replace \
+        json_remove json_patch json_quote",
+    ),
+    (Kind::Bytea, "randomblob zeroblob unhex"),
+    (Kind::Timestamp, "datetime"),
+    (Kind::Date, "date"),
+    (Kind::Timestamptz, "to_timestamp"),
+    (Kind::Uuid, "gen_random_uuid"),
+];
+
+/// PostgreSQL's names for SQLite's functions.
+const SYNONYMS: [(&str, &str); 6] = [
+    ("char_length", "length"),
+    ("strpos", "instr"),
+    ("btrim", "trim"),
+    ("bool_and", "min"),
+    ("every", "min"),
+    ("bool_or", "max"),
+];
+
+fn is_any(name: &str, names: &str) -> bool {
+    names.split(' ').any(|known| known == name)
+}
+
+/// A call without its arguments.
+struct Call {
+    name: String,
+    distinct: bool,
+    /// The `ORDER BY` among the arguments.
+    order: String,
+    /// The `FILTER` and `OVER` clauses.
+    tail: String,
+}
+
+impl Call {
+    fn print(&self, name: &str, arguments: &str) -> String {
+        format!(
+            "{name}({}{arguments}{}){}",
+            if self.distinct { "DISTINCT " } else { "" },
+            self.order,
+            self.tail
+        )
+    }
+}
+
+impl Analyzer<'_> {
+    pub fn call(&mut self, expr: &Expr<'_>) -> Result<Typed> {
+        let (written, distinct, exprs, order, tail) = match expr {
+            Expr::FunctionCall {
+                name,
+                distinctness,
+                args,
+                order_by,
+                filter_over,
+            } => (
+                name.0,
+                *distinctness,
+                Some(args.unwrap_or_default()),
+                order_by.as_ref(),
+                filter_over,
+            ),
+            Expr::FunctionCallStar { name, filter_over } => (name.0, None, None, None, filter_over),
+            _ => return Err(Error::internal("expected a function call")),
+        };
+        let (mut name, mut written) = (lowercase(written), written);
+        if let Some((_, synonym)) = SYNONYMS.iter().find(|entry| entry.0 == name) {
+            (name, written) = (self.edit((*synonym).into()), *synonym);
+        }
+        let order = order.map(|FunctionCallOrder::SortList(terms)| *terms);
+        let call = Call {
+            name,
+            distinct: distinct == Some(Distinctness::Distinct),
+            order: self.order_by(order, &[])?,
+            tail: self.tail(tail.as_ref())?,
+        };
+        let Some(exprs) = exprs else {
+            let kind = if call.name == "count" {
+                Kind::Int8
+            } else {
+                Kind::Any
+            };
+            return Ok(Typed {
+                not_null: kind == Kind::Int8,
+                ..Typed::new(call.print(written, "*"), kind, false)
+            });
+        };
+        if let ("iif" | "if", [test, results @ ..]) = (call.name.as_str(), exprs)
+            && matches!(results.len(), 1 | 2)
+        {
+            let (test, mut results) = (self.condition(test)?, self.expressions(results)?);
+            return Ok(self
+                .unify(&mut results)?
+                .derived(call.print(written, &format!("{test}, {}", list(&results)))));
+        }
+        let mut values = exprs
+            .iter()
+            .map(|expr| self.operand(expr))
+            .collect::<Result<Vec<_>>>()?;
+        if call.distinct {
+            self.each(&mut values, Self::distinct)?;
+        }
+        for special in [
+            Self::conversion,
+            Self::selection,
+            Self::aggregate,
+            Self::mathematics,
+        ] {
+            if let Some(result) = special(self, &call, &mut values)? {
+                return Ok(result);
+            }
+        }
+        self.ordinary(&call, written, values)
+    }
+
+    fn ordinary(&mut self, call: &Call, written: &str, mut values: Vec<Typed>) -> Result<Typed> {
+        let name = call.name.as_str();
+        let takes_text = is_any(
+            name,
+            "concat concat_ws string_agg group_concat length lower upper",
+        );
+        let takes_integers = is_any(name, "zeroblob randomblob ntile char");
+        for (index, value) in values.iter().enumerate() {
+            let is_count = takes_integers || index > 0 && is_any(name, "substr substring left right round");
+            self.infer(value, if is_count { Kind::Int8 } else { Kind::Any });
+        }
+        self.each(&mut values, |this, value| match value.kind {
+            _ if name == "count" => Ok(this.settle(value)),
+            Kind::Bool if this.postgres && name.starts_with("concat") => Ok(Typed::new(
+                format!("substr({}, 1, 1)", this.text(value)?.sql),
+                Kind::Text,
+                false,
+            )),
+            _ if takes_text && value.parameter.is_none() => this.text(value),
+            _ => Ok(this.plain(value)),
+        })?;
+        let first = values.first().map_or(Kind::Any, Typed::visible_kind);
+        let is_positive = |value: &Typed| matches!(value.constant, Some(Value::Integer(1..)));
+        let (sql, kind) = match (name, &values[..]) {
+            ("now", []) => return Ok(self.now()),
+            ("random", []) if self.postgres => (
+                self.edit("((random() & 9007199254740991) / 9007199254740992.0)".into()),
+                Kind::Float,
+            ),
+            // SQLite counts a position below 1 from the end.
+            ("substr" | "substring", [text, counts @ ..]) if first == Kind::Text => {
+                let is_native = !self.postgres || counts.iter().all(is_positive) || counts.len() > 2;
+                let arguments = || format!("CAST({} AS TEXT), {}", text.sql, list(counts));
+                let sql = if is_native {
+                    call.print(written, &list(&values))
+                } else {
+                    self.edit(call.print("stead_substr", &arguments()))
+                };
+                (sql, Kind::Text)
+            }
+            _ => {
+                let kind = RESULTS.iter().find(|(_, names)| is_any(name, names));
+                (
+                    call.print(written, &list(&values)),
+                    kind.map_or(Kind::Any, |(kind, _)| *kind),
+                )
+            }
+        };
+        // This modifier adds a fraction with trailing zeros.
+        let has_fraction = values
+            .iter()
+            .any(|value| value.constant.is_some() && value.sql.contains("subsec"));
+        Ok(match kind {
+            Kind::Timestamp if has_fraction => Typed::new(sql, kind, false).with_form(Form::Loose),
+            Kind::Int8 if has_fraction => Typed::new(sql, Kind::Float, false),
+            _ => Typed::new(sql, kind, matches!(kind, Kind::Timestamptz | Kind::Uuid)),
+        })
+    }
+
+    /// Casts, and functions of dates and times.
+    fn conversion(&mut self, call: &Call, values: &mut [Typed]) -> Result<Option<Typed>> {
+        let text = |value: &Typed| match &value.constant {
+            Some(Value::Text(text)) => Some(text.clone()),
+            _ => None,
+        };
+        Ok(Some(match (call.name.as_str(), &mut *values) {
+            ("pg_cast", [value, name]) if let Some(name) = text(name) => {
+                self.cast(std::mem::take(value), Declared::of_cast(&name)?, &name)?
+            }
+            // The text of a schema that was dumped and restored is already translated.
+            ("pg_cast" | "stead_assign", [_, name, ..]) if let Some(name) = text(name) => {
+                let to = Declared::of_cast(&name)?;
+                let form = if call.name == "pg_cast" && to.kind.is_numeric() {
+                    Form::Digits
+                } else {
+                    Form::Canonical
+                };
+                Typed {
+                    size: to.size,
+                    form,
+                    ..Typed::new(call.print(&call.name, &list(&*values)), to.kind, true)
+                }
+            }
+            ("extract" | "date_part" | "date_trunc", [unit, value]) => {
+                self.infer(unit, Kind::Text);
+                let value = match value.kind.is_temporal() {
+                    true => std::mem::take(value),
+                    false => self.coerce(std::mem::take(value), Kind::Timestamptz)?,
+                };
+                let arguments = format!("{}, {}", unit.sql, value.sql);
+                if call.name == "date_trunc" {
+                    let kind = if value.kind == Kind::Timestamp {
+                        value.kind
+                    } else {
+                        Kind::Timestamptz
+                    };
+                    return match value.kind.has_date() {
+                        true => Ok(Some(Typed::new(call.print("date_trunc", &arguments), kind, true))),
+                        false => Err(unsupported(format!(
+                            "date_trunc does not support type {}",
+                            value.kind.name()
+                        ))),
+                    };
+                }
+                let is_float = call.name == "date_part";
+                let of = if is_float && value.kind == Kind::Date {
+                    Kind::Timestamp
+                } else {
+                    value.kind
+                };
+                let sql = self.edit(call.print("stead_extract", &format!("{arguments}, '{}'", of.name())));
+                let number = Typed::new(sql, Kind::Numeric(0), true).with_form(Form::Digits);
+                if is_float {
+                    self.coerce(number, Kind::Float)?
+                } else {
+                    number
+                }
+            }
+            _ => return Ok(None),
+        }))
+    }
+
+    /// Functions that return one of their arguments.
+    fn selection(&mut self, call: &Call, values: &mut [Typed]) -> Result<Option<Typed>> {
+        let name = call.name.as_str();
+        let names = "coalesce ifnull min max greatest least nullif lag lead first_value last_value nth_value";
+        if values.is_empty() || !is_any(name, names) {
+            return Ok(None);
+        }
+        self.each(values, |this, value| Ok(this.settle(value)))?;
+        let result = match (name, &mut *values) {
+            ("nullif", [first, second]) => {
+                let (mut pair, value) = ([first.clone(), second.clone()], self.json_text(first.clone()));
+                self.comparable(&mut pair, Comparison::Equality)?;
+                let kind = match value.kind.common(second.kind) {
+                    Some(Kind::Float) if self.postgres => Kind::Float,
+                    Some(Kind::Numeric(_)) if self.postgres => Kind::Numeric(value.kind.scale()),
+                    _ if value.kind == Kind::Unknown => pair[0].visible_kind(),
+                    _ => value.kind,
+                };
+                let value = self.coerce(value, kind)?;
+                let sql = match value.sql == pair[0].sql {
+                    true => call.print(name, &list(&pair)),
+                    false => self.edit(format!(
+                        "iif(({}) = ({}), NULL, {})",
+                        pair[0].sql, pair[1].sql, value.sql
+                    )),
+                };
+                return Ok(Some(value.derived(sql)));
+            }
+            ("lag" | "lead", [value, offset, default]) => {
+                self.infer(offset, Kind::Int8);
+                let mut pair = [std::mem::take(value), std::mem::take(default)];
+                let result = self.unify(&mut pair)?;
+                [*value, *default] = pair;
+                result
+            }
+            ("lag" | "lead" | "first_value" | "last_value" | "nth_value", [value, rest @ ..]) => {
+                rest.iter().for_each(|count| self.infer(count, Kind::Int8));
+                self.unify(std::slice::from_mut(value))?
+            }
+            _ => self.unify(values)?,
+        };
+        let orders = is_any(name, "min max greatest least");
+        if orders && result.kind == Kind::Jsonb {
+            return Err(unsupported("jsonb values can only be compared for equality"));
+        } else if !orders || !result.is_wide() && result.kind != Kind::Interval {
+            return Ok(Some(result.derived(call.print(name, &list(&*values)))));
+        }
+        self.each(values, |this, value| {
+            Ok(this.apply(
+                "stead_rank",
+                &Typed {
+                    kind: result.kind,
+                    ..value
+                },
+            ))
+        })?;
+        let form = if result.is_wide() {
+            Form::Digits
+        } else {
+            Form::Canonical
+        };
+        Ok(Some(
+            result
+                .derived(format!("stead_unrank({})", call.print(name, &list(&*values))))
+                .with_form(form),
+        ))
+    }
+
+    fn aggregate(&mut self, call: &Call, values: &mut [Typed]) -> Result<Option<Typed>> {
+        let (name @ ("sum" | "avg"), [value]) = (call.name.as_str(), values) else {
+            return Ok(None);
+        };
+        let is_exact = match value.kind {
+            Kind::Numeric(_) => value.declared || self.postgres,
+            Kind::Interval => true,
+            Kind::Int8 => self.postgres && value.declared || self.postgres && name == "avg",
+            Kind::Int4 => self.postgres && name == "avg",
+            kind if value.declared
+                && (kind == Kind::Uuid || kind.is_temporal() && (self.postgres || !kind.is_timestamp())) =>
+            {
+                return Err(Error::new(
+                    "42883",
+                    format!("function {name}({}) does not exist", kind.name()),
+                ));
+            }
+            _ => false,
+        };
+        if !is_exact {
+            let value = match value.kind.is_timestamp() && value.declared {
+                true => Typed::new(
+                    self.edit(format!("stead_unix_time({})", value.sql)),
+                    Kind::Any,
+                    false,
+                ),
+                false => self.checked(value.clone())?,
+            };
+            let kind = match value.kind {
+                _ if name == "avg" => Kind::Float,
+                Kind::Bool | Kind::Int4 | Kind::Int8 => Kind::Int8,
+                Kind::Float | Kind::Numeric(_) => Kind::Float,
+                _ => Kind::Any,
+            };
+            return Ok(Some(Typed::new(
+                call.print(name, &value.sql),
+                kind,
+                value.declared,
+            )));
+        }
+        // SQLite allows DISTINCT only with one argument.
+        let sql = match (call.distinct, value.kind) {
+            (true, Kind::Interval) => {
+                return Err(unsupported("DISTINCT is not supported in a sum of intervals"));
+            }
+            (true, _) => call.print(&format!("stead_{name}"), &value.sql),
+            (false, _) => call.print(
+                &format!("stead_{name}"),
+                &format!("{}, {}", value.sql, value.type_literal()),
+            ),
+        };
+        Ok(Some(match value.kind {
+            Kind::Interval => Typed::new(self.edit(sql), Kind::Interval, true),
+            kind => Typed::new(self.edit(sql), Kind::Numeric(kind.scale()), true).with_form(Form::Digits),
+        }))
+    }
+
+    fn mathematics(&mut self, call: &Call, values: &mut [Typed]) -> Result<Option<Typed>> {
+        let name = call.name.as_str();
+        let is_known = match values.len() {
+            1 => is_any(name, "abs sign round") || UNARY.iter().any(|entry| entry.0 == name),
+            2 => is_any(name, "round trunc") || BINARY.iter().any(|entry| entry.0 == name),
+            _ => false,
+        };
+        if !is_known {
+            return Ok(None);
+        }
+        let (first, second) = (values[0].clone(), values.get(1).cloned());
+        let is_strict = values.iter().any(|value| value.declared) || self.postgres && first.kind != Kind::Any;
+        let rounds = is_any(name, "round trunc");
+        if let ("mod", Some(second), true) = (name, &second, is_strict) {
+            let remainder = self.arithmetic("%", first, second.clone())?;
+            return Ok(Some(Typed {
+                sql: self.edit(format!("({})", remainder.sql)),
+                ..remainder
+            }));
+        }
+        self.infer(&first, Kind::Float);
+        second
+            .iter()
+            .for_each(|value| self.infer(value, if rounds { Kind::Int8 } else { Kind::Float }));
+        let is_decimal =
+            first.kind.is_numeric() || first.kind.is_integer() && rounds && second.is_some() && self.postgres;
+        if is_strict && is_decimal && (rounds || is_any(name, "abs sign ceil ceiling floor")) {
+            let digits = second.unwrap_or_else(|| Typed::of_value(Value::Integer(0), Kind::Int4));
+            let scale = match digits.constant {
+                _ if name == "abs" => first.kind.scale(),
+                Some(Value::Integer(scale)) => u8::try_from(scale).unwrap_or(0),
+                _ => 0,
+            };
+            return Ok(Some(self.decimal(name, &first, &digits, scale)));
+        }
+        if first.kind.is_temporal() && self.postgres {
+            return Err(Error::new(
+                "42883",
+                format!("function {name}({}) does not exist", first.kind.name()),
+            ));
+        }
+        self.each(values, |this, value| Ok(this.plain(value)))?;
+        let (arguments, declared) = (list(&*values), first.declared);
+        Ok(Some(match name {
+            "abs" => Typed::new(
+                call.print(name, &arguments),
+                if first.kind.is_number() {
+                    first.kind
+                } else {
+                    Kind::Any
+                },
+                declared,
+            ),
+            "sign" if self.postgres => Typed::new(
+                self.edit(format!("CAST(sign({arguments}) AS REAL)")),
+                Kind::Float,
+                declared,
+            ),
+            "sign" => Typed::new(call.print(name, &arguments), Kind::Int8, declared),
+            // SQLite rounds a tie away from zero, and PostgreSQL to the even number.
+            _ if is_strict
+                && first.kind.is_number()
+                && (!rounds || self.postgres && second.is_none())
+                && !is_any(name, "ceil ceiling floor") =>
+            {
+                Typed::new(
+                    self.edit(format!("stead_math('{name}', {arguments})")),
+                    Kind::Float,
+                    true,
+                )
+            }
+            _ => Typed::new(call.print(name, &arguments), Kind::Float, declared),
+        }))
+    }
+
+    fn tail(&mut self, tail: Option<&FunctionTail<'_>>) -> Result<String> {
+        let Some(tail) = tail else {
+            return Ok(String::new());
+        };
+        let filter = tail.filter_clause.map(|test| self.condition(test)).transpose()?;
+        let over = tail.over_clause.map(|over| match over {
+            Over::Name(name) => Ok(name.0.to_owned()),
+            Over::Window(window) => self.window(window),
+        });
+        Ok(clause("FILTER ", filter.map(|test| format!("(WHERE {test})")))
+            + &clause("OVER ", over.transpose()?))
+    }
+
+    pub fn window(&mut self, window: &Window<'_>) -> Result<String> {
+        let mut sql = window.base.as_ref().map_or("", |base| base.0).to_owned();
+        sql += &self.group_by("PARTITION BY ", window.partition_by, &[])?;
+        sql += &self.order_by(window.order_by, &[])?;
+        if let Some(frame) = &window.frame_clause {
+            let mut bounds = Vec::new();
+            for bound in std::iter::once(&frame.start).chain(&frame.end) {
+                let (offset, direction) = match bound {
+                    FrameBound::Preceding(offset) => (offset, "PRECEDING"),
+                    FrameBound::Following(offset) => (offset, "FOLLOWING"),
+                    _ => {
+                        bounds.push(show(bound));
+                        continue;
+                    }
+                };
+                if let (FrameMode::Range, Some([term])) = (frame.mode, window.order_by) {
+                    // SQLite would add the offset to text.
+                    let key = self.expression(&term.expr)?;
+                    if key.is_wide()
+                        || key.kind.is_temporal() && (self.postgres || !self.is_irregular(&key)?)
+                    {
+                        return Err(unsupported(
+                            "RANGE with an offset requires an integer or float to order by",
+                        ));
+                    }
+                }
+                bounds.push(format!("{} {direction}", self.count(offset)?));
+            }
+            let between = if bounds.len() > 1 { "BETWEEN " } else { "" };
+            sql += &format!(" {} {between}{}", show(&frame.mode), bounds.join(" AND "));
+            sql += &clause("EXCLUDE ", frame.exclude.as_ref().map(show));
+        }
+        Ok(format!("({sql})"))
+    }
+}

@@ -1,0 +1,433 @@
+//! Tables, indexes, views and triggers. The stored text keeps every part that needs no change.
+
+use super::scope::fields_of;
+use super::typed::Typed;
+use super::{Analyzer, Place, Result, clause, lowercase, show, unquote, unsupported};
+use crate::sql::lexer::{Range, Tokens};
+use crate::sql::{Declared, Edits, Kind, MARKER, Table, TableColumn};
+use crate::{Value, quote};
+use sqlite3_parser::ast::{
+    AlterTableBody, ColFlags, ColumnConstraint, ColumnDefinition, CreateTableBody, Expr, Name,
+    NamedTableConstraint, QualifiedName, Select, Stmt, TabFlags, TableConstraint,
+};
+use std::sync::Arc;
+
+const SERIAL: [&str; 6] = [
+    "serial",
+    "bigserial",
+    "smallserial",
+    "serial2",
+    "serial4",
+    "serial8",
+];
+
+fn is_serial(column: &TableColumn) -> bool {
+    SERIAL
+        .iter()
+        .any(|name| column.type_name.eq_ignore_ascii_case(name))
+}
+
+fn serial_error() -> crate::Error {
+    unsupported("serial is supported only as the whole primary key of a new table")
+}
+
+fn column_of(definition: &ColumnDefinition<'_>) -> TableColumn {
+    let type_name = definition.col_type.as_ref().map(show).unwrap_or_default();
+    let not_null = |constraint: &ColumnConstraint<'_>| {
+        matches!(constraint, ColumnConstraint::NotNull { nullable: false, .. })
+    };
+    TableColumn {
+        name: unquote(definition.col_name.0),
+        declared: Declared::of_column(&type_name),
+        type_name: unquote(&type_name),
+        not_null: definition
+            .constraints
+            .iter()
+            .any(|named| not_null(&named.constraint)),
+        primary_key: definition.flags.contains(ColFlags::PRIMKEY),
+        ..TableColumn::default()
+    }
+}
+
+fn constraint_name(name: Option<&Name<'_>>) -> String {
+    clause("CONSTRAINT ", name.map(|name| name.0))
+}
+
+/// The index of the first top-level token after `start` that is this word.
+fn find(tokens: &Tokens<'_>, start: usize, word: &str) -> usize {
+    let found = tokens
+        .top_level(start..tokens.len())
+        .find(|&at| tokens.at(at).is(word) && !tokens.before(at, 1).is("."));
+    found.unwrap_or(tokens.len())
+}
+
+fn replace(tokens: &Tokens<'_>, range: Range, text: &str) -> Option<String> {
+    let mut edits = Edits::default();
+    edits.replace(tokens, range, text);
+    edits.apply(tokens.sql)
+}
+
+impl Analyzer<'_> {
+    /// The changed text, and a statement that must precede it.
+    pub fn definition(
+        &mut self,
+        statement: &Stmt<'_>,
+        tokens: &Tokens<'_>,
+    ) -> Result<(Option<String>, Option<String>)> {
+        (self.edits, self.place) = (0, Place::Definition);
+        let end = tokens.len();
+        let (start, text) = match statement {
+            Stmt::CreateTable {
+                tbl_name,
+                body: CreateTableBody::AsSelect(select),
+                ..
+            } => {
+                return self.create_table_as(tbl_name, select, tokens);
+            }
+            Stmt::CreateTable { tbl_name, body, .. } => {
+                return Ok((self.create_table(tbl_name, body, tokens, true)?, None));
+            }
+            Stmt::CreateView { select, .. } => return Ok((self.create_view(select, tokens)?, None)),
+            Stmt::CreateIndex {
+                tbl_name,
+                columns,
+                where_clause,
+                ..
+            } => {
+                let table = self
+                    .catalog
+                    .table(None, &lowercase(tbl_name.0))?
+                    .unwrap_or_default();
+                self.add_source(tbl_name.0, fields_of(&table), false)?;
+                (
+                    find(tokens, 0, "("),
+                    self.index_key(columns, where_clause.as_ref())?,
+                )
+            }
+            Stmt::CreateTrigger {
+                tbl_name,
+                when_clause,
+                commands,
+                ..
+            } => {
+                let table = self.table(tbl_name)?.unwrap_or_default();
+                ["new", "old"]
+                    .into_iter()
+                    .try_for_each(|row| self.add_source(row, fields_of(&table), true))?;
+                self.item_texts.clear();
+                let mut text = self.filter("WHEN ", when_clause.as_ref())? + " BEGIN ";
+                for command in *commands {
+                    text += &(self.trigger_command(command)? + "; ");
+                }
+                (
+                    find(
+                        tokens,
+                        find(tokens, 0, "on") + 2,
+                        if when_clause.is_some() { "when" } else { "begin" },
+                    ),
+                    text + "END",
+                )
+            }
+            Stmt::AlterTable(
+                name,
+                body @ (AlterTableBody::AddColumn(_) | AlterTableBody::AddConstraint(_)),
+            ) => {
+                let mut columns = self
+                    .table(name)?
+                    .map_or_else(Vec::new, |table| table.columns.clone());
+                if let AlterTableBody::AddColumn(definition) = body {
+                    columns.push(column_of(definition));
+                }
+                let table = self.enter_definition(name, columns, "")?;
+                let text = match (body, table.columns.last()) {
+                    (AlterTableBody::AddColumn(_), Some(column)) if is_serial(column) => {
+                        return Err(serial_error());
+                    }
+                    (AlterTableBody::AddColumn(definition), Some(column)) => {
+                        format!(
+                            "COLUMN {}",
+                            self.column_definition(definition, &table, column, true)?
+                        )
+                    }
+                    (AlterTableBody::AddConstraint(named), _) => self.table_constraint(named, false, true)?,
+                    _ => String::new(),
+                };
+                (find(tokens, 3, "add") + 1, text)
+            }
+            _ => return Ok((None, None)),
+        };
+        Ok((
+            replace(tokens, start..end, &text).filter(|_| self.edits > 0),
+            None,
+        ))
+    }
+
+    fn enter_definition(
+        &mut self,
+        name: &QualifiedName<'_>,
+        columns: Vec<TableColumn>,
+        sql: &str,
+    ) -> Result<Arc<Table>> {
+        let mut table = Table {
+            name: lowercase(name.name.0),
+            columns,
+            ..Table::default()
+        };
+        self.add_source(
+            name.name.0,
+            fields_of(&Arc::new(Table {
+                columns: table.columns.clone(),
+                ..Table::default()
+            })),
+            false,
+        )?;
+        table.sql = sql.into();
+        Ok(Arc::new(table))
+    }
+
+    /// Makes a serial column generate ids that never repeat, and forbids NULL in the primary key. With `typed`, it also
+    /// translates defaults, checks and generated columns.
+    pub fn create_table(
+        &mut self,
+        name: &QualifiedName<'_>,
+        body: &CreateTableBody<'_>,
+        tokens: &Tokens<'_>,
+        typed: bool,
+    ) -> Result<Option<String>> {
+        let CreateTableBody::ColumnsAndConstraints {
+            columns: definitions,
+            constraints,
+            flags,
+        } = body
+        else {
+            return Ok(None);
+        };
+        let (constraints, mut columns) = (
+            constraints.unwrap_or_default(),
+            definitions.iter().map(column_of).collect::<Vec<_>>(),
+        );
+        for named in constraints {
+            if let TableConstraint::PrimaryKey { columns: terms, .. } = &named.constraint {
+                self.spend(8 * terms.len() * columns.len())?;
+                for term in *terms {
+                    let (Expr::Collate(&ref key, _) | ref key) = term.expr;
+                    let key = unquote(&self.expression(key)?.sql);
+                    columns
+                        .iter_mut()
+                        .for_each(|column| column.primary_key |= column.name.eq_ignore_ascii_case(&key));
+                }
+            }
+        }
+        let (has_serial, keys) = (
+            columns.iter().any(is_serial),
+            columns.iter().filter(|column| column.primary_key).count(),
+        );
+        if columns
+            .iter()
+            .any(|column| is_serial(column) && !(column.primary_key && keys == 1))
+        {
+            return Err(serial_error());
+        }
+        let table = self.enter_definition(
+            name,
+            columns,
+            if flags.contains(TabFlags::Strict) {
+                "CREATE TABLE () STRICT"
+            } else {
+                ""
+            },
+        )?;
+        let inside = tokens.inside(find(tokens, 0, "("));
+        let (items, mut edits) = (tokens.items(inside.clone()), Edits::default());
+        for ((definition, column), item) in definitions.iter().zip(&table.columns).zip(&items) {
+            let (before, text) = (
+                self.edits,
+                self.column_definition(definition, &table, column, typed)?,
+            );
+            if self.edits > before {
+                edits.replace(tokens, item.clone(), &text);
+            }
+            let may_be_null =
+                column.primary_key && !column.not_null && !is_serial(column) && !table.is_rowid(column);
+            if may_be_null && !flags.intersects(TabFlags::WithoutRowid | TabFlags::Strict) {
+                edits.append(tokens, item.end - 1, " NOT NULL");
+            }
+        }
+        let before = self.edits;
+        let texts = constraints
+            .iter()
+            .map(|named| self.table_constraint(named, has_serial, typed));
+        let text = texts.collect::<Result<Vec<_>>>()?.join(",");
+        if let Some(first) = items.get(definitions.len()).filter(|_| self.edits > before) {
+            edits.replace(tokens, first.start..inside.end, text.trim_start());
+        }
+        Ok(edits.apply(tokens.sql))
+    }
+
+    fn column_definition(
+        &mut self,
+        definition: &ColumnDefinition<'_>,
+        table: &Table,
+        column: &TableColumn,
+        typed: bool,
+    ) -> Result<String> {
+        // SQLite generates keys only for INTEGER PRIMARY KEY, and reuses the highest one without AUTOINCREMENT.
+        let type_name = match is_serial(column) {
+            true => Some(self.edit("integer".into())),
+            false => definition
+                .col_type
+                .as_ref()
+                .map(|name| show(name).replace(" (", "(")),
+        };
+        let mut sql = definition.col_name.0.to_owned() + &clause("", type_name);
+        for named in definition.constraints {
+            let text = match &named.constraint {
+                key @ ColumnConstraint::PrimaryKey {
+                    auto_increment: false,
+                    ..
+                } if is_serial(column) => show(key) + " AUTOINCREMENT",
+                ColumnConstraint::Check(test) if typed => format!("CHECK ({})", self.condition(test)?),
+                ColumnConstraint::Default(expr) if typed => {
+                    let value = match expr {
+                        // A name stands for its own text here.
+                        Expr::Id(name)
+                            if !matches!(name.0.to_ascii_lowercase().as_str(), "true" | "false") =>
+                        {
+                            Typed::of_value(Value::Text(unquote(name.0)), Kind::Unknown)
+                        }
+                        Expr::Parenthesized(row) => self.operand(&row[0])?,
+                        _ => self.operand(expr)?,
+                    };
+                    match self.assign(value, table, column)? {
+                        value if value.constant.is_some() && !value.sql.contains(['(', ' ']) => {
+                            format!("DEFAULT {}", value.sql)
+                        }
+                        value => format!("DEFAULT ({})", value.sql),
+                    }
+                }
+                ColumnConstraint::Generated { expr, typ } if typed => {
+                    let value = self.operand(expr)?;
+                    let value = self.assign(value, table, column)?.sql;
+                    format!(
+                        "GENERATED ALWAYS AS ({value}){}",
+                        clause("", typ.as_ref().map(show))
+                    )
+                }
+                other => show(other),
+            };
+            sql += &format!("{} {text}", constraint_name(named.name.as_ref()));
+        }
+        Ok(sql)
+    }
+
+    fn table_constraint(
+        &mut self,
+        named: &NamedTableConstraint<'_>,
+        has_serial: bool,
+        typed: bool,
+    ) -> Result<String> {
+        let conflict = |action: &Option<_>| clause("ON CONFLICT ", action.as_ref().map(show));
+        let text = match &named.constraint {
+            TableConstraint::PrimaryKey {
+                columns: [key],
+                auto_increment: false,
+                conflict_clause,
+            } if has_serial => self.edit(format!(
+                "PRIMARY KEY ({} AUTOINCREMENT){}",
+                show(key),
+                conflict(conflict_clause)
+            )),
+            TableConstraint::Check(test, action) if typed => {
+                format!("CHECK ({}){}", self.condition(test)?, conflict(action))
+            }
+            other => show(other),
+        };
+        Ok(format!("{} {text}", constraint_name(named.name.as_ref())))
+    }
+
+    /// A view must give the same rows in every interface, so it records its dialect if that makes a difference.
+    fn create_view(&mut self, select: &Select<'_>, tokens: &Tokens<'_>) -> Result<Option<String>> {
+        self.place = Place::Statement;
+        let is_postgres = self.postgres;
+        let mut translate = |postgres| {
+            (self.postgres, self.names) = (postgres, 0);
+            self.item_texts.clear();
+            self.select(select, false).map(|query| query.sql)
+        };
+        let (own, at) = (translate(is_postgres)?, find(tokens, 0, "as"));
+        let differs = is_postgres && translate(false) != Ok(own);
+        Ok(replace(tokens, at..at, &format!("{MARKER}*/ ")).filter(|_| differs))
+    }
+
+    /// SQLite would give the new columns only an affinity, so a date would become a number.
+    fn create_table_as(
+        &mut self,
+        name: &QualifiedName<'_>,
+        select: &Select<'_>,
+        tokens: &Tokens<'_>,
+    ) -> Result<(Option<String>, Option<String>)> {
+        self.place = Place::Statement;
+        let (query, at) = (self.select(select, true)?, find(tokens, 0, "as"));
+        let (mut values, mut names) = (query.references(), std::collections::HashSet::new());
+        let loses_type = |value: &Typed| {
+            value.declared
+                && !matches!(
+                    value.kind,
+                    Kind::Any | Kind::Int4 | Kind::Int8 | Kind::Float | Kind::Text | Kind::Bytea
+                )
+        };
+        let has_names = query
+            .fields
+            .iter()
+            .all(|field| !field.opaque && names.insert(field.name.to_ascii_lowercase()));
+        if !has_names || !values.iter().any(loses_type) || self.table(name)?.is_some() {
+            self.each(&mut values, |this, value| Ok(this.plain(value)))?;
+            let sql = self.project(&query, &values);
+            return Ok((
+                replace(tokens, at + 1..tokens.len(), &sql).filter(|_| self.edits > 0),
+                None,
+            ));
+        }
+        let column = |(field, value): (&super::Field, &Typed)| {
+            let declared = match value.visible_kind() {
+                Kind::Numeric(_) if value.size.is_none() => Kind::Numeric(0).into(),
+                kind => Declared {
+                    kind,
+                    size: value.size,
+                },
+            };
+            let type_name = match declared.kind {
+                Kind::Any => String::new(),
+                Kind::Bytea => "blob".into(),
+                _ => declared.to_string(),
+            };
+            TableColumn {
+                name: field.name.clone(),
+                declared,
+                type_name,
+                ..TableColumn::default()
+            }
+        };
+        let columns = query.fields.iter().zip(&values).map(column).collect();
+        let table = Table {
+            name: lowercase(name.name.0),
+            columns,
+            ..Table::default()
+        };
+        self.assign_row(
+            &mut values,
+            &table,
+            &table.columns.iter().map(Some).collect::<Vec<_>>(),
+        )?;
+        let definitions: Vec<_> = table
+            .columns
+            .iter()
+            .map(|column| format!("{} {}", quote(&column.name), column.type_name))
+            .collect();
+        let insert = format!("INSERT INTO {} {}", show(name), self.project(&query, &values));
+        Ok((
+            Some(insert),
+            replace(tokens, at..tokens.len(), &format!("({})", definitions.join(", "))),
+        ))
+    }
+}

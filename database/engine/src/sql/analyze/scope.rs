@@ -1,0 +1,522 @@
+//! Name resolution: tables, views, common table expressions and joins.
+
+use super::select::Query;
+use super::typed::{Form, Typed, list};
+use super::{Analyzer, NODE_COST, Place, Result, clause, lowercase, parse, show, unquote, unsupported};
+use crate::sql::{Kind, MARKER, Table};
+use crate::{Value, quote};
+use sqlite3_parser::Bump;
+use sqlite3_parser::ast::{
+    As, Cmd, Expr, FromClause, JoinConstraint, JoinOperator, JoinType, Materialized, QualifiedName,
+    SelectTable, Stmt, With,
+};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// The types of a recursive or forward reference are computed again at most this often.
+const MAX_ROUNDS: usize = 4;
+
+/// A column of a table or of a result.
+#[derive(Clone, Default)]
+pub struct Field {
+    pub name: String,
+    pub value: Typed,
+    /// PostgreSQL's name for an expression without an alias.
+    pub label: Option<String>,
+    pub is_cast: bool,
+    /// Whether `*` omits it.
+    pub hidden: bool,
+    /// Whether it stands for all columns of an unknown table.
+    pub opaque: bool,
+}
+
+pub struct Source {
+    /// The lowercase name or alias.
+    pub name: String,
+    pub fields: Vec<Field>,
+    /// Whether its columns need the name, as those of `excluded` do.
+    pub qualified: bool,
+}
+
+/// The names that one query can use.
+#[derive(Default)]
+pub struct Scope {
+    pub sources: Vec<Source>,
+    /// The source and index of each field that `*` selects.
+    pub star: Vec<(usize, usize)>,
+    /// Whether `star` has PostgreSQL's order for `USING`, which differs from SQLite's.
+    pub reordered: bool,
+    /// The result columns with an alias.
+    pub aliases: Vec<Field>,
+}
+
+pub struct Cte {
+    name: String,
+    fields: Vec<Field>,
+    /// Whether its own definition, or an earlier one, has used it.
+    used: bool,
+}
+
+fn opaque() -> Vec<Field> {
+    vec![Field {
+        opaque: true,
+        value: Typed::new("*".into(), Kind::Any, false),
+        ..Field::default()
+    }]
+}
+
+pub fn alias_text<'a>(alias: &As<'a>) -> &'a str {
+    let (As::As(name) | As::Elided(name)) = alias;
+    name.0
+}
+
+pub fn fields_of(table: &Arc<Table>) -> Vec<Field> {
+    let field = |(index, column): (usize, &crate::sql::TableColumn)| {
+        let kind = column.declared.kind;
+        let has_spellings =
+            kind.has_date() || matches!(kind, Kind::Time | Kind::Bool | Kind::Uuid | Kind::Bytea);
+        let value = Typed {
+            form: if has_spellings && table.is_stored() {
+                Form::Stored(table.clone(), index)
+            } else {
+                Form::Canonical
+            },
+            size: column.declared.size,
+            not_null: column.not_null || column.primary_key,
+            is_column: true,
+            ..Typed::new(String::new(), kind, column.is_typed())
+        };
+        Field {
+            name: column.name.clone(),
+            value,
+            hidden: column.hidden,
+            ..Field::default()
+        }
+    };
+    table.columns.iter().enumerate().map(field).collect()
+}
+
+/// The result of a query as the columns of a table. SQLite numbers repeated names.
+fn as_table(fields: &[Field], names: impl IntoIterator<Item = String>) -> Vec<Field> {
+    let (mut names, mut seen) = (names.into_iter(), HashSet::new());
+    let column = |field: &Field| {
+        let base = names.next().unwrap_or_else(|| field.name.clone());
+        let mut candidates =
+            std::iter::once(base.clone()).chain((1..5).map(|number| format!("{base}:{number}")));
+        let name = candidates
+            .find(|name| seen.insert(name.to_ascii_lowercase()))
+            .unwrap_or_default();
+        let (kind, sql) = (field.value.visible_kind(), String::new());
+        let value = Typed {
+            kind,
+            sql,
+            constant: None,
+            parameter: None,
+            ..field.value.clone()
+        };
+        Field {
+            name,
+            value,
+            label: None,
+            ..field.clone()
+        }
+    };
+    fields.iter().map(column).collect()
+}
+
+impl Analyzer<'_> {
+    pub fn column(&mut self, table: Option<&str>, name: &str, sql: String) -> Result<Typed> {
+        let (table, name, mut visited) = (table.map(lowercase), unquote(name), 0);
+        let found = self.scopes.iter().rev().find_map(|scope| {
+            let visible = |source: &&Source| {
+                table
+                    .as_ref()
+                    .map_or(!source.qualified, |table| *table == source.name)
+            };
+            let fields = scope
+                .sources
+                .iter()
+                .filter(visible)
+                .flat_map(|source| &source.fields);
+            let mut fields = fields
+                .chain(scope.aliases.iter().filter(|_| table.is_none()))
+                .inspect(|_| visited += 1);
+            fields.find(|field| field.name.eq_ignore_ascii_case(&name))
+        });
+        let value = match (found, sql.to_ascii_lowercase().as_str()) {
+            (Some(field), _) => Typed {
+                kind: field.value.visible_kind(),
+                ..field.value.clone()
+            },
+            (_, truth @ ("true" | "false")) => Typed {
+                declared: false,
+                ..Typed::of_value(Value::Integer((truth == "true").into()), Kind::Bool)
+            },
+            _ if ["rowid", "oid", "_rowid_"]
+                .iter()
+                .any(|rowid| name.eq_ignore_ascii_case(rowid)) =>
+            {
+                Typed {
+                    is_column: true,
+                    ..Typed::new(String::new(), Kind::Int8, false)
+                }
+            }
+            _ => Typed::default(),
+        };
+        self.spend(8 * visited).map(|()| Typed { sql, ..value })
+    }
+
+    pub fn scope(&mut self) -> &mut Scope {
+        if self.scopes.is_empty() {
+            self.scopes.push(Scope::default());
+        }
+        let last = self.scopes.len() - 1;
+        &mut self.scopes[last]
+    }
+
+    pub fn add_source(&mut self, name: &str, fields: Vec<Field>, qualified: bool) -> Result<()> {
+        self.spend(NODE_COST * fields.len())?;
+        let (scope, name) = (self.scope(), lowercase(name));
+        let visible = (0..fields.len()).filter(|&index| !fields[index].hidden && !qualified);
+        let source = scope.sources.len();
+        scope.star.extend(visible.map(|index| (source, index)));
+        scope.sources.push(Source {
+            name,
+            fields,
+            qualified,
+        });
+        Ok(())
+    }
+
+    pub fn table(&mut self, name: &QualifiedName<'_>) -> Result<Option<Arc<Table>>> {
+        let schema = name.db_name.as_ref().map(|schema| lowercase(schema.0));
+        self.catalog
+            .table(schema.as_deref().or(self.schema), &lowercase(name.name.0))
+    }
+
+    /// The text and the columns of a table, view or common table expression.
+    fn relation(&mut self, name: &QualifiedName<'_>) -> Result<(String, Vec<Field>)> {
+        let wanted = lowercase(name.name.0);
+        if let Some(cte) = self
+            .ctes
+            .iter_mut()
+            .rfind(|cte| cte.name == wanted && name.db_name.is_none())
+        {
+            cte.used = true;
+            return Ok((show(name), cte.fields.clone()));
+        }
+        // The text of a view moves into the statement, whose own names must not capture those of the view.
+        let schema = self
+            .schema
+            .filter(|_| name.db_name.is_none() && self.place == Place::Statement);
+        let sql = schema.map_or_else(|| show(name), |schema| format!("{schema}.{}", name.name.0));
+        Ok(match self.table(name)? {
+            Some(view) if view.is_view => {
+                let (definition, fields) = self.nested(|this| this.view(&view))?;
+                (definition.unwrap_or(sql), fields)
+            }
+            table => (sql, table.as_ref().map_or_else(opaque, fields_of)),
+        })
+    }
+
+    /// A view is stored as it was written. If its query needs a translation, that replaces the view's name.
+    fn view(&mut self, view: &Arc<Table>) -> Result<(Option<String>, Vec<Field>)> {
+        self.spend(NODE_COST * view.sql.len().min(1 << 16))?;
+        let arena = Bump::new();
+        let command = parse(&arena, &view.sql)?;
+        let Cmd::Stmt(Stmt::CreateView { select, .. }) = &command else {
+            return Ok((None, fields_of(view)));
+        };
+        let outer = (
+            std::mem::take(&mut self.scopes),
+            std::mem::take(&mut self.ctes),
+            self.schema,
+            self.postgres,
+        );
+        (self.schema, self.postgres) = ((!view.temporary).then_some("main"), view.sql.contains(MARKER));
+        let (edits, query) = (self.edits, self.select(select, false));
+        (self.scopes, self.ctes, self.schema, self.postgres) = outer;
+        let query = query?;
+        let mut fields = as_table(
+            &query.fields,
+            view.columns.iter().map(|column| column.name.clone()),
+        );
+        if self.edits == edits {
+            return Ok((None, fields));
+        } else if self.place != Place::Statement {
+            // A trigger must see later versions of the view, so it reads what SQLite computes.
+            self.edits = edits;
+            fields
+                .iter_mut()
+                .filter(|field| !field.value.is_column)
+                .for_each(|field| field.value = Typed::default());
+            return Ok((None, fields));
+        }
+        let names: Vec<_> = fields.iter().map(|field| field.name.clone()).collect();
+        Ok((
+            Some(format!(
+                "({})",
+                self.reselect(&query, &query.references(), &names)
+            )),
+            fields,
+        ))
+    }
+
+    /// The operand of `IN table`.
+    pub fn whole_table(&mut self, name: &QualifiedName<'_>, arguments: Option<&[Expr<'_>]>) -> Result<Query> {
+        let (sql, mut fields) = match arguments {
+            Some(_) => self.table_function(name, arguments)?,
+            None => self.relation(name)?,
+        };
+        fields.retain(|field| !field.hidden);
+        Ok(Query {
+            sql: format!("SELECT * FROM {sql}"),
+            fields,
+            ..Query::default()
+        })
+    }
+
+    fn table_function(
+        &mut self,
+        name: &QualifiedName<'_>,
+        arguments: Option<&[Expr<'_>]>,
+    ) -> Result<(String, Vec<Field>)> {
+        let mut values = self.expressions(arguments.unwrap_or_default())?;
+        let mut fields = self.table(name)?.as_ref().map_or_else(opaque, fields_of);
+        if lowercase(name.name.0) == "generate_series" {
+            if values
+                .iter()
+                .any(|value| value.kind.is_temporal() || self.postgres && value.kind.is_numeric())
+            {
+                return Err(unsupported("generate_series supports only integers"));
+            }
+            values.iter().for_each(|value| self.infer(value, Kind::Int8));
+            fields.iter_mut().for_each(|field| {
+                field.value = Typed {
+                    not_null: true,
+                    ..Typed::new(String::new(), Kind::Int4, false)
+                }
+            });
+        }
+        self.each(&mut values, |this, value| Ok(this.plain(value)))?;
+        Ok((format!("{}({})", show(name), list(&values)), fields))
+    }
+
+    fn source(&mut self, table: &SelectTable<'_>) -> Result<String> {
+        let ((sql, fields), name, alias, hint) = match table {
+            SelectTable::Table(name, alias, hint) => {
+                (self.relation(name)?, Some(name.name.0), alias, hint.as_ref())
+            }
+            SelectTable::TableCall(name, arguments, alias) => (
+                self.table_function(name, *arguments)?,
+                Some(name.name.0),
+                alias,
+                None,
+            ),
+            SelectTable::Select(select, alias) => {
+                // It cannot see the other tables of the same FROM clause.
+                let (own, query) = (self.scopes.pop(), self.select(select, true));
+                self.scopes.extend(own);
+                let query = query?;
+                (
+                    (format!("({})", query.sql), as_table(&query.fields, [])),
+                    None,
+                    alias,
+                    None,
+                )
+            }
+            SelectTable::Sub(from, alias) => {
+                let (first, sql) = (self.scope().star.len(), self.nested(|this| this.from(from))?);
+                if let Some(alias) = alias {
+                    let scope = self.scope();
+                    let fields = scope.star[first..]
+                        .iter()
+                        .map(|&(source, index)| scope.sources[source].fields[index].clone());
+                    let fields = fields.collect();
+                    self.add_source(alias_text(alias), fields, true)?;
+                }
+                return Ok(format!(
+                    "({sql}){}",
+                    clause("AS ", alias.as_ref().map(alias_text))
+                ));
+            }
+        };
+        let needs_alias = alias.is_some() || sql.starts_with('(');
+        let name = alias
+            .as_ref()
+            .map(alias_text)
+            .or(name)
+            .map_or_else(|| self.new_name(), String::from);
+        self.add_source(&name, fields, false)?;
+        Ok(sql + &clause("AS ", needs_alias.then_some(name)) + &clause("", hint.map(show)))
+    }
+
+    /// Adds the tables to the current scope.
+    pub fn from(&mut self, from: &FromClause<'_>) -> Result<String> {
+        let (first_source, first) = (self.scope().sources.len(), self.scope().star.len());
+        let mut sql = from
+            .select
+            .map(|table| self.source(table))
+            .transpose()?
+            .unwrap_or_default();
+        let mut tests = Vec::new();
+        for join in from.joins.iter().flatten() {
+            let (right_source, right) = (self.scope().sources.len(), self.scope().star.len());
+            let mut part = format!(" {} {}", show(&join.operator), self.source(&join.table)?);
+            let kind = match join.operator {
+                JoinOperator::TypedJoin(Some(kind)) => kind,
+                _ => JoinType::empty(),
+            };
+            let sources = &mut self.scope().sources;
+            for (side, range) in [
+                (JoinType::RIGHT, first_source..right_source),
+                (JoinType::LEFT, right_source..sources.len()),
+            ] {
+                let fields = sources[range].iter_mut().flat_map(|source| &mut source.fields);
+                fields
+                    .filter(|_| kind.contains(side))
+                    .for_each(|field| field.value.not_null = false);
+            }
+            let mut test = None;
+            match &join.constraint {
+                Some(JoinConstraint::On(expr)) => test = Some(expr),
+                Some(constraint @ JoinConstraint::Using(names)) => {
+                    part += &format!(" {}", show(constraint));
+                    self.merge(
+                        first,
+                        right,
+                        Some(names.iter().map(|name| unquote(name.0)).collect()),
+                        kind,
+                    )?;
+                }
+                None if kind.contains(JoinType::NATURAL) => self.merge(first, right, None, kind)?,
+                None => {}
+            }
+            tests.push((part, test));
+        }
+        // In SQLite, a join condition may refer to later tables.
+        for (part, test) in tests {
+            sql += &(part + &self.filter("ON ", test)?);
+        }
+        Ok(sql)
+    }
+
+    /// Lists each column of `USING` once in `*`. `left` and `right` are where the two sides start in it.
+    fn merge(&mut self, left: usize, right: usize, names: Option<Vec<String>>, kind: JoinType) -> Result<()> {
+        let (postgres, width) = (self.postgres, self.scope().star.len());
+        self.spend(8 * width * (right - left))?;
+        let scope = self.scope();
+        let field = |&(source, index): &(usize, usize)| &scope.sources[source].fields[index];
+        let names = names.unwrap_or_else(|| {
+            scope.star[left..right]
+                .iter()
+                .map(|at| field(at).name.clone())
+                .collect()
+        });
+        let find = |side: &[(usize, usize)], name: &str| {
+            side.iter()
+                .copied()
+                .find(|at| !field(at).opaque && field(at).name.eq_ignore_ascii_case(name))
+        };
+        let (mut kept, mut dropped) = (Vec::new(), Vec::new());
+        for name in names.iter().take(width) {
+            if let (Some(one), Some(other)) = (
+                find(&scope.star[left..right], name),
+                find(&scope.star[right..], name),
+            ) {
+                let kinds = [field(&one).value.kind, field(&other).value.kind];
+                if kinds.contains(&Kind::Date) && kinds.iter().any(|kind| kind.is_timestamp()) {
+                    return Err(unsupported(format!(
+                        "join a date and a timestamp with ON, not USING ({name})"
+                    )));
+                }
+                kept.push(one);
+                dropped.push(other);
+            }
+        }
+        scope.star.retain(|at| !dropped.contains(at));
+        if postgres && !scope.star[left..].starts_with(&kept) {
+            scope.star[left..].sort_by_key(|at| kept.iter().position(|one| one == at).unwrap_or(usize::MAX));
+            scope.reordered = true;
+        }
+        // Without its table's name, such a column has the value of the side that has a row.
+        for (source, index) in kept.into_iter().filter(|_| kind.contains(JoinType::RIGHT)) {
+            let field = &mut scope.sources[source].fields[index];
+            field.value.sql = quote(&field.name);
+        }
+        Ok(())
+    }
+
+    /// Adds common table expressions. The caller removes them.
+    pub fn with(&mut self, with: Option<&With<'_>>) -> Result<String> {
+        let Some(with) = with else {
+            return Ok(String::new());
+        };
+        let first = self.ctes.len();
+        self.spend(8 * with.ctes.len() * (first + with.ctes.len()))?;
+        self.ctes.extend(with.ctes.iter().map(|cte| Cte {
+            name: lowercase(cte.tbl_name.0),
+            fields: opaque(),
+            used: false,
+        }));
+        let same = |(old, new): (&Field, &Field)| {
+            let key = |value: &Typed| (value.declared, value.is_wide(), matches!(value.form, Form::Loose));
+            old.value.kind.same(new.value.kind)
+                && key(&old.value) == key(&new.value)
+                && old.opaque == new.opaque
+        };
+        for round in 1..=MAX_ROUNDS + with.ctes.len().min(MAX_ROUNDS) {
+            let (mut parts, mut stable) = (Vec::new(), true);
+            self.ctes[first..].iter_mut().for_each(|cte| cte.used = false);
+            for (index, cte) in (first..).zip(with.ctes) {
+                let query = self.select(cte.select, cte.columns.is_none())?;
+                let known = &mut self.ctes[index];
+                // The first round knows only the types of the part that is not recursive.
+                let fields = if round == 1 && known.used && !query.anchor.is_empty() {
+                    &query.anchor
+                } else {
+                    &query.fields
+                };
+                let names = cte
+                    .columns
+                    .unwrap_or_default()
+                    .iter()
+                    .map(|column| unquote(column.col_name.0));
+                let mut fields = as_table(fields, names);
+                if known.used {
+                    // A product gains digits in every step.
+                    for (new, old) in fields
+                        .iter_mut()
+                        .zip(&known.fields)
+                        .filter(|(new, old)| same((old, new)))
+                    {
+                        new.value.kind = old.value.kind;
+                    }
+                    stable &=
+                        fields.len() == known.fields.len() && known.fields.iter().zip(&fields).all(same);
+                }
+                known.fields = fields;
+                let columns = cte
+                    .columns
+                    .map(|columns| columns.iter().map(show).collect::<Vec<_>>().join(", "));
+                let hint = match cte.materialized {
+                    Materialized::Any => "",
+                    Materialized::Yes => "MATERIALIZED ",
+                    Materialized::No => "NOT MATERIALIZED ",
+                };
+                let columns = columns.map_or_else(String::new, |columns| format!("({columns})"));
+                parts.push(format!("{}{columns} AS {hint}({})", cte.tbl_name.0, query.sql));
+            }
+            if stable {
+                return Ok(format!(
+                    "WITH {}{} ",
+                    if with.recursive { "RECURSIVE " } else { "" },
+                    parts.join(", ")
+                ));
+            }
+        }
+        Err(unsupported(
+            "the column types of a recursive query keep changing; add casts",
+        ))
+    }
+}

@@ -1,0 +1,630 @@
+//! Queries: result columns, compound operators, grouping and ordering.
+
+use super::scope::{Field, Scope, alias_text};
+use super::typed::{Typed, list};
+use super::{Analyzer, Place, Result, clause, lowercase, show, unquote};
+use crate::sql::Kind;
+use crate::{Value, quote};
+use sqlite3_parser::ast::{
+    CompoundOperator, Distinctness, Expr, Limit, Literal, OneSelect, ResultColumn, Select, SortOrder,
+    SortedColumn,
+};
+
+#[derive(Default)]
+pub struct Query {
+    pub sql: String,
+    pub fields: Vec<Field>,
+    /// The fields of the first part of a compound query, before they were converted.
+    pub anchor: Vec<Field>,
+    /// Whether it returns at most one row.
+    pub is_single: bool,
+}
+
+impl Query {
+    /// The columns, under the names that [`Analyzer::reselect`] gives them.
+    pub fn references(&self) -> Vec<Typed> {
+        let reference = |(index, field): (usize, &Field)| Typed {
+            sql: format!("c{index}"),
+            ..field.value.clone()
+        };
+        self.fields.iter().enumerate().map(reference).collect()
+    }
+}
+
+/// A list of result columns.
+#[derive(Default)]
+pub struct Items {
+    pub fields: Vec<Field>,
+    /// The list with its stars, and the text of each field in it. It is valid until a field changes.
+    written: (String, Vec<String>),
+}
+
+impl Items {
+    pub fn print(&self) -> String {
+        let unchanged = self
+            .fields
+            .iter()
+            .map(|field| &field.value.sql)
+            .eq(&self.written.1);
+        if unchanged || self.fields.iter().any(|field| field.opaque) {
+            return self.written.0.clone();
+        }
+        let item = |field: &Field| format!("{} AS {}", field.value.sql, quote(&field.name));
+        self.fields.iter().map(item).collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// One part of a compound query, around its result columns.
+#[derive(Default)]
+struct Core {
+    head: &'static str,
+    items: Items,
+    tail: String,
+    /// The whole text, if it is a `VALUES` clause.
+    values: Option<Query>,
+    is_single: bool,
+}
+
+/// PostgreSQL's name for an expression.
+fn label(expr: &Expr<'_>) -> Option<String> {
+    match expr {
+        Expr::Id(name) => Some(lowercase(name.0)).filter(|name| name != "true" && name != "false"),
+        Expr::Qualified(_, name) | Expr::DoublyQualified(_, _, name) => Some(lowercase(name.0)),
+        Expr::FunctionCall {
+            name,
+            args: Some([value, ..]),
+            ..
+        } if name.0 == "pg_cast" => label(value),
+        Expr::FunctionCall { name, .. } | Expr::FunctionCallStar { name, .. } => Some(lowercase(name.0)),
+        Expr::Cast { expr, .. } | Expr::Collate(expr, _) => label(expr),
+        Expr::Parenthesized(row) => label(row.first()?),
+        Expr::Case { .. } => Some("case".into()),
+        Expr::Exists(_) => Some("exists".into()),
+        Expr::Literal(time @ (Literal::CurrentDate | Literal::CurrentTime | Literal::CurrentTimestamp)) => {
+            Some(show(time).to_ascii_lowercase())
+        }
+        _ => None,
+    }
+}
+
+fn without_parentheses<'a, 'b>(mut expr: &'a Expr<'b>) -> &'a Expr<'b> {
+    while let Expr::Parenthesized(row) = expr
+        && let [inner] = &row[..]
+    {
+        expr = inner;
+    }
+    expr
+}
+
+/// The result column that a term names by its position or, if `by_name` is set, by its name.
+fn referenced(expr: &Expr<'_>, fields: &[Field], by_name: bool) -> Option<usize> {
+    match without_parentheses(expr) {
+        Expr::Literal(Literal::Numeric(text)) => text
+            .parse::<usize>()
+            .ok()?
+            .checked_sub(1)
+            .filter(|at| *at < fields.len()),
+        Expr::Id(name) if by_name => {
+            let name = unquote(name.0);
+            fields
+                .iter()
+                .position(|field| field.name.eq_ignore_ascii_case(&name))
+        }
+        _ => None,
+    }
+}
+
+impl Analyzer<'_> {
+    /// With `named`, columns without an alias keep the names that SQLite gives them.
+    pub fn select(&mut self, select: &Select<'_>, named: bool) -> Result<Query> {
+        let (ctes, scopes) = (self.ctes.len(), self.scopes.len());
+        let query = self.nested(|this| this.query(select, named));
+        self.ctes.truncate(ctes);
+        self.scopes.truncate(scopes);
+        self.spend(query.as_ref().map_or(0, |query| query.sql.len()))
+            .and(query)
+    }
+
+    fn query(&mut self, select: &Select<'_>, named: bool) -> Result<Query> {
+        let texts = std::mem::take(&mut self.item_texts);
+        let with = self.with(select.with.as_ref())?;
+        self.item_texts = texts;
+        let mut cores = vec![self.core(&select.body.select, named)?];
+        let is_limited = select
+            .limit
+            .is_some_and(|limit| limit.expr.is_integer() == Some(1));
+        let compounds = select.body.compounds.as_deref().unwrap_or_default();
+        if compounds.is_empty() {
+            let (order, core) = (
+                self.order_by(select.order_by, &cores[0].items.fields)?,
+                cores.remove(0),
+            );
+            let sql = format!(
+                "{with}{}{order}{}",
+                self.print_core(&core),
+                self.limit(select.limit)?
+            );
+            return Ok(Query {
+                sql,
+                fields: core.items.fields,
+                anchor: Vec::new(),
+                is_single: is_limited || core.is_single,
+            });
+        }
+        self.scopes.pop();
+        for compound in compounds {
+            cores.push(self.core(&compound.select, false)?);
+            self.scopes.pop();
+        }
+        let anchor = cores[0].items.fields.clone();
+        let is_distinct = compounds
+            .iter()
+            .any(|compound| compound.operator != CompoundOperator::UnionAll);
+        let mut rows: Vec<Vec<_>> = cores
+            .iter()
+            .map(|core| {
+                core.items
+                    .fields
+                    .iter()
+                    .map(|field| field.value.clone())
+                    .collect()
+            })
+            .collect();
+        let unified = self.unify_rows(&mut rows, is_distinct)?;
+        let (mut sql, operators) = (with, std::iter::once(None).chain(compounds.iter().map(Some)));
+        for ((core, row), compound) in cores.iter_mut().zip(rows).zip(operators) {
+            core.items
+                .fields
+                .iter_mut()
+                .zip(row)
+                .for_each(|(field, value)| field.value = value);
+            sql += &compound.map_or_else(String::new, |compound| format!(" {} ", show(&compound.operator)));
+            sql += &self.print_core(core);
+        }
+        let fields = anchor
+            .iter()
+            .zip(unified)
+            .map(|(field, value)| Field {
+                value,
+                ..field.clone()
+            })
+            .collect();
+        let mut query = Query {
+            sql,
+            fields,
+            anchor,
+            is_single: is_limited,
+        };
+        self.order_compound(
+            &mut query,
+            select.order_by.unwrap_or_default(),
+            &select.body.select,
+        )?;
+        query.sql += &self.limit(select.limit)?;
+        Ok(query)
+    }
+
+    /// Gives each column one type. It leaves rows of different lengths to SQLite's error.
+    fn unify_rows(&mut self, rows: &mut [Vec<Typed>], is_distinct: bool) -> Result<Vec<Typed>> {
+        let width = rows.first().map_or(0, Vec::len);
+        if rows.iter().any(|row| row.len() != width) {
+            return Ok(vec![Typed::default(); width]);
+        }
+        let column = |index: usize| {
+            let mut values: Vec<_> = rows
+                .iter_mut()
+                .map(|row| std::mem::take(&mut row[index]))
+                .collect();
+            let mut unified = self.unify(&mut values)?;
+            unified.not_null = values.iter().all(|value| value.not_null);
+            if is_distinct && unified.kind == Kind::Jsonb {
+                self.each(&mut values, Self::distinct)?;
+            }
+            rows.iter_mut()
+                .zip(values)
+                .for_each(|(row, value)| row[index] = value);
+            Ok(unified)
+        };
+        (0..width).map(column).collect()
+    }
+
+    /// SQLite orders a compound query only by its columns, so any other key needs an outer query.
+    fn order_compound(
+        &mut self,
+        query: &mut Query,
+        terms: &[SortedColumn<'_>],
+        first: &OneSelect<'_>,
+    ) -> Result<()> {
+        let written = match first {
+            OneSelect::Select { columns, .. } if columns.len() == query.fields.len() => *columns,
+            _ => &[],
+        };
+        let (references, mut inner, mut outer, mut needs_outer) =
+            (query.references(), Vec::new(), Vec::new(), false);
+        for term in terms {
+            let same = |column: &ResultColumn<'_>| matches!(column, ResultColumn::Expr(expr, _) if *expr == term.expr);
+            let analyzed = self.expression(&term.expr)?;
+            let Some(index) =
+                referenced(&term.expr, &query.fields, true).or_else(|| written.iter().position(same))
+            else {
+                inner.push(self.sorted(term, &analyzed));
+                continue;
+            };
+            let key = self.sort_key(references[index].clone())?;
+            needs_outer |= key.sql != references[index].sql;
+            outer.push(self.sorted(term, &key));
+            inner.push(self.sorted(
+                term,
+                &Typed {
+                    sql: (index + 1).to_string(),
+                    ..key
+                },
+            ));
+        }
+        if needs_outer && outer.len() == inner.len() {
+            let names: Vec<_> = query.fields.iter().map(|field| field.name.clone()).collect();
+            query.sql = format!(
+                "{} ORDER BY {}",
+                self.reselect(query, &references, &names),
+                outer.join(", ")
+            );
+        } else if needs_outer {
+            return Err(super::unsupported(
+                "order this compound query by the names or positions of its columns",
+            ));
+        } else if !inner.is_empty() {
+            query.sql += &format!(" ORDER BY {}", inner.join(", "));
+        }
+        Ok(())
+    }
+
+    /// Leaves the scope of the core on the stack, for `ORDER BY`.
+    fn core(&mut self, core: &OneSelect<'_>, named: bool) -> Result<Core> {
+        let texts = std::mem::take(&mut self.item_texts);
+        self.scopes.push(Scope::default());
+        let OneSelect::Select {
+            distinctness,
+            columns,
+            from,
+            where_clause,
+            group_by,
+            having,
+            window_clause,
+        } = core
+        else {
+            return self.values(core);
+        };
+        let mut tail = clause("FROM ", from.as_ref().map(|from| self.from(from)).transpose()?);
+        let mut items = self.items(columns, &texts, named)?;
+        let is_distinct = *distinctness == Some(Distinctness::Distinct);
+        for field in items.fields.iter_mut().filter(|_| is_distinct) {
+            field.value = self.distinct(std::mem::take(&mut field.value))?;
+        }
+        tail += &self.filter("WHERE ", *where_clause)?;
+        tail += &self.group_by("GROUP BY ", *group_by, &items.fields)?;
+        tail += &self.filter("HAVING ", *having)?;
+        for (index, definition) in window_clause.unwrap_or_default().iter().enumerate() {
+            let keyword = if index == 0 { " WINDOW" } else { "," };
+            tail += &format!(
+                "{keyword} {} AS {}",
+                definition.name.0,
+                self.window(&definition.window)?
+            );
+        }
+        let is_aggregate = |column: &ResultColumn<'_>| match column {
+            ResultColumn::Expr(
+                Expr::FunctionCallStar {
+                    filter_over: None, ..
+                },
+                _,
+            ) => true,
+            ResultColumn::Expr(
+                Expr::FunctionCall {
+                    name,
+                    args: Some([_]),
+                    filter_over: None,
+                    ..
+                },
+                _,
+            ) => ["count", "sum", "avg", "min", "max"].contains(&lowercase(name.0).as_str()),
+            _ => false,
+        };
+        let is_single = from.is_none() || group_by.is_none() && columns.iter().any(is_aggregate);
+        Ok(Core {
+            head: if is_distinct {
+                "SELECT DISTINCT "
+            } else {
+                "SELECT "
+            },
+            items,
+            tail,
+            values: None,
+            is_single,
+        })
+    }
+
+    fn values(&mut self, core: &OneSelect<'_>) -> Result<Core> {
+        let OneSelect::Values(rows) = core else {
+            return Ok(Core::default());
+        };
+        let mut rows = rows
+            .iter()
+            .map(|row| self.expressions(row))
+            .collect::<Result<Vec<_>>>()?;
+        let field = |(index, value): (usize, Typed)| Field {
+            name: format!("column{}", index + 1),
+            value: Typed {
+                sql: format!("c{index}"),
+                ..value
+            },
+            ..Field::default()
+        };
+        let fields: Vec<_> = self
+            .unify_rows(&mut rows, false)?
+            .into_iter()
+            .enumerate()
+            .map(field)
+            .collect();
+        let sql = rows
+            .iter()
+            .map(|row| format!("({})", list(row)))
+            .collect::<Vec<_>>()
+            .join(", ");
+        let query = Query {
+            sql: format!("VALUES {sql}"),
+            fields: fields.clone(),
+            ..Query::default()
+        };
+        let items = Items {
+            fields,
+            ..Items::default()
+        };
+        Ok(Core {
+            items,
+            values: Some(query),
+            is_single: rows.len() == 1,
+            ..Core::default()
+        })
+    }
+
+    fn print_core(&mut self, core: &Core) -> String {
+        let Some(query) = &core.values else {
+            return format!("{}{}{}", core.head, core.items.print(), core.tail);
+        };
+        let values: Vec<_> = core
+            .items
+            .fields
+            .iter()
+            .map(|field| field.value.clone())
+            .collect();
+        match self.project(query, &values) {
+            sql if sql.starts_with("VALUES") => sql,
+            sql => format!("SELECT * FROM ({sql})"),
+        }
+    }
+
+    /// `texts` has the source text of each column, if it is known.
+    pub fn items(&mut self, columns: &[ResultColumn<'_>], texts: &[&str], named: bool) -> Result<Items> {
+        let (mut fields, mut parts, mut aliases, mut expands) = (Vec::new(), Vec::new(), Vec::new(), false);
+        for (index, column) in columns.iter().enumerate() {
+            let ResultColumn::Expr(expr, alias) = column else {
+                expands |= matches!(column, ResultColumn::Star) && self.scope().reordered;
+                fields.extend(self.star(column)?);
+                parts.push(show(column));
+                continue;
+            };
+            let value = self.expression(expr)?;
+            let value = self.json_text(value);
+            let (name, label) = match (alias, without_parentheses(expr)) {
+                (Some(alias), _) => (unquote(alias_text(alias)), None),
+                (_, Expr::Id(name)) if value.constant.is_none() => (unquote(name.0), None),
+                (_, Expr::Qualified(_, name) | Expr::DoublyQualified(_, _, name)) => (unquote(name.0), None),
+                _ => {
+                    let text = texts
+                        .get(index)
+                        .filter(|_| texts.len() == columns.len())
+                        .map(|text| (*text).into());
+                    let text = text.or_else(|| named.then(|| show(expr).replace(" (", "(")));
+                    (
+                        text.unwrap_or_default(),
+                        Some(label(expr).unwrap_or_else(|| "?column?".into())),
+                    )
+                }
+            };
+            let has_alias = alias.is_some() || label.is_some() && named;
+            parts.push(value.sql.clone() + &clause("AS ", has_alias.then(|| quote(&name))));
+            let is_cast = matches!(expr, Expr::FunctionCall { name, .. } if name.0 == "pg_cast");
+            let field = Field {
+                name,
+                value,
+                label,
+                is_cast,
+                ..Field::default()
+            };
+            if alias.is_some() {
+                let value = Typed {
+                    constant: None,
+                    parameter: None,
+                    ..field.value.derived(String::new())
+                };
+                aliases.push(Field {
+                    value,
+                    name: field.name.clone(),
+                    ..Field::default()
+                });
+            }
+            fields.push(field);
+        }
+        self.scope().aliases = aliases;
+        self.edits += usize::from(expands);
+        let sql = fields
+            .iter()
+            .filter(|_| !expands)
+            .map(|field| field.value.sql.clone())
+            .collect();
+        Ok(Items {
+            fields,
+            written: (parts.join(", "), sql),
+        })
+    }
+
+    fn star(&mut self, column: &ResultColumn<'_>) -> Result<Vec<Field>> {
+        let scope = self.scope();
+        let chosen = match column {
+            ResultColumn::TableStar(name) => {
+                let source = scope
+                    .sources
+                    .iter()
+                    .position(|source| source.name == lowercase(name.0));
+                let indexes =
+                    |source: usize| (0..scope.sources[source].fields.len()).map(move |index| (source, index));
+                source.into_iter().flat_map(indexes).collect()
+            }
+            _ => scope.star.clone(),
+        };
+        let field = |(source, index): (usize, usize)| {
+            let (source, mut field) = (
+                &scope.sources[source],
+                scope.sources[source].fields[index].clone(),
+            );
+            if field.value.sql.is_empty() || matches!(column, ResultColumn::TableStar(_)) {
+                field.value.sql = format!("{}.{}", quote(&source.name), quote(&field.name));
+            }
+            field
+        };
+        let fields: Vec<_> = chosen
+            .into_iter()
+            .map(field)
+            .filter(|field| !field.hidden)
+            .collect();
+        self.spend(super::NODE_COST * fields.len()).map(|()| fields)
+    }
+
+    /// A term of `ORDER BY` or `GROUP BY`. A reference to a result column stays, unless the column needs a key.
+    fn term(
+        &mut self,
+        (expr, fields): (&Expr<'_>, &[Field]),
+        by_name: bool,
+        key: fn(&mut Self, Typed) -> Result<Typed>,
+    ) -> Result<Typed> {
+        let value = self.expression(expr)?;
+        if let Some(field) = referenced(expr, fields, by_name).map(|index| &fields[index]) {
+            let key = key(self, field.value.clone())?;
+            self.spend(key.sql.len())?;
+            return Ok(if key.sql == field.value.sql {
+                Typed {
+                    sql: value.sql,
+                    ..key
+                }
+            } else {
+                key
+            });
+        }
+        // A constant that was computed here must not turn into a position.
+        if matches!(value.constant, Some(Value::Integer(_))) && expr.is_integer().is_none() {
+            return Ok(Typed {
+                sql: format!("{} + 0", value.sql),
+                ..value
+            });
+        }
+        key(self, value)
+    }
+
+    pub fn group_by(
+        &mut self,
+        keyword: &str,
+        terms: Option<&[Expr<'_>]>,
+        fields: &[Field],
+    ) -> Result<String> {
+        let key = |this: &mut Self, value| {
+            let value = this.json_text(value);
+            this.group_key(value)
+        };
+        let keys = terms
+            .unwrap_or_default()
+            .iter()
+            .map(|expr| self.term((expr, fields), false, key));
+        let keys = keys.collect::<Result<Vec<_>>>()?;
+        Ok(clause(keyword, terms.map(|_| list(&keys))))
+    }
+
+    pub fn order_by(&mut self, terms: Option<&[SortedColumn<'_>]>, fields: &[Field]) -> Result<String> {
+        let mut parts = Vec::new();
+        for term in terms.unwrap_or_default() {
+            let key = self.term((&term.expr, fields), true, Self::sort_key)?;
+            parts.push(self.sorted(term, &key));
+        }
+        Ok(clause("ORDER BY ", terms.map(|_| parts.join(", "))))
+    }
+
+    /// SQLite sorts NULL below every value, and PostgreSQL above.
+    fn sorted(&mut self, term: &SortedColumn<'_>, key: &Typed) -> String {
+        let nulls = match &term.nulls {
+            None if self.postgres && !key.not_null && self.place != Place::Index => Some(
+                self.edit(
+                    if term.order == Some(SortOrder::Desc) {
+                        "NULLS FIRST"
+                    } else {
+                        "NULLS LAST"
+                    }
+                    .into(),
+                ),
+            ),
+            nulls => nulls.as_ref().map(show),
+        };
+        format!(
+            "{}{}{}",
+            key.sql,
+            clause("", term.order.as_ref().map(show)),
+            clause("", nulls)
+        )
+    }
+
+    /// A number of rows.
+    pub fn count(&mut self, expr: &Expr<'_>) -> Result<String> {
+        let value = self.expression(expr)?;
+        self.infer(&value, Kind::Int8);
+        Ok(self.plain(value).sql)
+    }
+
+    pub fn limit(&mut self, limit: Option<&Limit<'_>>) -> Result<String> {
+        let Some(limit) = limit else {
+            return Ok(String::new());
+        };
+        let offset = limit
+            .offset
+            .as_ref()
+            .map(|offset| self.count(offset))
+            .transpose()?;
+        Ok(format!(
+            " LIMIT {}{}",
+            self.count(&limit.expr)?,
+            clause("OFFSET ", offset)
+        ))
+    }
+
+    /// Selects expressions of a query's [references](Query::references), in the order of its rows.
+    pub fn reselect(&mut self, query: &Query, values: &[Typed], names: &[String]) -> String {
+        let (name, columns) = (self.new_name(), list(&query.references()));
+        let item = |(value, name): (&Typed, &String)| format!("{} AS {}", value.sql, quote(name));
+        let items = values.iter().zip(names).map(item).collect::<Vec<_>>().join(", ");
+        // Without a WHERE clause, a following ON CONFLICT would be read as a join condition.
+        self.edit(format!(
+            "WITH {name}({columns}) AS ({}) SELECT {items} FROM {name} WHERE 1",
+            query.sql
+        ))
+    }
+
+    /// Like [`Self::reselect`], but a query whose columns need no change stays as it is.
+    pub fn project(&mut self, query: &Query, values: &[Typed]) -> String {
+        let unchanged = values
+            .iter()
+            .enumerate()
+            .all(|(index, value)| value.sql == format!("c{index}"));
+        if unchanged || query.fields.iter().any(|field| field.opaque) {
+            return query.sql.clone();
+        }
+        let names: Vec<_> = query.fields.iter().map(|field| field.name.clone()).collect();
+        self.reselect(query, values, &names)
+    }
+}

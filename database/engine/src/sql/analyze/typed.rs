@@ -1,0 +1,305 @@
+//! An analyzed expression, and the forms in which an operation can ask for its value.
+
+use super::{Analyzer, Result};
+use crate::Value;
+use crate::sql::runtime::convert::{Purpose, convert};
+use crate::sql::runtime::decimal::Decimal;
+use crate::sql::{Declared, Kind, Table, literal};
+use std::sync::Arc;
+
+/// How SQLite holds the value of an expression.
+#[derive(Clone, Default)]
+pub enum Form {
+    /// Equal values are identical, and SQLite orders them correctly.
+    #[default]
+    Canonical,
+    /// The column of a table, by index. It is canonical unless an import or an earlier release stored other spellings.
+    Stored(Arc<Table>, usize),
+    /// Any spelling.
+    Loose,
+    /// A decimal that is a blob if no number holds it exactly. SQLite can test it for equality, but cannot order it.
+    Wide,
+    /// A decimal as text with its scale. Only arithmetic and casts accept it.
+    Digits,
+}
+
+#[derive(Clone, Default)]
+pub struct Typed {
+    pub sql: String,
+    pub kind: Kind,
+    pub form: Form,
+    /// Whether its type comes from a column or a cast. If not, SQLite's dialect leaves it alone.
+    pub declared: bool,
+    /// The size in the declared type of a column.
+    pub size: Option<u32>,
+    pub not_null: bool,
+    /// Whether it is a table's column, which has an affinity and may have an index.
+    pub is_column: bool,
+    /// The value of a literal. A decimal is text.
+    pub constant: Option<Value>,
+    pub parameter: Option<usize>,
+    /// For `->>`, the matching `->`. PostgreSQL's result is always text, and SQLite's has the JSON value's type.
+    pub json: Option<String>,
+}
+
+impl Typed {
+    pub fn new(sql: String, kind: Kind, declared: bool) -> Self {
+        Self {
+            sql,
+            kind,
+            declared,
+            ..Self::default()
+        }
+    }
+
+    pub fn with_form(self, form: Form) -> Self {
+        Self { form, ..self }
+    }
+
+    /// Another expression with the same type and form.
+    pub fn derived(&self, sql: String) -> Self {
+        Self::new(sql, self.kind, self.declared).with_form(self.form.clone())
+    }
+
+    pub fn is_wide(&self) -> bool {
+        matches!(self.form, Form::Wide | Form::Digits)
+    }
+
+    pub fn is_null(&self) -> bool {
+        self.constant == Some(Value::Null)
+    }
+
+    /// The type once no context can give it one.
+    pub fn visible_kind(&self) -> Kind {
+        match (self.kind, &self.constant) {
+            (Kind::Unknown, Some(Value::Text(_))) => Kind::Text,
+            (Kind::Unknown, _) => Kind::Any,
+            (kind, _) => kind,
+        }
+    }
+
+    /// The type, as an argument of a function.
+    pub fn type_literal(&self) -> String {
+        format!("'{}'", Declared::from(self.kind))
+    }
+
+    /// A literal with a converted value.
+    pub fn of_value(value: Value, kind: Kind) -> Self {
+        let (sql, kind, form) = match (&value, kind.is_numeric().then(|| Decimal::of(&value))) {
+            (Value::Null, _) | (_, None | Some(Err(_))) => (sql_of(&value), kind, Form::Canonical),
+            (_, Some(Ok(number))) => {
+                let kind = Kind::Numeric(u8::try_from(number.scale()).unwrap_or(u8::MAX));
+                match number.to_stored() {
+                    Some(stored) => (sql_of(&stored), kind, Form::Canonical),
+                    None => (literal(&number.to_string()), kind, Form::Digits),
+                }
+            }
+        };
+        Self {
+            not_null: value != Value::Null,
+            constant: Some(value),
+            form,
+            ..Self::new(sql, kind, true)
+        }
+    }
+}
+
+fn sql_of(value: &Value) -> String {
+    match value {
+        Value::Null => "NULL".into(),
+        Value::Integer(number) => number.to_string(),
+        Value::Real(number) if number.is_infinite() => format!("{}e999", number.signum()),
+        Value::Real(number) => format!("{number:?}"),
+        Value::Text(text) => literal(text),
+        Value::Blob(bytes) => format!("x'{}'", hex::encode(bytes)),
+    }
+}
+
+pub fn list<'a>(values: impl IntoIterator<Item = &'a Typed>) -> String {
+    values
+        .into_iter()
+        .map(|value| value.sql.as_str())
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+impl Analyzer<'_> {
+    /// Notes a change, and returns the new text.
+    pub fn edit(&mut self, sql: String) -> String {
+        self.edits += 1;
+        sql
+    }
+
+    /// Calls a function with a value and its type. The result is canonical.
+    pub fn apply(&mut self, function: &str, value: &Typed) -> Typed {
+        let sql = self.edit(format!("{function}({}, {})", value.sql, value.type_literal()));
+        Typed {
+            not_null: value.not_null,
+            ..Typed::new(sql, value.kind, value.declared)
+        }
+    }
+
+    /// Gives a parameter without a type the one that its context expects.
+    pub fn infer(&mut self, value: &Typed, kind: Kind) {
+        let slot = value.parameter.and_then(|index| self.parameters.get_mut(index));
+        if let Some(slot) = slot.filter(|slot| **slot == Kind::Unknown && !kind.is_open()) {
+            *slot = kind;
+        }
+    }
+
+    /// Leaves the form that only arithmetic accepts.
+    pub fn settle(&mut self, value: Typed) -> Typed {
+        match value.form {
+            Form::Digits => Typed {
+                sql: self.edit(format!("stead_number({})", value.sql)),
+                form: Form::Wide,
+                ..value
+            },
+            _ => value,
+        }
+    }
+
+    /// The value for SQLite's own functions and operators, which approximates a decimal.
+    pub fn plain(&mut self, value: Typed) -> Typed {
+        if !value.is_wide() {
+            return value;
+        }
+        let value = self.settle(value);
+        let sql = self.edit(format!(
+            "stead_plain({}, {})",
+            value.sql,
+            u8::from(value.kind.scale() > 0)
+        ));
+        Typed::new(sql, value.kind, value.declared)
+    }
+
+    /// Whether equal values may differ in their spelling.
+    pub fn is_irregular(&mut self, value: &Typed) -> Result<bool> {
+        Ok(match &value.form {
+            Form::Stored(table, index) => {
+                let column = &table.columns[*index];
+                !column.has_canonical_default() || !self.catalog.is_canonical(table, column)?
+            }
+            form => matches!(form, Form::Loose),
+        })
+    }
+
+    /// The value in its canonical spelling, if it has one.
+    pub fn canonical(&mut self, value: Typed) -> Result<Typed> {
+        Ok(match self.is_irregular(&value)? {
+            true => self.apply("stead_canonical", &value).with_form(Form::Loose),
+            false => self.settle(value),
+        })
+    }
+
+    /// The value for `DISTINCT`, which must still have its type.
+    pub fn distinct(&mut self, value: Typed) -> Result<Typed> {
+        match value.kind {
+            Kind::Jsonb => Ok(self.apply("stead_key", &value)),
+            _ => self.canonical(value),
+        }
+    }
+
+    /// The value for `GROUP BY` and `PARTITION BY`.
+    pub fn group_key(&mut self, value: Typed) -> Result<Typed> {
+        match value.kind {
+            Kind::Interval => Ok(self.apply("stead_sort_key", &value)),
+            _ => self.distinct(value),
+        }
+    }
+
+    /// The value for `ORDER BY`.
+    pub fn sort_key(&mut self, value: Typed) -> Result<Typed> {
+        Ok(
+            match value.is_wide() || value.kind == Kind::Interval || self.is_irregular(&value)? {
+                true => self.apply("stead_sort_key", &value),
+                false => self.json_text(value),
+            },
+        )
+    }
+
+    /// The value for a comparison or a condition. A stored value that does not have its type is an error.
+    pub fn checked(&mut self, value: Typed) -> Result<Typed> {
+        Ok(match self.is_irregular(&value)? {
+            true => self.apply("stead_key", &value),
+            false => self.settle(value),
+        })
+    }
+
+    /// The result of `->>` as PostgreSQL defines it.
+    pub fn json_text(&mut self, value: Typed) -> Typed {
+        match &value.json {
+            Some(json) => Typed::new(self.edit(format!("stead_unquote({json})")), Kind::Text, true),
+            None => value,
+        }
+    }
+
+    /// The value for an operation on text.
+    pub fn text(&mut self, value: Typed) -> Result<Typed> {
+        self.infer(&value, Kind::Text);
+        let differs = value.kind.is_numeric()
+            || matches!(
+                value.kind,
+                Kind::Bool | Kind::Float | Kind::Timestamptz | Kind::Jsonb
+            );
+        match self.postgres && (differs || value.json.is_some()) {
+            true => self.cast(value, Kind::Text.into(), "text"),
+            false => Ok(self.plain(value)),
+        }
+    }
+
+    /// Converts a literal now. The text stays if it already is the converted value.
+    pub fn fold(&mut self, value: &Typed, to: Declared, purpose: Purpose) -> Option<Result<Typed>> {
+        let converted = convert(value.constant.clone()?, value.kind, to, purpose);
+        Some(converted.map(|converted| {
+            let mut folded = Typed::of_value(converted, to.kind);
+            let is_same = folded.sql == value.sql
+                || to.kind == Kind::Bool && value.kind == Kind::Bool
+                || value.is_null()
+                || (value.kind.is_numeric() && to.kind.is_numeric() && !value.is_wide() && !folded.is_wide())
+                    && folded
+                        .sql
+                        .parse::<f64>()
+                        .is_ok_and(|number| value.sql.parse() == Ok(number))
+                    && folded.sql.len() < 16;
+            folded.sql = if is_same {
+                value.sql.clone()
+            } else {
+                self.edit(folded.sql)
+            };
+            folded
+        }))
+    }
+
+    /// Converts a value implicitly.
+    pub fn coerce(&mut self, value: Typed, kind: Kind) -> Result<Typed> {
+        self.infer(&value, kind);
+        let from = value.kind;
+        let is_kept = from.same(kind)
+            || (from.is_integer() || from == Kind::Bool) && (kind.is_integer() || kind.is_numeric())
+            || from.is_timestamp() && kind.is_timestamp()
+            || from.is_json() && kind.is_json();
+        if is_kept || kind.is_open() || from == Kind::Unknown && kind == Kind::Text {
+            let value = self.canonical(value)?;
+            return Ok(Typed {
+                kind: if from.same(kind) { from } else { kind },
+                ..value
+            });
+        }
+        if let Some(folded) = self.fold(&value, kind.into(), Purpose::Compare) {
+            return Ok(self.settle(folded?));
+        }
+        let sql = self.edit(format!(
+            "stead_convert({}, '{}', {})",
+            value.sql,
+            kind.name(),
+            value.type_literal()
+        ));
+        let form = if kind.is_numeric() {
+            Form::Wide
+        } else {
+            Form::Canonical
+        };
+        Ok(Typed::new(sql, kind, true).with_form(form))
+    }
+}

@@ -1,0 +1,353 @@
+//! The SQL functions that translated statements call, and the public ones that SQLite lacks.
+//!
+//! Triggers, constraints and indexes store calls to these functions, so their names and arguments must not change.
+
+pub mod convert;
+pub mod decimal;
+pub mod interval;
+mod json;
+pub mod math;
+pub mod temporal;
+pub mod text;
+
+use super::catalog::Spellings;
+use super::types::{Declared, Kind};
+use crate::{Error, Type, Value};
+use convert::{Purpose, canonical, comparable, convert};
+use decimal::Decimal;
+use rusqlite::Connection;
+use rusqlite::functions::{Context, FunctionFlags};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use stead_runtime::Rng;
+
+/// SQLite passes on only the message of a function's error, so the message starts with this and the SQLSTATE.
+const ERROR_PREFIX: &str = "SQLSTATE ";
+/// Separates the sort key of a value from the value. It sorts before every character of a key.
+const RANK_SEPARATOR: char = ' ';
+
+const VOLATILE: FunctionFlags = FunctionFlags::SQLITE_UTF8.union(FunctionFlags::SQLITE_INNOCUOUS);
+const PURE: FunctionFlags = VOLATILE.union(FunctionFlags::SQLITE_DETERMINISTIC);
+
+type Function = fn(&mut [Value]) -> Result<Value, Error>;
+
+/// Functions that return NULL if any argument is NULL, with the numbers of arguments that they take.
+const FUNCTIONS: &[(&str, &[i32], Function)] = &[
+    // (value, type, source type)
+    ("pg_cast", &[2, 3], |values| {
+        let (to, from) = (
+            Declared::of_cast(string(&values[1])?)?,
+            values.get(2).map(kind).transpose()?,
+        );
+        match convert(take(values), from.unwrap_or_default(), to, Purpose::Cast)? {
+            // An untranslated statement needs a float, so that SQLite does not truncate a quotient.
+            value if from.is_none() && to.kind.is_numeric() => plain(&value, true),
+            value => Ok(value),
+        }
+    }),
+    ("stead_convert", &[3], |values| {
+        let (to, from) = (kind(&values[1])?, kind(&values[2])?);
+        convert(take(values), from, to.into(), Purpose::Compare)
+    }),
+    // (value, type)
+    ("stead_canonical", &[2], |values| {
+        Ok(canonical(take(values), kind(&values[1])?))
+    }),
+    ("stead_is_canonical", &[2], |values| {
+        let key = comparable(values[0].clone(), kind(&values[1])?);
+        Ok(Value::Integer(key.is_ok_and(|key| key == values[0]).into()))
+    }),
+    ("stead_key", &[2], |values| {
+        comparable(take(values), kind(&values[1])?)
+    }),
+    ("stead_sort_key", &[2], |values| {
+        let (value, kind) = (take(values), kind(&values[1])?);
+        Ok(match value {
+            Value::Text(_) if kind.has_date() => canonical(value, kind),
+            _ => comparable(value.clone(), kind).unwrap_or(value),
+        })
+    }),
+    ("stead_rank", &[2], |values| {
+        let key = comparable(values[0].clone(), kind(&values[1])?)?;
+        let text = convert::text(take(values), Kind::Any)?;
+        Ok(Value::Text(format!("{}{RANK_SEPARATOR}{text}", string(&key)?)))
+    }),
+    ("stead_unrank", &[1], |values| {
+        let (_, text) = string(&values[0])?.split_once(RANK_SEPARATOR).unwrap_or_default();
+        Ok(Value::Text(text.into()))
+    }),
+    // A timestamp that compares correctly with dates.
+    ("stead_date_key", &[1], |values| {
+        Ok(canonical(take(values), Kind::Date))
+    }),
+    ("stead_unix_time", &[1], |values| match take(values) {
+        Value::Text(_) => Err(Error::new(
+            "42883",
+            "a timestamp is not a number: use an interval, or unixepoch()",
+        )),
+        value => Ok(value),
+    }),
+    ("stead_number", &[1], |values| {
+        Ok(Decimal::of(&values[0])?.to_value())
+    }),
+    // (decimal, whether a whole number becomes a float too)
+    ("stead_plain", &[2], |values| match take(values) {
+        text @ Value::Text(_) => Ok(text),
+        value => plain(&value, integer(&values[1])? != 0),
+    }),
+    // (decimal, whether to round up)
+    ("stead_bound", &[2], |values| {
+        Ok(Decimal::of(&values[0])?.bound(integer(&values[1])? != 0))
+    }),
+    // (operator, left, right)
+    ("stead_float", &[3], |values| {
+        math::float_arithmetic(
+            string(&values[0])?,
+            math::float(&values[1])?,
+            math::float(&values[2])?,
+        )
+    }),
+    // (operator, left, right, left scale, right scale)
+    ("stead_decimal", &[5], |values| {
+        let scales = [integer(&values[3])? as u8, integer(&values[4])? as u8];
+        Ok(Value::Text(
+            math::decimal(string(&values[0])?, &values[1], &values[2], scales)?.to_string(),
+        ))
+    }),
+    // (operator, left, right, left type, right type)
+    ("stead_time", &[5], |values| {
+        let (left, right) = ((&values[1], kind(&values[3])?), (&values[2], kind(&values[4])?));
+        temporal::apply(string(&values[0])?, left, right)
+    }),
+    ("stead_math", &[2, 3], |values| {
+        math::checked(string(&values[0])?, &values[1..])
+    }),
+    // (unit, value, type)
+    ("stead_extract", &[3], |values| {
+        let number = temporal::extract(string(&values[0])?, &values[1], kind(&values[2])?)?;
+        Ok(Value::Text(number.to_string()))
+    }),
+    ("stead_glob", &[2], |values| {
+        text::glob(string(&values[0])?, string(&values[1])?).map(Value::Text)
+    }),
+    ("stead_unquote", &[1], |values| json::unquote(string(&values[0])?)),
+    ("stead_substr", &[2, 3], |values| {
+        let count = values.get(2).map(integer).transpose()?;
+        text::substring(string(&values[0])?, integer(&values[1])?, count).map(Value::Text)
+    }),
+    ("left", &[2], |values| side(values, true)),
+    ("right", &[2], |values| side(values, false)),
+    ("extract", &[2], date_part),
+    ("date_part", &[2], date_part),
+    ("date_trunc", &[2], |values| {
+        temporal::truncate(string(&values[0])?, &values[1])
+    }),
+    ("to_timestamp", &[1], |values| {
+        let moment = temporal::from_unix_micros((math::float(&values[0])? * 1e6).round_ties_even() as i64)?;
+        Ok(temporal::store(moment, Kind::Timestamptz))
+    }),
+    ("pi", &[0], |_| Ok(Value::Real(std::f64::consts::PI))),
+];
+
+fn division_by_zero() -> Error {
+    Error::new("22012", "division by zero")
+}
+
+fn out_of_range(name: &str) -> Error {
+    Error::new("22003", format!("{name} out of range"))
+}
+
+fn failure(error: Error) -> rusqlite::Error {
+    rusqlite::Error::UserFunctionError(format!("{ERROR_PREFIX}{}: {}", error.sqlstate, error.message).into())
+}
+
+/// The error of a function, from the message that SQLite reports.
+pub fn restore(message: &str) -> Option<Error> {
+    let (sqlstate, message) = message.strip_prefix(ERROR_PREFIX)?.split_once(": ")?;
+    let is_data_error =
+        sqlstate.len() == 5 && ["21", "22", "42"].iter().any(|class| sqlstate.starts_with(class));
+    is_data_error.then(|| Error::new(sqlstate, message))
+}
+
+fn arguments(call: &Context<'_>) -> Vec<Value> {
+    (0..call.len()).map(|index| call.get_raw(index).into()).collect()
+}
+
+fn take(values: &mut [Value]) -> Value {
+    std::mem::replace(&mut values[0], Value::Null)
+}
+
+fn string(value: &Value) -> Result<&str, Error> {
+    match value {
+        Value::Text(text) => Ok(text),
+        other => Err(Type::Text.invalid(&other.to_json().to_string())),
+    }
+}
+
+fn integer(value: &Value) -> Result<i64, Error> {
+    match value {
+        Value::Integer(number) => Ok(*number),
+        other => Err(Type::Int8.invalid(&other.to_json().to_string())),
+    }
+}
+
+fn kind(value: &Value) -> Result<Kind, Error> {
+    Ok(Declared::of_cast(string(value)?)?.kind)
+}
+
+/// The nearest number that SQLite can compute with.
+fn plain(value: &Value, prefer_float: bool) -> Result<Value, Error> {
+    if let Value::Real(_) = value {
+        return Ok(value.clone());
+    }
+    let number = Decimal::of(value)?;
+    Ok(match number.to_stored() {
+        Some(Value::Integer(whole)) if !prefer_float || whole.unsigned_abs() > 1 << 53 => {
+            Value::Integer(whole)
+        }
+        _ => Value::Real(number.to_float()),
+    })
+}
+
+fn side(values: &mut [Value], left: bool) -> Result<Value, Error> {
+    text::side(
+        &convert::text(take(values), Kind::Any)?,
+        integer(&values[1])?,
+        left,
+    )
+    .map(Value::Text)
+}
+
+fn date_part(values: &mut [Value]) -> Result<Value, Error> {
+    Ok(Value::Real(
+        temporal::extract(string(&values[0])?, &values[1], Kind::Any)?.to_float(),
+    ))
+}
+
+/// Converts a value for a column. The arguments are the value, the column's type, the value's type and the column.
+fn assign(values: &mut [Value], spellings: &Spellings) -> Result<Value, Error> {
+    let (to, from) = (Declared::of_cast(string(&values[1])?)?, kind(&values[2])?);
+    let (result, column) = (
+        convert(take(values), from, to, Purpose::Assign),
+        string(&values[3])?,
+    );
+    let value = result.map_err(|error| in_column(error, column))?;
+    if (to.kind.has_date() || to.kind == Kind::Uuid) && !matches!(value, Value::Text(_)) {
+        spellings.mark_irregular(column);
+    }
+    Ok(value)
+}
+
+pub fn in_column(error: Error, column: &str) -> Error {
+    Error::new(&error.sqlstate, format!("column {column}: {}", error.message))
+}
+
+fn strict(
+    connection: &Connection,
+    (name, count): (&str, i32),
+    function: impl Fn(&mut [Value]) -> Result<Value, Error> + Send + 'static,
+) -> rusqlite::Result<()> {
+    connection.create_scalar_function(name, count, PURE, move |call| match arguments(call) {
+        values if values.contains(&Value::Null) => Ok(Value::Null),
+        mut values => function(&mut values).map_err(failure),
+    })
+}
+
+/// Adds all functions. `now` holds the start of the transaction, in microseconds since 1970.
+pub fn register(
+    connection: &Connection,
+    now: &Arc<AtomicI64>,
+    spellings: Arc<Spellings>,
+    rng: Rng,
+) -> rusqlite::Result<()> {
+    for (name, counts, function) in FUNCTIONS {
+        counts
+            .iter()
+            .try_for_each(|count| strict(connection, (name, *count), function))?;
+    }
+    // The most frequent call copies no text.
+    connection.create_scalar_function("stead_integer", 3, PURE, |call| {
+        match (call.get_raw(1).into(), call.get_raw(2).into()) {
+            (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
+            (left, right) => {
+                math::arithmetic(call.get_raw(0).as_str().unwrap_or_default(), &left, &right).map_err(failure)
+            }
+        }
+    })?;
+    strict(connection, ("stead_assign", 4), move |values| {
+        assign(values, &spellings)
+    })?;
+    // On untyped values these return NULL for anything that is not in their domain, as SQLite's do.
+    let real = |result: Result<f64, Error>| Ok(result.map_or(Value::Null, Value::Real));
+    for (name, function) in math::UNARY {
+        strict(connection, (name, 1), move |values| {
+            real(math::float(&values[0]).map(function))
+        })?;
+    }
+    for (name, function) in math::BINARY {
+        let call = move |values: &[Value]| Ok(function(math::float(&values[0])?, math::float(&values[1])?));
+        strict(connection, (name, 2), move |values| real(call(values)))?;
+    }
+    for (name, average) in [("stead_sum", false), ("stead_avg", true)] {
+        (1..=2).try_for_each(|count| {
+            connection.create_window_function(name, count, PURE, math::Sum { average })
+        })?;
+    }
+    connection.create_aggregate_function("stead_single", 1, PURE, math::Single)?;
+    // SQLite evaluates a deterministic function once for a statement, but would also accept it in an index.
+    let once =
+        FunctionFlags::SQLITE_DETERMINISTIC | FunctionFlags::SQLITE_DIRECTONLY | FunctionFlags::SQLITE_UTF8;
+    for (name, flags) in [("now", VOLATILE), ("stead_now", once)] {
+        let now = now.clone();
+        connection.create_scalar_function(name, 0, flags, move |_| {
+            let moment = temporal::from_unix_micros(now.load(Ordering::Relaxed)).map_err(failure)?;
+            Ok(temporal::store(moment, Kind::Timestamptz))
+        })?;
+    }
+    connection.create_scalar_function("gen_random_uuid", 0, VOLATILE, move |_| {
+        let mut bytes = rng.bytes::<16>();
+        // The version and the variant.
+        (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x40, bytes[8] & 0x3f | 0x80);
+        Type::Uuid.parse(&hex::encode(bytes)).map_err(failure)
+    })?;
+    for (name, wanted) in [
+        ("greatest", std::cmp::Ordering::Greater),
+        ("least", std::cmp::Ordering::Less),
+    ] {
+        connection.create_scalar_function(name, -1, PURE, move |call| {
+            let values = arguments(call).into_iter().filter(|value| *value != Value::Null);
+            let best = values.reduce(|best, next| if order(&next, &best) == wanted { next } else { best });
+            Ok(best.unwrap_or(Value::Null))
+        })?;
+    }
+    connection.create_scalar_function("regexp", 2, PURE, |call| {
+        let mut values = arguments(call);
+        if values.contains(&Value::Null) {
+            return Ok(None);
+        }
+        let mut next = || convert::text(values.remove(0), Kind::Any).map_err(failure);
+        let (pattern, subject) = (next()?, next()?);
+        let regex = match call.get_aux::<regex_lite::Regex>(0)? {
+            Some(regex) => regex,
+            None => call.set_aux(0, text::regex(&pattern).map_err(failure)?)?,
+        };
+        Ok(Some(regex.is_match(&subject)))
+    })
+}
+
+/// SQLite's order of values: numbers, then text, then blobs.
+fn order(left: &Value, right: &Value) -> std::cmp::Ordering {
+    let rank = |value: &Value| match value {
+        Value::Text(_) => (1, 0.0),
+        Value::Blob(_) => (2, 0.0),
+        number => (0, math::float(number).unwrap_or(0.0)),
+    };
+    match (left, right) {
+        (Value::Integer(left), Value::Integer(right)) => left.cmp(right),
+        (Value::Text(left), Value::Text(right)) => left.cmp(right),
+        (Value::Blob(left), Value::Blob(right)) => left.cmp(right),
+        _ => rank(left)
+            .partial_cmp(&rank(right))
+            .unwrap_or(std::cmp::Ordering::Equal),
+    }
+}

@@ -1,0 +1,221 @@
+//! Arithmetic and functions on dates, times and intervals. The time zone is UTC.
+
+use super::decimal::Decimal;
+use super::interval::{DAY, HOUR, Interval, SECOND};
+use super::math::{arithmetic, float};
+use crate::sql::types::Kind;
+use crate::{Error, Type, Value};
+use time::macros::datetime;
+use time::{Date, Duration, Month, PrimitiveDateTime, Time};
+
+const UNIX_EPOCH: PrimitiveDateTime = datetime!(1970-01-01 0:00);
+/// The start of the year 10000. A larger Unix time has a smaller unit.
+const MAX_UNIX_SECS: f64 = 253_402_300_800.0;
+
+fn in_range(moment: Option<PrimitiveDateTime>) -> Result<PrimitiveDateTime, Error> {
+    let moment = moment.filter(|moment| (1..=9999).contains(&moment.year()));
+    moment.ok_or_else(|| Error::new("22008", "the date is out of range: years are 1 to 9999"))
+}
+
+pub fn from_unix_micros(micros: i64) -> Result<PrimitiveDateTime, Error> {
+    in_range(UNIX_EPOCH.checked_add(Duration::microseconds(micros)))
+}
+
+/// Reads a stored date or time. A number is a Unix time, in the largest unit that gives a valid year.
+pub fn moment(value: &Value, kind: Kind) -> Result<PrimitiveDateTime, Error> {
+    let of = kind
+        .stored()
+        .filter(|_| kind.is_temporal())
+        .unwrap_or(Type::Timestamptz);
+    match value {
+        Value::Text(text) => {
+            let to_utc = !matches!(of, Type::Date | Type::Time);
+            of.parse_datetime(text.trim_ascii(), to_utc)
+                .ok_or_else(|| of.invalid(text))
+        }
+        Value::Integer(_) | Value::Real(_) if of != Type::Time => {
+            let number = float(value)?;
+            let per_second = [1.0, 1e3, 1e6]
+                .into_iter()
+                .find(|unit| number.abs() / unit < MAX_UNIX_SECS);
+            from_unix_micros((number * (1e6 / per_second.unwrap_or(1e9))).round() as i64)
+        }
+        other => Err(of.invalid(&other.to_json().to_string())),
+    }
+}
+
+pub fn store(moment: PrimitiveDateTime, kind: Kind) -> Value {
+    Value::Text(kind.stored().unwrap_or(Type::Timestamp).format_datetime(moment))
+}
+
+/// Rounds to a number of fractional digits. As in PostgreSQL, a tie goes away from the year 2000.
+pub fn round(moment: PrimitiveDateTime, digits: u32) -> Result<PrimitiveDateTime, Error> {
+    let unit = 10_u32.pow(6 - digits.min(6));
+    let rest = moment.microsecond() % unit;
+    let up = 2 * rest > unit || 2 * rest == unit && moment.year() >= 2000;
+    in_range(moment.checked_add(Duration::microseconds(
+        i64::from(unit * u32::from(up)) - i64::from(rest),
+    )))
+}
+
+/// Adds months first. A day that the new month lacks becomes its last day.
+fn shift(moment: PrimitiveDateTime, by: Interval) -> Result<PrimitiveDateTime, Error> {
+    let months = i64::from(moment.year()) * 12 + i64::from(moment.month() as u8 - 1) + i64::from(by.months);
+    let (year, month) = (
+        months.div_euclid(12) as i32,
+        Month::January.nth_next(months.rem_euclid(12) as u8),
+    );
+    let date = Date::from_calendar_date(year, month, moment.day().min(month.length(year))).ok();
+    let rest = Duration::days(by.days.into()) + Duration::microseconds(by.micros);
+    in_range(date.and_then(|date| date.with_time(moment.time()).checked_add(rest)))
+}
+
+/// The type of `left operator right`, if the operator exists. A number or an interval is on the right of `+`.
+pub fn result(operator: &str, left: Kind, right: Kind) -> Option<Kind> {
+    Some(match (left, operator, right) {
+        (Kind::Date, "+" | "-", Kind::Int4 | Kind::Int8) => Kind::Date,
+        (Kind::Date, "-", Kind::Date) => Kind::Int4,
+        (Kind::Date, "+", Kind::Time) | (Kind::Date, "+" | "-", Kind::Interval) => Kind::Timestamp,
+        (_, "+" | "-", Kind::Interval) if left.is_temporal() => left,
+        (Kind::Time, "-", Kind::Time) => Kind::Interval,
+        (_, "-", _) if left.has_date() && right.has_date() => Kind::Interval,
+        (Kind::Interval, "*" | "/", _) if right.is_number() => Kind::Interval,
+        _ => return None,
+    })
+}
+
+pub fn apply(
+    operator: &str,
+    (left, of): (&Value, Kind),
+    (right, by): (&Value, Kind),
+) -> Result<Value, Error> {
+    if let (Value::Integer(_) | Value::Real(_), Value::Integer(_) | Value::Real(_)) = (left, right) {
+        return arithmetic(operator, left, right);
+    }
+    let (sign, kind) = (if operator == "-" { -1 } else { 1 }, result(operator, of, by));
+    let missing = || format!("operator does not exist: {} {operator} {}", of.name(), by.name());
+    let kind = kind.ok_or_else(|| Error::new("42883", missing()))?;
+    let amount = match (of, by, right) {
+        (Kind::Interval, Kind::Interval, _) => {
+            return Interval::of(left)?
+                .plus(Interval::of(right)?, sign)
+                .map(Value::from);
+        }
+        (Kind::Interval, ..) => {
+            return Interval::of(left)?
+                .scaled(float(right)?, operator == "/")
+                .map(Value::from);
+        }
+        (_, Kind::Int4 | Kind::Int8, Value::Integer(days)) => Interval::new(0, (*days).into(), 0)?,
+        (_, Kind::Int4 | Kind::Int8, other) => return Err(Type::Int4.invalid(&other.to_json().to_string())),
+        (_, Kind::Interval, _) | (Kind::Date, Kind::Time, _) => Interval::of(right)?,
+        _ if kind == Kind::Int4 => {
+            return Ok(Value::Integer(
+                (moment(left, of)?.date() - moment(right, by)?.date()).whole_days(),
+            ));
+        }
+        _ => {
+            let micros = (moment(left, of)? - moment(right, by)?).whole_microseconds();
+            return Interval::new(0, micros / i128::from(DAY), micros % i128::from(DAY)).map(Value::from);
+        }
+    };
+    let amount = match of {
+        Kind::Time => Interval::new(0, 0, (amount.micros % DAY).into())?,
+        _ => amount,
+    };
+    Ok(store(
+        shift(moment(left, of)?, Interval::default().plus(amount, sign)?)?,
+        kind,
+    ))
+}
+
+fn unknown_unit(unit: &str, kind: Kind) -> Error {
+    Error::invalid(format!(
+        "unit \"{unit:.40}\" is not supported for type {}",
+        kind.name()
+    ))
+}
+
+fn singular(unit: &str) -> String {
+    let unit = unit.to_ascii_lowercase();
+    unit.strip_suffix('s').unwrap_or(&unit).into()
+}
+
+pub fn extract(unit: &str, value: &Value, kind: Kind) -> Result<Decimal, Error> {
+    let unit = singular(unit);
+    let (micros, epoch, calendar) = if kind == Kind::Interval {
+        let interval = Interval::of(value)?;
+        let (years, months) = (interval.months / 12, interval.months % 12);
+        // A year counts as 365.25 days here, and as 12 months of 30 days in the length.
+        let epoch = interval.length() + i128::from(years) * i128::from(5 * DAY + 6 * HOUR);
+        let fields = [("year", years), ("month", months), ("day", interval.days)];
+        (
+            interval.micros,
+            epoch,
+            fields.into_iter().find(|field| field.0 == unit),
+        )
+    } else {
+        let moment = moment(value, kind)?;
+        let (micros, weekday) = (
+            (moment.time() - Time::MIDNIGHT).whole_microseconds(),
+            moment.weekday(),
+        );
+        let fields = [
+            ("year", moment.year()),
+            ("isoyear", moment.to_iso_week_date().0),
+            ("quarter", (moment.month() as i32 + 2) / 3),
+            ("month", moment.month() as i32),
+            ("week", moment.iso_week().into()),
+            ("day", moment.day().into()),
+            ("doy", moment.ordinal().into()),
+            ("dow", weekday.number_days_from_sunday().into()),
+            ("isodow", weekday.number_from_monday().into()),
+        ];
+        let epoch = if kind == Kind::Time {
+            micros
+        } else {
+            (moment - UNIX_EPOCH).whole_microseconds()
+        };
+        (
+            micros as i64,
+            epoch,
+            fields
+                .into_iter()
+                .find(|field| field.0 == unit && kind != Kind::Time),
+        )
+    };
+    Ok(match (unit.as_str(), calendar) {
+        (_, Some((_, number))) => i64::from(number).into(),
+        ("epoch", _) if kind == Kind::Date => Decimal::new(epoch, 6).trimmed(),
+        ("epoch", _) => Decimal::new(epoch, 6),
+        _ if kind == Kind::Date => return Err(unknown_unit(&unit, kind)),
+        ("hour", _) => (micros / HOUR).into(),
+        ("minute", _) => (micros % HOUR / (60 * SECOND)).into(),
+        ("second", _) => Decimal::new((micros % (60 * SECOND)).into(), 6),
+        ("millisecond", _) => Decimal::new((micros % (60 * SECOND)).into(), 3),
+        ("microsecond", _) => (micros % (60 * SECOND)).into(),
+        _ => return Err(unknown_unit(&unit, kind)),
+    })
+}
+
+pub fn truncate(unit: &str, value: &Value) -> Result<Value, Error> {
+    let moment = moment(value, Kind::Timestamp)?;
+    let (year, month, (hour, minute, second)) = (moment.year(), moment.month(), moment.as_hms());
+    let first = |month| Date::from_calendar_date(year, month, 1).ok().map(Date::midnight);
+    let at = |hour, minute, second| moment.date().with_hms(hour, minute, second).ok();
+    let start = match singular(unit).as_str() {
+        "year" => first(Month::January),
+        "quarter" => first(month.nth_prev((month as u8 - 1) % 3)),
+        "month" => first(month),
+        "week" => {
+            let days = Duration::days(moment.weekday().number_days_from_monday().into());
+            moment.date().midnight().checked_sub(days)
+        }
+        "day" => at(0, 0, 0),
+        "hour" => at(hour, 0, 0),
+        "minute" => at(hour, minute, 0),
+        "second" => at(hour, minute, second),
+        _ => return Err(unknown_unit(unit, Kind::Timestamp)),
+    };
+    Ok(store(in_range(start)?, Kind::Timestamp))
+}

@@ -1,0 +1,192 @@
+//! Translates the statements of one connection, and caches the results until the schema changes.
+
+use super::catalog::{Catalog, Spellings, Table, TableColumn};
+use super::types::Kind;
+use super::{Translation, runtime, translate};
+use crate::{Error, Value, quote};
+use hashlink::LruCache;
+use rusqlite::Connection;
+use rusqlite::hooks::AuthAction;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use stead_event::Timestamp;
+use stead_runtime::Rng;
+
+const CACHED_STATEMENTS: usize = 128;
+const CACHED_TABLES: usize = 256;
+const MAX_CACHED_BYTES: usize = 64 << 10;
+/// The scan for values that are not canonical reads this many rows, so that it fits into a statement's timeout.
+const SCANNED_ROWS: u32 = 1_000_000;
+
+type Tables = HashMap<(Option<String>, String), Option<Arc<Table>>>;
+
+pub struct Translator {
+    statements: LruCache<String, Arc<Translation>>,
+    tables: Tables,
+    spellings: Arc<Spellings>,
+    generation: u64,
+    /// Set when this connection prepares a change of the schema.
+    altered: Arc<AtomicBool>,
+    /// The schema versions, while the transaction has changes to the schema that a rollback could undo.
+    uncommitted: Option<[i64; 2]>,
+    now: Arc<AtomicI64>,
+}
+
+impl Translator {
+    pub fn new(spellings: Arc<Spellings>) -> Self {
+        Self {
+            statements: LruCache::new(CACHED_STATEMENTS),
+            tables: Tables::new(),
+            spellings,
+            generation: 0,
+            altered: Arc::default(),
+            uncommitted: None,
+            now: Arc::default(),
+        }
+    }
+
+    /// Adds the functions to a new connection. Its authorizer must pass every action to the result.
+    pub fn attach(
+        &self,
+        connection: &Connection,
+        rng: Rng,
+    ) -> rusqlite::Result<impl Fn(&AuthAction<'_>) + Send + use<>> {
+        runtime::register(connection, &self.now, self.spellings.clone(), rng)?;
+        let altered = self.altered.clone();
+        altered.store(true, Ordering::Relaxed);
+        Ok(move |action: &AuthAction<'_>| {
+            // Every change of the schema writes to one of its tables.
+            let alters = match action {
+                AuthAction::Insert { table_name } | AuthAction::Delete { table_name } => {
+                    table_name.starts_with("sqlite_")
+                }
+                other => matches!(other, AuthAction::AlterTable { .. }),
+            };
+            if alters {
+                altered.store(true, Ordering::Relaxed);
+            }
+        })
+    }
+
+    /// Call this when a committed change of the schema becomes visible.
+    pub fn schema_changed(&mut self, version: [u8; 4]) {
+        self.spellings.reset(Some(version));
+        self.clear();
+    }
+
+    /// Makes later statements scan their columns again.
+    pub fn rescan(&self) {
+        self.spellings.reset(None);
+    }
+
+    /// Sets the result of `now()`.
+    pub fn start_transaction(&self, now: Timestamp) {
+        self.now.store(now.as_micros(), Ordering::Relaxed);
+    }
+
+    fn clear(&mut self) {
+        self.statements.clear();
+        self.tables.clear();
+    }
+
+    fn validate(&mut self, connection: &Connection) -> rusqlite::Result<()> {
+        let (altered, generation) = (
+            self.altered.swap(false, Ordering::Relaxed),
+            self.spellings.generation(),
+        );
+        let mut versions = None;
+        if (altered || self.uncommitted.is_some()) && !connection.is_autocommit() {
+            let version = |sql| connection.prepare_cached(sql)?.query_row([], |row| row.get(0));
+            versions = Some([
+                version("PRAGMA main.schema_version")?,
+                version("PRAGMA temp.schema_version")?,
+            ]);
+        }
+        if altered || versions != self.uncommitted || generation != self.generation {
+            self.clear();
+        }
+        (self.uncommitted, self.generation) = (versions, generation);
+        Ok(())
+    }
+
+    /// `request` is the text as it was sent, and `sql` is the statement in it.
+    pub fn translate(
+        &mut self,
+        connection: &Connection,
+        request: &str,
+        sql: &str,
+    ) -> Result<Arc<Translation>, Error> {
+        self.validate(connection)?;
+        if let Some(translation) = self.statements.get(request) {
+            return Ok(translation.clone());
+        }
+        let mut catalog = Live {
+            connection,
+            tables: &mut self.tables,
+            spellings: &self.spellings,
+        };
+        let translation = Arc::new(translate(sql, &super::Dialect::of(request), &mut catalog)?);
+        if let Some(error) = &translation.unparsed {
+            connection.prepare(translation.sql.as_deref().unwrap_or(sql))?;
+            return Err(error.clone());
+        }
+        if request.len() + translation.sql.as_ref().map_or(0, String::len) <= MAX_CACHED_BYTES {
+            self.statements.insert(request.into(), translation.clone());
+        }
+        Ok(translation)
+    }
+}
+
+struct Live<'a> {
+    connection: &'a Connection,
+    tables: &'a mut Tables,
+    spellings: &'a Spellings,
+}
+
+impl Catalog for Live<'_> {
+    fn table(&mut self, schema: Option<&str>, name: &str) -> Result<Option<Arc<Table>>, Error> {
+        let key = (schema.map(String::from), name.to_owned());
+        if let Some(table) = self.tables.get(&key) {
+            return Ok(table.clone());
+        } else if !matches!(schema, None | Some("main" | "temp")) {
+            return Ok(None);
+        } else if self.tables.len() >= CACHED_TABLES {
+            self.tables.clear();
+        }
+        let mut query = self.connection.prepare_cached(Table::QUERY)?;
+        let count = query.column_count();
+        let rows = query.query_map((name, schema), |row| {
+            (0..count).map(|index| row.get(index)).collect()
+        })?;
+        let table = Table::from_rows(name, &rows.collect::<Result<Vec<Vec<Value>>, _>>()?).map(Arc::new);
+        self.tables.insert(key, table.clone());
+        Ok(table)
+    }
+
+    fn is_canonical(&mut self, table: &Table, column: &TableColumn) -> Result<bool, Error> {
+        let label = table.label(column);
+        // A temporary table belongs to one connection, so it has no shared result.
+        match self.spellings.get(&label) {
+            Some(canonical) if !table.temporary || !canonical => return Ok(canonical),
+            _ => {}
+        }
+        let (name, kind) = (quote(&column.name), column.declared.kind);
+        let irregular = match kind {
+            Kind::Bool => "value NOT IN (0, 1)".into(),
+            Kind::Bytea => "typeof(value) = 'text'".into(),
+            _ => format!("NOT stead_is_canonical(value, '{}')", kind.name()),
+        };
+        let (schema, source) = (if table.temporary { "temp" } else { "main" }, quote(&table.name));
+        let rows = format!("SELECT {name} AS value FROM {schema}.{source} NOT INDEXED LIMIT {SCANNED_ROWS}");
+        let canonical = !self
+            .connection
+            .prepare(&format!("SELECT 1 FROM ({rows}) WHERE {irregular}"))?
+            .exists([])?;
+        Ok(if table.temporary {
+            canonical
+        } else {
+            self.spellings.learn(label, canonical)
+        })
+    }
+}

@@ -1,0 +1,126 @@
+"""Runs generated statements on Stead and on real PostgreSQL. Stead must give the same result, or an error.
+
+STEAD_TEST_SEED selects other statements.
+"""
+
+import math
+import os
+import shutil
+import signal
+import subprocess
+import tempfile
+from collections import Counter
+from pathlib import Path
+
+import psycopg
+import pytest
+from conftest import made
+from nodes import PATIENCE, wait_for
+from sql_generator import SCHEMA, Generator
+from test_postgres import POSTGRES, address, create
+
+SEED = int(os.environ.get("STEAD_TEST_SEED", "1"))
+# The tables are created again after this many statements.
+ROUND = 100
+MAX_REFUSED = 0.01
+
+
+def connect(*arguments, **options):
+    return psycopg.connect(*arguments, autocommit=True, prepare_threshold=None, cursor_factory=psycopg.RawCursor, **options)
+
+
+@pytest.fixture(scope="module")
+def stead():
+    for cluster in made():
+        node = cluster.found(*POSTGRES)
+        with connect(address(node, create(node))) as connection:
+            yield connection
+
+
+@pytest.fixture(scope="module")
+def postgres():
+    """Debian's server, on a Unix socket. It refuses to run as root."""
+    tools = max(Path("/usr/lib/postgresql").glob("*/bin"))
+    user = "nobody" if os.geteuid() == 0 else None
+    with tempfile.TemporaryDirectory() as data:
+        if user:
+            shutil.chown(data, user)
+        quiet = {"user": user, "cwd": "/", "stdout": subprocess.DEVNULL}
+        initdb = [tools / "initdb", "--no-sync", "--username=test", "--auth=trust", "--encoding=UTF8", "--locale=C", data]
+        subprocess.run(initdb, check=True, timeout=PATIENCE, **quiet)
+        with subprocess.Popen([tools / "postgres", "-D", data, "-h", "", "-k", data, "-F", "-c", "timezone=UTC", "-c", "jit=off", "-c", "log_min_messages=fatal"], **quiet) as server:
+            try:
+                wait_for(lambda: subprocess.run([tools / "pg_isready", "-qh", data, "-U", "test"], check=False).returncode == 0)
+                with connect(host=data, user="test", dbname="postgres") as connection:
+                    yield connection
+            finally:
+                server.send_signal(signal.SIGQUIT)
+
+
+def run(connection, sql, parameters, table, binary):
+    """The rows and the changed table, or the error. A write leaves its transaction open."""
+    if table:
+        connection.execute("begin")
+    try:
+        cursor = connection.execute(sql, parameters, binary=binary)
+        rows = cursor.fetchall() if cursor.description else []
+        return rows, connection.execute(f"select * from {table} order by id").fetchall() if table else []
+    except psycopg.Error as error:
+        assert error.sqlstate and not error.sqlstate.startswith("XX"), (sql, error)
+        return error
+
+
+def same_value(left, right):
+    # SQLite's sums of floats compensate for rounding errors, and PostgreSQL's do not.
+    if isinstance(left, float) and isinstance(right, float):
+        return math.isclose(left, right, rel_tol=1e-12, abs_tol=1e-12)
+    return type(left) is type(right) and left == right
+
+
+def same_rows(expected, actual, ordered):
+    def same(left, right):
+        return len(left) == len(right) and all(map(same_value, left, right))
+
+    if ordered or len(expected) != len(actual):
+        return len(expected) == len(actual) and all(map(same, expected, actual))
+    rest = list(actual)
+    for row in expected:
+        match = next((index for index, other in enumerate(rest) if same(row, other)), None)
+        if match is None:
+            return False
+        del rest[match]
+    return True
+
+
+def classify(expected, actual, ordered):
+    if isinstance(actual, Exception):
+        return "both fail" if isinstance(expected, Exception) else "refused"
+    if isinstance(expected, Exception):
+        # Every integer has 64 bits in Stead.
+        return "wider integer" if str(expected).startswith(("integer out of range", "smallint out of range")) else "different"
+    return "same" if same_rows(expected[0], actual[0], ordered) and same_rows(expected[1], actual[1], True) else "different"
+
+
+@pytest.mark.parametrize("count", [500, pytest.param(10_000, marks=pytest.mark.full)])
+def test_generated_statements(stead, postgres, count):
+    outcomes, differences = Counter(), []
+    for number in range(count):
+        if number % ROUND == 0:
+            generator = Generator(f"{SEED}-{number}")
+            for sql in [*SCHEMA, generator.rows("t"), generator.rows("r")]:
+                postgres.execute(sql)
+                stead.execute(sql)
+        sql, parameters, ordered, table = generator.statement()
+        expected, actual = (run(connection, sql, parameters, table, number % 2 == 1) for connection in (postgres, stead))
+        outcome = classify(expected, actual, ordered)
+        outcomes[outcome] += 1
+        if outcome in ("different", "refused"):
+            differences.append((outcome, number, sql, parameters, expected, actual))
+        for connection in (postgres, stead) if table else ():
+            connection.execute("commit" if outcome == "same" else "rollback")
+    for outcome, number, sql, parameters, expected, actual in sorted(differences, key=lambda entry: len(entry[2])):
+        print(f"{outcome} {number}: {sql} {parameters}\n  PostgreSQL: {expected!r:.600}\n  Stead:      {actual!r:.600}")
+    print(dict(outcomes))
+    assert outcomes["different"] == 0
+    assert outcomes["refused"] <= MAX_REFUSED * count
+    assert outcomes["same"] >= 0.85 * count
