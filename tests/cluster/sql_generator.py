@@ -96,7 +96,7 @@ FORMS = {
     "|sqrt(abs({float}))|sqrt({float})|power({float}, 2)|abs({float})|date_part('doy', {date})|trunc({float})",
     "text": "{text} || {text}|{text} || {int}|{int}::text|{date}::text|{timestamp}::text|{timestamptz}::text|{bool}::text|{uuid}::text"
     "|{interval}::text|{time}::text|{jsonb}::text|{bytea}::text|{numeric}::numeric(14, 3)::text|{jsonb} ->> 'a'|{jsonb} ->> 'b'"
-    "|upper({text})|trim({text})|substr({text}, 2)|substr({text}, 0, 2)|substr({text}, -1, 3)|left({text}, 2)|right({text}, -1)"
+    "|upper(replace({text}, 'é', 'e'))|trim({text})|substr({text}, 2)|substr({text}, 0, 2)|substr({text}, -1, 3)|left({text}, 2)|right({text}, -1)"
     "|replace({text}, 'a', 'b')|{text}::varchar(2)|concat({text}, {bool}, {date})|{float}::text",
     "bool": "not {bool}|{bool} and {bool}|{bool} or {bool}|{bool} is true|{bool} is not false|{text} like 'a%'|{text} like {text}"
     "|{text} not like 'a\\_c'|{text} ilike 'A_c'|{text} ~ '^[a-c]+$'|{text} !~* 'AB'|({jsonb} ->> 'a') = '1'|({jsonb} ->> 'b') = 'abc'",

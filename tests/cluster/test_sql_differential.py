@@ -1,6 +1,7 @@
 """Runs generated statements on Stead and on real PostgreSQL. Stead must give the same result, or an error.
 
-STEAD_TEST_SEED selects other statements.
+STEAD_TEST_SEED selects other statements. STEAD_TEST_POSTGRES is the URL of a scratch database to use instead of
+Debian's server; it must sort text by code point.
 """
 
 import math
@@ -40,6 +41,11 @@ def stead():
 @pytest.fixture(scope="module")
 def postgres():
     """Debian's server, on a Unix socket. It refuses to run as root."""
+    if url := os.environ.get("STEAD_TEST_POSTGRES"):
+        with connect(url) as connection:
+            connection.execute("set timezone = 'UTC'")
+            yield connection
+        return
     tools = max(Path("/usr/lib/postgresql").glob("*/bin"))
     user = "nobody" if os.geteuid() == 0 else None
     with tempfile.TemporaryDirectory() as data:

@@ -132,6 +132,19 @@ impl Context<'_> {
             .prepare_cached(translation.sql.as_deref().unwrap_or(sql))?)
     }
 
+    /// Prepares a generated statement that does its own typed comparisons. Only the values of an `INSERT` and the
+    /// views in a `SELECT` are translated.
+    pub fn prepare_generated(&self, sql: &str) -> Result<CachedStatement<'_>, Error> {
+        let translated = match crate::keyword(sql).as_str() {
+            "INSERT" => return self.prepare_typed(sql),
+            "SELECT" => self.translator.borrow_mut().with_views(self, sql)?,
+            _ => None,
+        };
+        Ok(self
+            .connection
+            .prepare_cached(translated.as_deref().unwrap_or(sql))?)
+    }
+
     /// Runs one statement of a user, and returns up to 16 MiB of rows. It cannot end the transaction.
     pub fn query(&self, sql: &str, parameters: &[Value]) -> Result<Rows, Error> {
         let keyword = crate::keyword(crate::split(sql).first().unwrap_or(&""));

@@ -117,7 +117,7 @@ pub fn fields_of(columns: &[Column], hints: &Hints, announced: Option<Fields>) -
             .and_then(|hint| hint.rename.as_ref())
             .filter(|(text, _)| *text == column.name);
         let (kind, is_inferred) = reported(column);
-        let inferred = || kind.stored().or(hint?.inferred);
+        let inferred = || kind.stored().or_else(|| hint?.inferred);
         let of = (kind.stored().filter(|_| !is_inferred))
             .or_else(|| Some(announced.as_ref()?.get(index)?.of))
             .or_else(|| Type::of_values(column.kinds, inferred()));

@@ -13,6 +13,11 @@ pub trait Catalog {
     /// A table, view or table-valued function, by its lowercase name.
     fn table(&mut self, schema: Option<&str>, name: &str) -> Result<Option<Arc<Table>>, Error>;
 
+    /// Whether tables may be missing. If so, an expression that seems wrong only loses its type.
+    fn is_partial(&self) -> bool {
+        false
+    }
+
     /// Whether a column stores only the canonical spelling of each value, so that SQLite compares them correctly.
     fn is_canonical(&mut self, _table: &Table, _column: &TableColumn) -> Result<bool, Error> {
         Ok(true)

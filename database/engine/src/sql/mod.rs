@@ -39,6 +39,8 @@ pub struct Dialect {
     postgres: bool,
     /// The types that the values of the parameters already have.
     parameters: Vec<Kind>,
+    /// Whether each parameter has the type of the column that it is assigned to.
+    converted: bool,
 }
 
 impl Dialect {
@@ -47,8 +49,12 @@ impl Dialect {
         Self {
             postgres: true,
             parameters,
+            converted: false,
         }
     }
+
+    /// The comment for an `INSERT` whose parameters were converted with their columns' [`Type`](crate::Type).
+    pub const CONVERTED: &str = "/*postgres converted*/";
 
     /// The comment that selects this dialect, at the start of a statement.
     pub fn comment(&self) -> String {
@@ -57,6 +63,12 @@ impl Dialect {
     }
 
     fn of(request: &str) -> Self {
+        if request.starts_with(Self::CONVERTED) {
+            return Self {
+                converted: true,
+                ..Self::postgres(Vec::new())
+            };
+        }
         let kind = |name| match Declared::of_cast(name).unwrap_or_default().kind {
             Kind::Any => Kind::Unknown,
             kind => kind,
@@ -127,6 +139,10 @@ pub struct Partial {
 }
 
 impl Catalog for Partial {
+    fn is_partial(&self) -> bool {
+        true
+    }
+
     fn table(&mut self, _: Option<&str>, name: &str) -> Result<Option<Arc<Table>>, Error> {
         if !self.tables.contains_key(name) {
             self.missing.push(name.into());

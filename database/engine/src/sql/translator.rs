@@ -1,13 +1,14 @@
 //! Translates the statements of one connection, and caches the results until the schema changes.
 
 use super::catalog::{Catalog, Spellings, Table, TableColumn};
+use super::lexer::Tokens;
 use super::types::Kind;
 use super::{Translation, runtime, translate};
 use crate::{Error, Value, quote};
 use hashlink::LruCache;
 use rusqlite::Connection;
 use rusqlite::hooks::AuthAction;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use stead_event::Timestamp;
@@ -110,6 +111,35 @@ impl Translator {
         Ok(())
     }
 
+    /// Defines each view that a generated query reads again, with its translation, and leaves the rest as it is.
+    pub fn with_views(&mut self, connection: &Connection, sql: &str) -> Result<Option<String>, Error> {
+        self.validate(connection)?;
+        let (tokens, mut views) = (Tokens::new(sql)?, BTreeSet::new());
+        for at in (0..tokens.len()).filter(|&at| tokens.at(at).is("from") && tokens.at(at + 1).is_name()) {
+            let name = tokens.at(at + 1).lowercase();
+            if self
+                .catalog(connection)
+                .table(None, &name)?
+                .is_some_and(|table| table.is_view)
+            {
+                let query = format!("SELECT * FROM {}", quote(&name));
+                if let Some(query) = &self.translate(connection, &query, &query)?.sql {
+                    views.insert(format!("{} AS NOT MATERIALIZED ({query})", quote(&name)));
+                }
+            }
+        }
+        let views: Vec<_> = views.into_iter().collect();
+        Ok((!views.is_empty()).then(|| format!("WITH {} {sql}", views.join(", "))))
+    }
+
+    fn catalog<'a>(&'a mut self, connection: &'a Connection) -> Live<'a> {
+        Live {
+            connection,
+            tables: &mut self.tables,
+            spellings: &self.spellings,
+        }
+    }
+
     /// `request` is the text as it was sent, and `sql` is the statement in it.
     pub fn translate(
         &mut self,
@@ -121,12 +151,12 @@ impl Translator {
         if let Some(translation) = self.statements.get(request) {
             return Ok(translation.clone());
         }
-        let mut catalog = Live {
-            connection,
-            tables: &mut self.tables,
-            spellings: &self.spellings,
-        };
-        let translation = Arc::new(translate(sql, &super::Dialect::of(request), &mut catalog)?);
+
+        let translation = Arc::new(translate(
+            sql,
+            &super::Dialect::of(request),
+            &mut self.catalog(connection),
+        )?);
         if let Some(error) = &translation.unparsed {
             connection.prepare(translation.sql.as_deref().unwrap_or(sql))?;
             return Err(error.clone());

@@ -17,6 +17,7 @@ use pgwire::messages::PgWireFrontendMessage as Frontend;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
 use serde::{Deserialize, Serialize};
 use stead_database::rusqlite::params_from_iter;
+use stead_database::sql::Dialect;
 use stead_database::{Context, Error, Procedure, Value, quote};
 
 const BATCH_BYTES: usize = 1 << 20;
@@ -43,7 +44,8 @@ impl Procedure for InsertRows {
         let (table, columns) = (quote(&self.table), quote_all(&self.columns));
         let placeholders = vec!["?"; self.columns.len()].join(", ");
         let mut insert = db.prepare_typed(&format!(
-            "insert into {table} ({columns}) values ({placeholders})"
+            "{}insert into {table} ({columns}) values ({placeholders})",
+            Dialect::CONVERTED
         ))?;
         for (number, row) in (self.first_row..).zip(&self.rows) {
             db.check()?;

@@ -77,6 +77,18 @@ impl Analyzer<'_> {
     pub fn assign(&mut self, mut value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
         let to = column.declared;
         self.infer(&value, to.kind);
+        if self.dialect.converted && value.parameter.is_some() && to.kind != Kind::Interval {
+            value.kind = to.kind;
+        }
+        // Other programs can use a default or a trigger that relies on the column's affinity.
+        let has_affinity = to.kind.is_integer() || to.kind == Kind::Float || to.kind.is_json();
+        if self.place == Place::Definition
+            && has_affinity
+            && !value.declared
+            && matches!(value.kind, Kind::Any | Kind::Text)
+        {
+            return Ok(value);
+        }
         let is_bytea_literal = self.postgres && to.kind == Kind::Bytea && value.kind == Kind::Unknown;
         if !column.is_typed() && !is_bytea_literal || table.is_strict() && !value.is_wide() {
             return Ok(self.plain(value));
@@ -96,7 +108,8 @@ impl Analyzer<'_> {
         let is_unix_time = value.kind.is_number() && (to.kind.is_timestamp() || to.kind == Kind::Interval);
         if is_unix_time && !self.postgres {
             value = self.plain(value);
-            if value.constant.take().is_some() && self.place == Place::Definition {
+            value.constant = None;
+            if self.place == Place::Definition {
                 return Ok(value);
             }
         } else if !converts(value.kind, to.kind) {

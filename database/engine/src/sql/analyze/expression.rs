@@ -56,7 +56,10 @@ impl Analyzer<'_> {
 
     /// Like [`Self::expression`], but a decimal may keep its scale.
     pub fn operand(&mut self, expr: &Expr<'_>) -> Result<Typed> {
-        let value = self.nested(|this| this.node(expr))?;
+        let value = match self.nested(|this| this.node(expr)) {
+            Err(error) if self.catalog.is_partial() && !error.is("54001") => Typed::default(),
+            value => value?,
+        };
         self.spend(value.sql.len()).map(|()| value)
     }
 

@@ -217,7 +217,7 @@ impl Analyzer<'_> {
                 .collect();
             let mut unified = self.unify(&mut values)?;
             unified.not_null = values.iter().all(|value| value.not_null);
-            if is_distinct && unified.kind == Kind::Jsonb {
+            if is_distinct && matches!(unified.kind, Kind::Jsonb | Kind::Interval) {
                 self.each(&mut values, Self::distinct)?;
             }
             rows.iter_mut()
@@ -538,7 +538,7 @@ impl Analyzer<'_> {
     ) -> Result<String> {
         let key = |this: &mut Self, value| {
             let value = this.json_text(value);
-            this.group_key(value)
+            this.distinct(value)
         };
         let keys = terms
             .unwrap_or_default()

@@ -192,19 +192,12 @@ impl Analyzer<'_> {
         })
     }
 
-    /// The value for `DISTINCT`, which must still have its type.
+    /// The value for `DISTINCT` and grouping, which must still have its type.
     pub fn distinct(&mut self, value: Typed) -> Result<Typed> {
         match value.kind {
             Kind::Jsonb => Ok(self.apply("stead_key", &value)),
+            Kind::Interval => Ok(value.derived(self.edit(format!("({} COLLATE stead_interval)", value.sql)))),
             _ => self.canonical(value),
-        }
-    }
-
-    /// The value for `GROUP BY` and `PARTITION BY`.
-    pub fn group_key(&mut self, value: Typed) -> Result<Typed> {
-        match value.kind {
-            Kind::Interval => Ok(self.apply("stead_sort_key", &value)),
-            _ => self.distinct(value),
         }
     }
 

@@ -293,6 +293,14 @@ pub fn register(
             connection.create_window_function(name, count, PURE, math::Sum { average })
         })?;
     }
+    connection.create_collation("stead_interval", |left, right| {
+        let key = |text: &str| {
+            interval::Interval::of(&Value::Text(text.into()))
+                .map(|interval| interval.length())
+                .map_err(|_| text.to_owned())
+        };
+        key(left).cmp(&key(right))
+    })?;
     connection.create_aggregate_function("stead_single", 1, PURE, math::Single)?;
     // SQLite evaluates a deterministic function once for a statement, but would also accept it in an index.
     let once =
