@@ -27,7 +27,14 @@ COLUMNS = {
     "y": ("bytea", "bytea"),
 }
 DEFINITIONS = ", ".join(f"{name} {declared}" for name, (declared, _) in COLUMNS.items())
-VIEW = {"m": "m * 1.19", "n": "k / 3", "d": "d + 30", "z": "z + interval '1 month'", "o": "not o", "l": "p - q"}
+VIEW = {
+    "m": "m * 1.19",
+    "n": "k / 3",
+    "d": "d + 30",
+    "z": "z + interval '1 month'",
+    "o": "not o",
+    "l": "p - q",
+}
 SCHEMA = [
     "drop view if exists w",
     "drop table if exists t",
@@ -61,7 +68,7 @@ LITERALS = {
 }  # fmt: skip
 PARAMETERS = {
     "int": [0, 2, 30, -3],
-    "numeric": [Decimal("2"), Decimal("0.10"), Decimal("1.19"), Decimal("-0.005")],
+    "numeric": [Decimal(2), Decimal("0.10"), Decimal("1.19"), Decimal("-0.005")],
     "float": [0.1, 2.5, 2.0],
     "bool": [True, False],
     "date": [date(2030, 1, 31), date(2001, 1, 1)],
@@ -74,7 +81,14 @@ PARAMETERS = {
 }  # fmt: skip
 # Values at the edge of a column's type, or beyond it.
 EDGES = {
-    "b": ["9223372036854775807", "9223372036854775808", "'1.5'", "'abc'", "2.5", "b * 4611686018427387904"],
+    "b": [
+        "9223372036854775807",
+        "9223372036854775808",
+        "'1.5'",
+        "'abc'",
+        "2.5",
+        "b * 4611686018427387904",
+    ],
     "m": ["99999999.99", "99999999.995", "'12.345'", "'abc'", "m / 0"],
     "v": ["'abcdefg'", "'abcdef  '", "s || 'abcd'"],
     "o": ["'maybe'"],
@@ -86,14 +100,14 @@ EDGES = {
 # The forms of an expression of each type. A name in braces is an operand of that type.
 FORMS = {
     "int": "{int} + {int}|{int} - {int}|{int} * {int}|{int} / {int}|{int} % {int}|- {int}|abs({int})|{date} - {date}"
-    "|{numeric}::bigint|cast({numeric} as bigint)|{float}::bigint|{bool}::int|length({text})|strpos({text}, 'b')|mod({int}, 7)",
+    "|{numeric}::bigint|cast({numeric} as bigint)|{float}::bigint|{bool}::int|length({text})|strpos({text}, 'b')|mod({int} + {int}, 7)",
     "numeric": "{numeric} + {numeric}|{numeric} - {int}|{numeric} * {numeric}|{int} * {numeric}|{numeric} / {int}"
     "|{numeric} / {numeric}|{numeric} * 15 / 100|{numeric} % {numeric}|- {numeric}|abs({numeric})|round({numeric})"
     "|round({numeric}, 1)|round({numeric}, -1)|trunc({numeric}, 2)|floor({numeric})|ceil({numeric})|sign({numeric})|{int}::numeric"
     "|{numeric}::numeric(12, 1)|{float}::numeric|extract(year from {date})|extract(dow from {timestamp})|extract(week from {date})"
     "|extract(epoch from {timestamptz})|extract(second from {time})|extract(epoch from {interval})|extract(hour from {interval})",
     "float": "{float} + {numeric}|{float} * {int}|{float} / {float}|{int} / {float}|{numeric}::float8|round({float})|floor({float})"
-    "|sqrt(abs({float}))|sqrt({float})|power({float}, 2)|abs({float})|date_part('doy', {date})|trunc({float})",
+    "|sqrt(abs({float}))|sqrt({float})|power({float}, 2)|abs({float})|date_part('doy', {date})|trunc({float})|cast({float} + {float} as float8) * 2",
     "text": "{text} || {text}|{text} || {int}|{int}::text|{date}::text|{timestamp}::text|{timestamptz}::text|{bool}::text|{uuid}::text"
     "|{interval}::text|{time}::text|{jsonb}::text|{bytea}::text|{numeric}::numeric(14, 3)::text|{jsonb} ->> 'a'|{jsonb} ->> 'b'"
     "|upper(replace({text}, 'é', 'e'))|trim({text})|substr({text}, 2)|substr({text}, 0, 2)|substr({text}, -1, 3)|left({text}, 2)|right({text}, -1)"
@@ -128,12 +142,18 @@ class Generator:
         return self.random.random() < probability
 
     def relative(self, kind):
-        return self.pick(kind, kind, *next((family for family in FAMILIES if kind in family), ()))
+        return self.pick(
+            kind, kind, *next((family for family in FAMILIES if kind in family), ())
+        )
 
     def untyped(self, kind):
         """A literal or a parameter that gets its type from the context."""
         text = self.pick(*LITERALS[kind]).strip("()")
-        return self.parameter(text.replace("''", "'")) if self.chance(0.25) else f"'{text}'"
+        return (
+            self.parameter(text.replace("''", "'"))
+            if self.chance(0.25)
+            else f"'{text}'"
+        )
 
     def parameter(self, value):
         self.parameters.append(value)
@@ -145,7 +165,9 @@ class Generator:
             return self.parameter(self.pick(*PARAMETERS[kind]))
         if kind in ("int", "numeric"):
             return text
-        if kind in ("date", "timestamp", "timestamptz", "interval") and self.chance(0.5):
+        if kind in ("date", "timestamp", "timestamptz", "interval") and self.chance(
+            0.5
+        ):
             return f"({kind} '{text}')"
         return f"'{text}'::{'float8' if kind == 'float' else kind}"
 
@@ -160,15 +182,33 @@ class Generator:
         if kind == "bool" and self.chance(0.6):
             return self.predicate(tables, depth)
         if self.chance(0.75):
-            parts = self.pick(*FORMS[kind].replace("||", "\0").split("|")).replace("\0", "||").replace("}", "{").split("{")
-            return "(" + "".join(sub(part) if number % 2 else part for number, part in enumerate(parts)) + ")"
+            parts = (
+                self.pick(*FORMS[kind].replace("||", "\0").split("|"))
+                .replace("\0", "||")
+                .replace("}", "{")
+                .split("{")
+            )
+            return (
+                "("
+                + "".join(
+                    sub(part) if number % 2 else part
+                    for number, part in enumerate(parts)
+                )
+                + ")"
+            )
         forms = [
             lambda: f"coalesce({sub()}, {self.untyped(kind)})",
-            lambda: f"coalesce({sub()}, {sub({'numeric': 'int', 'float': 'numeric', 'timestamp': 'date'}.get(kind, kind))})",
+            lambda: (
+                f"coalesce({sub()}, {sub({'numeric': 'int', 'float': 'numeric', 'timestamp': 'date'}.get(kind, kind))})"
+            ),
             lambda: f"(case when {sub('bool')} then {sub()} else {sub()} end)",
-            lambda: f"(case {sub('date')} when {self.untyped('date')} then {sub()} end)",
+            lambda: (
+                f"(case {sub('date')} when {self.untyped('date')} then {sub()} end)"
+            ),
             lambda: f"nullif({sub()}, {sub()})",
-            lambda: f"(select {self.expression(kind, ['x'], depth - 1)} from r x where x.id = {self.pick(1, 2, 99, *(f'{table}.id' for table in tables))})",
+            lambda: (
+                f"(select {self.expression(kind, ['x'], depth - 1)} from r x where x.id = {self.pick(1, 2, 99, *(f'{table}.id' for table in tables))})"
+            ),
         ]
         if kind != "jsonb":
             forms.append(lambda: f"{self.pick('greatest', 'least')}({sub()}, {sub()})")
@@ -179,9 +219,16 @@ class Generator:
         left = self.expression(kind, tables, depth - 1)
 
         def other():
-            return self.untyped(kind) if self.chance(0.5) else self.expression(self.relative(kind), tables, depth - 1)
+            return (
+                self.untyped(kind)
+                if self.chance(0.5)
+                else self.expression(self.relative(kind), tables, depth - 1)
+            )
 
-        operator, negation = self.pick("=", "<>", "<", "<=", ">", ">="), self.pick("", "not ")
+        operator, negation = (
+            self.pick("=", "<>", "<", "<=", ">", ">="),
+            self.pick("", "not "),
+        )
         forms = [
             *[lambda: f"{left} {operator} {other()}"] * 4,
             lambda: f"{other()} {operator} {left}",
@@ -190,9 +237,15 @@ class Generator:
             lambda: f"{left} is {negation}distinct from {other()}",
             lambda: f"{left} is {negation}null",
             lambda: f"({left}, 1) {operator} ({other()}, 2)",
-            lambda: f"{left} {negation}in (select {self.expression(self.relative(kind), ['x'], 1)} from r x)",
-            lambda: f"exists (select 1 from r e where {self.expression(kind, ['e'], 0)} {operator} {left})",
-            lambda: f"{left} is null or {self.expression('jsonb', tables, 1)} = {self.untyped('jsonb')}",
+            lambda: (
+                f"{left} {negation}in (select {self.expression(self.relative(kind), ['x'], 1)} from r x)"
+            ),
+            lambda: (
+                f"exists (select 1 from r e where {self.expression(kind, ['e'], 0)} {operator} {left})"
+            ),
+            lambda: (
+                f"{left} is null or {self.expression('jsonb', tables, 1)} = {self.untyped('jsonb')}"
+            ),
         ]
         return f"({self.pick(*forms)()})"
 
@@ -205,13 +258,24 @@ class Generator:
             return self.untyped(kind)
         value = self.expression(self.relative(kind), tables)
         # A numeric column without a scale holds 15 digits.
-        return f"round({value}::numeric, 4)" if column == "n" and self.chance(0.9) else value
+        return (
+            f"round({value}::numeric, 4)"
+            if column == "n" and self.chance(0.9)
+            else value
+        )
 
     def rows(self, table):
         def cell(kind):
-            return "null" if self.chance(0.12) else "'" + self.pick(*LITERALS[kind]).strip("()") + "'"
+            return (
+                "null"
+                if self.chance(0.12)
+                else "'" + self.pick(*LITERALS[kind]).strip("()") + "'"
+            )
 
-        rows = (f"({number}, {', '.join(cell(kind) for _, kind in COLUMNS.values())})" for number in range(1, 9))
+        rows = (
+            f"({number}, {', '.join(cell(kind) for _, kind in COLUMNS.values())})"
+            for number in range(1, 9)
+        )
         return f"insert into {table} values {', '.join(rows)}"
 
     def aggregate(self, tables):
@@ -225,7 +289,11 @@ class Generator:
 
     def query(self):
         """A query, and whether the order of its rows is defined."""
-        kind, source, direction = self.pick(*ORDERED), self.pick("t", "t", "w t"), self.pick("", " desc", " nulls first")
+        kind, source, direction = (
+            self.pick(*ORDERED),
+            self.pick("t", "t", "w t"),
+            self.pick("", " desc", " nulls first"),
+        )
 
         def of(kind, tables=("t",), depth=2):
             return self.expression(kind, list(tables), depth)

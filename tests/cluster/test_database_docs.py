@@ -19,7 +19,7 @@ def lines(text):
     return "\n".join(line.rstrip() for line in text.strip("\n").splitlines()).strip()
 
 
-@pytest.mark.parametrize("page", ["database", "models", "postgres", "redis", "rest", "system-database"])
+@pytest.mark.parametrize("page", ["database", "models", "postgres", "redis", "rest", "sql", "system-database"])
 def test_examples(cluster, tmp_path, page):
     # The default ports are free only in the tests' own network.
     assert WHY_NO_LAB is None, WHY_NO_LAB

@@ -1,10 +1,12 @@
 """The PostgreSQL protocol with psql, psycopg, asyncpg, node-postgres and pgbench."""
 
 import asyncio
+import contextlib
 import io
 import itertools
 import os
 import socket
+import sqlite3
 import struct
 import subprocess
 import urllib.request
@@ -152,7 +154,7 @@ def test_types_round_trip(db, placeholder):
             ({"a": [None]}, 7)
         ]
     assert rows(db, "select datetime(c10), c10::text from v limit 1") == [
-        (datetime(2029, 12, 31, 19, 30), "2029-12-31 19:30:00")
+        (datetime(2029, 12, 31, 19, 30), "2029-12-31 19:30:00+00")
     ]
     assert rows(db, "select max(c7), count(*) > 1, 1.0, x'00', null from v") == [
         (SAMPLES["date"], True, 1.0, b"\0", None)
@@ -177,27 +179,38 @@ def test_casts(db):
     ] == ["22P02", "22P02", "42704"]
 
 
-def test_a_quotient_is_not_an_exact_decimal(db):
+def test_a_quotient_is_an_exact_decimal(db):
     db.execute("create table m (p numeric(8, 2)); insert into m values (5.00)")
     [row] = rows(db, "select p * 2, p / 2, (p / 2) + p, p / 2.0 from m")
-    assert [repr(value) for value in row] == ["Decimal('10.00')", "2.0", "7.0", "2.5"]
+    assert [repr(value) for value in row] == [
+        f"Decimal('{text}')"
+        for text in ("10.00", f"{2.5:.16f}", f"{7.5:.16f}", f"{2.5:.16f}")
+    ]
 
 
-def test_a_value_that_does_not_fit_is_an_error(db):
-    db.execute(
-        "create table v (n integer, b boolean, d date, f real); insert into v values ('n/a', 2, '2030-02-30', 'x')"
-    )
+def test_a_value_that_does_not_fit_is_an_error(node, tmp_path):
+    with contextlib.closing(sqlite3.connect(tmp_path / "v.sqlite")) as source:
+        source.executescript(
+            "create table v (n integer, b boolean, d date, f real); insert into v values ('n/a', 2, '2030-02-30', 'x')"
+        )
+    name = next(NAMES)
+    node.run("db", "import", name, tmp_path / "v.sqlite")
+    with connect(address(node, name)) as db:
+        check_values_that_do_not_fit(db)
+
+
+def check_values_that_do_not_fit(db):
     for column, binary in itertools.product("nbdf", (False, True)):
         with pytest.raises(
             psycopg.errors.DatatypeMismatch, match=f'column "{column}" has type'
         ):
             db.execute(f"select {column} from v", binary=binary)
-    assert sqlstate(db, "insert into v (n) values (1.5) returning n") == "42804"
+    assert sqlstate(db, "update v set f = 1 returning n") == "42804"
     assert sqlstate(db, "insert into v (n) values (%s)", "abc") == "22P02"
     assert sqlstate(db, "insert into v (f) values (%s)", float("nan")) == "22003"
     assert sqlstate(db, "insert into v (f) values (%s)", Decimal(1) / 3) == "22003"
     assert sqlstate(db, b"insert into v (n) values ('\xff')") == "22021"
-    assert rows(db, "select n::text from v") == [("n/a",)]
+    assert rows(db, "select n::text, f::text from v") == [("n/a", "x")]
 
 
 def test_sqlstates(db):
@@ -382,7 +395,7 @@ def test_asyncpg_infers_types(db, url):
             (
                 "select sum(id) * 1.5 from t where id between $1 and $2 and name like $3",
                 (2, 3, "%"),
-                7.5,
+                Decimal("7.5"),
             ),
             (
                 "select n from (select count(*) n from t where id not in ($1, $2)) where n > $3",

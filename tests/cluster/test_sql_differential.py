@@ -1,7 +1,6 @@
 """Runs generated statements on Stead and on real PostgreSQL. Stead must give the same result, or an error.
 
-STEAD_TEST_SEED selects other statements. STEAD_TEST_POSTGRES is the URL of a scratch database to use instead of
-Debian's server; it must sort text by code point.
+STEAD_TEST_SEED selects other statements.
 """
 
 import math
@@ -27,7 +26,13 @@ MAX_REFUSED = 0.01
 
 
 def connect(*arguments, **options):
-    return psycopg.connect(*arguments, autocommit=True, prepare_threshold=None, cursor_factory=psycopg.RawCursor, **options)
+    return psycopg.connect(
+        *arguments,
+        autocommit=True,
+        prepare_threshold=None,
+        cursor_factory=psycopg.RawCursor,
+        **options,
+    )
 
 
 @pytest.fixture(scope="module")
@@ -41,22 +46,59 @@ def stead():
 @pytest.fixture(scope="module")
 def postgres():
     """Debian's server, on a Unix socket. It refuses to run as root."""
-    if url := os.environ.get("STEAD_TEST_POSTGRES"):
-        with connect(url) as connection:
-            connection.execute("set timezone = 'UTC'")
-            yield connection
-        return
     tools = max(Path("/usr/lib/postgresql").glob("*/bin"))
     user = "nobody" if os.geteuid() == 0 else None
     with tempfile.TemporaryDirectory() as data:
         if user:
             shutil.chown(data, user)
         quiet = {"user": user, "cwd": "/", "stdout": subprocess.DEVNULL}
-        initdb = [tools / "initdb", "--no-sync", "--username=test", "--auth=trust", "--encoding=UTF8", "--locale=C", data]
+        initdb = [
+            tools / "initdb",
+            "--no-sync",
+            "--username=test",
+            "--auth=trust",
+            "--encoding=UTF8",
+            "--locale=C",
+            data,
+        ]
         subprocess.run(initdb, check=True, timeout=PATIENCE, **quiet)
-        with subprocess.Popen([tools / "postgres", "-D", data, "-h", "", "-k", data, "-F", "-c", "timezone=UTC", "-c", "jit=off", "-c", "log_min_messages=fatal"], **quiet) as server:
+        with subprocess.Popen(
+            [
+                tools / "postgres",
+                "-D",
+                data,
+                "-h",
+                "",
+                "-k",
+                data,
+                "-F",
+                "-c",
+                "timezone=UTC",
+                "-c",
+                "jit=off",
+                "-c",
+                "log_min_messages=fatal",
+            ],
+            **quiet,
+        ) as server:
             try:
-                wait_for(lambda: subprocess.run([tools / "pg_isready", "-qh", data, "-U", "test"], check=False).returncode == 0)
+                wait_for(
+                    lambda: (
+                        subprocess.run(
+                            [
+                                tools / "pg_isready",
+                                "-qh",
+                                data,
+                                "-U",
+                                "test",
+                                "-d",
+                                "postgres",
+                            ],
+                            check=False,
+                        ).returncode
+                        == 0
+                    )
+                )
                 with connect(host=data, user="test", dbname="postgres") as connection:
                     yield connection
             finally:
@@ -70,7 +112,9 @@ def run(connection, sql, parameters, table, binary):
     try:
         cursor = connection.execute(sql, parameters, binary=binary)
         rows = cursor.fetchall() if cursor.description else []
-        return rows, connection.execute(f"select * from {table} order by id").fetchall() if table else []
+        return rows, connection.execute(
+            f"select * from {table} order by id"
+        ).fetchall() if table else []
     except psycopg.Error as error:
         assert error.sqlstate and not error.sqlstate.startswith("XX"), (sql, error)
         return error
@@ -91,11 +135,30 @@ def same_rows(expected, actual, ordered):
         return len(expected) == len(actual) and all(map(same, expected, actual))
     rest = list(actual)
     for row in expected:
-        match = next((index for index, other in enumerate(rest) if same(row, other)), None)
+        match = next(
+            (index for index, other in enumerate(rest) if same(row, other)), None
+        )
         if match is None:
             return False
         del rest[match]
     return True
+
+
+def without_common_rows(expected, actual):
+    if isinstance(expected, Exception) or isinstance(actual, Exception):
+        return expected, actual
+    common = expected[0] + expected[1]
+    missing = [
+        row
+        for row in common
+        if not any(same_rows([row], [other], True) for other in actual[0] + actual[1])
+    ]
+    extra = [
+        row
+        for row in actual[0] + actual[1]
+        if not any(same_rows([row], [other], True) for other in common)
+    ]
+    return (missing, extra) if missing or extra else (expected, actual)
 
 
 def classify(expected, actual, ordered):
@@ -103,8 +166,27 @@ def classify(expected, actual, ordered):
         return "both fail" if isinstance(expected, Exception) else "refused"
     if isinstance(expected, Exception):
         # Every integer has 64 bits in Stead.
-        return "wider integer" if str(expected).startswith(("integer out of range", "smallint out of range")) else "different"
-    return "same" if same_rows(expected[0], actual[0], ordered) and same_rows(expected[1], actual[1], True) else "different"
+        return (
+            "wider integer"
+            if str(expected).startswith(
+                ("integer out of range", "smallint out of range")
+            )
+            else "different"
+        )
+    return (
+        "same"
+        if same_rows(expected[0], actual[0], ordered)
+        and same_rows(expected[1], actual[1], True)
+        else "different"
+    )
+
+
+def fails_in_planning(postgres, sql, parameters, error):
+    """PostgreSQL computes constants such as 1 / 0 in advance, and Stead only if a row needs them."""
+    is_undefined = getattr(error, "sqlstate", None) in ("22012", "2201F")
+    return is_undefined and isinstance(
+        run(postgres, f"explain {sql}", parameters, None, False), Exception
+    )
 
 
 @pytest.mark.parametrize("count", [500, pytest.param(10_000, marks=pytest.mark.full)])
@@ -117,16 +199,38 @@ def test_generated_statements(stead, postgres, count):
                 postgres.execute(sql)
                 stead.execute(sql)
         sql, parameters, ordered, table = generator.statement()
-        expected, actual = (run(connection, sql, parameters, table, number % 2 == 1) for connection in (postgres, stead))
+        expected, actual = (
+            run(connection, sql, parameters, table, number % 2 == 1)
+            for connection in (postgres, stead)
+        )
         outcome = classify(expected, actual, ordered)
-        outcomes[outcome] += 1
-        if outcome in ("different", "refused"):
-            differences.append((outcome, number, sql, parameters, expected, actual))
         for connection in (postgres, stead) if table else ():
             connection.execute("commit" if outcome == "same" else "rollback")
-    for outcome, number, sql, parameters, expected, actual in sorted(differences, key=lambda entry: len(entry[2])):
-        print(f"{outcome} {number}: {sql} {parameters}\n  PostgreSQL: {expected!r:.600}\n  Stead:      {actual!r:.600}")
+        if outcome == "different" and fails_in_planning(
+            postgres, sql, parameters, expected
+        ):
+            outcome = "unused constant"
+        outcomes[outcome] += 1
+        if outcome in ("different", "refused", "unused constant", "wider integer"):
+            differences.append(
+                (
+                    outcome,
+                    number,
+                    sql,
+                    parameters,
+                    *without_common_rows(expected, actual),
+                )
+            )
+    for outcome, number, sql, parameters, expected, actual in sorted(
+        differences, key=lambda entry: len(entry[2])
+    ):
+        print(
+            f"{outcome} {number}: {sql} {parameters}\n  PostgreSQL: {expected!r:.600}\n  Stead:      {actual!r:.600}"
+        )
     print(dict(outcomes))
     assert outcomes["different"] == 0
     assert outcomes["refused"] <= MAX_REFUSED * count
-    assert outcomes["same"] >= 0.85 * count
+    assert (
+        outcomes["wider integer"] + outcomes["unused constant"] <= MAX_REFUSED * count
+    )
+    assert outcomes["same"] >= 0.9 * count

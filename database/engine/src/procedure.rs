@@ -132,11 +132,12 @@ impl Context<'_> {
             .prepare_cached(translation.sql.as_deref().unwrap_or(sql))?)
     }
 
-    /// Prepares a generated statement that does its own typed comparisons. Only the values of an `INSERT` and the
-    /// views in a `SELECT` are translated.
+    /// Prepares a generated statement that does its own typed comparisons. Only the values that it stores and
+    /// the views in a `SELECT` are translated.
     pub fn prepare_generated(&self, sql: &str) -> Result<CachedStatement<'_>, Error> {
         let translated = match crate::keyword(sql).as_str() {
             "INSERT" => return self.prepare_typed(sql),
+            "UPDATE" => self.translator.borrow_mut().with_assignments(self, sql)?,
             "SELECT" => self.translator.borrow_mut().with_views(self, sql)?,
             _ => None,
         };

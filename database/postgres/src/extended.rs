@@ -153,7 +153,7 @@ impl Connection {
         for (index, (bytes, parameter)) in message.parameters.iter().zip(&statement.parameters).enumerate() {
             let binary = is_binary(&message.parameter_format_codes, index);
             let value = bytes.as_ref().map_or(Ok(Value::Null), |bytes| {
-                match (parameter.kind.stored(), parameter.declared) {
+                match (parameter.of(), parameter.declared) {
                     _ if parameter.kind == Kind::Interval => decode_interval(bytes, binary),
                     (Some(of), _) => decode(bytes, of, binary),
                     (None, Some(oid)) if binary => Err(Error::new(
@@ -212,7 +212,7 @@ impl Connection {
             let oid = |parameter: &Parameter| {
                 parameter.declared.unwrap_or_else(|| match parameter.kind {
                     Kind::Interval => INTERVAL_OID,
-                    kind => kind.stored().unwrap_or(Type::Text).postgres().oid(),
+                    _ => parameter.of().unwrap_or(Type::Text).postgres().oid(),
                 })
             };
             self.wire.send(ParameterDescription::new(

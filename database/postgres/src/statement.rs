@@ -24,6 +24,16 @@ pub struct Parameter {
     pub kind: Kind,
 }
 
+impl Parameter {
+    /// The type to decode it with. Every integer column holds 64 bits.
+    pub fn of(&self) -> Option<Type> {
+        match self.kind {
+            Kind::Int4 if self.declared.is_none() => Some(Type::Int8),
+            kind => kind.stored(),
+        }
+    }
+}
+
 pub struct Statement {
     /// The text in SQLite's grammar, after a comment that selects PostgreSQL's rules.
     pub sql: String,
@@ -91,12 +101,7 @@ impl Connection {
                 let translation = self.analyze(&sql, kinds.clone(), needs_schema).await?;
                 for (index, (kind, inferred)) in kinds.iter_mut().zip(translation.parameters).enumerate() {
                     if declared(index).is_none() {
-                        // Every integer column holds 64 bits.
-                        *kind = if inferred == Kind::Int4 {
-                            Kind::Int8
-                        } else {
-                            inferred
-                        };
+                        *kind = inferred;
                     }
                 }
                 hints = Hints::new(translation.columns);
@@ -121,7 +126,8 @@ impl Connection {
         })
     }
 
-    /// Finds the types of parameters and results. The primary analyzes the statement again, and reports any error.
+    /// Finds the types of parameters and results. The primary analyzes the statement again, and reports any
+    /// error.
     async fn analyze(
         &mut self,
         sql: &str,

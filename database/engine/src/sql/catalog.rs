@@ -18,7 +18,8 @@ pub trait Catalog {
         false
     }
 
-    /// Whether a column stores only the canonical spelling of each value, so that SQLite compares them correctly.
+    /// Whether a column stores only the canonical spelling of each value, so that SQLite compares them
+    /// correctly.
     fn is_canonical(&mut self, _table: &Table, _column: &TableColumn) -> Result<bool, Error> {
         Ok(true)
     }
@@ -122,7 +123,8 @@ impl Table {
 }
 
 impl TableColumn {
-    /// Whether an insert that omits the column stores a canonical value. An imported schema's default may not.
+    /// Whether an insert that omits the column stores a canonical value. An imported schema's default may
+    /// not.
     pub(super) fn has_canonical_default(&self) -> bool {
         let (default, kind) = (self.default.as_deref().unwrap_or("null"), self.declared.kind);
         if let Some(text) = default

@@ -8,8 +8,10 @@ use crate::Error;
 const MAX_TOKENS: usize = 1_000_000;
 
 /// Keywords that can precede an operand, so they are not the name of a column, an alias or a function.
-const KEYWORDS: &str = "all and as between by case collate cross default distinct else escape except from full glob \
-    group having in inner intersect is join left like limit match natural not offset on or order regexp returning \
+const KEYWORDS: &str = "all and as between by case collate cross default distinct else \
+    escape except from full glob \
+    group having in inner intersect is join left like limit match natural not offset on \
+    or order regexp returning \
     right select set then union using values when where window";
 
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -1,8 +1,9 @@
 //! Typed SQL on top of SQLite.
 //!
-//! SQLite computes with the storage class of each value, and ignores declared types. This module parses a statement,
-//! resolves the type of each expression from the schema, and rewrites the operations that SQLite would get wrong. A
-//! statement that needs no change runs as it was written. Tables store nothing that other SQLite programs cannot read.
+//! SQLite computes with the storage class of each value, and ignores declared types. This module parses a
+//! statement, resolves the type of each expression from the schema, and rewrites the operations that SQLite
+//! would get wrong. A statement that needs no change runs as it was written. Tables store nothing that other
+//! SQLite programs cannot read.
 
 mod analyze;
 mod catalog;
@@ -28,7 +29,8 @@ use lexer::Tokens;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Starts the comment that selects PostgreSQL's rules. A comment reaches the primary in every release's requests.
+/// Starts the comment that selects PostgreSQL's rules. A comment reaches the primary in every release's
+/// requests.
 const MARKER: &str = "/*postgres";
 /// In [`Column::declared_type`](crate::Column::declared_type), this precedes the type of an expression.
 pub const INFERRED: &str = "::";
@@ -118,8 +120,8 @@ pub fn translate(sql: &str, dialect: &Dialect, catalog: &mut dyn Catalog) -> Res
     analyze::statement(&Tokens::new(sql)?, dialect, catalog)
 }
 
-/// The statement in SQLite's grammar, or `None` if it needs no change. The result needs no typed analysis to run, so a
-/// primary of an earlier release accepts it.
+/// The statement in SQLite's grammar, or `None` if it needs no change. The result needs no typed analysis to
+/// run, so a primary of an earlier release accepts it.
 pub fn portable(tokens: &Tokens<'_>) -> Result<Option<String>, Error> {
     let desugared = syntax::desugar(tokens)?;
     if !tokens.at(0).is("create") {
@@ -159,7 +161,8 @@ pub fn literal(text: &str) -> String {
 /// Analyzes the input as a statement, and converts it to every type. It must not panic.
 pub fn fuzz_sql(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
-    let types = "bool int int8 real numeric(9,2) numeric varchar(3) bytea json jsonb uuid date time(2) timestamp \
+    let types = "bool int int8 real numeric(9,2) numeric varchar(3) bytea json jsonb uuid \
+        date time(2) timestamp \
         timestamptz interval";
     let column = |(name, of): (char, &str)| vec![Value::Text(name.into()), Value::Text(of.into())];
     let rows: Vec<_> = ('a'..).zip(types.split(' ')).map(column).collect();

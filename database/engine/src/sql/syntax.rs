@@ -1,6 +1,7 @@
 //! Replaces the PostgreSQL syntax that SQLite's grammar lacks with function calls and operators that it has.
 //!
-//! This step needs no types and no schema. Its output is a valid statement by itself, which is what views store.
+//! This step needs no types and no schema. Its output is a valid statement by itself, which is what views
+//! store.
 
 use super::lexer::{Kind, Range, Tokens};
 use super::literal;
@@ -193,16 +194,36 @@ fn defaults(tokens: &Tokens<'_>, edits: &mut Edits) -> Result<(), Error> {
     Ok(())
 }
 
+/// The function that stands for the first operand of `LIMIT offset, count`.
+pub const OFFSET_FIRST: &str = "stead_offset_first";
+
+/// The text to parse. It is never run, because the parser's tree is printed again.
+pub fn for_parser<'a>(tokens: &Tokens<'a>) -> Cow<'a, str> {
+    let mut edits = Edits::default();
+    // The parser reads `LIMIT a, b` as `LIMIT a OFFSET b`, but it means `LIMIT b OFFSET a`.
+    for at in (0..tokens.len()).filter(|&at| tokens.at(at).is("limit")) {
+        let end = tokens
+            .top_level(at + 1..tokens.len())
+            .find(|&at| tokens.at(at).is_any(", ) ; offset limit returning on"));
+        if let Some(comma) = end.filter(|&at| tokens.at(at).is(",")) {
+            edits.replace(tokens, at..at + 1, &format!("LIMIT {OFFSET_FIRST}("));
+            edits.replace(tokens, comma..comma + 1, ") OFFSET ");
+        }
+    }
+    number_parameters(tokens, &mut edits);
+    edits.apply(tokens.sql).map_or(tokens.sql.into(), Cow::Owned)
+}
+
 /// Gives each parameter the number of the value that it takes, so that a translation may move or repeat it.
-pub fn number_parameters<'a>(tokens: &Tokens<'a>) -> Cow<'a, str> {
+fn number_parameters(tokens: &Tokens<'_>, edits: &mut Edits) {
     let width = |at: usize| match tokens.at(at) {
         token if token.kind == Kind::Parameter || token.is("?") || token.text.starts_with('$') => 1,
         token if token.is(":") || token.is("@") => 2,
         _ => 0,
     };
-    let (mut edits, mut names, mut count) = (Edits::default(), HashMap::new(), 0);
+    let (mut names, mut count) = (HashMap::new(), 0);
     if (0..tokens.len()).all(|at| width(at) == 0 || tokens.at(at).kind == Kind::Parameter) {
-        return tokens.sql.into();
+        return;
     }
     for at in (0..tokens.len()).filter(|&at| width(at) > 0) {
         let (text, explicit) = (tokens.text(at..at + width(at)), tokens.at(at).parameter());
@@ -219,5 +240,4 @@ pub fn number_parameters<'a>(tokens: &Tokens<'a>) -> Cow<'a, str> {
             &format!("?{} ", explicit.unwrap_or(index) + 1),
         );
     }
-    edits.apply(tokens.sql).map_or(tokens.sql.into(), Cow::Owned)
 }

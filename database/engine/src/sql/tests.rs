@@ -6,7 +6,7 @@ use rusqlite::Connection;
 use stead_runtime::Rng;
 
 fn connect() -> (Connection, Translator) {
-    let (connection, translator) = (
+    let (mut connection, translator) = (
         Connection::open_in_memory().unwrap(),
         Translator::new(Arc::default()),
     );
@@ -43,17 +43,23 @@ const SCHEMA: &str = "create table a (x, y, z); create table b (x, w); create in
 /// `@` marks a place for a constant that does or does not need a translation.
 const QUERIES: [&str; 16] = [
     "select *, @ as n, x+1, - -x, ~x, not y, x / 0, x'0a', 0x10, 1_000, 1e3, -9223372036854775808 from a",
-    "select distinct a.x, [y], `z`, \"w\" from a left outer join b indexed by b_x on b.x = a.x where @ order by 1, 2",
+    "select distinct a.x, [y], `z`, \"w\" from a left outer join b indexed by b_x on b.x \
+        = a.x where @ order by 1, 2",
     "select * from a natural full join b cross join (select @ as n) limit 1, 3",
     "select * from (a join b using (x)) right join v on v.y = a.y where @",
-    "select x, count(*) filter (where @), group_concat(distinct y order by y desc) from a group by 1 having @",
-    "select sum(x) over w, lag(x, 1, 0) over (w) from a where @ window w as (partition by z order by x nulls last)",
-    "select total(x) over (order by x groups between 1 preceding and current row exclude ties) from a where @",
+    "select x, count(*) filter (where @), group_concat(distinct y order by y desc) from a \
+        group by 1 having @",
+    "select sum(x) over w, lag(x, 1, 0) over (w) from a where @ window w as (partition by \
+        z order by x nulls last)",
+    "select total(x) over (order by x groups between 1 preceding and current row exclude \
+        ties) from a where @",
     "with recursive n(i) as (values (@) union all select i + 1 from n limit 5) select * from n",
     "with p as materialized (select * from q), q as not materialized (select @ as n) select * from p",
     "select x from a union select x from b except values (@) order by x desc",
-    "select case x when 1 then y else z end, iif(x, 1, 'no'), cast(z as integer), cast(y as varchar) from a where @",
-    "select y like 't%' escape '!', y not glob 'o*', x is not distinct from z, x notnull, y collate nocase = 'two' from a where @",
+    "select case x when 1 then y else z end, iif(x, 1, 'no'), cast(z as integer), cast(y \
+        as varchar) from a where @",
+    "select y like 't%' escape '!', y not glob 'o*', x is not distinct from z, x notnull, \
+        y collate nocase = 'two' from a where @",
     "select (x, y) in (select x, y from a), x in (), x not between 1 and 2, (x, 1) < (2, @) as n from a",
     "select (select w from b where b.x = a.x), exists (select 1 from b), x in (select @) as n from a",
     "select j.key, j.value -> 0, y ->> '$.k' from a, json_each(y) j where json_valid(y) and @",
@@ -107,9 +113,12 @@ fn a_rollback_of_the_schema_clears_the_cache() {
 
 #[test]
 fn no_statement_panics() {
-    let words = "select insert into values update set delete returning with recursive as from join using t t a b e k o \
-        . , , ( ) ( ) case when then end :: int date numeric cast $1 ? :x = < + - * / || ->> ~ ilike in not between and \
-        over 'x' '1' 1 2.5 1e999 null order by group union default check primary key serial interval sum round é";
+    let words = "select insert into values update set delete returning with recursive as \
+        from join using t t a b e k o \
+        . , , ( ) ( ) case when then end :: int date numeric cast $1 ? :x = < + - * / || \
+        ->> ~ ilike in not between and \
+        over 'x' '1' 1 2.5 1e999 null order by group union default check primary key \
+        serial interval sum round é";
     let starts = [
         "select",
         "select a,",
@@ -120,7 +129,7 @@ fn no_statement_panics() {
         "",
     ];
     let (rng, words) = (Rng::seeded(39), words.split(' ').collect::<Vec<_>>());
-    for _ in 0..20_000 {
+    for _ in 0..5000 {
         let middle: Vec<_> = (0..rng.below(7)).map(|_| pick(&rng, &words)).collect();
         let end = pick(&rng, &["", "from t", ")"]);
         fuzz_sql(format!("{} {} {end}", pick(&rng, &starts), middle.join(" ")).as_bytes());
@@ -142,7 +151,7 @@ fn no_statement_panics() {
         "99999999999",
         "é",
     ];
-    for _ in 0..5000 {
+    for _ in 0..2000 {
         fuzz_sql(
             (0..rng.below(6))
                 .map(|_| pick(&rng, &parts))

@@ -17,7 +17,8 @@ use stead_runtime::Rng;
 const CACHED_STATEMENTS: usize = 128;
 const CACHED_TABLES: usize = 256;
 const MAX_CACHED_BYTES: usize = 64 << 10;
-/// The scan for values that are not canonical reads this many rows, so that it fits into a statement's timeout.
+/// The scan for values that are not canonical reads this many rows, so that it fits into a statement's
+/// timeout.
 const SCANNED_ROWS: u32 = 1_000_000;
 
 type Tables = HashMap<(Option<String>, String), Option<Arc<Table>>>;
@@ -111,7 +112,8 @@ impl Translator {
         Ok(())
     }
 
-    /// Defines each view that a generated query reads again, with its translation, and leaves the rest as it is.
+    /// Defines each view that a generated query reads again, with its translation, and leaves the rest as it
+    /// is.
     pub fn with_views(&mut self, connection: &Connection, sql: &str) -> Result<Option<String>, Error> {
         self.validate(connection)?;
         let (tokens, mut views) = (Tokens::new(sql)?, BTreeSet::new());
@@ -130,6 +132,20 @@ impl Translator {
         }
         let views: Vec<_> = views.into_iter().collect();
         Ok((!views.is_empty()).then(|| format!("WITH {} {sql}", views.join(", "))))
+    }
+
+    /// Translates a generated `UPDATE` up to its `WHERE`.
+    pub fn with_assignments(&mut self, connection: &Connection, sql: &str) -> Result<Option<String>, Error> {
+        let tokens = Tokens::new(sql)?;
+        let filter = tokens
+            .top_level(0..tokens.len())
+            .find(|&at| tokens.at(at).is("where"));
+        let (head, rest) = sql.split_at(filter.map_or(sql.len(), |at| tokens.at(at).start));
+        Ok(self
+            .translate(connection, head, head)?
+            .sql
+            .as_ref()
+            .map(|head| format!("{head} {rest}")))
     }
 
     fn catalog<'a>(&'a mut self, connection: &'a Connection) -> Live<'a> {

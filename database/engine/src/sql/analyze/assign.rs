@@ -45,6 +45,7 @@ impl Analyzer<'_> {
         let is_exact = value.kind.same(to.kind) && to.size.is_none() && to.kind != Kind::Int4;
         if is_exact && (!value.is_column || to.kind.is_temporal()) && !self.is_irregular(&value)? {
             return Ok(Typed {
+                sql: format!("({})", value.sql),
                 declared: true,
                 is_column: false,
                 ..value

@@ -26,7 +26,8 @@ const RESULTS: [(Kind, &str); 10] = [
     ),
     (
         Kind::Text,
-        "lower upper trim ltrim rtrim replace printf format hex quote typeof char concat concat_ws group_concat \
+        "lower upper trim ltrim rtrim replace printf format hex quote typeof char concat \
+        concat_ws group_concat \
         string_agg strftime json_type snippet highlight left right",
     ),
     (
@@ -120,15 +121,12 @@ impl Analyzer<'_> {
         if let ("iif" | "if", [test, results @ ..]) = (call.name.as_str(), exprs)
             && matches!(results.len(), 1 | 2)
         {
-            let (test, mut results) = (self.condition(test)?, self.expressions(results)?);
+            let (test, mut results) = (self.condition(test)?, self.operands(results)?);
             return Ok(self
                 .unify(&mut results)?
                 .derived(call.print(written, &format!("{test}, {}", list(&results)))));
         }
-        let mut values = exprs
-            .iter()
-            .map(|expr| self.operand(expr))
-            .collect::<Result<Vec<_>>>()?;
+        let mut values = self.operands(exprs)?;
         if call.distinct {
             self.each(&mut values, Self::distinct)?;
         }
@@ -149,7 +147,7 @@ impl Analyzer<'_> {
         let name = call.name.as_str();
         let takes_text = is_any(
             name,
-            "concat concat_ws string_agg group_concat length lower upper",
+            "concat concat_ws format string_agg group_concat length lower upper",
         );
         let takes_integers = is_any(name, "zeroblob randomblob ntile char");
         for (index, value) in values.iter().enumerate() {
@@ -158,7 +156,7 @@ impl Analyzer<'_> {
         }
         self.each(&mut values, |this, value| match value.kind {
             _ if name == "count" => Ok(this.settle(value)),
-            Kind::Bool if this.postgres && name.starts_with("concat") => Ok(Typed::new(
+            Kind::Bool if this.postgres && is_any(name, "concat concat_ws format") => Ok(Typed::new(
                 format!("substr({}, 1, 1)", this.text(value)?.sql),
                 Kind::Text,
                 false,
@@ -274,7 +272,7 @@ impl Analyzer<'_> {
         if values.is_empty() || !is_any(name, names) {
             return Ok(None);
         }
-        self.each(values, |this, value| Ok(this.settle(value)))?;
+
         let result = match (name, &mut *values) {
             ("nullif", [first, second]) => {
                 let (mut pair, value) = ([first.clone(), second.clone()], self.json_text(first.clone()));
@@ -285,7 +283,10 @@ impl Analyzer<'_> {
                     _ if value.kind == Kind::Unknown => pair[0].visible_kind(),
                     _ => value.kind,
                 };
-                let value = self.coerce(value, kind)?;
+                let value = match kind.is_numeric() && value.has_scale() {
+                    true => value,
+                    false => self.coerce(value, kind)?,
+                };
                 let sql = match value.sql == pair[0].sql {
                     true => call.print(name, &list(&pair)),
                     false => self.edit(format!(
@@ -406,7 +407,14 @@ impl Analyzer<'_> {
         let is_strict = values.iter().any(|value| value.declared) || self.postgres && first.kind != Kind::Any;
         let rounds = is_any(name, "round trunc");
         if let ("mod", Some(second), true) = (name, &second, is_strict) {
-            let remainder = self.arithmetic("%", first, second.clone())?;
+            let [first, second] = [first, second.clone()].map(|value| match value.constant {
+                Some(_) => value,
+                None => Typed {
+                    sql: format!("({})", value.sql),
+                    ..value
+                },
+            });
+            let remainder = self.arithmetic("%", first, second)?;
             return Ok(Some(Typed {
                 sql: self.edit(format!("({})", remainder.sql)),
                 ..remainder

@@ -4,7 +4,7 @@ use super::select::Query;
 use super::typed::{Form, Typed, list};
 use super::{Analyzer, Result};
 use crate::sql::Kind;
-use crate::{Error, Value};
+use crate::{Error, Type, Value};
 use sqlite3_parser::ast::Expr;
 
 /// What a comparison needs from its operands.
@@ -45,6 +45,17 @@ fn common<'a>(values: impl Iterator<Item = &'a Typed>) -> Option<Option<Kind>> {
     values
         .map(|value| Some(value.kind))
         .reduce(|left, right| left?.common(right?))
+}
+
+/// Whether dates are compared with literals such as `'2030-01'` or `''`, which SQLite compares correctly as text.
+fn has_only_prefixes(values: &[Typed], kind: Kind) -> bool {
+    let is_prefix = |value: &Typed| match &value.constant {
+        Some(Value::Text(text)) => {
+            text.is_empty() || text.len() == 7 && Type::Date.parse(&format!("{text}-01")).is_ok()
+        }
+        _ => false,
+    };
+    values.iter().any(is_prefix) && values.iter().all(|value| value.kind == kind || is_prefix(value))
 }
 
 impl Analyzer<'_> {
@@ -125,6 +136,9 @@ impl Analyzer<'_> {
         match common(values.iter().filter(decides)) {
             None => self.compare_text(values, comparison),
             Some(_) if !declared && !self.postgres => self.each(values, |this, value| Ok(this.plain(value))),
+            Some(Some(kind)) if kind.has_date() && !self.postgres && has_only_prefixes(values, kind) => {
+                self.each(values, Self::canonical)
+            }
             Some(None) => Err(mismatch(values)),
             Some(Some(kind)) if kind.is_number() => self.compare_numbers(values, kind, comparison),
             Some(Some(Kind::Jsonb)) if comparison != Comparison::Equality => Err(Error::new(
@@ -158,8 +172,11 @@ impl Analyzer<'_> {
         comparison: Comparison<'_>,
     ) -> Result<()> {
         let is_equality = comparison == Comparison::Equality;
-        // Without a column's affinity, SQLite ranks any text above any number.
-        let has_column = values.iter().any(|value| value.is_column);
+        // SQLite ranks any text above any number, unless a column's affinity converts one. A text column
+        // sorts as text.
+        let has_column = values
+            .iter()
+            .any(|value| value.is_column && (is_equality || value.kind != Kind::Text));
         if self.postgres && !has_column && values.iter().any(|value| value.kind == Kind::Text) {
             return Err(mismatch(values));
         }
@@ -292,7 +309,11 @@ impl Analyzer<'_> {
                 .all(|value| value.is_null() || value.visible_kind() == *kind),
         };
         if let Some(kind) = kind.filter(usable) {
-            let convert = |(value, dynamic): (&Typed, &bool)| match *dynamic || !is_strict {
+            let keeps_scale = kind.is_numeric() && !has_dynamic;
+            let convert = |(value, dynamic): (&Typed, &bool)| match *dynamic
+                || !is_strict
+                || keeps_scale && value.has_scale()
+            {
                 true => Ok(value.clone()),
                 false => self.coerce(value.clone(), kind),
             };
@@ -306,6 +327,7 @@ impl Analyzer<'_> {
                     let is_loose =
                         has_dynamic || converted.iter().any(|value| matches!(value.form, Form::Loose));
                     let form = match converted.iter().any(Typed::is_wide) {
+                        true if converted.iter().any(Typed::has_scale) => Form::Digits,
                         true => Form::Wide,
                         false if is_loose && !kind.is_number() => Form::Loose,
                         false => Form::Canonical,

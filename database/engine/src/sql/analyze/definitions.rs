@@ -185,8 +185,8 @@ impl Analyzer<'_> {
         Ok(Arc::new(table))
     }
 
-    /// Makes a serial column generate ids that never repeat, and forbids NULL in the primary key. With `typed`, it also
-    /// translates defaults, checks and generated columns.
+    /// Makes a serial column generate ids that never repeat, and forbids NULL in the primary key. With
+    /// `typed`, it also translates defaults, checks and generated columns.
     pub fn create_table(
         &mut self,
         name: &QualifiedName<'_>,
@@ -271,7 +271,8 @@ impl Analyzer<'_> {
         column: &TableColumn,
         typed: bool,
     ) -> Result<String> {
-        // SQLite generates keys only for INTEGER PRIMARY KEY, and reuses the highest one without AUTOINCREMENT.
+        // SQLite generates keys only for INTEGER PRIMARY KEY, and reuses the highest one without
+        // AUTOINCREMENT.
         let type_name = match is_serial(column) {
             true => Some(self.edit("integer".into())),
             false => definition
@@ -345,7 +346,8 @@ impl Analyzer<'_> {
         Ok(format!("{} {text}", constraint_name(named.name.as_ref())))
     }
 
-    /// A view must give the same rows in every interface, so it records its dialect if that makes a difference.
+    /// A view must give the same rows in every interface, so it records its dialect if that makes a
+    /// difference.
     fn create_view(&mut self, select: &Select<'_>, tokens: &Tokens<'_>) -> Result<Option<String>> {
         self.place = Place::Statement;
         let is_postgres = self.postgres;

@@ -3,7 +3,7 @@
 use super::compare::{Comparison, Side};
 use super::select::Query;
 use super::typed::{Form, Typed, list};
-use super::{Analyzer, Place, Result, clause, lowercase, show, unquote};
+use super::{Analyzer, Place, Result, clause, lowercase, show, unquote, unsupported};
 use crate::Value;
 use crate::sql::runtime::decimal::Decimal;
 use crate::sql::runtime::text::glob;
@@ -26,6 +26,26 @@ fn ignores_case(mut pattern: &Expr<'_>) -> bool {
     matches!(pattern, Expr::Unary(UnaryOperator::Positive, _))
 }
 
+/// Whether it has the form `a = b IN (c)`. SQLite compares `a` and `b` first, and PostgreSQL last.
+fn follows_comparison(expr: &Expr<'_>) -> bool {
+    use Operator::{Equals, Greater, GreaterEquals, Less, LessEquals, NotEquals};
+    let (Expr::Between { lhs, .. }
+    | Expr::InList { lhs, .. }
+    | Expr::InSelect { lhs, .. }
+    | Expr::Like { lhs, .. }) = expr
+    else {
+        return false;
+    };
+    matches!(
+        lhs,
+        Expr::Binary(
+            _,
+            Equals | NotEquals | Less | LessEquals | Greater | GreaterEquals,
+            _
+        )
+    )
+}
+
 impl Analyzer<'_> {
     pub fn expression(&mut self, expr: &Expr<'_>) -> Result<Typed> {
         self.operand(expr).map(|value| self.settle(value))
@@ -33,6 +53,10 @@ impl Analyzer<'_> {
 
     pub fn expressions(&mut self, exprs: &[Expr<'_>]) -> Result<Vec<Typed>> {
         exprs.iter().map(|expr| self.expression(expr)).collect()
+    }
+
+    pub fn operands(&mut self, exprs: &[Expr<'_>]) -> Result<Vec<Typed>> {
+        exprs.iter().map(|expr| self.operand(expr)).collect()
     }
 
     /// An expression whose truth is tested.
@@ -64,6 +88,11 @@ impl Analyzer<'_> {
     }
 
     fn node(&mut self, expr: &Expr<'_>) -> Result<Typed> {
+        if self.postgres && follows_comparison(expr) {
+            return Err(unsupported(
+                "put parentheses around IN, BETWEEN or LIKE next to a comparison",
+            ));
+        }
         Ok(match expr {
             Expr::Literal(value) => self.literal(value),
             Expr::Variable(name) => self.parameter(name),
@@ -369,7 +398,7 @@ impl Analyzer<'_> {
         };
         let results = branches.iter().map(|(_, result)| result).chain(otherwise);
         let mut results = results
-            .map(|expr| self.expression(expr))
+            .map(|expr| self.operand(expr))
             .collect::<Result<Vec<_>>>()?;
         let (unified, mut sql) = (self.unify(&mut results)?, format!("CASE{}", clause("", base)));
         for (test, result) in tests.iter().zip(&results) {
@@ -379,7 +408,8 @@ impl Analyzer<'_> {
         Ok(unified.derived(sql + " END"))
     }
 
-    /// `CAST` to a type that SQLite has. In SQLite's dialect it keeps its meaning, unless the type has a size.
+    /// `CAST` to a type that SQLite has. In SQLite's dialect it keeps its meaning, unless the type has a
+    /// size.
     fn native_cast(&mut self, value: Typed, name: &str) -> Result<Typed> {
         let to = Declared::of_column(name);
         self.infer(&value, to.kind);

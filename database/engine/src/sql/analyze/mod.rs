@@ -1,6 +1,7 @@
 //! Resolves the types in a statement, and prints it with the operations that those types require.
 //!
-//! The parser keeps parentheses, and every replacement is a call or has its own, so printing needs no precedence rules.
+//! The parser keeps parentheses, and every replacement is a call or has its own, so printing needs no
+//! precedence rules.
 
 mod assign;
 mod calls;
@@ -8,6 +9,7 @@ mod compare;
 mod definitions;
 mod expression;
 mod operators;
+mod ordering;
 mod scope;
 mod select;
 mod typed;
@@ -40,7 +42,8 @@ enum Place {
     Statement,
     /// An index, whose expressions must equal those of the statements that use it.
     Index,
-    /// A trigger, constraint or default. Other SQLite programs can use it only if it calls none of Stead's functions.
+    /// A trigger, constraint or default. Other SQLite programs can use it only if it calls none of Stead's
+    /// functions.
     Definition,
 }
 
@@ -152,7 +155,7 @@ pub fn statement(tokens: &Tokens<'_>, dialect: &Dialect, catalog: &mut dyn Catal
     let retokenized = desugared.as_deref().map(Tokens::new).transpose()?;
     let current = retokenized.as_ref().unwrap_or(tokens);
     check_nesting(current)?;
-    let (arena, numbered) = (Bump::new(), syntax::number_parameters(current));
+    let (arena, numbered) = (Bump::new(), syntax::for_parser(current));
     let command = match parse(&arena, &numbered) {
         Ok(command) => command,
         Err(error) => {

@@ -317,7 +317,7 @@ impl Analyzer<'_> {
         }
         let [left, right] = [left, right].map(|value| match value.kind.is_temporal() {
             true => self.edit(format!("stead_unix_time({})", value.sql)),
-            false => value.sql,
+            false => format!("({})", value.sql),
         });
         Ok(Typed::new(format!("{left} {operator} {right}"), Kind::Any, false))
     }

@@ -3,7 +3,8 @@
 use super::select::Query;
 use super::typed::{Form, Typed, list};
 use super::{Analyzer, NODE_COST, Place, Result, clause, lowercase, parse, show, unquote, unsupported};
-use crate::sql::{Kind, MARKER, Table};
+use crate::sql::lexer::Tokens;
+use crate::sql::{Kind, MARKER, Table, TableColumn, syntax};
 use crate::{Value, quote};
 use sqlite3_parser::Bump;
 use sqlite3_parser::ast::{
@@ -71,7 +72,7 @@ pub fn alias_text<'a>(alias: &As<'a>) -> &'a str {
 }
 
 pub fn fields_of(table: &Arc<Table>) -> Vec<Field> {
-    let field = |(index, column): (usize, &crate::sql::TableColumn)| {
+    let field = |(index, column): (usize, &TableColumn)| {
         let kind = column.declared.kind;
         let has_spellings =
             kind.has_date() || matches!(kind, Kind::Time | Kind::Bool | Kind::Uuid | Kind::Bytea);
@@ -222,8 +223,8 @@ impl Analyzer<'_> {
     /// A view is stored as it was written. If its query needs a translation, that replaces the view's name.
     fn view(&mut self, view: &Arc<Table>) -> Result<(Option<String>, Vec<Field>)> {
         self.spend(NODE_COST * view.sql.len().min(1 << 16))?;
-        let arena = Bump::new();
-        let command = parse(&arena, &view.sql)?;
+        let (arena, sql) = (Bump::new(), syntax::for_parser(&Tokens::new(&view.sql)?));
+        let command = parse(&arena, &sql)?;
         let Cmd::Stmt(Stmt::CreateView { select, .. }) = &command else {
             return Ok((None, fields_of(view)));
         };
@@ -425,9 +426,10 @@ impl Analyzer<'_> {
                 find(&scope.star[right..], name),
             ) {
                 let kinds = [field(&one).value.kind, field(&other).value.kind];
-                if kinds.contains(&Kind::Date) && kinds.iter().any(|kind| kind.is_timestamp()) {
+                let has_scale = field(&one).value.has_scale() || field(&other).value.has_scale();
+                if has_scale || kinds.contains(&Kind::Date) && kinds.iter().any(|kind| kind.is_timestamp()) {
                     return Err(unsupported(format!(
-                        "join a date and a timestamp with ON, not USING ({name})"
+                        "USING cannot convert column {name}; join with ON"
                     )));
                 }
                 kept.push(one);
@@ -460,7 +462,14 @@ impl Analyzer<'_> {
             used: false,
         }));
         let same = |(old, new): (&Field, &Field)| {
-            let key = |value: &Typed| (value.declared, value.is_wide(), matches!(value.form, Form::Loose));
+            let key = |value: &Typed| {
+                (
+                    value.declared,
+                    value.is_wide(),
+                    value.has_scale(),
+                    matches!(value.form, Form::Loose),
+                )
+            };
             old.value.kind.same(new.value.kind)
                 && key(&old.value) == key(&new.value)
                 && old.opaque == new.opaque

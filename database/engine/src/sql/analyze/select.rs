@@ -1,14 +1,11 @@
-//! Queries: result columns, compound operators, grouping and ordering.
+//! Queries: result columns and compound operators.
 
 use super::scope::{Field, Scope, alias_text};
 use super::typed::{Typed, list};
-use super::{Analyzer, Place, Result, clause, lowercase, show, unquote};
+use super::{Analyzer, Result, clause, lowercase, show, unquote, unsupported};
+use crate::quote;
 use crate::sql::Kind;
-use crate::{Value, quote};
-use sqlite3_parser::ast::{
-    CompoundOperator, Distinctness, Expr, Limit, Literal, OneSelect, ResultColumn, Select, SortOrder,
-    SortedColumn,
-};
+use sqlite3_parser::ast::{CompoundOperator, Distinctness, Expr, Literal, OneSelect, ResultColumn, Select};
 
 #[derive(Default)]
 pub struct Query {
@@ -87,31 +84,13 @@ fn label(expr: &Expr<'_>) -> Option<String> {
     }
 }
 
-fn without_parentheses<'a, 'b>(mut expr: &'a Expr<'b>) -> &'a Expr<'b> {
+pub fn without_parentheses<'a, 'b>(mut expr: &'a Expr<'b>) -> &'a Expr<'b> {
     while let Expr::Parenthesized(row) = expr
         && let [inner] = &row[..]
     {
         expr = inner;
     }
     expr
-}
-
-/// The result column that a term names by its position or, if `by_name` is set, by its name.
-fn referenced(expr: &Expr<'_>, fields: &[Field], by_name: bool) -> Option<usize> {
-    match without_parentheses(expr) {
-        Expr::Literal(Literal::Numeric(text)) => text
-            .parse::<usize>()
-            .ok()?
-            .checked_sub(1)
-            .filter(|at| *at < fields.len()),
-        Expr::Id(name) if by_name => {
-            let name = unquote(name.0);
-            fields
-                .iter()
-                .position(|field| field.name.eq_ignore_ascii_case(&name))
-        }
-        _ => None,
-    }
 }
 
 impl Analyzer<'_> {
@@ -150,6 +129,15 @@ impl Analyzer<'_> {
                 anchor: Vec::new(),
                 is_single: is_limited || core.is_single,
             });
+        }
+        // SQLite applies the operators from left to right, and PostgreSQL applies INTERSECT first.
+        let mut intersects = compounds
+            .iter()
+            .map(|compound| compound.operator == CompoundOperator::Intersect);
+        if self.postgres && intersects.any(|is| !is) && intersects.any(|is| is) {
+            return Err(unsupported(
+                "put an INTERSECT that follows UNION or EXCEPT into a subquery",
+            ));
         }
         self.scopes.pop();
         for compound in compounds {
@@ -215,6 +203,9 @@ impl Analyzer<'_> {
                 .iter_mut()
                 .map(|row| std::mem::take(&mut row[index]))
                 .collect();
+            if is_distinct {
+                self.each(&mut values, |this, value| Ok(this.settle(value)))?;
+            }
             let mut unified = self.unify(&mut values)?;
             unified.not_null = values.iter().all(|value| value.not_null);
             if is_distinct && matches!(unified.kind, Kind::Jsonb | Kind::Interval) {
@@ -226,56 +217,6 @@ impl Analyzer<'_> {
             Ok(unified)
         };
         (0..width).map(column).collect()
-    }
-
-    /// SQLite orders a compound query only by its columns, so any other key needs an outer query.
-    fn order_compound(
-        &mut self,
-        query: &mut Query,
-        terms: &[SortedColumn<'_>],
-        first: &OneSelect<'_>,
-    ) -> Result<()> {
-        let written = match first {
-            OneSelect::Select { columns, .. } if columns.len() == query.fields.len() => *columns,
-            _ => &[],
-        };
-        let (references, mut inner, mut outer, mut needs_outer) =
-            (query.references(), Vec::new(), Vec::new(), false);
-        for term in terms {
-            let same = |column: &ResultColumn<'_>| matches!(column, ResultColumn::Expr(expr, _) if *expr == term.expr);
-            let analyzed = self.expression(&term.expr)?;
-            let Some(index) =
-                referenced(&term.expr, &query.fields, true).or_else(|| written.iter().position(same))
-            else {
-                inner.push(self.sorted(term, &analyzed));
-                continue;
-            };
-            let key = self.sort_key(references[index].clone())?;
-            needs_outer |= key.sql != references[index].sql;
-            outer.push(self.sorted(term, &key));
-            inner.push(self.sorted(
-                term,
-                &Typed {
-                    sql: (index + 1).to_string(),
-                    ..key
-                },
-            ));
-        }
-        if needs_outer && outer.len() == inner.len() {
-            let names: Vec<_> = query.fields.iter().map(|field| field.name.clone()).collect();
-            query.sql = format!(
-                "{} ORDER BY {}",
-                self.reselect(query, &references, &names),
-                outer.join(", ")
-            );
-        } else if needs_outer {
-            return Err(super::unsupported(
-                "order this compound query by the names or positions of its columns",
-            ));
-        } else if !inner.is_empty() {
-            query.sql += &format!(" ORDER BY {}", inner.join(", "));
-        }
-        Ok(())
     }
 
     /// Leaves the scope of the core on the stack, for `ORDER BY`.
@@ -413,7 +354,7 @@ impl Analyzer<'_> {
                 parts.push(show(column));
                 continue;
             };
-            let value = self.expression(expr)?;
+            let value = self.operand(expr)?;
             let value = self.json_text(value);
             let (name, label) = match (alias, without_parentheses(expr)) {
                 (Some(alias), _) => (unquote(alias_text(alias)), None),
@@ -498,109 +439,6 @@ impl Analyzer<'_> {
             .filter(|field| !field.hidden)
             .collect();
         self.spend(super::NODE_COST * fields.len()).map(|()| fields)
-    }
-
-    /// A term of `ORDER BY` or `GROUP BY`. A reference to a result column stays, unless the column needs a key.
-    fn term(
-        &mut self,
-        (expr, fields): (&Expr<'_>, &[Field]),
-        by_name: bool,
-        key: fn(&mut Self, Typed) -> Result<Typed>,
-    ) -> Result<Typed> {
-        let value = self.expression(expr)?;
-        if let Some(field) = referenced(expr, fields, by_name).map(|index| &fields[index]) {
-            let key = key(self, field.value.clone())?;
-            self.spend(key.sql.len())?;
-            return Ok(if key.sql == field.value.sql {
-                Typed {
-                    sql: value.sql,
-                    ..key
-                }
-            } else {
-                key
-            });
-        }
-        // A constant that was computed here must not turn into a position.
-        if matches!(value.constant, Some(Value::Integer(_))) && expr.is_integer().is_none() {
-            return Ok(Typed {
-                sql: format!("{} + 0", value.sql),
-                ..value
-            });
-        }
-        key(self, value)
-    }
-
-    pub fn group_by(
-        &mut self,
-        keyword: &str,
-        terms: Option<&[Expr<'_>]>,
-        fields: &[Field],
-    ) -> Result<String> {
-        let key = |this: &mut Self, value| {
-            let value = this.json_text(value);
-            this.distinct(value)
-        };
-        let keys = terms
-            .unwrap_or_default()
-            .iter()
-            .map(|expr| self.term((expr, fields), false, key));
-        let keys = keys.collect::<Result<Vec<_>>>()?;
-        Ok(clause(keyword, terms.map(|_| list(&keys))))
-    }
-
-    pub fn order_by(&mut self, terms: Option<&[SortedColumn<'_>]>, fields: &[Field]) -> Result<String> {
-        let mut parts = Vec::new();
-        for term in terms.unwrap_or_default() {
-            let key = self.term((&term.expr, fields), true, Self::sort_key)?;
-            parts.push(self.sorted(term, &key));
-        }
-        Ok(clause("ORDER BY ", terms.map(|_| parts.join(", "))))
-    }
-
-    /// SQLite sorts NULL below every value, and PostgreSQL above.
-    fn sorted(&mut self, term: &SortedColumn<'_>, key: &Typed) -> String {
-        let nulls = match &term.nulls {
-            None if self.postgres && !key.not_null && self.place != Place::Index => Some(
-                self.edit(
-                    if term.order == Some(SortOrder::Desc) {
-                        "NULLS FIRST"
-                    } else {
-                        "NULLS LAST"
-                    }
-                    .into(),
-                ),
-            ),
-            nulls => nulls.as_ref().map(show),
-        };
-        format!(
-            "{}{}{}",
-            key.sql,
-            clause("", term.order.as_ref().map(show)),
-            clause("", nulls)
-        )
-    }
-
-    /// A number of rows.
-    pub fn count(&mut self, expr: &Expr<'_>) -> Result<String> {
-        let value = self.expression(expr)?;
-        self.infer(&value, Kind::Int8);
-        Ok(self.plain(value).sql)
-    }
-
-    pub fn limit(&mut self, limit: Option<&Limit<'_>>) -> Result<String> {
-        let Some(limit) = limit else {
-            return Ok(String::new());
-        };
-        let offset = limit
-            .offset
-            .as_ref()
-            .map(|offset| self.count(offset))
-            .transpose()?;
-        Ok(format!(
-            " LIMIT {}{}",
-            self.count(&limit.expr)?,
-            clause("OFFSET ", offset)
-        ))
     }
 
     /// Selects expressions of a query's [references](Query::references), in the order of its rows.

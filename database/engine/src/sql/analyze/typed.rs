@@ -13,13 +13,15 @@ pub enum Form {
     /// Equal values are identical, and SQLite orders them correctly.
     #[default]
     Canonical,
-    /// The column of a table, by index. It is canonical unless an import or an earlier release stored other spellings.
+    /// The column of a table, by index. It is canonical unless an import or an earlier release stored other
+    /// spellings.
     Stored(Arc<Table>, usize),
     /// Any spelling.
     Loose,
-    /// A decimal that is a blob if no number holds it exactly. SQLite can test it for equality, but cannot order it.
+    /// A decimal that is a blob if no number holds it exactly. SQLite can test it for equality, but cannot
+    /// order it.
     Wide,
-    /// A decimal as text with its scale. Only arithmetic and casts accept it.
+    /// A decimal as text with its scale. SQLite cannot even test it for equality.
     Digits,
 }
 
@@ -38,7 +40,8 @@ pub struct Typed {
     /// The value of a literal. A decimal is text.
     pub constant: Option<Value>,
     pub parameter: Option<usize>,
-    /// For `->>`, the matching `->`. PostgreSQL's result is always text, and SQLite's has the JSON value's type.
+    /// For `->>`, the matching `->`. PostgreSQL's result is always text, and SQLite's has the JSON value's
+    /// type.
     pub json: Option<String>,
 }
 
@@ -63,6 +66,10 @@ impl Typed {
 
     pub fn is_wide(&self) -> bool {
         matches!(self.form, Form::Wide | Form::Digits)
+    }
+
+    pub fn has_scale(&self) -> bool {
+        matches!(self.form, Form::Digits)
     }
 
     pub fn is_null(&self) -> bool {
@@ -147,7 +154,7 @@ impl Analyzer<'_> {
         }
     }
 
-    /// Leaves the form that only arithmetic accepts.
+    /// Drops the scale of a decimal, so that equal numbers are equal values.
     pub fn settle(&mut self, value: Typed) -> Typed {
         match value.form {
             Form::Digits => Typed {

@@ -121,7 +121,11 @@ impl Analyzer<'_> {
 
     /// A value for the client. Only the PostgreSQL gateway reads a decimal that no number holds.
     fn result(&mut self, value: Typed) -> Typed {
-        if self.postgres { value } else { self.plain(value) }
+        match self.postgres {
+            true if value.has_scale() => self.apply("stead_digits", &value),
+            true => value,
+            false => self.plain(value),
+        }
     }
 
     fn returning(
@@ -195,7 +199,8 @@ impl Analyzer<'_> {
                 .map(Some)
                 .collect(),
         };
-        // SQLite would store NULL in the primary key of a table that an earlier release or another program created.
+        // SQLite would store NULL in the primary key of a table that an earlier release or another program
+        // created.
         let is_missing = |column: &&TableColumn| {
             let is_given = columns.iter().flatten().any(|given| given.name == column.name);
             column.primary_key
@@ -226,10 +231,7 @@ impl Analyzer<'_> {
         match &select.body.select {
             OneSelect::Values(rows) if select.with.is_none() && select.body.compounds.is_none() => {
                 for (index, row) in rows.iter().enumerate() {
-                    let mut values = row
-                        .iter()
-                        .map(|expr| self.operand(expr))
-                        .collect::<Result<Vec<_>>>()?;
+                    let mut values = self.operands(row)?;
                     self.assign_row(&mut values, &table, &columns)?;
                     sql += &format!("{}({})", if index == 0 { "VALUES " } else { ", " }, list(&values));
                 }

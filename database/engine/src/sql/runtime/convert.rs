@@ -13,7 +13,8 @@ pub enum Purpose {
     Cast,
     /// Storing in a column. It fails rather than lose a digit or a character that the column should keep.
     Assign,
-    /// A comparison, or a branch of a conditional. It keeps the digits of a numeric that no column could store.
+    /// A comparison, or a branch of a conditional. It keeps the digits of a numeric that no column could
+    /// store.
     Compare,
 }
 
@@ -64,6 +65,14 @@ pub fn convert(value: Value, from: Kind, to: Declared, purpose: Purpose) -> Resu
                 temporal::round(moment, to.size.unwrap_or(6))?,
                 kind,
             ))
+        }
+        // The column's affinity stores a top-level number as an integer or a float.
+        (Kind::Json | Kind::Jsonb, Value::Text(text))
+            if purpose == Purpose::Assign && text.trim_ascii().parse::<f64>().is_ok() =>
+        {
+            Type::Json
+                .parse(&text)
+                .and_then(|value| Type::Numeric(0).parse(&text).map(|_| value))
         }
         (kind, value) => kind
             .stored()
@@ -167,7 +176,8 @@ fn limit(mut text: String, to: Declared, purpose: Purpose) -> Result<Value, Erro
     Ok(Value::Text(text))
 }
 
-/// The canonical spelling of a stored value. It loses nothing, so numbers and invalid values stay as they are.
+/// The canonical spelling of a stored value. It loses nothing, so numbers and invalid values stay as they
+/// are.
 pub fn canonical(value: Value, kind: Kind) -> Value {
     let canonical = match (kind, &value) {
         (Kind::Date | Kind::Time | Kind::Timestamp | Kind::Timestamptz, Value::Text(_)) => {

@@ -1,7 +1,8 @@
 //! Exact decimal arithmetic, with PostgreSQL's rules for the scale of a result.
 //!
-//! A stored decimal is an integer, or the float whose shortest representation has the same digits. A computed one that
-//! neither can hold travels through SQLite as a blob of its digits, which no column affinity converts.
+//! A stored decimal is an integer, or the float whose shortest representation has the same digits. A computed
+//! one that neither can hold travels through SQLite as a blob of its digits, which no column affinity
+//! converts.
 
 use super::{division_by_zero, out_of_range};
 use crate::{Error, Type, Value};

@@ -6,6 +6,7 @@ use super::{arguments, division_by_zero, failure, kind, out_of_range};
 use crate::sql::types::Kind;
 use crate::{Error, Type, Value};
 use rusqlite::functions::{Aggregate, Context, WindowAggregate};
+use std::collections::BTreeMap;
 
 type Unary = fn(f64) -> f64;
 type Binary = fn(f64, f64) -> f64;
@@ -157,6 +158,8 @@ pub struct Sum {
 pub struct Total {
     count: i64,
     number: Decimal,
+    /// How many of the numbers have each scale. A window loses the scale of the rows that leave it.
+    scales: BTreeMap<u32, i64>,
     interval: Option<Interval>,
     /// Whether `number` counts the seconds that a column of intervals holds as numbers.
     is_duration: bool,
@@ -179,7 +182,16 @@ impl Total {
             (value, kind) => {
                 self.is_duration = kind == Kind::Interval;
                 let number = Decimal::of(value)?.padded(kind.scale().into());
+                *self.scales.entry(number.scale()).or_default() += i64::from(sign);
                 self.number = self.number.apply(if sign > 0 { "+" } else { "-" }, &number)?;
+                if sign < 0 {
+                    let scale = self
+                        .scales
+                        .iter()
+                        .rfind(|(_, count)| **count > 0)
+                        .map_or(0, |(scale, _)| *scale);
+                    self.number = self.number.round(scale.into(), Rounding::Nearest);
+                }
             }
         }
         self.count += i64::from(sign);

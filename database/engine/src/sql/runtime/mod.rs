@@ -1,6 +1,7 @@
 //! The SQL functions that translated statements call, and the public ones that SQLite lacks.
 //!
-//! Triggers, constraints and indexes store calls to these functions, so their names and arguments must not change.
+//! Triggers, constraints and indexes store calls to these functions, so their names and arguments must not
+//! change.
 
 pub mod convert;
 pub mod decimal;
@@ -68,8 +69,11 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         })
     }),
     ("stead_rank", &[2], |values| {
-        let key = comparable(values[0].clone(), kind(&values[1])?)?;
-        let text = convert::text(take(values), Kind::Any)?;
+        let kind = kind(&values[1])?;
+        let (key, text) = (
+            comparable(values[0].clone(), kind)?,
+            convert::text(take(values), kind)?,
+        );
         Ok(Value::Text(format!("{}{RANK_SEPARATOR}{text}", string(&key)?)))
     }),
     ("stead_unrank", &[1], |values| {
@@ -86,6 +90,11 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
             "a timestamp is not a number: use an interval, or unixepoch()",
         )),
         value => Ok(value),
+    }),
+    ("stead_digits", &[2], |values| {
+        Ok(Value::Blob(
+            convert::text(take(values), kind(&values[1])?)?.into(),
+        ))
     }),
     ("stead_number", &[1], |values| {
         Ok(Decimal::of(&values[0])?.to_value())
@@ -224,7 +233,8 @@ fn date_part(values: &mut [Value]) -> Result<Value, Error> {
     ))
 }
 
-/// Converts a value for a column. The arguments are the value, the column's type, the value's type and the column.
+/// Converts a value for a column. The arguments are the value, the column's type, the value's type and the
+/// column.
 fn assign(values: &mut [Value], spellings: &Spellings) -> Result<Value, Error> {
     let (to, from) = (Declared::of_cast(string(&values[1])?)?, kind(&values[2])?);
     let (result, column) = (
