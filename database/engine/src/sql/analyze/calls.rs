@@ -162,6 +162,11 @@ impl Analyzer<'_> {
                 false,
             )),
             _ if takes_text && value.parameter.is_none() => this.text(value),
+            _ if value.json.is_some()
+                && is_any(name, "trim ltrim rtrim replace left right substr substring instr") =>
+            {
+                Ok(this.json_text(value))
+            }
             _ => Ok(this.plain(value)),
         })?;
         let first = values.first().map_or(Kind::Any, Typed::visible_kind);

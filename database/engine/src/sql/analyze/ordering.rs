@@ -65,14 +65,10 @@ impl Analyzer<'_> {
         terms: Option<&[Expr<'_>]>,
         fields: &[Field],
     ) -> Result<String> {
-        let key = |this: &mut Self, value| {
-            let value = this.json_text(value);
-            this.distinct(value)
-        };
         let keys = terms
             .unwrap_or_default()
             .iter()
-            .map(|expr| self.term((expr, fields), false, key));
+            .map(|expr| self.term((expr, fields), false, Self::distinct));
         let keys = keys.collect::<Result<Vec<_>>>()?;
         Ok(clause(keyword, terms.map(|_| list(&keys))))
     }

@@ -201,6 +201,7 @@ impl Analyzer<'_> {
 
     /// The value for `DISTINCT` and grouping, which must still have its type.
     pub fn distinct(&mut self, value: Typed) -> Result<Typed> {
+        let value = self.json_text(value);
         match value.kind {
             Kind::Jsonb => Ok(self.apply("stead_key", &value)),
             Kind::Interval => Ok(value.derived(self.edit(format!("({} COLLATE stead_interval)", value.sql)))),
