@@ -55,7 +55,7 @@ const QUERIES: [&str; 16] = [
         ties) from a where @",
     "with recursive n(i) as (values (@) union all select i + 1 from n limit 5) select * from n",
     "with p as materialized (select * from q), q as not materialized (select @ as n) select * from p",
-    "select x from a union select x from b except values (@) order by x desc",
+    "select x from a except values (@) union select x from b order by x desc",
     "select case x when 1 then y else z end, iif(x, 1, 'no'), cast(z as integer), cast(y \
         as varchar) from a where @",
     "select y like 't%' escape '!', y not glob 'o*', x is not distinct from z, x notnull, \

@@ -47,7 +47,7 @@ fn common<'a>(values: impl Iterator<Item = &'a Typed>) -> Option<Option<Kind>> {
         .reduce(|left, right| left?.common(right?))
 }
 
-/// Whether dates are compared with literals such as `'2030-01'` or `''`, which SQLite compares correctly as text.
+/// Whether dates meet only literals such as `'2030-01'` or `''`, which SQLite compares correctly as text.
 fn has_only_prefixes(values: &[Typed], kind: Kind) -> bool {
     let is_prefix = |value: &Typed| match &value.constant {
         Some(Value::Text(text)) => {

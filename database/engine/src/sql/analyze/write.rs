@@ -229,7 +229,9 @@ impl Analyzer<'_> {
             return Ok(sql + "DEFAULT VALUES");
         };
         match &select.body.select {
-            OneSelect::Values(rows) if select.with.is_none() && select.body.compounds.is_none() => {
+            OneSelect::Values(rows)
+                if select.with.is_none() && select.body.compounds.is_none() && select.limit.is_none() =>
+            {
                 for (index, row) in rows.iter().enumerate() {
                     let mut values = self.operands(row)?;
                     self.assign_row(&mut values, &table, &columns)?;
