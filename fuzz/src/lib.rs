@@ -59,6 +59,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("rest_request", Bytes(stead_gateway_rest::fuzz_request)),
     ("schema", Text(stead_schema::fuzz)),
     ("solid_patch", Text(stead_gateway_solid::fuzz)),
+    ("sql", Bytes(stead_database::sql::fuzz_sql)),
     ("tls_certificate", Text(tls_certificate::run)),
     ("units", Text(stead_units::fuzz)),
 ];

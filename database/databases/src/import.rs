@@ -164,7 +164,7 @@ impl Procedure for Insert {
                 0 => "DEFAULT VALUES".to_owned(),
                 count => format!("({}) VALUES ({})", names.join(","), vec!["?"; count].join(",")),
             };
-            let mut insert = db.prepare_cached(&format!("INSERT INTO {} {values}", quote(&self.table)))?;
+            let mut insert = db.prepare_typed(&format!("INSERT INTO {} {values}", quote(&self.table)))?;
             for (line, values) in rows {
                 let convert = |(column, value): &(usize, Value)| {
                     let stored = targets[*column].store(value, self.format, self.decimal_comma);

@@ -21,7 +21,7 @@ pub use fuzz::fuzz_input;
 pub use relay::{Listening, Upstream, Upstreams};
 
 use std::sync::Arc;
-use stead_database::{Databases, Extension, procedure};
+use stead_database::{Databases, procedure};
 use stead_module::net::tls::Acceptor;
 use stead_module::net::{self, Peer};
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
@@ -58,7 +58,6 @@ impl Module for PostgresModule {
             .settings::<Settings>()
             .declare(procedure::<copy::InsertRows>())
             .declare(procedure::<results::Returning>())
-            .declare(Extension(sql::rewrite::register))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

@@ -260,7 +260,7 @@ fn each_row(
     key: &[Value],
     mut visit: impl FnMut(&Row) -> Result<()>,
 ) -> Result<i64> {
-    let (mut statement, mut count) = (db.prepare_cached(&sql.text)?, 0);
+    let (mut statement, mut count) = (db.prepare_generated(&sql.text)?, 0);
     let returns_rows = statement.column_count() > 0;
     for parameters in &sql.bindings {
         db.check()?;

@@ -72,6 +72,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("timeseries", &["curl", "promtool"]),
     ("postgres", &["/usr/lib/postgresql/15/bin/pgbench"]),
     ("rest_types", &["/usr/lib/postgresql/15/bin/pgbench"]),
+    ("sql_differential", &["/usr/lib/postgresql/15/bin/pgbench"]),
     ("tls", &["curl", "pebble"]),
     ("webdav", &["curl", "litmus"]),
     (

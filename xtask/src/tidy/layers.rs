@@ -105,6 +105,7 @@ const FENCES: &[(&str, &[&str])] = &[
     ("dav-server", &["storage/webdav"]),
     ("fuser", &["storage/fuse"]),
     ("rusqlite", &["database/engine"]),
+    ("sqlite3-parser", &["database/engine"]),
     ("pgwire", &["database/postgres"]),
     ("promql-parser", &["database/promql"]),
     ("mlua", &["database/redis"]),

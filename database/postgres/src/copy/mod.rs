@@ -17,6 +17,7 @@ use pgwire::messages::PgWireFrontendMessage as Frontend;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
 use serde::{Deserialize, Serialize};
 use stead_database::rusqlite::params_from_iter;
+use stead_database::sql::Dialect;
 use stead_database::{Context, Error, Procedure, Value, quote};
 
 const BATCH_BYTES: usize = 1 << 20;
@@ -42,8 +43,9 @@ impl Procedure for InsertRows {
     fn run(&self, db: &Context<'_>) -> Result<(), Error> {
         let (table, columns) = (quote(&self.table), quote_all(&self.columns));
         let placeholders = vec!["?"; self.columns.len()].join(", ");
-        let mut insert = db.prepare_cached(&format!(
-            "insert into {table} ({columns}) values ({placeholders})"
+        let mut insert = db.prepare_typed(&format!(
+            "{}insert into {table} ({columns}) values ({placeholders})",
+            Dialect::CONVERTED
         ))?;
         for (number, row) in (self.first_row..).zip(&self.rows) {
             db.check()?;
@@ -112,9 +114,11 @@ impl Connection {
         copy: &Copy,
     ) -> Result<Vec<Field>, Error> {
         let columns = self
-            .schema(serde_json::json!([table]).to_string())
+            .tables(&[table.into()])
             .await?
-            .remove(table);
+            .pop()
+            .flatten()
+            .map(|table| table.columns);
         let columns = columns.ok_or_else(|| Error::new("42P01", format!("no such table: {table}")))?;
         let mut chosen: Vec<_> = columns
             .iter()
@@ -135,17 +139,20 @@ impl Connection {
         let binary_input = copy.from_client && copy.options.format == Format::Binary;
         if let Some(column) = chosen
             .iter()
-            .find(|column| binary_input && column.declared.is_none())
+            .find(|column| binary_input && Type::of_column(&column.type_name).is_none())
         {
             return Err(Error::new(
                 "0A000",
                 format!("binary COPY requires a known type for column {}", column.name),
             ));
         }
-        let fields = chosen
-            .into_iter()
-            .map(|column| (column.name.clone(), column.declared.unwrap_or(Type::Text)));
-        Ok(fields.map(|(name, of)| Field { name, of }).collect())
+        let fields = chosen.into_iter().map(|column| {
+            (
+                column.name.clone(),
+                Type::of_column(&column.type_name).unwrap_or(Type::Text),
+            )
+        });
+        Ok(fields.map(|(name, of)| Field::new(name, of)).collect())
     }
 
     async fn copy_in(&mut self, table: &str, fields: &[Field], options: &Options) -> Result<u64, Error> {
