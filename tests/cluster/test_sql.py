@@ -385,9 +385,34 @@ def test_imported_values_compare_by_their_meaning(node, tmp_path):
     assert api.error("insert into keyless (v) values (1)") == "23502"
     lookup = "select * from t where z = '2030-01-31'"
     assert api.plan(lookup).startswith("SCAN")
-    api("update t set z = z, b = b, u = u, d = d; reindex t")
+    api("update t set z = z::timestamptz, b = b, u = u::uuid, d = d::date; reindex t")
     assert api.plan(lookup).startswith("SEARCH")
     assert {query: api(query) for query in expected} == expected
+
+
+def test_an_application_keeps_its_own_spellings(node, tmp_path):
+    moment, shifted = "2024-01-15T10:00:00.000Z", "2024-01-15T12:00:00+02:00"
+    api = imported(node, tmp_path / "own.sqlite", f"""
+        create table k (d datetime primary key, n int); insert into k values ('{moment}', 1);
+        create table f (d datetime references k (d));
+        create table e (t datetime, day date); insert into e values ('{shifted}', '2024-01-15 10:30:00');
+        create table blank (t datetime); insert into blank values ('');""")  # fmt: skip
+    api(f"insert into k values ('{moment}', 1) on conflict (d) do update set n = n + 1")
+    assert api("select * from k") == [[moment, 2]]
+    assert api.error("insert into k values ('soon', 1)") == "22P02"
+    api("insert into f select d from k")
+    assert api("select count(*) from f where d = '2024-01-15 10:00'") == [[1]]
+    assert api(f"select count(*) from e where t = '{shifted}' and t = $1", shifted) == [[1]]
+    api("create table rebuilt (t datetime, day date); insert into rebuilt select * from e")
+    assert api("select * from rebuilt") == [[shifted, "2024-01-15 10:30:00"]]
+    assert api("create table copied as select * from blank; select * from copied") == [[""]]
+    assert api(f"create table fresh (t datetime); insert into fresh values ('{shifted}') returning t") == [["2024-01-15 10:00:00"]]
+
+
+def test_sqlite_idioms_keep_working(api):
+    api("create table s (n int, at timestamp default (strftime('%s', 'now'))); insert into s (n) values (22)")
+    assert api("select typeof(at) from s where at > strftime('%s', 'now', '-1 hour')") == [["integer"]]
+    assert api("create table ratios as select n / 7.0 as x from s; select round(x, 9) from ratios") == [[3.142857143]]
 
 
 def test_unix_times_keep_working(api):

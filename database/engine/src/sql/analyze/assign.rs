@@ -76,7 +76,7 @@ impl Analyzer<'_> {
 
     /// The value to store in a column.
     pub fn assign(&mut self, mut value: Typed, table: &Table, column: &TableColumn) -> Result<Typed> {
-        let to = column.declared;
+        let mut to = column.declared;
         self.infer(&value, to.kind);
         if self.dialect.converted && value.parameter.is_some() && to.kind != Kind::Interval {
             value.kind = to.kind;
@@ -123,6 +123,17 @@ impl Analyzer<'_> {
         if self.fits(&value, to)? {
             return Ok(value);
         }
+        let keeps_spelling = self.keeps_spelling(&value, table, column)?;
+        to.kind = self.reading(to.kind);
+        if keeps_spelling {
+            let sql = format!(
+                "stead_keep({}, '{to}', {}, {})",
+                value.sql,
+                value.type_literal(),
+                literal(&label)
+            );
+            return Ok(Typed::new(self.edit(sql), to.kind, true).with_form(Form::Loose));
+        }
         let is_binary_uuid = to.kind == Kind::Uuid && matches!(value.constant, Some(Value::Blob(_)));
         if !is_binary_uuid && let Some(folded) = self.fold(&value, to, Purpose::Assign) {
             return folded.map_err(|error| in_column(error, &label));
@@ -134,6 +145,23 @@ impl Analyzer<'_> {
             literal(&label)
         );
         Ok(Typed::new(self.edit(sql), to.kind, true))
+    }
+
+    /// Whether a value is stored as it is. Keys compare spellings, so an application that has stored its own
+    /// must be able to continue with them, and to copy them.
+    fn keeps_spelling(&mut self, value: &Typed, table: &Table, column: &TableColumn) -> Result<bool> {
+        let Declared { kind, size } = column.declared;
+        let has_spellings = size.is_none() && (kind.has_date() || kind == Kind::Uuid);
+        if self.postgres || self.place != Place::Statement || !has_spellings {
+            return Ok(false);
+        }
+        Ok(match value.kind {
+            Kind::Any | Kind::Unknown | Kind::Text => {
+                table.is_stored() && !self.catalog.is_canonical(table, column)?
+            }
+            // It does not fit, so it comes from a column with other spellings.
+            from => from == kind,
+        })
     }
 
     /// Whether every value of an expression can be stored as it is.

@@ -348,7 +348,7 @@ impl Analyzer<'_> {
         let is_exact = match value.kind {
             Kind::Numeric(_) => value.declared || self.postgres,
             Kind::Interval => true,
-            Kind::Int8 => self.postgres && value.declared || self.postgres && name == "avg",
+            Kind::Int8 => self.postgres && (value.declared || name == "avg"),
             Kind::Int4 => self.postgres && name == "avg",
             kind if value.declared
                 && (kind == Kind::Uuid || kind.is_temporal() && (self.postgres || !kind.is_timestamp())) =>

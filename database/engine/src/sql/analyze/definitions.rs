@@ -271,6 +271,9 @@ impl Analyzer<'_> {
         column: &TableColumn,
         typed: bool,
     ) -> Result<String> {
+        if self.postgres && column.type_name.eq_ignore_ascii_case("money") {
+            return Err(unsupported("the type money is not supported; use numeric(12, 2)"));
+        }
         // SQLite generates keys only for INTEGER PRIMARY KEY, and reuses the highest one without
         // AUTOINCREMENT.
         let type_name = match is_serial(column) {
@@ -371,6 +374,15 @@ impl Analyzer<'_> {
         self.place = Place::Statement;
         let (query, at) = (self.select(select, true)?, find(tokens, 0, "as"));
         let (mut values, mut names) = (query.references(), std::collections::HashSet::new());
+        // SQLite stores a quotient as a float, but a numeric column would refuse its digits.
+        for value in values
+            .iter_mut()
+            .filter(|value| value.is_wide() && value.size.is_none())
+        {
+            if !self.postgres {
+                *value = Typed::new(self.plain(std::mem::take(value)).sql, Kind::Any, false);
+            }
+        }
         let loses_type = |value: &Typed| {
             value.declared
                 && !matches!(

@@ -272,6 +272,14 @@ impl Analyzer<'_> {
         }))
     }
 
+    /// The type that text is read as. SQLite applies the offset of a timestamp, and PostgreSQL drops it.
+    pub fn reading(&self, kind: Kind) -> Kind {
+        match kind {
+            Kind::Timestamp if !self.postgres => Kind::Timestamptz,
+            kind => kind,
+        }
+    }
+
     /// Converts a value implicitly.
     pub fn coerce(&mut self, value: Typed, kind: Kind) -> Result<Typed> {
         self.infer(&value, kind);
@@ -287,13 +295,16 @@ impl Analyzer<'_> {
                 ..value
             });
         }
-        if let Some(folded) = self.fold(&value, kind.into(), Purpose::Compare) {
-            return Ok(self.settle(folded?));
+        let read_as = self.reading(kind);
+        if let Some(folded) = self.fold(&value, read_as.into(), Purpose::Compare) {
+            let folded = self.settle(folded?);
+            let kind = if read_as == kind { folded.kind } else { kind };
+            return Ok(Typed { kind, ..folded });
         }
         let sql = self.edit(format!(
             "stead_convert({}, '{}', {})",
             value.sql,
-            kind.name(),
+            read_as.name(),
             value.type_literal()
         ));
         let form = if kind.is_numeric() {

@@ -20,6 +20,15 @@ pub enum Purpose {
 
 /// Converts a value of type `from`.
 pub fn convert(value: Value, from: Kind, to: Declared, purpose: Purpose) -> Result<Value, Error> {
+    let value = match &value {
+        // This is the result of `strftime('%s')`. A shorter number could be a date without hyphens.
+        Value::Text(text)
+            if to.kind.is_timestamp() && matches!(from, Kind::Any | Kind::Text) && text.len() > 8 =>
+        {
+            text.parse().map_or(value, Value::Integer)
+        }
+        _ => value,
+    };
     let is_number = matches!(value, Value::Integer(_) | Value::Real(_));
     match (to.kind, value) {
         (Kind::Any | Kind::Unknown, value) | (_, value @ Value::Null) => Ok(value),

@@ -248,6 +248,20 @@ fn assign(values: &mut [Value], spellings: &Spellings) -> Result<Value, Error> {
     Ok(value)
 }
 
+/// Like [`assign`], but returns the value as it is. Only a new value must have the column's type.
+fn keep(values: &mut [Value], spellings: &Spellings) -> Result<Value, Error> {
+    let (value, is_new) = (
+        values[0].clone(),
+        !kind(&values[2])?.has_date() && kind(&values[2])? != Kind::Uuid,
+    );
+    match assign(values, spellings) {
+        Err(error) if is_new => return Err(error),
+        Ok(converted) if converted == value => {}
+        _ => spellings.mark_irregular(string(&values[3])?),
+    }
+    Ok(value)
+}
+
 pub fn in_column(error: Error, column: &str) -> Error {
     Error::new(&error.sqlstate, format!("column {column}: {}", error.message))
 }
@@ -284,6 +298,8 @@ pub fn register(
             }
         }
     })?;
+    let marked = spellings.clone();
+    strict(connection, ("stead_keep", 4), move |values| keep(values, &marked))?;
     strict(connection, ("stead_assign", 4), move |values| {
         assign(values, &spellings)
     })?;
