@@ -25,6 +25,11 @@ create_cluster() {
     rm -rf "$PGDATA.new"
     initdb -D "$PGDATA.new" -U postgres -A trust -E UTF8 --locale=C --lc-ctype=C.UTF-8 --data-checksums \
         --no-sync --no-instructions > /dev/null
+    # Every byte of WAL and every request is replicated. These defaults reduce both.
+    echo 'wal_sync_method = open_datasync' >> "$PGDATA.new/postgresql.conf"
+    if postgres -D "$PGDATA.new" -c wal_compression=lz4 -C wal_compression > /dev/null 2>&1; then
+        echo 'wal_compression = lz4' >> "$PGDATA.new/postgresql.conf"
+    fi
     sync -f "$state"
     mv "$PGDATA.new" "$PGDATA"
     sync "$state"

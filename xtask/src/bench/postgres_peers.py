@@ -47,7 +47,7 @@ def serving(data: Path) -> Iterator[str]:
 @contextlib.contextmanager
 def peer(directory: Path) -> Iterator[str]:
     shutil.chown(directory, "postgres")
-    run(BIN / "initdb", "-D", directory / "primary", "-A", "trust", "--locale=C", "--data-checksums", user="postgres")
+    run(BIN / "initdb", "-D", directory / "primary", "-A", "trust", "-EUTF8", "--locale=C", "--data-checksums", user="postgres")
     with serving(directory / "primary") as address:
         run(BIN / "pg_basebackup", "-d", address, "-D", directory / "standby", "-R", "--checkpoint=fast", user="postgres")
         with serving(directory / "standby"):
@@ -84,7 +84,9 @@ def measure_branches(node: Node) -> None:
 
 def main() -> None:
     network = lab.Lab()
-    with contextlib.contextmanager(compute.compute_cluster)(MODULES, network) as cluster:
+    with contextlib.ExitStack() as stack:
+        stack.callback(network.end)
+        cluster = stack.enter_context(contextlib.contextmanager(compute.compute_cluster)(MODULES, network))
         first = cluster.of(3).nodes[0]
         create(first, "bench")
         (instance,) = first.json("app", "show", "PG-bench")["instances"]
@@ -92,7 +94,6 @@ def main() -> None:
         with tempfile.TemporaryDirectory() as directory, peer(Path(directory)) as control:
             measure_pgbench(own, other, control)
         measure_branches(own)
-    network.end()
     print(json.dumps(FIGURES))
 
 
