@@ -76,7 +76,7 @@ def test_other_roles_and_cancel_requests(node):
         with pytest.raises(psycopg.errors.QueryCanceled):
             connection.execute("select pg_sleep(60)")
     with pytest.raises(psycopg.OperationalError, match="password authentication"):
-        psycopg.connect(address, user="postgres", password="")
+        psycopg.connect(address, user="postgres", password="guess")
 
 
 def test_rewinds_and_branches_reach_every_past_state(node):

@@ -3,9 +3,11 @@
 # The fixtures are imported.
 # ruff: noqa: F401, F811
 
+import contextlib
 import itertools
 import random
 import re
+import sqlite3
 import subprocess
 import urllib.request
 
@@ -173,9 +175,9 @@ def test_a_lower_limit_evicts_in_the_background_and_reads_commit_nothing(
     limit("allkeys-lru")
     wait_for(lambda: 0 < (metric(node, "redis_used_bytes") or 0) <= LIMIT)
     assert metric(node, "redis_max_bytes") == LIMIT
-    assert (
-        metric(node, "redis_evicted_keys_total") == info(client, "evicted_keys") > 200
-    )
+    # The metrics are refreshed in the background, so the value above may predate the new keys.
+    wait_for(lambda: info(client, "used_memory") <= LIMIT)
+    wait_for(lambda: metric(node, "redis_evicted_keys_total") == info(client, "evicted_keys") > 200)
     before = metric(node, "databases_commits_total")
     for _ in range(50):
         assert VALUE in client("MGET", *(f"k{number}" for number in range(400)))
@@ -198,7 +200,7 @@ def test_the_count_follows_every_command(client, limit):
     ("policy", "condition"),
     [("allkeys-lru", "true"), ("volatile-lru", "expires_ms is not null")],
 )
-def test_sampling_reads_an_index(node, limit, policy, condition):
+def test_sampling_reads_an_index(node, limit, tmp_path, policy, condition):
     limit(policy)
     [[index]] = sql(
         node,
@@ -207,7 +209,10 @@ def test_sampling_reads_an_index(node, limit, policy, condition):
     )
     order = re.search(r"\((.*)\)", index)[1]
     query = f"select id, key from stead_redis_keys where {condition} and {order} >= 5 order by {order}"
-    [[*_, plan]] = sql(node, "redis", f"explain query plan {query}")
+    # The gateway's statements run as they are written, but `stead db sql` would add overflow checks.
+    node.run("db", "export", "redis", tmp_path / "redis.sqlite")
+    with contextlib.closing(sqlite3.connect(tmp_path / "redis.sqlite")) as copy:
+        [[*_, plan]] = copy.execute(f"explain query plan {query}")
     assert plan.startswith("SEARCH") and "stead_redis_keys_sample" in plan
 
 
