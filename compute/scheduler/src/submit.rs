@@ -100,7 +100,7 @@ pub fn admit(
     free.ok_or_else(|| invalid("the limit of 252 active workloads is reached"))
 }
 
-/// What a commit includes besides the revision.
+/// Further events and preconditions for the commit of a revision.
 #[derive(Clone, Copy, Default)]
 pub struct Extras<'a> {
     /// Events of other modules.

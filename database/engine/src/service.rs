@@ -37,7 +37,7 @@ pub struct Databases {
     pub(crate) storage: Arc<Storage>,
     /// The databases that this node is working on, by id.
     pub(crate) claims: Mutex<HashMap<Position, Option<Arc<Primary>>>>,
-    /// What the typed analysis has learned about the columns of each primary.
+    /// For each primary, a cache of the columns that hold only canonical values.
     pub(crate) spellings: Mutex<Vec<(Weak<Primary>, Arc<Spellings>)>>,
     pub(crate) sessions: Arc<Semaphore>,
     /// The requests of all databases that need no write lock.

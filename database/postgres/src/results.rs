@@ -21,7 +21,7 @@ pub struct Field {
     pub is_interval: bool,
 }
 
-/// What the gateway's own analysis knows about a result column.
+/// A result column, as the gateway's own analysis describes it.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Hint {
     /// The primary's type takes precedence, but a primary of an earlier release reports none.

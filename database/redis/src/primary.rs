@@ -1,4 +1,4 @@
-//! What a database's primary keeps only in memory: the queues of blocked clients, and when keys were used.
+//! In-memory state of a database's primary: the queues of blocked clients, and the access times of keys.
 //!
 //! Both are hints that decide an order, and never whether data exists. So they need no replication, and it is
 //! harmless that a rolled-back batch leaves its changes here.

@@ -80,7 +80,7 @@ pub fn check_syntax(source: &[u8]) -> Result<()> {
     Ok(compile(Source::script(source)?.0).map(drop)?)
 }
 
-/// What to do with a piece of code.
+/// The operation to run on Lua code.
 #[derive(Clone, Copy)]
 enum Entry<'a> {
     Script,

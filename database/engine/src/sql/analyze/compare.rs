@@ -7,7 +7,7 @@ use crate::sql::Kind;
 use crate::{Error, Type, Value};
 use sqlite3_parser::ast::Expr;
 
-/// What a comparison needs from its operands.
+/// The kind of a comparison, which determines how its operands are converted.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Comparison<'a> {
     Equality,
