@@ -7,7 +7,7 @@ use crate::certificates::{CertificateFiles, Certificates};
 use crate::client::{Client, Response};
 use crate::errors::{NOT_ENROLLED, REVOKED, failure};
 use crate::listeners::{DRAIN, Listeners};
-use crate::protocol::{Identity, Poll, Reply, Token, Update};
+use crate::protocol::{Identity, Instructions, Poll, Reply, Token, Update};
 use crate::store::Store;
 use crate::upgrade::Upgrader;
 use serde::{Deserialize, Serialize};
@@ -148,12 +148,12 @@ impl Edge {
         if let Some(State { identity, response }) = store.load(STATE_FILE)? {
             self.token.take_if(|token| token.id() == identity.token_id());
             client = match identity.open(response.as_bytes(), None) {
-                Ok(Reply::Update(update)) => {
+                Ok((Reply::Update(update), instructions)) => {
                     let mut client = Client::new(identity, self.site.clone());
-                    self.apply(&mut client, *update).await;
+                    self.apply(&mut client, *update, instructions).await;
                     Ok(client)
                 }
-                Ok(Reply::Revoked) => Err(revoked(&identity)),
+                Ok((Reply::Revoked, _)) => Err(revoked(&identity)),
                 _ => Err(store.damaged(STATE_FILE)),
             };
         }
@@ -208,7 +208,7 @@ impl Edge {
             Reply::Update(update) if self.revision.as_ref() != Some(&update.revision) => {
                 self.unsaved = Some(state);
                 self.save().await;
-                self.apply(client, *update).await;
+                self.apply(client, *update, response.instructions).await;
             }
             Reply::Revoked => {
                 self.unsaved = Some(state);
@@ -225,7 +225,7 @@ impl Edge {
         Ok(())
     }
 
-    async fn apply(&mut self, client: &mut Client, update: Update) {
+    async fn apply(&mut self, client: &mut Client, update: Update, instructions: Option<Instructions>) {
         let assignment = &update.assignment;
         tracing::info!(
             node = assignment.name,
@@ -233,6 +233,7 @@ impl Edge {
             "applying an assignment"
         );
         client.set_contact(&update.contact);
+        self.site.configure(&instructions.unwrap_or_default().options);
         self.site.apply(assignment).await;
         self.listeners.apply(assignment);
         self.revision = Some(update.revision);

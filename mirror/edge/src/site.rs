@@ -7,6 +7,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_mirror_fleet::options::Options;
 use stead_mirror_fleet::{Assignment, Disk, Report};
 use stead_mirror_serve::{Hook, Server};
 use stead_mirror_sync::Supervisor;
@@ -55,6 +56,11 @@ impl Site {
             site.clone().save_traffic(),
         );
         Ok(site)
+    }
+
+    /// Sets the node's options. Call it before [`Self::apply`].
+    pub fn configure(&self, options: &Options) {
+        self.server.configure(options.clone());
     }
 
     /// Syncs and serves the assignment's projects, and no others.

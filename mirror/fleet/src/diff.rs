@@ -20,8 +20,13 @@ pub struct Change {
 
 /// Compares two fleets by value, so comments, order and spelling of units do not matter.
 pub fn diff(old: &Fleet, new: &Fleet) -> Vec<Change> {
+    diff_documents(&json!(old), &json!(new))
+}
+
+/// Compares two results of [`Options::document`](crate::options::Options::document).
+pub fn diff_documents(old: &Value, new: &Value) -> Vec<Change> {
     let mut changes = Vec::new();
-    compare("", &json!(old), &json!(new), &mut changes);
+    compare("", old, new, &mut changes);
     changes
 }
 

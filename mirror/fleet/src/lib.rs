@@ -11,6 +11,7 @@ mod filter;
 mod fleet;
 pub mod import;
 mod node;
+pub mod options;
 mod parse;
 pub mod plan;
 mod project;
@@ -27,7 +28,7 @@ mod validate;
 
 pub use assignment::{AssignedProject, Assignment, Placement, Sibling};
 pub use budget::Sizes;
-pub use diff::{Change, diff};
+pub use diff::{Change, diff, diff_documents};
 pub use error::{Error, PAGES};
 pub use fleet::{Acme, Fleet, LOCAL_NODE, Site};
 pub use node::{Location, Network, Node, Projects};

@@ -1,6 +1,7 @@
 //! Reads the fleet file strictly, and locates each problem by line.
 
 use crate::error::{INVALID_FLEET, unknown};
+use crate::options::{Options, merge};
 use crate::{Error, Fleet, validate};
 use serde::Deserialize;
 use serde_json::Value;
@@ -17,15 +18,20 @@ pub(crate) const MAX_PROBLEMS: usize = 100;
 static SCHEMA: LazyLock<Value> = LazyLock::new(|| {
     let settings =
         schemars::generate::SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
-    settings
-        .into_generator()
-        .into_root_schema_for::<Fleet>()
-        .to_value()
+    let mut generator = settings.into_generator();
+    let mut schema = generator.root_schema_for::<Fleet>().to_value();
+    merge(&mut schema, generator.root_schema_for::<Options>().to_value());
+    schema
 });
 
 impl Fleet {
     /// Parses and validates a fleet file. [`Fleet::check_budgets`] is a separate step.
     pub fn parse(text: &str) -> Result<Self, Error> {
+        Self::parse_with_options(text).map(|(fleet, _)| fleet)
+    }
+
+    /// Like [`Self::parse`], but also returns the file's [`Options`].
+    pub fn parse_with_options(text: &str) -> Result<(Self, Options), Error> {
         if text.len() > MAX_FILE_BYTES {
             return Err(Error::new(
                 INVALID_FLEET,
@@ -64,10 +70,11 @@ impl Fleet {
         let mut problems = Vec::new();
         check_keys(table.get_ref(), &SCHEMA, &mut problems);
         report(problems)?;
-        let fleet = Self::deserialize(Deserializer::from(table.clone()))
-            .map_err(|error| Error::new(INVALID_FLEET, locate(offset(&error), error.message())))?;
+        let invalid = |error| Error::new(INVALID_FLEET, locate(offset(&error), error.message()));
+        let fleet = Self::deserialize(Deserializer::from(table.clone())).map_err(invalid)?;
+        let options = Options::deserialize(Deserializer::from(table.clone())).map_err(invalid)?;
         report(
-            validate::problems(&fleet)
+            validate::problems(&fleet, &options)
                 .into_iter()
                 .map(|(path, message)| {
                     (
@@ -77,7 +84,7 @@ impl Fleet {
                 })
                 .collect(),
         )?;
-        Ok(fleet)
+        Ok((fleet, options))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Validates the tables of a fleet file and the references between them.
 
 use crate::error::unknown;
+use crate::options::Options;
 use crate::parse::MAX_PROBLEMS;
 use crate::syntax::{
     Verdict, disjoint, email, expect, hostname, is_word, name, path, pattern, text, upstream, url, web_url,
@@ -37,7 +38,7 @@ pub(crate) const CONTINENTS: [(&str, &str); 7] = [
 ];
 
 /// Returns each problem with the path of its key.
-pub(crate) fn problems(fleet: &Fleet) -> Vec<(Vec<String>, String)> {
+pub(crate) fn problems(fleet: &Fleet, options: &Options) -> Vec<(Vec<String>, String)> {
     let mut check = Checker::default();
     check.require(
         "project",
@@ -66,7 +67,7 @@ pub(crate) fn problems(fleet: &Fleet) -> Vec<(Vec<String>, String)> {
         );
     }
     for (key, project) in &fleet.projects {
-        check.table = vec!["project".into(), key.clone()];
+        check.enter(&["project", key]);
         check.values("", [key], name);
         check.require(
             "",
@@ -77,7 +78,7 @@ pub(crate) fn problems(fleet: &Fleet) -> Vec<(Vec<String>, String)> {
     }
     let mut urls = BTreeMap::new();
     for (key, node) in &fleet.nodes {
-        check.table = vec!["node".into(), key.clone()];
+        check.enter(&["node", key]);
         check.values("", [key], name);
         check.node(node);
         if let Some(other) = urls.insert(node.http_url().to_lowercase(), key) {
@@ -93,6 +94,7 @@ pub(crate) fn problems(fleet: &Fleet) -> Vec<(Vec<String>, String)> {
             check.require("projects", false, problem);
         }
     }
+    options.check(fleet, &mut check);
     check.problems
 }
 
@@ -123,13 +125,18 @@ const APT_SUBTREES: &str =
     "an apt repository cannot be split into subtrees; filter it by suite or architecture";
 
 #[derive(Default)]
-struct Checker {
+pub(crate) struct Checker {
     table: Vec<String>,
     problems: Vec<(Vec<String>, String)>,
 }
 
 impl Checker {
-    fn require(&mut self, key: &str, condition: bool, message: impl ToString) {
+    /// Sets the table that later keys belong to.
+    pub fn enter(&mut self, table: &[&str]) {
+        self.table = table.iter().map(|&key| key.into()).collect();
+    }
+
+    pub fn require(&mut self, key: &str, condition: bool, message: impl ToString) {
         if !condition && self.problems.len() < MAX_PROBLEMS {
             let path = self
                 .table
@@ -140,7 +147,7 @@ impl Checker {
         }
     }
 
-    fn values<'a>(
+    pub fn values<'a>(
         &mut self,
         key: &str,
         values: impl IntoIterator<Item = &'a String>,

@@ -7,7 +7,7 @@ use crate::{errors, wire};
 use http::StatusCode;
 use stead_auth::Caller;
 use stead_mirror_edge::protocol::{
-    Contact, MAX_WAIT, PublicKey, Reply, Request, SecretKey, Token, Update, Verifier,
+    Contact, Instructions, MAX_WAIT, PublicKey, Reply, Request, SecretKey, Token, Update, Verifier,
 };
 use stead_module::api::ApiError;
 use stead_module::state::{Position, StateError};
@@ -181,37 +181,36 @@ impl Mirror {
             Err(error) => return text(StatusCode::BAD_REQUEST, error),
         };
         match self.reply(verifier, &mut request).await {
-            Some(reply) => respond(
-                StatusCode::OK,
-                "application/json",
-                verifier.reply(&request, reply),
-            ),
+            Some(reply) => respond(StatusCode::OK, "application/json", reply),
             None => no_quorum(),
         }
     }
 
     /// Returns `None` without a quorum, so that the edge tries another member. Its report is still recorded.
-    async fn reply(&self, verifier: &Verifier, request: &mut Request) -> Option<Reply> {
+    async fn reply(&self, verifier: &Verifier, request: &mut Request) -> Option<Vec<u8>> {
         if let Err(reply) = self
             .authenticate(request)
             .await?
             .and_then(|()| verifier.check_sequence(request))
         {
-            return Some(reply);
+            return Some(verifier.reply(request, reply));
         }
         if let Some(report) = request.report.take() {
             self.share(&request.node, self.record(&request.node, report));
         }
         self.current().await?;
         let (mut snapshots, mut stop) = (self.subscribe(), self.host.tasks().shutdown_signal());
-        let reply = self.update(request);
-        if !matches!(reply, Reply::Unchanged) {
-            return Some(reply);
+        let mut update = self.update(request);
+        if matches!(update, Err(Reply::Unchanged)) {
+            tokio::select! {
+                _ = tokio::time::timeout(MAX_WAIT, snapshots.changed()) => update = self.update(request),
+                () = stop.wait() => {}
+            }
         }
-        tokio::select! {
-            _ = tokio::time::timeout(MAX_WAIT, snapshots.changed()) => Some(self.update(request)),
-            () = stop.wait() => Some(reply),
-        }
+        Some(match update {
+            Ok((update, instructions)) => verifier.reply_with(request, update, instructions),
+            Err(reply) => verifier.reply(request, reply),
+        })
     }
 
     /// Accepts the node's key, or enrols a new one. Only the former works without a quorum.
@@ -250,23 +249,25 @@ impl Mirror {
         })
     }
 
-    fn update(&self, request: &Request) -> Reply {
+    fn update(&self, request: &Request) -> Result<(Update, Instructions), Reply> {
         let view = self.view();
         if view.snapshot.edge(&request.node).1.key != Some(request.key) {
-            return Reply::Revoked;
+            return Err(Reply::Revoked);
         }
         let Some(mut assignment) = view.snapshot.assignment(&request.node) else {
-            return Reply::Refused(REMOVED.into());
+            return Err(Reply::Refused(REMOVED.into()));
         };
         for (name, project) in &mut assignment.projects {
             project
                 .siblings
                 .retain(|sibling| view.in_rotation(&sibling.name, name));
         }
-        let update = Update::new(assignment, self.contact(&view.snapshot));
+        let mut instructions = Instructions::default();
+        instructions.options = view.snapshot.options.for_node(&request.node);
+        let update = Update::new(assignment, self.contact(&view.snapshot)).covering(&instructions);
         match request.revision.as_ref() == Some(&update.revision) {
-            true => Reply::Unchanged,
-            false => Reply::Update(Box::new(update)),
+            true => Err(Reply::Unchanged),
+            false => Ok((update, instructions)),
         }
     }
 }

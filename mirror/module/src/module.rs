@@ -146,6 +146,7 @@ async fn run_local(mirror: Arc<Mirror>, site: Site) {
             serial: snapshot.serial,
             ..Assignment::default()
         };
+        site.configure(&snapshot.options.for_node(LOCAL_NODE));
         site.apply(&assignment.unwrap_or_else(nothing)).await;
         let report = async {
             while snapshot.is_local() {

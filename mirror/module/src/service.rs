@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use stead_auth::{Caller, Identity};
 use stead_event::NodeId;
 use stead_mirror_edge::protocol::Verifier;
-use stead_mirror_fleet::{Fleet, Placement, Sizes};
+use stead_mirror_fleet::{Fleet, Placement, Sizes, diff_documents};
 use stead_module::api::ApiError;
 use stead_module::state::{EventKind, Position, StateError, Transaction};
 use stead_module::{Failure, Host};
@@ -210,15 +210,16 @@ impl Mirror {
                 .next("to remove all projects, apply a file with only the line `[fleet]`"));
         }
         let old = self.refresh().await?;
-        let fleet = Fleet::parse(&request.text).map_err(errors::fleet)?;
+        let (fleet, options) = Fleet::parse_with_options(&request.text).map_err(errors::fleet)?;
         let placement = fleet.carry_placement(&old.fleet, &old.placement);
         let mut warnings = self.check_budgets(&fleet, &placement)?;
         warnings.extend(removal_warnings(&old, &fleet));
         warnings.extend(schedule_warnings(&fleet));
-        let changes = stead_mirror_fleet::diff(&old.fleet, &fleet);
+        let document = options.document(&fleet);
+        let changes = diff_documents(&old.options.document(&old.fleet), &document);
         let applied = !request.dry_run && request.text != old.text;
         if applied {
-            self.store(caller, &old, &request.text, &fleet, &placement)
+            self.store(caller, &old, &request.text, &document, &placement)
                 .await?;
         }
         Ok(wire::Applied {
@@ -234,8 +235,8 @@ impl Mirror {
         let warnings = self.check_budgets(&old.fleet, &placement)?;
         let applied = placement != old.placement;
         if applied {
-            self.store(caller, &old, &old.text, &old.fleet, &placement)
-                .await?;
+            let document = old.options.document(&old.fleet);
+            self.store(caller, &old, &old.text, &document, &placement).await?;
         }
         let changed = old
             .fleet
@@ -260,10 +261,10 @@ impl Mirror {
         caller: &Caller,
         old: &Snapshot,
         text: &str,
-        fleet: &Fleet,
+        document: &serde_json::Value,
         placement: &Placement,
     ) -> Result<Position, Failure> {
-        let fleet = serde_json::to_vec(fleet).map_err(StateError::invalid)?;
+        let fleet = serde_json::to_vec(document).map_err(StateError::invalid)?;
         let placement = serde_json::to_vec(placement).map_err(StateError::invalid)?;
         let mut transaction = self.host.state().transaction(caller);
         let event = state::Applied {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use stead_auth::Caller;
 use stead_mirror_edge::protocol::PublicKey;
+use stead_mirror_fleet::options::Options;
 use stead_mirror_fleet::{Assignment, Fleet, LOCAL_NODE, Placement};
 use stead_module::Failure;
 use stead_module::state::{Blob, EventKind, Position, Reader, Schema, State, StateError, Table};
@@ -110,6 +111,7 @@ pub struct Snapshot {
     pub revision: Position,
     pub text: String,
     pub fleet: Fleet,
+    pub options: Options,
     /// The adopted placement of `auto` nodes.
     pub placement: Placement,
     /// What each node should host, including the implicit local node.
@@ -145,6 +147,7 @@ impl Snapshot {
         snapshot.revision = revision;
         snapshot.text = String::from_utf8_lossy(&state.read_blob(applied.file, None).await?).into();
         snapshot.fleet = read_json(state, applied.fleet).await?;
+        snapshot.options = read_json(state, applied.fleet).await?;
         snapshot.placement = read_json(state, applied.placement).await?;
         snapshot.hosted = snapshot.fleet.resolve(&snapshot.placement);
         if snapshot.is_local() {

@@ -19,12 +19,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_mirror_fleet::Assignment;
+use stead_mirror_fleet::options::Options;
 use stead_net::Runtime;
 use trees::Trees;
 
 /// The state that all listeners of one node share.
 pub struct Server {
     assignment: ArcSwap<Assignment>,
+    options: ArcSwap<Options>,
     trees: Arc<Trees>,
     rsync: rsync::Daemon,
     traffic: Counters,
@@ -36,6 +38,7 @@ impl Server {
     pub fn new(trees: &Path, rsync_config: PathBuf, runtime: Runtime) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             assignment: ArcSwap::default(),
+            options: ArcSwap::default(),
             trees: Arc::new(Trees::new(trees)?),
             rsync: rsync::Daemon::new(rsync_config),
             traffic: Counters::new(runtime.clock.clone()),
@@ -46,6 +49,11 @@ impl Server {
     /// Replaces the assignment for new requests.
     pub fn assign(&self, assignment: Assignment) {
         self.assignment.store(Arc::new(assignment));
+    }
+
+    /// Replaces the options for new requests.
+    pub fn configure(&self, options: Options) {
+        self.options.store(Arc::new(options));
     }
 
     /// The assignment in effect.

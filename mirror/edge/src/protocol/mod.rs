@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::time::Duration;
+use stead_mirror_fleet::options::Options;
 use stead_mirror_fleet::{Assignment, Report};
 use stead_runtime::Rng;
 
@@ -80,13 +81,33 @@ pub struct Update {
 impl Update {
     /// Computes the revision from the contents, so all members agree on it.
     pub fn new(assignment: Assignment, contact: Contact) -> Self {
-        let json = serde_json::to_vec(&(&assignment, &contact)).expect("messages have only string keys");
         Self {
-            revision: hex::encode(&Sha256::digest(json)[..16]),
+            revision: revision(&(&assignment, &contact)),
             assignment,
             contact,
         }
     }
+
+    /// Makes the revision depend on the instructions too.
+    #[must_use]
+    pub fn covering(mut self, instructions: &Instructions) -> Self {
+        self.revision = revision(&(&self.revision, instructions));
+        self
+    }
+}
+
+fn revision(contents: &impl Serialize) -> String {
+    let json = serde_json::to_vec(contents).expect("messages have only string keys");
+    hex::encode(&Sha256::digest(json)[..16])
+}
+
+/// Accompanies an [`Update`], whose fields are frozen. Older edges ignore it, and older clusters omit it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Instructions {
+    /// The result of [`Options::for_node`].
+    pub options: Options,
 }
 
 /// A token's signature of an edge's key.
@@ -115,6 +136,7 @@ struct ResponseBody {
     edge: PublicKey,
     nonce: [u8; 16],
     reply: Reply,
+    instructions: Option<Instructions>,
 }
 
 impl Message for Proof {
@@ -206,10 +228,20 @@ impl Verifier {
 
     /// Returns the signed response body.
     pub fn reply(&self, request: &Request, reply: Reply) -> Vec<u8> {
+        self.sign(request, reply, None)
+    }
+
+    /// Returns the signed response body for an update that is [`covering`](Update::covering) the instructions.
+    pub fn reply_with(&self, request: &Request, update: Update, instructions: Instructions) -> Vec<u8> {
+        self.sign(request, Reply::Update(Box::new(update)), Some(instructions))
+    }
+
+    fn sign(&self, request: &Request, reply: Reply, instructions: Option<Instructions>) -> Vec<u8> {
         let body = ResponseBody {
             edge: request.key,
             nonce: request.nonce,
             reply,
+            instructions,
         };
         self.key.sign(&body).to_bytes()
     }
@@ -257,11 +289,15 @@ impl Identity {
     }
 
     /// Verifies a response. `nonce` is `None` only for a response that was saved on disk.
-    pub fn open(&self, body: &[u8], nonce: Option<[u8; 16]>) -> Result<Reply, ProtocolError> {
+    pub fn open(
+        &self,
+        body: &[u8],
+        nonce: Option<[u8; 16]>,
+    ) -> Result<(Reply, Option<Instructions>), ProtocolError> {
         let body: ResponseBody = serde_json::from_slice::<Signed>(body)?.verify(self.cluster)?;
         if body.edge != self.public_key() || nonce.is_some_and(|nonce| nonce != body.nonce) {
             return Err(ProtocolError::Mismatch("request"));
         }
-        Ok(body.reply)
+        Ok((body.reply, body.instructions))
     }
 }

@@ -68,7 +68,7 @@ fn a_response_is_bound_to_its_request() {
         }))
         .unwrap();
     let body = member(1).reply(&request, Reply::Revoked);
-    assert!(matches!(own.open(&body, Some(nonce)), Ok(Reply::Revoked)));
+    assert!(matches!(own.open(&body, Some(nonce)), Ok((Reply::Revoked, _))));
     assert!(own.open(&body, Some([8; 16])).is_err());
     assert!(edge().open(&body, Some(nonce)).is_err());
     assert!(
