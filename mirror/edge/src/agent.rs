@@ -109,6 +109,8 @@ impl Edge {
         let mut long_poll = false;
         loop {
             self.save().await;
+            // Details that are older than the report only delay the turns of other edges.
+            let details = self.site.details();
             let mut report = self.site.report().await;
             report.certificate = self.listeners.certificate();
             report.upgrade = self.upgrader.report();
@@ -116,6 +118,7 @@ impl Edge {
                 // Without a revision, the member responds at once.
                 revision: self.revision.clone().filter(|_| long_poll),
                 report: Some(report),
+                details,
                 ..Poll::default()
             };
             let changed = async {
@@ -220,20 +223,23 @@ impl Edge {
                 let error = format!("refused: {reason}; {}", NOT_ENROLLED.next);
                 client.fail_over(&error).await;
             }
-            Reply::Update(_) | Reply::Unchanged | Reply::Retry(_) => {}
+            Reply::Update(_) | Reply::Unchanged => self.site.supervisor.confirm_turns(),
+            Reply::Retry(_) => {}
         }
         Ok(())
     }
 
     async fn apply(&mut self, client: &mut Client, update: Update, instructions: Option<Instructions>) {
         let assignment = &update.assignment;
-        tracing::info!(
+        tracing::debug!(
             node = assignment.name,
             projects = assignment.projects.len(),
             "applying an assignment"
         );
         client.set_contact(&update.contact);
-        self.site.configure(&instructions.unwrap_or_default().options);
+        let (options, turns) = instructions.map(|given| (given.options, given.turns)).unzip();
+        self.site.configure(&options.unwrap_or_default());
+        self.site.supervisor.set_turns(turns);
         self.site.apply(assignment).await;
         self.listeners.apply(assignment);
         self.revision = Some(update.revision);

@@ -1,6 +1,7 @@
 //! Combines the sync supervisor and the servers of one node.
 
 use crate::store::Store;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
@@ -8,9 +9,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_mirror_fleet::options::Options;
+use stead_mirror_fleet::turns::Details;
 use stead_mirror_fleet::{Assignment, Disk, Report};
 use stead_mirror_serve::{Hook, Server};
-use stead_mirror_sync::Supervisor;
+use stead_mirror_sync::{DESCRIPTION_PATH, Supervisor};
 use stead_net::{ListenOptions, Listener, Runtime};
 use stead_runtime::{TaskKind, blocking, free_bytes, total_bytes};
 use tokio::sync::watch;
@@ -24,7 +26,7 @@ const TRAFFIC_SAVE_INTERVAL: Duration = Duration::from_secs(600);
 pub struct Site {
     pub(crate) store: Store,
     pub(crate) runtime: Runtime,
-    supervisor: Supervisor,
+    pub(crate) supervisor: Supervisor,
     changes: Arc<tokio::sync::Mutex<watch::Receiver<()>>>,
     server: Arc<Server>,
     errors: Arc<Mutex<BTreeMap<&'static str, String>>>,
@@ -60,6 +62,7 @@ impl Site {
 
     /// Sets the node's options. Call it before [`Self::apply`].
     pub fn configure(&self, options: &Options) {
+        self.supervisor.configure(options);
         self.server.configure(options.clone());
     }
 
@@ -73,6 +76,11 @@ impl Site {
     pub async fn changed(&self) {
         // The supervisor holds the sender, so this cannot fail.
         let _ = self.changes.lock().await.changed().await;
+    }
+
+    /// The status that does not fit into [`Self::report`].
+    pub fn details(&self) -> Details {
+        self.supervisor.details()
     }
 
     /// The current status, without the certificate.
@@ -103,7 +111,17 @@ impl Site {
 
     /// Serves HTTP until shutdown, with the listener's TLS and trusted proxies.
     pub async fn serve_http(self, listener: Listener, options: ListenOptions, hook: Option<Hook>) {
-        self.server.serve_http(listener, options, hook).await;
+        let supervisor = self.supervisor;
+        let hook: Hook = Arc::new(move |peer, request| {
+            let project = request.uri().path().strip_prefix(DESCRIPTION_PATH);
+            match (project.and_then(|project| supervisor.description(project)), &hook) {
+                (None, Some(hook)) => hook(peer, request),
+                (json, _) => {
+                    Box::pin(async { json.map(|json| http::Response::new(Bytes::from_owner(json))) })
+                }
+            }
+        });
+        self.server.serve_http(listener, options, Some(hook)).await;
     }
 
     /// Serves `rsync://` until shutdown.

@@ -23,6 +23,7 @@ pub mod status;
 mod syntax;
 #[cfg(test)]
 mod tests;
+pub mod turns;
 mod upgrade;
 mod validate;
 
@@ -40,4 +41,5 @@ pub use report::{
 };
 pub use selection::{Selection, Selections};
 pub use stead_units::{Period, Rate, Schedule, Size};
+pub use syntax::name as check_name;
 pub use upgrade::{Upgrade, UpgradeReport, UpgradeState};

@@ -23,6 +23,7 @@ pub fn is_word(value: &str, punctuation: &str) -> bool {
             .all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
 }
 
+/// Checks the name of a project or a node.
 pub fn name(value: &str) -> Verdict {
     expect(
         is_word(value, "-_"),

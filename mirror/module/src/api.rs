@@ -25,7 +25,7 @@ pub fn routes() -> Vec<Endpoint> {
         get("/api/v1/mirror/status", TAG, "Node and project status", status)
             .access(Access::Monitor)
             .allow_stale()
-            .json::<wire::Status>(),
+            .json::<wire::DetailedStatus>(),
         get("/api/v1/mirror/traffic", TAG, "Reported traffic", traffic)
             .access(Access::Monitor)
             .allow_stale()
@@ -71,9 +71,9 @@ async fn place(
     mirror.place(&caller, placement).await.map(Json)
 }
 
-async fn status(Service(mirror): Service<Mirror>) -> Reply<wire::Status> {
+async fn status(Service(mirror): Service<Mirror>) -> Reply<wire::DetailedStatus> {
     mirror.refresh().await?;
-    Ok(Json(mirror.status()))
+    Ok(Json(mirror.detailed_status()))
 }
 
 async fn traffic(Service(mirror): Service<Mirror>) -> Json<wire::FleetTraffic> {

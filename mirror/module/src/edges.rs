@@ -19,6 +19,8 @@ const DEFAULT_TOKEN_SECS: u64 = 30 * DAY_SECS;
 const MAX_TOKEN_SECS: u64 = 365 * DAY_SECS;
 /// Binds the sealed key to its purpose.
 const SEAL_LABEL: &str = "mirror/signing-key";
+/// Limits how often the turns of a waiting edge are computed.
+const TURN_DELAY: std::time::Duration = std::time::Duration::from_millis(100);
 const REMOVED: &str = "the node is not in the fleet file";
 
 /// What a key and a token prove about the node that their sender claims to be.
@@ -196,16 +198,26 @@ impl Mirror {
             return Some(verifier.reply(request, reply));
         }
         if let Some(report) = request.report.take() {
-            self.share(&request.node, self.record(&request.node, report));
+            let report = self.record(&request.node, report);
+            self.share(
+                &request.node,
+                report,
+                self.record_details(&request.node, request.details.clone()),
+            );
         }
         self.current().await?;
         let (mut snapshots, mut stop) = (self.subscribe(), self.host.tasks().shutdown_signal());
+        let (mut reports, deadline) = (self.reported.subscribe(), tokio::time::Instant::now() + MAX_WAIT);
+        let is_waiting = request.details.values().any(|copy| copy.waiting.is_some());
         let mut update = self.update(request);
-        if matches!(update, Err(Reply::Unchanged)) {
+        while matches!(update, Err(Reply::Unchanged)) && tokio::time::Instant::now() < deadline {
             tokio::select! {
-                _ = tokio::time::timeout(MAX_WAIT, snapshots.changed()) => update = self.update(request),
-                () = stop.wait() => {}
+                _ = tokio::time::timeout_at(deadline, snapshots.changed()) => {}
+                // The report of another edge may free a slot.
+                _ = reports.changed(), if is_waiting => tokio::time::sleep(TURN_DELAY).await,
+                () = stop.wait() => break,
             }
+            update = self.update(request);
         }
         Some(match update {
             Ok((update, instructions)) => verifier.reply_with(request, update, instructions),
@@ -258,12 +270,14 @@ impl Mirror {
             return Err(Reply::Refused(REMOVED.into()));
         };
         for (name, project) in &mut assignment.projects {
+            let is_shared = view.snapshot.options.project(name).fill_from_siblings;
             project
                 .siblings
-                .retain(|sibling| view.in_rotation(&sibling.name, name));
+                .retain(|sibling| is_shared && view.in_rotation(&sibling.name, name));
         }
         let mut instructions = Instructions::default();
         instructions.options = view.snapshot.options.for_node(&request.node);
+        instructions.turns = self.turns(&view, &request.node);
         let update = Update::new(assignment, self.contact(&view.snapshot)).covering(&instructions);
         match request.revision.as_ref() == Some(&update.revision) {
             true => Err(Reply::Unchanged),

@@ -26,7 +26,8 @@ pub const NODE: Page = Page {
 pub const STALE: Page = Page {
     code: Code(513),
     title: "A mirror is stale",
-    meaning: "The last successful sync is older than freshness.max_age. The copy is out of rotation.",
+    meaning: "The last successful sync or the content is older than freshness.max_age. The copy is out of rotation, \
+              unless it is in sync and no node has newer content.",
     next: "run `stead mirror sync PROJECT --wait` and fix the error that it reports",
 };
 pub const CORRUPT: Page = Page {

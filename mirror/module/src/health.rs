@@ -4,7 +4,7 @@ use crate::errors::{CERTIFICATE, CORRUPT, DISK, NODE, STALE, UNAVAILABLE};
 use crate::rotation::{REPORT_OVERDUE_SECS, View};
 use crate::service::Mirror;
 use crate::state::SyncKind;
-use crate::wire::{CopyState, CopyStatus, NodeState, NodeStatus, Problem, Status};
+use crate::wire::{CopyState, CopyStatus, DetailedStatus, NodeState, NodeStatus, Problem, Status};
 use std::sync::Arc;
 use stead_mirror_appliance::UPGRADE_FAILED;
 use stead_mirror_fleet::Report;
@@ -16,6 +16,18 @@ const MIN_FREE_PERCENT: u64 = 5;
 const CERTIFICATE_WARNING_SECS: u64 = 7 * 86_400;
 
 impl Mirror {
+    pub fn detailed_status(&self) -> DetailedStatus {
+        let (status, observations) = (self.status(), self.observations.all());
+        let details = status
+            .nodes
+            .keys()
+            .filter_map(|name| Some((name.clone(), (*observations.get(name)?.details).clone())));
+        DetailedStatus {
+            details: details.collect(),
+            status,
+        }
+    }
+
     pub fn status(&self) -> Status {
         let view = self.view();
         let needs_https = !view.snapshot.is_local() && self.endpoint().starts_with("https:");
@@ -118,7 +130,7 @@ fn problems(view: &View, name: &str, now_secs: u64, needs_https: bool) -> Vec<Pr
                 next: error.next.clone(),
             });
         }
-        if view.copy_state(name, project) == CopyState::Stale {
+        if view.sync_state(name, project) == CopyState::Stale {
             let age = view
                 .copy_age_secs(name, project)
                 .map_or("an unknown time".into(), duration);
@@ -126,6 +138,17 @@ fn problems(view: &View, name: &str, now_secs: u64, needs_https: bool) -> Vec<Pr
                 &STALE,
                 format!("{project} is stale: no successful sync for {age}"),
             ));
+        } else if let Some(age) = view
+            .content_age_secs(name, project)
+            .filter(|_| view.has_old_content(name, project))
+        {
+            found.push(Problem {
+                next: "check that the upstream is up to date, or raise freshness.max_age".into(),
+                ..problem(
+                    &STALE,
+                    format!("{project} is stale: its content is {} old", duration(age)),
+                )
+            });
         }
     }
     found.extend(

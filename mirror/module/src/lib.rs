@@ -23,6 +23,7 @@ mod service;
 mod state;
 mod status_page;
 mod triggers;
+mod turns;
 mod upgrade;
 pub mod wire;
 

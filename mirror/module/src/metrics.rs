@@ -78,7 +78,12 @@ struct Gauges(Weak<Mirror>);
 
 impl Collector for Gauges {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let status = self.0.upgrade().map(|mirror| mirror.status()).unwrap_or_default();
+        let detailed = self
+            .0
+            .upgrade()
+            .map(|mirror| mirror.detailed_status())
+            .unwrap_or_default();
+        let status = &detailed.status;
         for (metric, help, read) in NODE_GAUGES {
             let mut family = encoder.encode_descriptor(metric, help, None, MetricType::Gauge)?;
             for (name, node) in &status.nodes {
@@ -100,6 +105,18 @@ impl Collector for Gauges {
                     let labels = [("project", project.as_str()), ("node", name.as_str())];
                     family.encode_family(&labels)?.encode_gauge(&(value as f64))?;
                 }
+            }
+        }
+        let help = "Unix time of the published content.";
+        let mut family =
+            encoder.encode_descriptor("content_timestamp_seconds", help, None, MetricType::Gauge)?;
+        for (name, details) in &detailed.details {
+            for (project, time) in details
+                .iter()
+                .filter_map(|(project, copy)| Some((project, copy.content_time?)))
+            {
+                let labels = [("project", project.as_str()), ("node", name.as_str())];
+                family.encode_family(&labels)?.encode_gauge(&time)?;
             }
         }
         Ok(())

@@ -150,7 +150,9 @@ async fn run_local(mirror: Arc<Mirror>, site: Site) {
         site.apply(&assignment.unwrap_or_else(nothing)).await;
         let report = async {
             while snapshot.is_local() {
-                mirror.record(LOCAL_NODE, site.report().await);
+                let report = site.report().await;
+                mirror.record_details(LOCAL_NODE, site.details());
+                mirror.record(LOCAL_NODE, report);
                 _ = tokio::time::timeout(LOCAL_REPORT_INTERVAL, site.changed()).await;
             }
             std::future::pending::<()>().await;

@@ -7,12 +7,14 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
+use stead_mirror_fleet::turns::Details;
 use stead_mirror_fleet::{Fleet, Report, Sample, Traffic};
 
 /// Consecutive probe results that move a node into or out of rotation.
 const PROBES_TO_CHANGE: u8 = 2;
 /// Limits on a report, because edges are not trusted.
 const MAX_LIST: usize = 32;
+const MAX_PATHS: usize = 1000;
 const MAX_TEXT_BYTES: usize = 1000;
 
 pub type ByNode = BTreeMap<String, Observation>;
@@ -27,6 +29,7 @@ pub struct Observation {
     pub received: Option<(Instant, Arc<Report>)>,
     /// The traffic of the last report that the node sent to this member.
     pub traffic: Option<(Instant, Arc<NodeTraffic>)>,
+    pub details: Arc<Details>,
     pub first_probe: Option<Instant>,
     pub http: Reachability,
     pub https: Reachability,
@@ -93,6 +96,21 @@ impl Mirror {
         report
     }
 
+    /// Stores the details that accompany a report, and returns them within their limits.
+    pub fn record_details(&self, node: &str, mut details: Details) -> Details {
+        let snapshot = self.snapshot();
+        details.retain(|name, _| snapshot.fleet.projects.contains_key(name));
+        for copy in details.values_mut() {
+            copy.warnings.truncate(MAX_LIST);
+            copy.paths.truncate(MAX_PATHS);
+            copy.warnings.iter_mut().chain(&mut copy.paths).for_each(shorten);
+        }
+        self.observations
+            .update(node, |node| node.details = Arc::new(details.clone()));
+        self.reported.send_replace(());
+        details
+    }
+
     pub fn record_summary(&self, node: &str, report: Report) {
         let received = (self.instant(), Arc::new(report));
         self.observations.update(node, |node| {
@@ -105,9 +123,12 @@ impl Mirror {
     }
 }
 
+fn shorten(text: &mut String) {
+    text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES));
+}
+
 /// Bounds a report and sums its traffic by project. Returns the original rows.
 fn summarize(report: &mut Report, fleet: &Fleet) -> NodeTraffic {
-    let shorten = |text: &mut String| text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES));
     report.errors.truncate(MAX_LIST);
     let certificate = report
         .certificate

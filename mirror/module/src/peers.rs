@@ -7,12 +7,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_mirror_fleet::Report;
+use stead_mirror_fleet::turns::Details;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 stead_module::requests! {
     /// A node's summarized report, and the id of the member that received it.
     ShareReport(String, Box<Report>, stead_event::NodeId) as "mirror_report" -> ();
+    /// The details that accompany the report.
+    ShareDetails(String, Details, stead_event::NodeId) as "mirror_details" -> ();
     /// Returns a node's traffic rows and their age.
     GetTraffic(String) as "mirror_traffic" -> AgedTraffic;
     /// Returns the URL that the member offers to edges.
@@ -29,6 +32,12 @@ pub fn register(mirror: &Arc<Mirror>) {
         }
         Ok(())
     });
+    host.handle(mirror, |this, ShareDetails(node, details, member)| async move {
+        if member != this.host.context().node {
+            this.record_details(&node, details);
+        }
+        Ok(())
+    });
     host.handle(mirror, |this, GetTraffic(node)| async move {
         Ok(this.own_traffic(&node))
     });
@@ -37,11 +46,13 @@ pub fn register(mirror: &Arc<Mirror>) {
 
 impl Mirror {
     /// Sends a report to the other members. The edge's next report corrects a lost or reordered one.
-    pub fn share(&self, node: &str, report: Report) {
+    pub fn share(&self, node: &str, report: Report, details: Details) {
         let host = self.host.clone();
         let request = ShareReport(node.into(), Box::new(report), host.context().node.clone());
+        let details = ShareDetails(node.into(), details, host.context().node.clone());
         self.host.spawn("mirror-report", async move {
             host.request_all(&request, TIMEOUT).await;
+            host.request_all(&details, TIMEOUT).await;
         });
     }
 

@@ -3,9 +3,11 @@
 use crate::observations::{ByNode, Observation};
 use crate::state::Snapshot;
 use crate::wire::{CopyState, NodeState};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 use stead_mirror_fleet::route::Candidate;
+use stead_mirror_fleet::turns::CopyDetails;
 use stead_mirror_fleet::{ProjectReport, Report};
 
 /// A node is overdue after this long without a report. It stays in rotation while it is reachable and fresh.
@@ -16,6 +18,8 @@ pub struct View {
     pub snapshot: Arc<Snapshot>,
     pub observations: Arc<ByNode>,
     pub now: Instant,
+    /// Cluster time in Unix seconds.
+    pub now_secs: u64,
 }
 
 impl View {
@@ -25,6 +29,28 @@ impl View {
 
     pub fn project(&self, node: &str, project: &str) -> Option<&ProjectReport> {
         self.report(node)?.projects.get(project)
+    }
+
+    pub fn details(&self, node: &str, project: &str) -> Option<&CopyDetails> {
+        self.observations.get(node)?.details.get(project)
+    }
+
+    pub fn content_age_secs(&self, node: &str, project: &str) -> Option<u64> {
+        let time = self.details(node, project)?.content_time?;
+        Some(self.now_secs.saturating_sub(time.max(0).unsigned_abs()))
+    }
+
+    /// The default limit does not apply, because a project may not change for months.
+    pub fn has_old_content(&self, node: &str, project: &str) -> bool {
+        let limit = self
+            .snapshot
+            .fleet
+            .projects
+            .get(project)
+            .and_then(|project| project.freshness.max_age);
+        limit
+            .zip(self.content_age_secs(node, project))
+            .is_some_and(|(limit, age)| age > limit.0)
     }
 
     pub fn revision(&self, node: &str, project: &str) -> Option<&str> {
@@ -67,6 +93,14 @@ impl View {
     }
 
     pub fn copy_state(&self, node: &str, project: &str) -> CopyState {
+        match self.sync_state(node, project) {
+            CopyState::Fresh if self.has_old_content(node, project) => CopyState::Stale,
+            state => state,
+        }
+    }
+
+    /// The state without regard to the content's age.
+    pub fn sync_state(&self, node: &str, project: &str) -> CopyState {
         let max_age = self
             .snapshot
             .fleet
@@ -85,8 +119,28 @@ impl View {
         }
     }
 
+    /// Old content stays in rotation if no node has newer content, because a frozen upstream must not cause an outage.
     pub fn in_rotation(&self, node: &str, project: &str) -> bool {
-        self.node_state(node) == NodeState::Online && self.copy_state(node, project) == CopyState::Fresh
+        let is_synced = |node: &str| {
+            self.node_state(node) == NodeState::Online && self.sync_state(node, project) == CopyState::Fresh
+        };
+        let is_newer = |other: &String| {
+            let is_current =
+                self.content_age_secs(other, project).is_some() && !self.has_old_content(other, project);
+            let selections = self.project(other, project).zip(self.project(node, project));
+            is_current
+                && is_synced(other)
+                && selections.is_some_and(|(other, own)| other.selection.contains(&own.selection))
+        };
+        is_synced(node) && !(self.has_old_content(node, project) && self.snapshot.hosted.keys().any(is_newer))
+    }
+
+    /// Whether a copy of subtrees may have a path outside them, such as a link to them or a package in a shared pool.
+    pub fn may_have(&self, node: &str, project: &str, path: &str) -> bool {
+        let paths = self
+            .details(node, project)
+            .map_or(&[][..], |details| &details.paths);
+        paths.iter().any(|above| Path::new(path).starts_with(above))
     }
 
     /// Whether a node's assignment includes a path.
@@ -111,7 +165,8 @@ impl View {
                 .project(name, project)?
                 .selection
                 .covers(fleet.projects.get(project)?, path)
-                && self.is_assigned(name, project, path)
+                && self.is_assigned(name, project, path);
+            let usable = (usable || self.may_have(name, project, path))
                 && self.in_rotation(name, project)
                 && (!https || self.serves_https(name));
             let egress_rate = self.report(name)?.egress_rate;

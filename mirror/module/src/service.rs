@@ -5,7 +5,7 @@ use crate::module::Settings;
 use crate::observations::Observations;
 use crate::probe::Prober;
 use crate::state::{self, Snapshot};
-use crate::{errors, metrics, redirect, rotation, wire};
+use crate::{errors, metrics, redirect, rotation, turns, wire};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -36,6 +36,9 @@ pub struct Mirror {
     pub prober: Prober,
     /// Starts a round of probes early.
     pub probe_now: Notify,
+    /// Signals each report.
+    pub reported: watch::Sender<()>,
+    pub granted: turns::Granted,
     pub file_checks: redirect::FileChecks,
     pub redirects: metrics::Redirects,
     pub geo: RwLock<Geo>,
@@ -95,6 +98,8 @@ impl Mirror {
             address: listener.address(),
             observations: Default::default(),
             probe_now: Default::default(),
+            reported: Default::default(),
+            granted: Default::default(),
             file_checks: Default::default(),
             redirects: Default::default(),
             geo: Default::default(),
@@ -200,6 +205,7 @@ impl Mirror {
             snapshot: self.snapshot(),
             observations: self.observations.all(),
             now: self.instant(),
+            now_secs: self.now_secs(),
         }
     }
 

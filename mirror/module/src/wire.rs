@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use stead_mirror_fleet::turns::{CopyDetails, Details};
 use stead_mirror_fleet::{Location, Placement, ProjectReport, Report, Selection, Traffic};
 
 /// The applied fleet file.
@@ -43,6 +44,25 @@ pub struct Status {
     pub projects: Vec<String>,
     /// Nodes by name. A fleet without nodes has one, `local`.
     pub nodes: BTreeMap<String, NodeStatus>,
+}
+
+/// The response of `GET /api/v1/mirror/status`.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct DetailedStatus {
+    /// The fields of earlier releases.
+    #[serde(flatten)]
+    pub status: Status,
+    /// Content dates, warnings and turns, by node and project.
+    #[serde(default)]
+    pub details: BTreeMap<String, Details>,
+}
+
+impl DetailedStatus {
+    /// The details of one project on one node.
+    pub fn copy_details(&self, node: &str, project: &str) -> Option<&CopyDetails> {
+        self.details.get(node)?.get(project)
+    }
 }
 
 /// The status of one node.
@@ -125,7 +145,7 @@ pub enum CopyState {
     Pending,
     /// A sampled file has the wrong content.
     Corrupt,
-    /// The last successful sync is older than the freshness rule allows.
+    /// The content or the last successful sync is older than the freshness rule allows.
     Stale,
     /// The copy satisfies the freshness rule.
     Fresh,

@@ -1,17 +1,18 @@
 //! Mirrors an apt repository over HTTP. Every staged file is covered by a verified signature.
 
 use crate::attempt::Attempt;
+use crate::dates::check_order;
 use crate::download::Downloader;
-use crate::error::{Result, bail};
+use crate::error::{Error, LOCAL, NO_SPACE, Result, TIMEOUT, UPSTREAM, bail};
 use crate::index::{Entry, Format, MAX_RECORD_BYTES, Release};
-use crate::inventory::{hash_path, walk};
+use crate::manifest::{Lookup, Record, hash_path, is_same, sha256};
 use crate::store::{Store, create_public_dir, link, remove};
-use crate::verify::{HashCache, check_date, sha256};
+use crate::trees::Trees;
 use futures::{TryStreamExt, stream};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use stead_mirror_fleet::Apt;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -20,12 +21,20 @@ const BATCH: usize = 1024;
 
 /// The verified Release files of the configured suites. The files are in the scratch directory.
 pub struct Suites {
-    releases: Vec<(String, Release)>,
+    releases: Vec<(String, Result<Release>)>,
     /// Changes whenever one of the files changes.
-    pub marker: u64,
+    marker: u64,
+}
+
+/// Whether an error concerns only one suite.
+fn is_confined(error: &Error) -> bool {
+    ![UPSTREAM, TIMEOUT, NO_SPACE, LOCAL]
+        .iter()
+        .any(|page| error.is(page))
 }
 
 impl Suites {
+    /// Fails if no suite has a valid Release file.
     pub fn fetch(attempt: &Attempt, store: &Store, apt: &Apt, url: &str) -> Result<Self> {
         let downloader = Downloader::new(attempt, &store.scratch);
         let (mut releases, mut marker) = (Vec::new(), 0);
@@ -38,45 +47,84 @@ impl Suites {
                     link(file.path(), &store.scratch, &path)?;
                 }
             }
-            let release = load_release(store, apt, &directory, attempt.shared.now());
-            releases.push((
-                directory.clone(),
-                release.map_err(|error| error.context(directory))?,
-            ));
+            match load_release(attempt, store, apt, &directory).map_err(|error| error.context(&directory)) {
+                Err(error) if !is_confined(&error) => return Err(error),
+                release => releases.push((directory, release)),
+            }
         }
-        Ok(Self { releases, marker })
+        match releases.first() {
+            Some((_, Err(error))) if releases.iter().all(|(_, release)| release.is_err()) => {
+                Err(error.clone())
+            }
+            _ => Ok(Self { releases, marker }),
+        }
     }
 
-    /// Makes the stage a copy of the selected parts of the suites.
-    pub fn transfer(&self, attempt: &Attempt, store: &Store, url: &str, cache: &mut HashCache) -> Result {
-        create_public_dir(&store.stage)?;
+    /// `None` if a suite is invalid, which may change although its files do not.
+    pub fn marker(&self) -> Option<u64> {
+        self.releases
+            .iter()
+            .all(|(_, release)| release.is_ok())
+            .then_some(self.marker)
+    }
+
+    /// Makes the source tree a copy of the selected parts of the suites. Returns the suites that failed.
+    pub fn transfer(
+        &self,
+        attempt: &Attempt,
+        store: &Store,
+        url: &str,
+        trees: &mut Trees,
+    ) -> Result<Vec<(PathBuf, Error)>> {
+        create_public_dir(&store.source)?;
         // An earlier rsync transfer may have left links.
-        prune(&store.stage, |_| true)?;
+        prune(&store.source, |_| true)?;
         let transfer = Transfer {
             attempt,
             store,
             url,
             downloader: Downloader::new(attempt, &store.scratch),
-            cache: RefCell::new(cache),
+            trees: RefCell::new(trees),
             staged: RefCell::default(),
             sibling: Cell::new(0),
         };
+        let mut failed = Vec::new();
         for (directory, release) in &self.releases {
-            transfer.stage_suite(directory, release)?;
+            let release = release.as_ref().map_err(Error::clone);
+            match release.and_then(|release| transfer.stage_suite(directory, release)) {
+                Err(error) if is_confined(&error) => failed.push((directory.into(), error)),
+                result => result?,
+            }
+        }
+        if let Some((_, error)) = failed.first().filter(|_| failed.len() == self.releases.len()) {
+            return Err(error.clone());
         }
         let staged = transfer.staged.into_inner();
-        prune(&store.stage, |path| staged.contains_key(&hash_path(path, 0)))
+        prune(&store.source, |path| staged.contains_key(&hash_path(path, 0)))?;
+        Ok(failed)
     }
 }
 
 /// Verifies a downloaded Release file, and keeps only its selected entries.
-fn load_release(store: &Store, apt: &Apt, directory: &str, now: i64) -> Result<Release> {
+fn load_release(attempt: &Attempt, store: &Store, apt: &Apt, directory: &str) -> Result<Release> {
+    let now = attempt.shared.now();
     let mut release = Release::load(
         &store.scratch.join(directory),
         Some(&apt.signing_key),
         &store.scratch,
     )?;
-    check_date(store, directory.as_ref(), &release, now)?;
+    let published = Release::load(&store.live.join(directory), None, &store.scratch).ok();
+    if let Some(published) = published
+        .and_then(|old| old.time("Date"))
+        .filter(|_| !attempt.options.allow_rollback)
+    {
+        check_order(
+            "the Release file",
+            release.time("Date").unwrap_or(0),
+            published,
+            now,
+        )?;
+    }
     let valid_until = release.value("Valid-Until");
     if !valid_until.is_empty() && release.time("Valid-Until") < Some(now) {
         bail!(OUTDATED, "the Release file expired on {valid_until}");
@@ -143,14 +191,15 @@ fn is_selected(apt: &Apt, path: &str) -> bool {
 
 /// Removes links, empty directories and the files that `keep` rejects.
 fn prune(root: &Path, keep: impl Fn(&Path) -> bool) -> Result {
-    walk(root, |path, metadata| {
-        if metadata.is_dir() {
-            let _ = fs::remove_dir(root.join(path));
-        } else if metadata.is_symlink() || !keep(path) {
-            fs::remove_file(root.join(path))?;
+    for entry in walkdir::WalkDir::new(root).min_depth(1).contents_first(true) {
+        let entry = entry.map_err(std::io::Error::from)?;
+        if entry.file_type().is_dir() {
+            let _ = fs::remove_dir(entry.path());
+        } else if entry.path_is_symlink() || !entry.path().strip_prefix(root).is_ok_and(&keep) {
+            fs::remove_file(entry.path())?;
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }
 
 struct Transfer<'a> {
@@ -158,7 +207,7 @@ struct Transfer<'a> {
     store: &'a Store,
     url: &'a str,
     downloader: Downloader<'a>,
-    cache: RefCell<&'a mut HashCache>,
+    trees: RefCell<&'a mut Trees>,
     /// The hash of each path in the new tree, and a hash of its expected digest.
     staged: RefCell<HashMap<u64, u64>>,
     /// The index of the first sibling that has not failed.
@@ -176,14 +225,14 @@ impl Transfer<'_> {
             };
             if self.attempt.wait(self.stage_file(&entry, aliases.first()))? {
                 for alias in &aliases {
-                    self.install(&self.store.stage.join(&entry.path), alias)?;
+                    self.install(&self.store.source.join(&entry.path), alias)?;
                 }
             }
         }
         for (name, variants) in release.package_indexes() {
             let mut files = variants
                 .iter()
-                .map(|entry| self.store.stage.join(in_suite(&entry.path)));
+                .map(|entry| self.store.source.join(in_suite(&entry.path)));
             let Some(index) = files.find(|file| file.exists()) else {
                 bail!(INCONSISTENT, "{directory}/Release names {name}, which is missing");
             };
@@ -218,7 +267,7 @@ impl Transfer<'_> {
             .wait(stream::iter(entries.into_iter().map(Ok)).try_for_each_concurrent(CONNECTIONS, stage))
     }
 
-    /// Takes a file from the stage, the published tree, a sibling or the upstream. Returns false if none has it.
+    /// Takes a file from the source tree, the published tree, a sibling or the upstream. Returns false if none has it.
     async fn stage_file(&self, entry: &Entry, by_hash: Option<&String>) -> Result<bool> {
         let path = &entry.path;
         let (Some(size), Some(digest)) = (entry.size, entry.sha256) else {
@@ -234,10 +283,8 @@ impl Transfer<'_> {
         {
             bail!(INCONSISTENT, "two indexes have different hashes for {path}");
         }
-        let staged = self.store.stage.join(path);
-        if self.cache.borrow_mut().matches(&staged, entry)?
-            || self.adopt(&self.store.live.join(path), entry)?
-        {
+        let staged = self.store.source.join(path);
+        if self.matches(&staged, entry)? || self.adopt(&self.store.live.join(path), entry)? {
             return Ok(true);
         }
         remove(&staged)?;
@@ -277,9 +324,25 @@ impl Transfer<'_> {
         Ok(false)
     }
 
+    /// Whether a regular file has the entry's size and hash.
+    fn matches(&self, file: &Path, entry: &Entry) -> Result<bool> {
+        let has_size = |record: &Record| record.is_file() && entry.size == Some(record.size);
+        let Some(record) = Record::read(file)?.filter(has_size) else {
+            return Ok(false);
+        };
+        let mut trees = self.trees.borrow_mut();
+        let published = trees.live.get(entry.path.as_ref())?;
+        Ok(
+            match published.filter(|published| is_same(Some(published), Some(&record))) {
+                Some(published) => published.sha256 == entry.sha256,
+                None => Some(trees.hashes.of(file, &record)?) == entry.sha256,
+            },
+        )
+    }
+
     /// Stages `file` if it matches the entry.
     fn adopt(&self, file: &Path, entry: &Entry) -> Result<bool> {
-        let matches = !file.is_symlink() && self.cache.borrow_mut().matches(file, entry)?;
+        let matches = self.matches(file, entry)?;
         if matches {
             self.install(file, &entry.path)?;
         }
@@ -291,8 +354,8 @@ impl Transfer<'_> {
             .borrow_mut()
             .entry(hash_path(path.as_ref(), 0))
             .or_default();
-        remove(&self.store.stage.join(path))?;
-        Ok(link(file, &self.store.stage, path)?)
+        remove(&self.store.source.join(path))?;
+        Ok(link(file, &self.store.source, path)?)
     }
 }
 

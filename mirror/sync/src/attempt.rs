@@ -1,19 +1,18 @@
-//! One sync: check freshness, transfer, verify and publish, with failover between sources.
+//! One sync, with failover between sources and limits on time and space.
 //!
-//! An attempt is blocking code on its own thread. It can be cancelled only while it waits for the network.
+//! An attempt is blocking code on its own thread. It can be cancelled while it waits for the network or hashes files.
 
-use crate::apt::Suites;
 use crate::error::{Error, NO_SPACE, Result, TIMEOUT, UPSTREAM, bail};
-use crate::inventory::Inventory;
-use crate::store::{Store, Tree, remove};
+use crate::manifest::sha256;
+use crate::store::{Store, adopted, remove};
 use crate::supervisor::Shared;
-use crate::verify::{HashCache, Verifier, invalidate, sha256};
-use crate::{embargo, rsync};
+use crate::trees::invalidate;
+use crate::update::{Outcome, Update};
 use std::cell::Cell;
 use std::fs;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_mirror_fleet::options::ProjectOptions;
 use stead_mirror_fleet::{AssignedProject, Sibling, Size};
 use stead_runtime::{free_bytes, total_bytes};
 use tokio::runtime::Handle;
@@ -21,8 +20,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// All files are compared at least this often, in case the freshness file has stopped changing.
-const FULL_SYNC_INTERVAL_SECS: u64 = 86_400;
 const MAX_SIBLINGS: usize = 3;
 const MAX_RESERVE_BYTES: u64 = 1 << 30;
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -36,194 +33,120 @@ pub fn settings_hash(job: &AssignedProject) -> u64 {
     xxh3_64(&serde_json::to_vec(&settings).unwrap_or_default())
 }
 
-#[derive(Clone, Copy, PartialEq)]
-enum Source {
+/// Hashes the settings that select the files.
+pub fn filters_hash(job: &AssignedProject) -> u64 {
+    let filters = (&job.project.include, &job.project.exclude, &job.selection);
+    xxh3_64(&serde_json::to_vec(&filters).unwrap_or_default())
+}
+
+#[derive(Clone, Copy)]
+pub enum Source<'a> {
     Upstream,
+    /// A sibling that has just synced, according to the cluster.
+    Sibling(&'a Sibling),
     /// Counts only if it has newer content. Otherwise stale siblings would confirm each other forever.
-    Sibling,
+    Fallback(&'a Sibling),
+    /// The files are already in the source tree.
+    Adopted,
 }
 
 pub struct Attempt {
     pub shared: Arc<Shared>,
     pub name: String,
     pub job: AssignedProject,
+    pub options: ProjectOptions,
     pub cancel: CancellationToken,
     pub deadline: Instant,
     pub runtime: Handle,
-    /// Whether to compare content, instead of trusting sizes, times and cached hashes.
+    /// Whether to read every published file, instead of trusting the manifest.
     pub checksum: Cell<bool>,
 }
 
 impl Attempt {
-    pub fn run(&self, store: &mut Store) -> Result {
-        let result = self.try_sources(store);
-        if result.as_ref().is_err_and(|error| error.is(&NO_SPACE)) {
-            store.discard_stage()?;
-            self.shared.reclaim.notify_waiters();
+    /// Syncs from the sibling, or else from the upstreams.
+    pub fn run(&self, store: &mut Store, sibling: Option<&Sibling>) -> Outcome {
+        store.state.pending_deletion = None;
+        store.recover()?;
+        // Damage in a few samples suggests more in the other files.
+        self.checksum
+            .set(has_damaged_sample(store) || self.compares_content(store));
+        if self.job.full_sync_request > store.state.completed_request {
+            store.state.full_sync_at = 0;
         }
-        result
+        let sync =
+            |store: &mut Store| match sibling.and_then(|sibling| Some((sibling, self.url_of(sibling)?))) {
+                Some((sibling, url)) => Update::run(self, store, url, Source::Sibling(sibling)),
+                None => self.try_upstreams(store),
+            };
+        let mut outcome = sync(store);
+        if outcome.as_ref().is_err_and(Error::is_disk_full) && self.reclaim_space(store)? {
+            outcome = sync(store);
+        }
+        if outcome.as_ref().is_err_and(|error| error.is(&NO_SPACE)) {
+            store.discard_downloads()?;
+        }
+        outcome
+    }
+
+    /// Publishes the tree that `stead mirror adopt` has linked.
+    pub fn adopt(&self, store: &mut Store) -> Outcome {
+        store.recover()?;
+        store.discard_downloads()?;
+        fs::rename(adopted(&self.shared.root, &self.name), &store.source)?;
+        Update::run(self, store, "", Source::Adopted)
+    }
+
+    /// Whether an operator asked to compare the content of every file with the upstream.
+    pub fn compares_content(&self, store: &Store) -> bool {
+        self.job.checksum_request > store.state.completed_request
+    }
+
+    /// Deletes everything that this node keeps only as a courtesy. Returns whether that freed any space.
+    fn reclaim_space(&self, store: &mut Store) -> Result<bool> {
+        let before = free_bytes(&self.shared.root)?;
+        tracing::warn!(
+            project = self.name,
+            "the disk is full; deleting replaced files and unassigned projects"
+        );
+        self.runtime.block_on(self.shared.reclaim_space());
+        remove(&store.scratch)?;
+        store.expire(store.generation())?;
+        Ok(free_bytes(&self.shared.root)? > before)
+    }
+
+    fn url_of<'a>(&self, sibling: &'a Sibling) -> Option<&'a str> {
+        match self.job.project.apt {
+            Some(_) => Some(&sibling.http),
+            None => sibling.rsync.as_deref(),
+        }
     }
 
     /// Returns the first upstream's error if all sources fail.
-    fn try_sources(&self, store: &mut Store) -> Result {
-        store.state.pending_deletion = None;
-        store.recover()?;
-        let completed = store.state.completed_request;
-        // Damage in a few samples suggests more in the other files.
-        let checksum = has_damaged_sample(store) || self.job.checksum_request > completed;
-        self.checksum.set(checksum);
-        if checksum || self.job.full_sync_request > completed {
-            // After a sync that changed nothing, the stage still links to files that an operator has since deleted.
-            if store.state.full_sync_at != 0 {
-                store.discard_stage()?;
-            }
-            store.state.full_sync_at = 0;
-        }
-        self.prefill(store);
+    fn try_upstreams(&self, store: &mut Store) -> Outcome {
         let upstreams = self
             .job
             .project
             .upstreams
             .iter()
-            .map(|url| (url, Source::Upstream));
-        let siblings = self.siblings().filter_map(|sibling| match self.job.project.apt {
-            Some(_) => Some(&sibling.http),
-            None => sibling.rsync.as_ref(),
-        });
+            .map(|url| (url.as_str(), Source::Upstream));
+        let siblings = self
+            .siblings()
+            .filter_map(|sibling| Some((self.url_of(sibling)?, Source::Fallback(sibling))));
         let mut first_error: Option<Error> = None;
-        for (url, source) in upstreams.chain(siblings.map(|url| (url, Source::Sibling))) {
+        for (url, source) in upstreams.chain(siblings) {
             let is_unreachable = |error: &Error| error.is(&UPSTREAM) || error.is(&TIMEOUT);
-            if source == Source::Sibling && !first_error.as_ref().is_some_and(is_unreachable) {
+            if matches!(source, Source::Fallback(_)) && !first_error.as_ref().is_some_and(is_unreachable) {
                 break;
             }
-            match self.sync_from(store, url.trim_end_matches('/'), source) {
+            match Update::run(self, store, url.trim_end_matches('/'), source) {
                 Err(error) if error.allows_failover() => {
                     tracing::debug!(project = self.name, url, %error, "source failed");
                     first_error.get_or_insert(error.context(url));
                 }
-                result => return result,
+                outcome => return outcome,
             }
         }
         Err(first_error.unwrap_or_else(|| Error::new(&UPSTREAM, "the project has no upstream")))
-    }
-
-    /// Copies a newly assigned rsync project from a sibling, so that the upstream sends only the difference.
-    fn prefill(&self, store: &Store) {
-        let is_assigned = |tree: &Tree| tree.selection.contains(&self.job.selection);
-        if self.job.project.apt.is_some() || store.state.tree.as_ref().is_some_and(is_assigned) {
-            return;
-        }
-        for url in self.siblings().filter_map(|sibling| sibling.rsync.as_ref()) {
-            self.shared.reset_progress(&self.name);
-            match rsync::transfer(self, store, url) {
-                Ok(()) => return,
-                Err(error) => tracing::warn!(url, %error, "cannot fill from the sibling"),
-            }
-        }
-    }
-
-    fn sync_from(&self, store: &mut Store, url: &str, source: Source) -> Result {
-        remove(&store.scratch)?;
-        fs::create_dir(&store.scratch)?;
-        self.shared.reset_progress(&self.name);
-        let project = &self.job.project;
-        let suites = project
-            .apt
-            .as_ref()
-            .map(|apt| Suites::fetch(self, store, apt, url))
-            .transpose()?;
-        let published = store.state.tree.as_ref();
-        let (marker, is_newer) = match &suites {
-            Some(suites) => (
-                Some(suites.marker),
-                published.is_none_or(|tree| tree.marker != Some(suites.marker)),
-            ),
-            None => self.check_marker(store, url)?,
-        };
-        if source == Source::Sibling && store.live.exists() && !is_newer {
-            bail!(UPSTREAM, "the sibling has no newer copy");
-        }
-        let settings = settings_hash(&self.job);
-        if marker.is_some()
-            && published.is_some_and(|tree| (tree.marker, tree.settings) == (marker, settings))
-            && self.shared.now().abs_diff(store.state.full_sync_at) < FULL_SYNC_INTERVAL_SECS
-        {
-            return Ok(());
-        }
-        // If this transfer fails, an unchanged marker must not hide the failure.
-        store.state.full_sync_at = 0;
-        let mut inventory = self.stage(store, url, suites)?;
-        (inventory.tree.marker, inventory.tree.settings) = (marker, settings);
-        self.publish(store, inventory)?;
-        store.state.full_sync_at = self.shared.now();
-        Ok(remove(&store.work.join("partial"))?)
-    }
-
-    /// Returns the hash of the source's freshness file, and whether it is newer than the published one.
-    fn check_marker(&self, store: &Store, url: &str) -> Result<(Option<u64>, bool)> {
-        let (Some(file), Some(name)) = (
-            rsync::fetch_marker(self, store, url)?,
-            &self.job.project.freshness.file,
-        ) else {
-            return Ok((None, false));
-        };
-        let modified = |path: &Path| path.metadata().and_then(|metadata| metadata.modified()).ok();
-        // Some upstreams only touch the file.
-        let marker = xxh3_64(format!("{:?}", (sha256(&file)?, modified(&file))).as_bytes());
-        let published = modified(&store.live.join(name));
-        Ok((Some(marker), published.is_some() && modified(&file) > published))
-    }
-
-    /// Builds and verifies the stage.
-    fn stage(&self, store: &Store, url: &str, suites: Option<Suites>) -> Result<Inventory> {
-        let mut cache = match self.checksum.get() {
-            true => HashCache::default(),
-            false => HashCache::load(store),
-        };
-        let result = match suites {
-            Some(suites) => suites.transfer(self, store, url, &mut cache).and_then(|()| {
-                let mut inventory = Inventory::scan(store, &self.job)?;
-                inventory.tree.revision += &format!("-{:016x}", suites.marker);
-                Ok(inventory)
-            }),
-            None => rsync::transfer(self, store, url).and_then(|()| {
-                embargo::withhold(store)?;
-                let inventory = Inventory::scan(store, &self.job)?;
-                Verifier::new(store, &self.job.project, &mut cache, self.shared.now())
-                    .run(&inventory.indexes)?;
-                Ok(inventory)
-            }),
-        };
-        // After a power cut, the cache must not vouch for data that never reached the disk.
-        let saved = store.flush().and_then(|()| cache.save(store, result.is_ok()));
-        let inventory = result?;
-        saved?;
-        Ok(inventory)
-    }
-
-    fn publish(&self, store: &mut Store, mut inventory: Inventory) -> Result {
-        if let Some(tree) = &mut store.state.tree
-            && tree.revision == inventory.tree.revision
-            && !inventory.has_new_data
-        {
-            *tree = Tree {
-                generation: tree.generation,
-                superseded: std::mem::take(&mut tree.superseded),
-                ..inventory.tree
-            };
-            return Ok(());
-        }
-        if let Some(deletion) = inventory.compare(store, &self.job)? {
-            let (files, total) = (deletion.files, deletion.total_files);
-            store.state.pending_deletion.get_or_insert(deletion);
-            bail!(
-                MASS_DELETION,
-                "the sync would delete {files} of {total} files and needs confirmation"
-            );
-        }
-        self.shared.reserve(&self.name, inventory.tree.bytes)?;
-        inventory.retain_superseded(store)?;
-        Ok(store.publish(inventory.tree)?)
     }
 
     pub fn siblings(&self) -> impl Iterator<Item = &Sibling> {
@@ -258,10 +181,9 @@ impl Attempt {
             let free = free_bytes(&self.shared.root)?;
             if free < reserve {
                 let (free, reserve) = (Size(free).rounded(), Size(reserve).rounded());
-                bail!(
-                    NO_SPACE,
-                    "the disk is full: {free} is free, and the reserve is {reserve}"
-                );
+                return Err(Error::disk_full(format_args!(
+                    "{free} is free, and the reserve is {reserve}"
+                )));
             }
             sleep(SPACE_CHECK_INTERVAL).await;
         }

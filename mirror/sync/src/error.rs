@@ -14,6 +14,7 @@ pub(crate) type Result<T = ()> = std::result::Result<T, Error>;
 pub struct Error {
     page: &'static Page,
     message: String,
+    is_disk_full: bool,
 }
 
 impl Error {
@@ -21,7 +22,23 @@ impl Error {
     pub(crate) fn new(page: &'static Page, message: impl AsRef<str>) -> Self {
         let chars = message.as_ref().chars().take(MAX_MESSAGE_CHARS);
         let message = chars.map(|c| if c.is_control() { ' ' } else { c }).collect();
-        Self { page, message }
+        Self {
+            page,
+            message,
+            is_disk_full: false,
+        }
+    }
+
+    /// Unlike an exceeded budget, this can be fixed by deleting files that are no longer served.
+    pub(crate) fn disk_full(cause: impl std::fmt::Display) -> Self {
+        Self {
+            is_disk_full: true,
+            ..Self::new(&NO_SPACE, format!("the disk is full: {cause}"))
+        }
+    }
+
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.is_disk_full
     }
 
     pub(crate) fn is(&self, page: &Page) -> bool {
@@ -34,16 +51,25 @@ impl Error {
     }
 
     pub(crate) fn context(self, context: impl std::fmt::Display) -> Self {
-        Self::new(self.page, format!("{context}: {self}"))
+        Self {
+            is_disk_full: self.is_disk_full,
+            ..Self::new(self.page, format!("{context}: {self}"))
+        }
+    }
+
+    /// Appends the consequence.
+    pub(crate) fn note(self, note: impl std::fmt::Display) -> Self {
+        Self {
+            is_disk_full: self.is_disk_full,
+            ..Self::new(self.page, format!("{self}; {note}"))
+        }
     }
 }
 
 impl From<io::Error> for Error {
     fn from(error: io::Error) -> Self {
         match error.kind() {
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-                Self::new(&NO_SPACE, format!("the disk is full: {error}"))
-            }
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Self::disk_full(error),
             _ => Self::new(&LOCAL, error.to_string()),
         }
     }
@@ -104,8 +130,9 @@ pub(crate) const EMPTY: Page = Page {
 pub(crate) const INCONSISTENT: Page = Page {
     code: Code(523),
     title: "Upstream is inconsistent",
-    meaning: "An index is invalid, or names a file that is missing or has different contents.",
-    next: "wait for the upstream to finish its update, and check that no filter excludes indexed files",
+    meaning: "An index is invalid, or names a file that is missing or has different contents. That repository keeps \
+              its last good copy.",
+    next: "wait for the upstream to finish its update, or add the missing file or the repository to `exclude`",
 };
 
 pub(crate) const SIGNATURE: Page = Page {
@@ -118,8 +145,8 @@ pub(crate) const SIGNATURE: Page = Page {
 pub(crate) const OUTDATED: Page = Page {
     code: Code(525),
     title: "Upstream is outdated",
-    meaning: "A Release file has expired, is dated in the future, or is older than the published one.",
-    next: "use an upstream that is up to date, and check this node's clock",
+    meaning: "The upstream's content is older than the published one, has expired, or is dated in the future.",
+    next: "check the upstream and this node's clock; to follow a deliberate rollback, set `allow_rollback`",
 };
 
 pub(crate) const MASS_DELETION: Page = Page {

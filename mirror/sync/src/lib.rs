@@ -1,27 +1,38 @@
 //! Copies upstream repositories into local trees and publishes them atomically.
 //!
-//! The [`Supervisor`] runs one worker per project. A sync builds a complete tree in a staging directory, with hard
-//! links to unchanged files, verifies it, and exchanges it with the published tree in one system call. Published
-//! files are never rewritten, so a failure at any step leaves the last good tree in place.
+//! The [`Supervisor`] runs one worker per project. A sync updates a private copy of the source, plans from its
+//! manifest which repositories to publish, links the result into a stage, and exchanges that with the published tree
+//! in one system call. Published files are never rewritten, so a failure at any step leaves the last good tree.
 
+mod adopt;
 mod apt;
 mod attempt;
+mod dates;
 mod directory;
 mod download;
-mod embargo;
 mod error;
 pub mod index;
-mod inventory;
+mod manifest;
+mod materialize;
+mod plan;
 mod process;
+mod repository;
 mod rsync;
+mod sibling;
 mod signature;
+mod status;
 mod store;
 mod supervisor;
-mod verify;
+mod trace;
+mod trees;
+mod turn;
+mod update;
 mod worker;
 
+pub use adopt::{Adopted, adopt};
 pub use directory::DIRECTORY_MARKER;
 pub use error::{Error, PAGES};
 pub use process::ProcessGroup;
+pub use sibling::DESCRIPTION_PATH;
 pub use signature::verify_signature;
 pub use supervisor::Supervisor;

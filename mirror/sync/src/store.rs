@@ -2,14 +2,20 @@
 //!
 //! ```text
 //! trees/NAME            the published tree
-//! work/NAME/stage       the next tree; kept after a failure, so that the next sync resumes
-//! work/NAME/retired/N   the tree that generation N replaced, until its grace period ends
+//! work/NAME/source      a copy of the source, with unpublished downloads; an interrupted sync resumes in it
+//! work/NAME/stage       the previously published tree, which the next publication reuses
+//! work/NAME/retired/N   a replaced tree that an rsync client is still reading
+//! work/NAME/checkpoint  the listings of the first three, as differences from `manifest-HASH`
 //! work/NAME/state.json
+//! adopted/NAME          a tree from `stead mirror adopt`, until it is published
 //! ```
+//!
+//! The trees share their files through hard links.
 
+use crate::manifest::{is_absent, parents};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Permissions};
 use std::io::{ErrorKind, Result, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -25,6 +31,8 @@ pub struct Tree {
     pub selection: Selection,
     /// The hash of the settings that determine the contents.
     pub settings: u64,
+    /// The hash of the filters and the selection.
+    pub filters: u64,
     /// The hash of the freshness file or Release files, from before the transfer.
     pub marker: Option<u64>,
     pub bytes: u64,
@@ -34,6 +42,25 @@ pub struct Tree {
     pub has_indexes: bool,
     /// Files that remain for clients with an older index, and the generation that superseded each.
     pub superseded: BTreeMap<String, u64>,
+    /// The date of the freshness file, or else of the newest file.
+    pub content_time: Option<i64>,
+    /// The index of each intact repository, and the directory in which a change requires verifying it again.
+    pub verified: BTreeMap<String, String>,
+    /// The indexes of the repositories that are held back.
+    pub held: Vec<String>,
+    pub reach: Reach,
+}
+
+/// The extent of a copy of subtrees.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Reach {
+    /// The paths that are copied with their contents.
+    pub roots: Vec<String>,
+    /// The paths below which the copy has files.
+    pub paths: BTreeSet<String>,
+    /// Whether no link or index leads out of the roots.
+    pub is_self_contained: bool,
 }
 
 /// The contents of `state.json`. Times are Unix seconds.
@@ -48,11 +75,19 @@ pub struct State {
     pub completed_request: u64,
     pub error: Option<SyncError>,
     pub pending_deletion: Option<PendingDeletion>,
+    pub warnings: Vec<String>,
+    /// The hash of the checkpoint, if it describes the files. An earlier release drops it when it saves the state.
+    pub checkpoint: Option<u64>,
+    /// Whether the stage has the same files as the published tree, and so needs no space of its own.
+    pub stage_is_current: bool,
+    /// Whether the adopted files lack fractions of seconds. Comparing those would replace every file.
+    pub has_whole_seconds: bool,
 }
 
 pub struct Store {
     pub live: PathBuf,
     pub work: PathBuf,
+    pub source: PathBuf,
     pub stage: PathBuf,
     /// Temporary files, which each attempt clears.
     pub scratch: PathBuf,
@@ -66,6 +101,7 @@ impl Store {
         let json = fs::read(work.join("state.json")).unwrap_or_default();
         Self {
             live: root.join("trees").join(name),
+            source: work.join("source"),
             stage: work.join("stage"),
             scratch: work.join("scratch"),
             state: serde_json::from_slice(&json).unwrap_or_default(),
@@ -95,23 +131,18 @@ impl Store {
 
     fn record_intent(&mut self, tree: Tree) -> Result<()> {
         self.flush()?;
+        self.state.stage_is_current = false;
         self.state.intent = Some((self.stage.metadata()?.ino(), tree));
         self.save()
     }
 
-    /// Makes the stage durable. One flush of the file system costs far less than one fsync per file.
     pub fn flush(&self) -> Result<()> {
-        #[cfg(target_os = "linux")]
-        rustix::fs::syncfs(File::open(&self.work)?)?;
-        #[cfg(not(target_os = "linux"))]
-        rustix::fs::sync();
-        Ok(())
+        flush(&self.work)
     }
 
     /// Completes the recorded publication, if any. Safe to repeat after an interruption at any step.
     pub fn recover(&mut self) -> Result<()> {
-        let retired = self.work.join("retired");
-        fs::create_dir_all(&retired)?;
+        fs::create_dir_all(self.retired())?;
         if !self.live.exists() {
             self.state.tree = None;
         }
@@ -129,11 +160,6 @@ impl Store {
         }
         if is_new(&self.live) {
             File::open(self.live.join(".."))?.sync_all()?;
-            if self.stage.exists() {
-                let target = retired.join(tree.generation.to_string());
-                remove(&target)?;
-                fs::rename(&self.stage, target)?;
-            }
             self.state.tree = Some(tree.clone());
         }
         self.state.intent = None;
@@ -144,27 +170,43 @@ impl Store {
         self.state.tree.as_ref().map_or(0, |tree| tree.generation)
     }
 
-    /// Deletes the trees and files that generations up to `generation` replaced.
-    pub fn expire(&mut self, generation: u64) -> Result<()> {
-        let retained = generation + 1..=self.generation();
-        for entry in fs::read_dir(self.work.join("retired"))? {
-            let entry = entry?;
-            if !entry
-                .file_name()
-                .to_string_lossy()
-                .parse()
-                .is_ok_and(|number: u64| retained.contains(&number))
-            {
-                remove(&entry.path())?;
+    fn retired(&self) -> PathBuf {
+        self.work.join("retired")
+    }
+
+    /// Sets the stage aside if a client is still reading it, and deletes the trees whose clients have finished.
+    pub fn retire_stage(&self) -> Result<()> {
+        self.remove_retired(|tree| !is_in_use(tree))?;
+        if is_in_use(&self.stage) {
+            let target = self.retired().join(self.generation().to_string());
+            remove(&target)?;
+            fs::rename(&self.stage, target)?;
+        }
+        Ok(())
+    }
+
+    fn remove_retired(&self, is_expired: impl Fn(&Path) -> bool) -> Result<()> {
+        for entry in fs::read_dir(self.retired())? {
+            let tree = entry?.path();
+            if is_expired(&tree) {
+                remove(&tree)?;
             }
         }
+        Ok(())
+    }
+
+    /// Deletes the trees and files that generations up to `generation` replaced. Works on a full disk.
+    pub fn expire(&mut self, generation: u64) -> Result<()> {
+        let number = |tree: &Path| tree.file_name()?.to_str()?.parse::<u64>().ok();
+        self.remove_retired(|tree| !is_in_use(tree) || number(tree) <= Some(generation))?;
         self.recover()?;
+        if !self.state.stage_is_current && generation >= self.generation() {
+            remove(&self.stage)?;
+        }
         if let Some(tree) = &mut self.state.tree {
             for (path, _) in tree.superseded.iter().filter(|(_, since)| **since <= generation) {
-                remove(&self.live.join(path))?;
-                for parent in Path::new(path).ancestors().skip(1) {
-                    // Fails unless the directory is empty.
-                    let _ = fs::remove_dir(self.live.join(parent));
+                for root in [&self.live, &self.stage] {
+                    remove_with_empty_parents(root, path.as_ref(), &self.source)?;
                 }
             }
             tree.superseded.retain(|_, since| *since > generation);
@@ -172,20 +214,35 @@ impl Store {
         self.save()
     }
 
-    /// Holds the downloads that must not be published yet.
+    /// Holds the downloads that an earlier release did not publish, until a sync has linked them.
     pub fn embargoed(&self) -> PathBuf {
         self.work.join("embargoed")
     }
 
+    /// Holds the files that this node adds to the tree.
+    pub fn generated(&self) -> PathBuf {
+        self.scratch.join("generated")
+    }
+
+    /// The upstream's file list as of the last finished update.
+    pub fn file_list(&self) -> PathBuf {
+        self.work.join("file-list")
+    }
+
     /// Frees the space of unpublished downloads.
-    pub fn discard_stage(&self) -> Result<()> {
+    pub fn discard_downloads(&mut self) -> Result<()> {
+        self.state.checkpoint = None;
         // With a recorded intent, recovery relies on the stage being complete.
         if self.state.intent.is_none() {
             remove(&self.stage)?;
         }
-        remove(&self.scratch)?;
-        remove(&self.embargoed())?;
-        remove(&self.work.join("partial"))
+        let paths = [
+            &self.source,
+            &self.scratch,
+            &self.embargoed(),
+            &self.work.join("partial"),
+        ];
+        paths.into_iter().try_for_each(|path| remove(path))
     }
 
     /// Deletes the project. The tree disappears atomically.
@@ -199,14 +256,52 @@ impl Store {
     }
 }
 
+/// The place where an adopted tree waits.
+pub fn adopted(root: &Path, name: &str) -> PathBuf {
+    root.join("adopted").join(name)
+}
+
+/// Whether an rsync session is reading a tree. Each holds a shared lock on it.
+pub fn is_in_use(tree: &Path) -> bool {
+    File::open(tree).is_ok_and(|directory| directory.try_lock().is_err())
+}
+
+/// Makes new files durable. One flush of the file system costs far less than one fsync per file.
+pub fn flush(directory: &Path) -> Result<()> {
+    #[cfg(target_os = "linux")]
+    rustix::fs::syncfs(File::open(directory)?)?;
+    #[cfg(not(target_os = "linux"))]
+    File::open(directory).map(|_| rustix::fs::sync())?;
+    Ok(())
+}
+
 /// Removes a file, link or directory tree, if it exists.
 pub fn remove(path: &Path) -> Result<()> {
     match path.symlink_metadata() {
         Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(path),
         Ok(_) => fs::remove_file(path),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) if is_absent(&error) => Ok(()),
         Err(error) => Err(error),
     }
+}
+
+/// Removes a file, and the empty directories above it that `source` lacks too.
+fn remove_with_empty_parents(root: &Path, path: &Path, source: &Path) -> Result<()> {
+    // In an earlier tree, the path may lead through a link to another file.
+    if parents(path).any(|parent| {
+        !root
+            .join(parent)
+            .symlink_metadata()
+            .is_ok_and(|found| found.is_dir())
+    }) {
+        return Ok(());
+    }
+    remove(&root.join(path))?;
+    for parent in parents(path).take_while(|parent| !source.join(parent).exists()) {
+        // Fails unless the directory is empty.
+        let _ = fs::remove_dir(root.join(parent));
+    }
+    Ok(())
 }
 
 /// Creates a directory that an unprivileged rsync daemon can read, whatever the umask.
@@ -251,13 +346,12 @@ mod tests {
 
     #[test]
     fn state_matches_the_tree_after_a_crash_at_every_step() {
-        let steps: [fn(&mut Store); 4] = [
+        let steps: [fn(&mut Store); 3] = [
             |store| drop(stage(store, 2)),
             |store| store.record_intent(stage(store, 2)).unwrap(),
             |store| renameat_with(CWD, &store.stage, CWD, &store.live, RenameFlags::EXCHANGE).unwrap(),
-            |store| fs::rename(&store.stage, store.work.join("retired/2")).unwrap(),
         ];
-        for (completed, expected) in [(1, 1), (2, 2), (3, 2), (4, 2)] {
+        for (completed, expected) in [(1, 1), (2, 2), (3, 2)] {
             let (root, mut store) = published();
             steps[..completed].iter().for_each(|step| step(&mut store));
             let mut store = Store::open(root.path(), "demo");
@@ -267,7 +361,6 @@ mod tests {
                 fs::read_to_string(store.live.join("index")).unwrap(),
                 expected.to_string()
             );
-            assert_eq!(store.work.join("retired/2/index").exists(), expected == 2);
         }
     }
 
@@ -281,7 +374,7 @@ mod tests {
         for (generation, retained) in [(1, true), (2, false)] {
             store.expire(generation).unwrap();
             assert_eq!(store.live.join("pool").exists(), retained);
-            assert_eq!(store.work.join("retired/2").exists(), retained);
+            assert_eq!(store.stage.exists(), retained);
             assert!(store.live.join("index").exists());
         }
     }

@@ -2,17 +2,27 @@
 
 use crate::directory::Directory;
 use crate::error::{Result, bail};
-use crate::worker::{Status, Worker};
+use crate::manifest::{Record, resolve};
+use crate::status::Status;
+use crate::trees::Trees;
+use crate::turn::Turns;
+use crate::worker::Worker;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fs, io};
+use stead_mirror_fleet::options::Options;
+use stead_mirror_fleet::turns::{Details, Turn};
 use stead_mirror_fleet::{Assignment, ProjectReport, Size, SyncState};
 use stead_runtime::{Clock, TaskKind, Tasks};
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, RwLock, Semaphore, watch};
+use tokio::time::{Instant, sleep};
 
 const MAX_CONCURRENT_SYNCS: usize = 4;
+/// The time for idle workers to notice a request for space.
+const RECLAIM_DELAY: Duration = Duration::from_millis(250);
 
 /// Keeps the projects of one node in sync. Clones share their state.
 #[derive(Clone)]
@@ -32,12 +42,35 @@ impl Supervisor {
             changes: watch::Sender::default(),
             slots: Semaphore::new(MAX_CONCURRENT_SYNCS),
             reclaim: Notify::new(),
+            reclaiming: RwLock::new(()),
+            options: Mutex::default(),
+            turns: watch::Sender::default(),
         })))
     }
 
     /// The directory with one published tree per project. A sync replaces a tree, so open it for each request.
     pub fn trees(&self) -> PathBuf {
         self.0.root.join("trees")
+    }
+
+    /// Sets the options of later syncs.
+    pub fn configure(&self, options: &Options) {
+        *self.0.options.lock() = options.clone();
+    }
+
+    /// Sets the turns of the latest response from the cluster. With `None`, syncs wait for no turn.
+    pub fn set_turns(&self, turns: Option<BTreeMap<String, Turn>>) {
+        let received = Instant::now();
+        self.0
+            .turns
+            .send_replace(turns.map(|by_project| Turns { by_project, received }));
+    }
+
+    /// Notes a response from the cluster that changes no turn. Without responses, syncs stop waiting.
+    pub fn confirm_turns(&self) {
+        self.0
+            .turns
+            .send_modify(|turns| turns.iter_mut().for_each(|turns| turns.received = Instant::now()));
     }
 
     /// Sets the projects, sync requests and confirmations. An empty assignment stops all syncs and keeps all files.
@@ -81,6 +114,31 @@ impl Supervisor {
         assignment.projects.keys().filter_map(report).collect()
     }
 
+    /// The details of each assigned project.
+    pub fn details(&self) -> Details {
+        let (assignment, statuses) = (self.0.assignment(), self.0.statuses.lock());
+        let names = assignment.projects.keys();
+        names
+            .filter_map(|name| Some((name.clone(), statuses.get(name)?.details())))
+            .collect()
+    }
+
+    /// The JSON document that siblings request at [`DESCRIPTION_PATH`](crate::DESCRIPTION_PATH).
+    pub fn description(&self, project: &str) -> Option<Arc<[u8]>> {
+        self.0.assignment().projects.get(project)?;
+        self.0.statuses.lock().get(project)?.description.clone()
+    }
+
+    /// The SHA-256 hash of a published file that was opened at `path`, if the manifest has it. Blocks.
+    pub fn digest(&self, project: &str, path: &Path, opened: &fs::Metadata) -> Option<[u8; 32]> {
+        let listing = self.0.statuses.lock().get(project)?.listing.clone();
+        let listing = listing.get_or_init(|| Trees::load(&self.0.root.join("work").join(project)).live);
+        let record = resolve(listing, path).ok()?.record?;
+        record.sha256.filter(|_| {
+            Record::new(opened, PathBuf::new).is_ok_and(|file| file.version() == record.version())
+        })
+    }
+
     /// Signals whenever a sync starts or ends.
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.0.changes.subscribe()
@@ -96,8 +154,12 @@ pub struct Shared {
     statuses: Mutex<BTreeMap<String, Status>>,
     pub changes: watch::Sender<()>,
     pub slots: Semaphore,
-    /// Asks the workers of unassigned projects to delete them now.
+    /// Asks idle workers to delete unassigned projects and replaced files now.
     pub reclaim: Notify,
+    /// They hold this for reading while they do.
+    pub reclaiming: RwLock<()>,
+    pub options: Mutex<Options>,
+    pub turns: watch::Sender<Option<Turns>>,
 }
 
 impl Shared {
@@ -108,6 +170,12 @@ impl Shared {
 
     pub fn assignment(&self) -> Arc<Assignment> {
         self.assignment.borrow().clone()
+    }
+
+    pub async fn reclaim_space(&self) {
+        self.reclaim.notify_waiters();
+        sleep(RECLAIM_DELAY).await;
+        drop(self.reclaiming.write().await);
     }
 
     pub fn with_status<T>(&self, name: &str, update: impl FnOnce(&mut Status) -> T) -> T {

@@ -2,14 +2,17 @@
 
 use crate::attempt::{Attempt, settings_hash};
 use crate::error::{Error, LOCAL, NO_SPACE, Result};
-use crate::store::{State, Store};
+use crate::status::Status;
+use crate::store::{Store, adopted};
 use crate::supervisor::Shared;
+use crate::update::Outcome;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::LazyLock;
 use std::time::Duration;
-use stead_mirror_fleet::{AssignedProject, Assignment, ProjectReport, SyncState};
+use stead_mirror_fleet::turns::{Ticket, Turn};
+use stead_mirror_fleet::{AssignedProject, Assignment};
 use stead_runtime::TaskKind;
 use stead_runtime::{Backoff, Rng};
 use tokio::sync::oneshot;
@@ -18,66 +21,16 @@ use tokio_util::sync::CancellationToken;
 
 /// How long replaced trees and superseded packages remain.
 const GRACE_PERIOD: Duration = Duration::from_hours(6);
-/// Frequent syncs shorten the grace period, because each retired tree costs a copy of all directories.
-const MAX_RETIRED_TREES: usize = 24;
+/// Frequent publications shorten the grace period, which bounds the space for superseded files.
+const MAX_RETAINED_GENERATIONS: usize = 24;
 /// How long an unassigned project remains, unless its space is needed.
 const UNASSIGNED_RETENTION: Duration = Duration::from_hours(24);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_hours(1));
+/// A broken repository is retried early this often. It may stay broken, and each retry costs the upstream a scan.
+const PARTIAL_RETRIES: u32 = 3;
+const ADOPTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A deadline is computed repeatedly, so its jitter varies only between nodes.
 static JITTER_SEED: LazyLock<u64> = LazyLock::new(|| u64::from_le_bytes(Rng::system().bytes()));
-
-/// A project's report, with monotonic times.
-#[derive(Default)]
-pub struct Status {
-    stored: ProjectReport,
-    syncing: bool,
-    succeeded: Option<Instant>,
-    started: Option<Instant>,
-    ended: Option<Instant>,
-    due: Option<Instant>,
-    pub transferred: u64,
-    /// The project's share of the disk budget.
-    pub reserved: u64,
-}
-
-impl Status {
-    pub fn report(&self) -> ProjectReport {
-        let age = |time: Option<Instant>| time.map(|time| time.elapsed().as_secs());
-        ProjectReport {
-            state: match &self.stored {
-                _ if self.syncing => SyncState::Syncing,
-                stored if stored.error.is_some() => SyncState::Failed,
-                stored if stored.revision.is_some() => SyncState::Synced,
-                _ => SyncState::Pending,
-            },
-            success_age_secs: age(self.succeeded),
-            started_age_secs: age(self.started),
-            ended_age_secs: age(self.ended),
-            next_sync_secs: self.due.map(|due| (due - Instant::now()).as_secs()),
-            transferred_bytes: self.transferred,
-            ..self.stored.clone()
-        }
-    }
-
-    /// Shows the state of a project that is not syncing.
-    fn load(&mut self, state: &State) {
-        let tree = state.tree.clone().unwrap_or_default();
-        self.syncing = false;
-        self.reserved = tree.bytes;
-        self.stored = ProjectReport {
-            error: state.error.clone(),
-            revision: state.tree.is_some().then_some(tree.revision),
-            selection: tree.selection,
-            bytes: tree.bytes,
-            files: tree.files,
-            subtree_bytes: tree.subtree_bytes,
-            samples: tree.samples,
-            completed_request: state.completed_request,
-            pending_deletion: state.pending_deletion.clone(),
-            ..ProjectReport::default()
-        };
-    }
-}
 
 pub struct Worker {
     shared: Arc<Shared>,
@@ -87,6 +40,14 @@ pub struct Worker {
     /// The job of the last finished attempt, and when it ended.
     last: Option<(AssignedProject, Instant)>,
     failures: u32,
+    /// Whether the last sync failed only for some repositories.
+    is_partial: bool,
+    /// If the last sync copied from a sibling, the age of that sibling's content.
+    inherited_age: Option<Duration>,
+    /// Set while the project waits for its turn.
+    ticket: Option<Ticket>,
+    /// Whether the sibling of the last turn was of no use.
+    needs_upstream: bool,
     /// When each generation's grace period ends, oldest first. A restart renews it.
     expiries: VecDeque<(u64, Instant)>,
 }
@@ -102,10 +63,8 @@ impl Worker {
             .state
             .succeeded_at
             .and_then(|time| u64::try_from(shared.now() - time).ok());
-        let mut status = Status {
-            succeeded: age.and_then(|age| Instant::now().checked_sub(Duration::from_secs(age))),
-            ..Status::default()
-        };
+        let mut status = Status::default();
+        status.succeeded = age.and_then(|age| Instant::now().checked_sub(Duration::from_secs(age)));
         status.load(&store.state);
         let worker = Self {
             shared,
@@ -114,6 +73,10 @@ impl Worker {
             store: Arc::new(Mutex::new(store)),
             last: None,
             failures: 0,
+            is_partial: false,
+            inherited_age: None,
+            ticket: None,
+            needs_upstream: false,
         };
         (worker, status)
     }
@@ -143,25 +106,91 @@ impl Worker {
             delete_at = is_unassigned.then(|| delete_at.unwrap_or(Instant::now() + UNASSIGNED_RETENTION));
             let due = job.and_then(|job| self.due(job));
             shared.with_status(&self.name, |status| status.due = due);
-            let slot = async {
-                until(due).await;
-                shared.slots.acquire().await
+            let is_due = due.is_some_and(|due| due <= Instant::now());
+            self.request_turn(job.filter(|_| is_due));
+            let (name, ticket) = (self.name.clone(), self.ticket);
+            let turn = async {
+                match ticket {
+                    Some(ticket) => shared.wait_for_turn(&name, ticket.id).await,
+                    None => std::future::pending().await,
+                }
             };
             tokio::select! {
                 biased;
                 _ = assignments.changed() => {}
-                () = shared.reclaim.notified(), if is_unassigned => delete_at = Some(Instant::now()),
+                () = shared.reclaim.notified() => {
+                    let _reclaiming = shared.reclaiming.read().await;
+                    match is_unassigned {
+                        true => self.delete().await,
+                        false => self.clean_up(|store| store.expire(store.generation())).await,
+                    }
+                }
                 () = until(delete_at) => {
-                    (delete_at, self.last) = (None, None);
-                    self.expiries.clear();
-                    self.clean_up(Store::delete).await;
+                    delete_at = None;
+                    self.delete().await;
                 }
                 () = until(self.expiries.front().map(|(_, time)| *time)) => self.expire_oldest().await,
-                _slot = slot => if let Some(job) = job {
-                    self.sync(job).await;
+                () = self.adoption(), if job.is_some() => if let Some(job) = job {
+                    self.adopt(job).await;
+                },
+                () = until(due), if !is_due => {}
+                turn = turn => if let Some(job) = job {
+                    self.sync(job, assignment.serial, turn).await;
                 },
             }
         }
+    }
+
+    async fn delete(&mut self) {
+        self.last = None;
+        self.expiries.clear();
+        self.clean_up(Store::delete).await;
+    }
+
+    /// Tells the cluster whether the project is due. A turn for other conditions is void.
+    fn request_turn(&mut self, job: Option<&AssignedProject>) {
+        let completed = self.store.lock().state.completed_request;
+        let ticket = job.map(|job| {
+            let mut ticket = self.ticket.unwrap_or_default();
+            ticket.request = Some(job.sync_request).filter(|request| *request != completed);
+            ticket.needs_upstream = self.needs_upstream || job.full_sync_request > completed;
+            if Some(ticket) != self.ticket {
+                ticket.id = u32::from_le_bytes(Rng::system().bytes());
+            }
+            ticket
+        });
+        if std::mem::replace(&mut self.ticket, ticket) != ticket {
+            self.announce(|status| status.details.waiting = ticket);
+        }
+    }
+
+    /// Returns once an adopted tree waits for a project that has none.
+    async fn adoption(&self) {
+        let tree = self.shared.root.join("trees").join(&self.name);
+        while !tree.exists() {
+            if adopted(&self.shared.root, &self.name).exists() && self.shared.directory.check().is_ok() {
+                return;
+            }
+            tokio::time::sleep(ADOPTION_CHECK_INTERVAL).await;
+        }
+        std::future::pending().await
+    }
+
+    /// The tree counts as synced only after a comparison with the upstream.
+    async fn adopt(&mut self, job: &AssignedProject) {
+        self.request_turn(None);
+        self.announce(|status| status.syncing = true);
+        let cancel = CancellationToken::new();
+        let _cancel_on_shutdown = cancel.clone().drop_guard();
+        let attempt = self.new_attempt(job, &cancel);
+        let error = self
+            .on_thread(move |store| attempt.adopt(store))
+            .await
+            .unwrap_or_else(Some);
+        (self.last, self.store.lock().state.error) = (None, error.map(Into::into));
+        self.clean_up(|store| store.save()).await;
+        // A failure may leave the adopted tree in place.
+        tokio::time::sleep(ADOPTION_CHECK_INTERVAL).await;
     }
 
     /// When the next attempt should start.
@@ -177,37 +206,64 @@ impl Worker {
         if job.sync_request != state.completed_request || is_confirmed {
             return now;
         }
-        // Each attempt downloads the discarded stage again, so retry early only once, after space is reclaimed.
+        // Each attempt downloads the discarded files again, so retry early only once, after space is reclaimed.
         let lacks_space = state
             .error
             .as_ref()
             .is_some_and(|error| error.code == NO_SPACE.code.0);
-        let failures = if lacks_space && self.failures > 1 {
-            0
-        } else {
-            self.failures
-        };
+        let failures =
+            if (lacks_space && self.failures > 1) || (self.is_partial && self.failures > PARTIAL_RETRIES) {
+                0
+            } else {
+                self.failures
+            };
         match &self.last {
-            Some((last, ended)) if same_settings(last, job) => ended.checked_add(delay(interval?, failures)),
+            _ if self.needs_upstream => now,
+            Some((last, ended)) if same_settings(last, job) => ended.checked_add(match self.inherited_age {
+                Some(age) => follow_delay(interval?, age),
+                None => delay(interval?, failures),
+            }),
             _ => interval.and(now),
         }
     }
 
-    async fn sync(&mut self, job: &AssignedProject) {
+    async fn sync(&mut self, job: &AssignedProject, serial: u64, turn: Turn) {
         let cancel = CancellationToken::new();
         let _cancel_on_shutdown = cancel.clone().drop_guard();
         let generation = self.store.lock().generation();
-        self.announce(|status| (status.syncing, status.started) = (true, Some(Instant::now())));
-        let result = self.attempt(job, &cancel).await;
+        self.ticket = None;
+        self.announce(|status| {
+            (status.details.waiting, status.details.turn) = (None, Some(turn.clone()));
+            status.turn_started = Some(Instant::now());
+        });
+        let outcome = self.attempt(job, &turn, &cancel).await;
         let (now, published) = (Instant::now(), self.store.lock().generation());
-        if !cancel.is_cancelled() {
-            self.last = Some((job.clone(), now));
-            self.record(job.sync_request, result.clone()).await;
+        let age = Duration::from_secs(turn.checked_age_secs);
+        self.needs_upstream = false;
+        match (&turn.sibling, &outcome) {
+            _ if cancel.is_cancelled() => {}
+            (Some(sibling), Err(error) | Ok(Some(error))) if error.allows_failover() => {
+                tracing::warn!(project = self.name, sibling = sibling.name, %error, "cannot fill from the sibling");
+                self.needs_upstream = true;
+            }
+            (sibling, _) => {
+                self.inherited_age = (sibling.is_some() && outcome.is_ok()).then_some(age);
+                self.last = Some((job.clone(), now));
+                self.record(job.sync_request, outcome.clone(), age).await;
+            }
         }
-        let due = self.due(job);
+        let (due, is_success) = (self.due(job), outcome.is_ok() && !self.needs_upstream);
         self.announce(|status| {
             status.load(&self.store.lock().state);
-            status.succeeded = result.is_ok().then_some(now).or(status.succeeded);
+            (status.details.turn, status.turn_started) = (None, None);
+            if is_success {
+                status.succeeded = now.checked_sub(age);
+                status.details.checked_serial =
+                    Some(turn.sibling.as_ref().map_or(serial, |_| turn.checked_serial));
+            }
+            if turn.sibling.is_none() && !cancel.is_cancelled() {
+                status.details.has_failed = !is_success;
+            }
             (status.ended, status.due) = (Some(now), due);
         });
         if published != generation {
@@ -218,23 +274,35 @@ impl Worker {
             );
             self.expiries.push_back((published, now + GRACE_PERIOD));
         }
-        if self.expiries.len() > MAX_RETIRED_TREES {
+        if self.expiries.len() > MAX_RETAINED_GENERATIONS {
             self.expire_oldest().await;
         }
     }
 
-    /// Runs an attempt, and cancels it if the project is changed or unassigned.
-    async fn attempt(&self, job: &AssignedProject, cancel: &CancellationToken) -> Result {
-        let attempt = Attempt {
+    fn new_attempt(&self, job: &AssignedProject, cancel: &CancellationToken) -> Attempt {
+        Attempt {
             shared: self.shared.clone(),
             name: self.name.clone(),
             job: job.clone(),
+            options: self.shared.options.lock().project(&self.name),
             cancel: cancel.clone(),
             deadline: Instant::now() + job.project.max_duration.duration(),
             runtime: tokio::runtime::Handle::current(),
             checksum: false.into(),
-        };
-        let mut running = std::pin::pin!(self.on_thread(move |store| attempt.run(store)));
+        }
+    }
+
+    /// Runs an attempt, and cancels it if the project is changed, unassigned or adopted.
+    async fn attempt(&self, job: &AssignedProject, turn: &Turn, cancel: &CancellationToken) -> Outcome {
+        let mut running = std::pin::pin!(async {
+            let Some(_slot) = cancel.run_until_cancelled(self.shared.slots.acquire()).await else {
+                return Err(Error::new(&LOCAL, "the sync was cancelled"));
+            };
+            self.announce(|status| (status.syncing, status.started) = (true, Some(Instant::now())));
+            let (attempt, sibling) = (self.new_attempt(job, cancel), turn.sibling.clone());
+            self.on_thread(move |store| attempt.run(store, sibling.as_ref()))
+                .await
+        });
         let mut assignments = self.shared.assignment.subscribe();
         let is_obsolete = |new: &Arc<Assignment>| {
             new.projects
@@ -244,22 +312,29 @@ impl Worker {
         tokio::select! {
             result = &mut running => return result,
             _ = assignments.wait_for(is_obsolete) => cancel.cancel(),
+            () = self.adoption() => cancel.cancel(),
         }
         running.await
     }
 
-    async fn record(&mut self, request: u64, result: Result) {
+    async fn record(&mut self, request: u64, outcome: Outcome, age: Duration) {
         {
             let state = &mut self.store.lock().state;
-            if let Err(error) = &result {
-                tracing::warn!(project = self.name, %error, "sync failed");
-                self.failures += 1;
-            } else {
-                (state.succeeded_at, state.pending_deletion) = (Some(self.shared.now()), None);
-                self.failures = 0;
+            self.failures = match &outcome {
+                Ok(None) => 0,
+                _ => self.failures + 1,
+            };
+            self.is_partial = matches!(outcome, Ok(Some(_)));
+            if outcome.is_ok() {
+                state.succeeded_at = Some(self.shared.now().saturating_sub_unsigned(age.as_secs()));
+                state.pending_deletion = None;
             }
             state.completed_request = request;
-            state.error = result.err().map(Into::into);
+            let error = outcome.unwrap_or_else(Some);
+            if let Some(error) = &error {
+                tracing::warn!(project = self.name, %error, "sync failed");
+            }
+            state.error = error.map(Into::into);
         }
         if let Err(error) = self.on_thread(|store| Ok(store.save()?)).await {
             tracing::warn!(project = self.name, %error, "cannot save the sync status");
@@ -285,7 +360,10 @@ impl Worker {
     }
 
     /// Runs work that may take hours, and so must not occupy the blocking pool or delay the exit.
-    async fn on_thread(&self, work: impl FnOnce(&mut Store) -> Result + Send + 'static) -> Result {
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Store) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let (store, (sender, receiver)) = (self.store.clone(), oneshot::channel());
         let shared = self.shared.clone();
         self.shared
@@ -321,6 +399,11 @@ fn delay(interval: Duration, failures: u32) -> Duration {
         0 => interval,
         _ => BACKOFF.delay(failures, &Rng::seeded(*JITTER_SEED)).min(interval),
     }
+}
+
+/// The pause after copying content of this age. It ends shortly after the sibling's next sync begins.
+fn follow_delay(interval: Duration, age: Duration) -> Duration {
+    interval.saturating_sub(age) + interval / 1000 * (5 + (*JITTER_SEED % 45) as u32)
 }
 
 async fn until(time: Option<Instant>) {

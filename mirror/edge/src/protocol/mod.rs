@@ -22,9 +22,10 @@ use keys::Message;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 use stead_mirror_fleet::options::Options;
+use stead_mirror_fleet::turns::{Details, Turn};
 use stead_mirror_fleet::{Assignment, Report};
 use stead_runtime::Rng;
 
@@ -108,6 +109,8 @@ fn revision(contents: &impl Serialize) -> String {
 pub struct Instructions {
     /// The result of [`Options::for_node`].
     pub options: Options,
+    /// The turns for the projects that the edge is waiting to sync.
+    pub turns: BTreeMap<String, Turn>,
 }
 
 /// A token's signature of an edge's key.
@@ -129,6 +132,8 @@ pub(crate) struct Poll {
     pub sequence: u64,
     pub revision: Option<String>,
     pub report: Option<Report>,
+    #[serde(default)]
+    pub details: Details,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -164,6 +169,8 @@ pub struct Request {
     pub revision: Option<String>,
     /// The edge's status; `None` before its first assignment.
     pub report: Option<Report>,
+    /// Empty for an edge of an earlier release.
+    pub details: Details,
     nonce: [u8; 16],
     sequence: u64,
 }
@@ -206,6 +213,7 @@ impl Verifier {
             token: body.proof.key,
             revision: body.poll.revision,
             report: body.poll.report,
+            details: body.poll.details,
             nonce: body.poll.nonce,
             sequence: body.poll.sequence,
         })

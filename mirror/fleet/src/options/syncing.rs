@@ -16,6 +16,8 @@ pub struct ProjectOptions {
     pub upstream_slots: u16,
     /// Whether edges may copy the project from each other.
     pub fill_from_siblings: bool,
+    /// Whether to publish content that is older than the published content.
+    pub allow_rollback: bool,
 }
 
 impl Default for ProjectOptions {
@@ -24,6 +26,7 @@ impl Default for ProjectOptions {
             credentials: None,
             upstream_slots: 1,
             fill_from_siblings: true,
+            allow_rollback: false,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The `stead mirror` commands.
 
+mod adopt;
 mod apply;
 mod drift;
 mod edge;
@@ -53,6 +54,8 @@ pub(crate) enum MirrorCommand {
     Plan(plan::Args),
     /// Convert a Micro Mirror Ansible inventory to a fleet file
     Import(import::Args),
+    /// Take over an existing tree without downloading or copying it
+    Adopt(adopt::Args),
     /// Generate registrations for a project's mirror list
     Register(register::Args),
     /// Compare a project's mirror list with what the nodes host
@@ -80,6 +83,7 @@ pub(crate) async fn run(global: &Global, Command::Mirror(command): Command) -> R
         MirrorCommand::Traffic(args) => traffic::run(global, args).await,
         MirrorCommand::Plan(args) => plan::run(global, args).await,
         MirrorCommand::Import(args) => import::run(global, args),
+        MirrorCommand::Adopt(args) => adopt::run(global, args).await,
         MirrorCommand::Register(args) => register::run(global, args).await,
         MirrorCommand::Drift(args) => drift::run(global, args).await,
         MirrorCommand::Token(args) => tokens::enrol(global, args).await,

@@ -8,6 +8,7 @@ use stead_cli::output::Align::{Left, Right};
 use stead_cli::output::{self, Table};
 use stead_mirror_fleet::SyncState;
 use stead_module::failure::{Failure, OK};
+use stead_runtime::Clock;
 
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  stead mirror status\n  stead mirror status debian --node ams")]
@@ -20,7 +21,8 @@ pub struct Args {
 }
 
 pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
-    let mut status: wire::Status = find(global, Needs::Node).await?.get(url("status")).await?;
+    let mut detailed: wire::DetailedStatus = find(global, Needs::Node).await?.get(url("status")).await?;
+    let status = &mut detailed.status;
     if let Some(wanted) = &args.node {
         errors::require_name("node", wanted, status.nodes.keys())?;
         status.nodes.retain(|name, _| name == wanted);
@@ -32,19 +34,32 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
             node.projects.retain(|name, _| name == wanted);
         }
     }
+    let status = &detailed.status;
+    detailed.details.retain(|name, _| status.nodes.contains_key(name));
+    for details in detailed.details.values_mut() {
+        details.retain(|name, _| status.projects.contains(name));
+    }
     if global.json {
-        output::json(&status);
+        output::json(&detailed);
     } else if status.projects.is_empty() {
         output::line("No projects. Add some with `stead mirror apply FILE`.");
     } else {
-        nodes(&status).print();
+        nodes(status).print();
         output::line("");
-        copies(&status).print();
+        copies(&detailed).print();
         for (name, node) in &status.nodes {
             for problem in &node.problems {
                 let message = output::escape_line(&problem.message);
                 let next = output::escape_line(&problem.next);
                 output::line(format_args!("\n{name}: {message}\n  next step: {next}"));
+            }
+            for (project, details) in detailed.details.get(name).into_iter().flatten() {
+                for warning in &details.warnings {
+                    output::line(format_args!(
+                        "{name}: {project}: warning: {}",
+                        output::escape_line(warning)
+                    ));
+                }
             }
         }
     }
@@ -84,7 +99,8 @@ fn nodes(status: &wire::Status) -> Table {
     table
 }
 
-fn copies(status: &wire::Status) -> Table {
+fn copies(detailed: &wire::DetailedStatus) -> Table {
+    let (status, now) = (&detailed.status, Clock::system().now_micros() / 1_000_000);
     let mut table = Table::new(&[
         ("PROJECT", Left),
         ("NODE", Left),
@@ -92,6 +108,7 @@ fn copies(status: &wire::Status) -> Table {
         ("ROTATION", Left),
         ("SYNC", Left),
         ("LAST SUCCESS", Right),
+        ("CONTENT AGE", Right),
         ("SIZE", Right),
     ]);
     for project in &status.projects {
@@ -100,8 +117,14 @@ fn copies(status: &wire::Status) -> Table {
                 continue;
             };
             let report = node.project_report(project);
+            let details = detailed.copy_details(name, project).cloned().unwrap_or_default();
+            let from = details
+                .turn
+                .as_ref()
+                .and_then(|turn| Some(format!("from {}", turn.sibling.as_ref()?.name)));
             let sync = match report.map(|report| report.state) {
-                Some(SyncState::Syncing) => "running",
+                Some(SyncState::Syncing) => from.as_deref().unwrap_or("running"),
+                _ if details.waiting.is_some() || details.turn.is_some() => "waiting",
                 Some(SyncState::Synced) => "ok",
                 Some(SyncState::Failed) => "failed",
                 _ => "-",
@@ -113,6 +136,11 @@ fn copies(status: &wire::Status) -> Table {
                 if copy.in_rotation { "in" } else { "out" }.into(),
                 sync.into(),
                 ago(copy.age_secs),
+                cell(
+                    details
+                        .content_time
+                        .map(|time| output::duration(now.saturating_sub(time).max(0).unsigned_abs())),
+                ),
                 cell(report.map(|report| output::size(report.bytes))),
             ]);
         }

@@ -56,6 +56,7 @@ struct Outcome {
     files: u64,
     bytes: u64,
     error: Option<Failure>,
+    warnings: Vec<String>,
 }
 
 pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
@@ -88,6 +89,9 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
 fn print(outcome: &Outcome) {
     let copy = format!("{} on {}", outcome.project, outcome.node);
     let (files, size) = (output::count(outcome.files, "file"), output::size(outcome.bytes));
+    for warning in &outcome.warnings {
+        output::aside(format_args!("warning: {copy}: {}", output::escape_line(warning)));
+    }
     match &outcome.error {
         None => output::line(format_args!("Synced {copy}: {files}, {size}")),
         Some(error) => output::aside(Failure {
@@ -108,7 +112,8 @@ async fn wait(
     while !pending.is_empty() {
         // A freshness check ends quickly, so poll more often at first.
         tokio::time::sleep((started.elapsed() / 8).clamp(POLL / 25, POLL)).await;
-        let status: wire::Status = client.get(url("status")).await?;
+        let detailed: wire::DetailedStatus = client.get(url("status")).await?;
+        let status = &detailed.status;
         let (waited, mut transferred) = (started.elapsed(), 0u64);
         pending.retain(|(name, project)| {
             let node = status
@@ -133,6 +138,10 @@ async fn wait(
                 files: report.map_or(0, |report| report.files),
                 bytes: report.map_or(0, |report| report.bytes),
                 error,
+                warnings: detailed
+                    .copy_details(name, project)
+                    .map(|details| details.warnings.clone())
+                    .unwrap_or_default(),
             });
             false
         });

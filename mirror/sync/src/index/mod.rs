@@ -1,9 +1,13 @@
-//! Streaming parsers for the indexes of apt, RPM and pacman repositories.
+//! Streaming parsers for the indexes of package repositories and image directories.
 
+mod file_list;
+mod images;
 mod release;
 #[cfg(test)]
 mod tests;
 
+pub use file_list::{FileListLine, parse_file_list};
+pub use images::{parse_alpine, parse_checksums};
 pub use release::{Release, split_clearsigned};
 
 use crate::error::{Error, INCONSISTENT, Result, bail};
@@ -69,17 +73,46 @@ impl Format {
 
     /// Visits the entries of an index file, which may be compressed.
     pub(crate) fn read(self, path: &Path, visit: Visitor) -> Result {
-        let mut file = BufReader::new(File::open(path)?);
-        let input: Box<dyn Read> = match file.fill_buf()? {
-            [0x1f, 0x8b, ..] => Box::new(flate2::bufread::MultiGzDecoder::new(file)),
-            [0xfd, b'7', b'z', ..] => {
-                Box::new(lzma_rust2::XzReader::new_mem_limit(file, true, MAX_XZ_MEMORY_KIB))
+        self.parse(open(path)?, visit)
+    }
+}
+
+/// Opens an index file, which may be compressed.
+pub(crate) fn open(path: &Path) -> Result<impl BufRead + use<>> {
+    let mut file = BufReader::new(File::open(path)?);
+    let input: Box<dyn Read> = match file.fill_buf()? {
+        [0x1f, 0x8b, ..] => Box::new(flate2::bufread::MultiGzDecoder::new(file)),
+        [0xfd, b'7', b'z', ..] => {
+            Box::new(lzma_rust2::XzReader::new_mem_limit(file, true, MAX_XZ_MEMORY_KIB))
+        }
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => Box::new(zstd::Decoder::with_buffer(file)?),
+        [b'B', b'Z', b'h', ..] => Box::new(bzip2::bufread::MultiBzDecoder::new(file)),
+        _ => Box::new(file),
+    };
+    Ok(BufReader::new(input))
+}
+
+pub(crate) fn is_gzip(path: &Path) -> Result<bool> {
+    Ok(BufReader::new(File::open(path)?)
+        .fill_buf()?
+        .starts_with(&[0x1f, 0x8b]))
+}
+
+/// The latest `timestamp` in a `repomd.xml`. dnf compares repositories by it.
+pub(crate) fn repomd_date(input: impl BufRead) -> Option<i64> {
+    let mut reader = quick_xml::Reader::from_reader(input.take(MAX_RECORD_BYTES));
+    let (mut buffer, mut in_timestamp, mut latest) = (Vec::new(), false, None);
+    loop {
+        buffer.clear();
+        match reader.read_event_into(&mut buffer).ok()? {
+            Event::Start(tag) => in_timestamp = tag.name().as_ref() == b"timestamp",
+            Event::Text(text) if in_timestamp => {
+                let text = String::from_utf8_lossy(&text);
+                latest = latest.max(text.trim().split('.').next()?.parse().ok());
             }
-            [0x28, 0xb5, 0x2f, 0xfd, ..] => Box::new(zstd::Decoder::with_buffer(file)?),
-            [b'B', b'Z', b'h', ..] => Box::new(bzip2::bufread::MultiBzDecoder::new(file)),
-            _ => Box::new(file),
-        };
-        self.parse(BufReader::new(input), visit)
+            Event::Eof => return latest,
+            _ => in_timestamp = false,
+        }
     }
 }
 
@@ -125,7 +158,8 @@ fn checksum_line(line: &str, directory: &str) -> Result<Entry> {
     }
 }
 
-fn parse_apt(mut input: impl BufRead, visit: Visitor) -> Result {
+/// Visits the blocks of lines between empty lines.
+fn for_each_paragraph(mut input: impl BufRead, mut visit: impl FnMut(&str) -> Result) -> Result {
     loop {
         let mut record = input.by_ref().take(MAX_RECORD_BYTES);
         let (mut bytes, mut start) = (Vec::new(), 0);
@@ -138,16 +172,19 @@ fn parse_apt(mut input: impl BufRead, visit: Visitor) -> Result {
         if bytes.is_empty() {
             return Ok(());
         }
-        let paragraph = String::from_utf8_lossy(&bytes);
-        let value = |name| field(&paragraph, name).next();
-        if let Some(path) = value("Filename") {
-            visit(Entry::new(path, value("Size"), value("SHA256"))?)?;
-        } else {
-            for line in field(&paragraph, "Checksums-Sha256") {
-                visit(checksum_line(line, value("Directory").unwrap_or("."))?)?;
-            }
-        }
+        visit(&String::from_utf8_lossy(&bytes))?;
     }
+}
+
+fn parse_apt(input: impl BufRead, visit: Visitor) -> Result {
+    for_each_paragraph(input, |paragraph| {
+        let value = |name| field(paragraph, name).next();
+        match value("Filename") {
+            Some(path) => visit(Entry::new(path, value("Size"), value("SHA256"))?),
+            None => field(paragraph, "Checksums-Sha256")
+                .try_for_each(|line| visit(checksum_line(line, value("Directory").unwrap_or("."))?)),
+        }
+    })
 }
 
 fn parse_rpm(input: impl BufRead, visit: Visitor) -> Result {

@@ -29,34 +29,43 @@ impl Release {
         Ok(Self { text, entries })
     }
 
-    /// Reads the suite in `directory`. With `keys`, it must be signed, and all its signature files must be valid.
-    pub(crate) fn load(directory: &Path, keys: Option<&str>, scratch: &Path) -> Result<Self> {
-        let [inline, plain, detached] = Self::FILES.map(|name| read_optional(&directory.join(name)));
-        let decode = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-        let (inline, plain) = (inline?.map(decode), plain?.map(decode));
-        let inline = inline.as_deref().map(split_clearsigned).transpose()?;
-        if let Some(keys) = keys {
-            if let Some((text, signature)) = &inline {
-                // Verifying the extracted text guarantees that gpgv and the parser see the same data.
-                let mut file = tempfile::NamedTempFile::new_in(scratch)?;
-                file.write_all(text.as_bytes())?;
-                verify_signature(keys, file.path(), signature.as_bytes(), scratch)?;
-            }
-            match (&plain, detached?) {
-                (Some(_), Some(signature)) => {
-                    verify_signature(keys, &directory.join("Release"), &signature, scratch)?
-                }
-                (Some(_), None) if inline.is_none() => bail!(SIGNATURE, "the Release file has no signature"),
-                _ => {}
-            }
-        }
-        match (inline, plain) {
+    /// Reads a suite's `InRelease` and `Release` files without checking their signatures.
+    pub(crate) fn read(inline: Option<&Path>, plain: Option<&Path>) -> Result<Self> {
+        let [inline, plain] = [inline, plain].map(|path| path.map_or(Ok(None), read_optional));
+        let inline = inline?
+            .map(|bytes| split_clearsigned(&String::from_utf8_lossy(&bytes)))
+            .transpose()?;
+        match (
+            inline,
+            plain?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
+        ) {
             (Some((inline, _)), Some(plain)) if inline.split_whitespace().ne(plain.split_whitespace()) => {
                 bail!(INCONSISTENT, "InRelease and Release differ")
             }
             (Some((text, _)), _) | (None, Some(text)) => Self::parse(text),
             (None, None) => bail!(EMPTY, "the upstream has no InRelease or Release file"),
         }
+    }
+
+    /// Reads the suite in `directory`. With `keys`, it must be signed, and all its signature files must be valid.
+    pub(crate) fn load(directory: &Path, keys: Option<&str>, scratch: &Path) -> Result<Self> {
+        let [inline, plain, detached] = Self::FILES.map(|name| directory.join(name));
+        if let Some(keys) = keys {
+            if let Some(bytes) = read_optional(&inline)? {
+                let (text, signature) = split_clearsigned(&String::from_utf8_lossy(&bytes))?;
+                // Verifying the extracted text guarantees that gpgv and the parser see the same data.
+                let mut file = tempfile::NamedTempFile::new_in(scratch)?;
+                file.write_all(text.as_bytes())?;
+                verify_signature(keys, file.path(), signature.as_bytes(), scratch)?;
+            }
+            match read_optional(&detached)? {
+                _ if !plain.is_file() => {}
+                Some(signature) => verify_signature(keys, &plain, &signature, scratch)?,
+                None if !inline.is_file() => bail!(SIGNATURE, "the Release file has no signature"),
+                None => {}
+            }
+        }
+        Self::read(Some(&inline), Some(&plain))
     }
 
     pub(crate) fn value(&self, name: &str) -> &str {

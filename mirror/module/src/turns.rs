@@ -1,0 +1,99 @@
+//! Hands out upstream slots and siblings to the edges that poll this member.
+
+use crate::rotation::View;
+use crate::service::Mirror;
+use crate::state::SyncKind;
+use crate::wire::{CopyState, NodeState};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use stead_mirror_fleet::Sibling;
+use stead_mirror_fleet::turns::{self, Participant, Policy, Ticket, Turn};
+
+/// An edge that has not reported for this long loses its slot.
+const REPORT_TIMEOUT_SECS: u64 = 30;
+
+/// The last turn of each project and node. It counts as running until the edge reports it.
+#[derive(Default)]
+pub struct Granted(Mutex<BTreeMap<(String, String), Turn>>);
+
+impl Mirror {
+    /// The turns for the projects that a node is waiting to sync.
+    pub fn turns(&self, view: &View, node: &str) -> BTreeMap<String, Turn> {
+        let mut granted = self.granted.0.lock();
+        let is_waiting = |project: &str, node: &str, turn: &Turn| {
+            view.details(node, project)
+                .and_then(|details| details.waiting)
+                .is_some_and(|ticket| ticket.id == turn.ticket)
+        };
+        granted.retain(|(project, node), turn| is_waiting(project, node, turn));
+        let mut turns = BTreeMap::new();
+        for (name, project) in &view.snapshot.fleet.projects {
+            if view
+                .details(node, name)
+                .is_none_or(|details| details.waiting.is_none())
+            {
+                continue;
+            }
+            let key = (name.clone(), node.to_owned());
+            if !granted.contains_key(&key) {
+                let nodes = view.snapshot.fleet.nodes.keys();
+                let participant =
+                    |node: &String| participant(view, name, node, granted.get(&(name.clone(), node.clone())));
+                let participants: Vec<_> = nodes.filter_map(participant).collect();
+                let mut policy = Policy::default();
+                policy.slots = view.snapshot.options.project(name).upstream_slots.into();
+                (policy.interval, policy.settings_serial) =
+                    (project.schedule.interval(), view.snapshot.revision);
+                granted.extend(
+                    turns::grant(name, &participants, policy)
+                        .remove(node)
+                        .map(|turn| (key.clone(), turn)),
+                );
+            }
+            turns.extend(granted.get(&key).map(|turn| (name.clone(), turn.clone())));
+        }
+        turns
+    }
+}
+
+fn participant(view: &View, project: &str, name: &str, granted: Option<&Turn>) -> Option<Participant> {
+    let (snapshot, report) = (&view.snapshot, view.project(name, project)?);
+    view.report_age_secs(name)
+        .filter(|age| *age < REPORT_TIMEOUT_SECS)?;
+    let mut this = Participant::default();
+    this.name = name.into();
+    this.selection = snapshot.hosted.get(name)?.get(project)?.clone();
+    this.details = view.details(name, project)?.clone();
+    this.age_secs = view
+        .copy_age_secs(name, project)
+        .filter(|_| report.revision.is_some());
+    // A restored cluster counts from a lower serial.
+    this.details
+        .checked_serial
+        .take_if(|serial| *serial > snapshot.serial || this.age_secs.is_none());
+    let request = snapshot.last_request(name, project, SyncKind::Normal);
+    if let Some(turn) = granted {
+        (this.details.waiting, this.details.turn) = (None, Some(turn.clone()));
+    } else if this.details.turn.is_none()
+        && this.details.waiting.is_none()
+        && request != report.completed_request
+    {
+        // The edge is about to ask. Counting it now makes the order independent of the order of the reports.
+        let mut ticket = Ticket::default();
+        ticket.request = Some(request);
+        ticket.needs_upstream =
+            snapshot.last_request(name, project, SyncKind::Full) > report.completed_request;
+        this.details.waiting = Some(ticket);
+    }
+    let node = snapshot.fleet.nodes.get(name)?;
+    let is_usable = matches!(view.node_state(name), NodeState::Online | NodeState::Unknown)
+        && view.copy_state(name, project) != CopyState::Corrupt
+        && snapshot.options.project(project).fill_from_siblings
+        && (node.rsync_port != 0 || snapshot.fleet.projects[project].apt.is_some());
+    this.urls = is_usable.then(|| Sibling {
+        name: name.into(),
+        http: format!("{}/{project}", node.http_url()),
+        rsync: node.rsync_url().map(|url| format!("{url}/{project}")),
+    });
+    Some(this)
+}

@@ -1,0 +1,128 @@
+//! Finds changes by comparing two versions of Fedora's `fullfiletimelist`, so that the upstream lists no directory.
+
+use super::Rsync;
+use crate::error::Result;
+use crate::index::{FileListLine, parse_file_list};
+use crate::manifest::{Key, Lookup, parent};
+use crate::repository::is_wanted;
+use crate::store::{Store, remove};
+use crate::trees::Trees;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::BufReader;
+use std::path::Path;
+use xxhash_rust::xxh3::xxh3_64;
+
+const NAME: &str = "fullfiletimelist";
+/// Beyond this, a complete transfer is about as cheap.
+const MAX_CHANGES: usize = 200_000;
+
+/// The paths that one transfer must cover.
+#[derive(Default)]
+pub struct FileChanges {
+    pub changed: BTreeSet<Key>,
+    removed: BTreeSet<Key>,
+    /// The listed sizes of changed, public files.
+    sizes: BTreeMap<Key, u64>,
+    pub has_links: bool,
+    /// A list without an end marker may be truncated.
+    is_complete: bool,
+}
+
+impl FileChanges {
+    pub fn is_file_list(path: &Path) -> bool {
+        path.file_name()
+            .and_then(|name| name.to_str())
+            .is_some_and(|name| name.starts_with(NAME))
+    }
+
+    /// Compares the files `old` and `new`, which are versions of `list`. Returns `None` if that is not possible.
+    pub fn compare(list: &Path, old: &Path, new: &Path) -> Option<Self> {
+        let read = |file: &Path, visit: &mut dyn FnMut(u64, &[u8])| {
+            let input = BufReader::with_capacity(1 << 20, File::open(file).ok()?);
+            parse_file_list(input, &mut |line| visit(xxh3_64(line), line)).ok()
+        };
+        let (mut before, mut after) = (Vec::new(), Vec::new());
+        read(old, &mut |hash, _| before.push(hash))?;
+        before.sort_unstable();
+        let (mut this, mut is_valid) = (Self::default(), true);
+        let mut note = |this: &mut Self, line: &[u8], is_new: bool| match FileListLine::parse(line) {
+            Some(line) if this.changed.len() + this.removed.len() < MAX_CHANGES => {
+                let path = Key::from(parent(list).join(line.path));
+                this.has_links |= line.is_link;
+                if is_new {
+                    this.sizes.extend(line.size.map(|size| (path.clone(), size)));
+                    this.changed.insert(path);
+                } else if !line.is_checksum && !this.changed.contains(&path) {
+                    this.removed.insert(path);
+                }
+            }
+            _ => is_valid = false,
+        };
+        this.is_complete = read(new, &mut |hash, line| {
+            after.push(hash);
+            if before.binary_search(&hash).is_err() {
+                note(&mut this, line, true);
+            }
+        })?;
+        after.sort_unstable();
+        before.retain(|hash| after.binary_search(hash).is_err());
+        read(old, &mut |hash, line| {
+            if before.binary_search(&hash).is_ok() {
+                note(&mut this, line, false);
+            }
+        })?;
+        // The list omits the other files that are generated with it.
+        let image_list = list.file_name()?.to_str()?.replacen(NAME, "imagelist", 1);
+        let generated = ["fullfilelist", "filelist.gz", "DIRECTORY_SIZES.txt", &image_list];
+        this.changed
+            .extend(generated.map(|name| Key::from(list.with_file_name(name))));
+        // A list that never names a file says nothing about the tree.
+        (is_valid && !after.is_empty()).then_some(this)
+    }
+
+    pub fn retain(&mut self, keep: impl Fn(&Path) -> bool) {
+        self.changed.retain(|path| keep(path));
+        self.removed.retain(|path| keep(path));
+        self.sizes.retain(|path, _| keep(path));
+    }
+}
+
+impl Rsync<'_> {
+    /// Applies the changes to the source tree and its listing.
+    pub fn copy_changes(&mut self, store: &Store, trees: &mut Trees, mut changes: FileChanges) -> Result {
+        changes.retain(|path| is_wanted(&self.attempt.job.project, path));
+        let mut wanted = Vec::new();
+        for path in &changes.changed {
+            // A path below a link would turn that link into a directory.
+            let mut above = crate::manifest::parents(path).filter(|above| !changes.changed.contains(*above));
+            if !above.any(|above| {
+                trees
+                    .source
+                    .get(above)
+                    .is_ok_and(|found| found.is_some_and(|found| !found.is_dir()))
+            }) {
+                wanted.push(path);
+            }
+        }
+        // Removed files go last, because they may be the basis of a delta.
+        self.copy_files(store, wanted)?;
+        trees.refresh_source(store, &changes.changed)?;
+        for path in &changes.removed {
+            if trees.source.contains(path)? {
+                remove(&store.source.join(path))?;
+            }
+        }
+        if !changes.is_complete {
+            self.copy_files(store, &changes.removed)?;
+        }
+        trees.refresh_source(store, &changes.removed)?;
+        // A mirror may publish the list before the files.
+        for (path, size) in &changes.sizes {
+            let is_current = trees.source.get(path)?.is_some_and(|record| record.size == *size);
+            let is_unreadable = path.ancestors().any(|path| self.unreadable.contains(path));
+            self.has_changed |= !is_current && !is_unreadable;
+        }
+        Ok(())
+    }
+}
