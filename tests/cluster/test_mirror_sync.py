@@ -1,11 +1,8 @@
 """Mirror syncs with real rsync, gpg and apt-get: every failure leaves the last good tree served."""
 
-import contextlib
 import gzip
 import hashlib
-import json
 import os
-import pathlib
 import random
 import shutil
 import signal
@@ -13,75 +10,23 @@ import subprocess
 import time
 
 import pytest
-from mirrors import Edge, apply, endpoint, fetch, free_port, wait_rotation
+from mirror_sites import (
+    EMPTY,
+    INCONSISTENT,
+    LOCAL,
+    MASS_DELETION,
+    NO_SPACE,
+    OUTDATED,
+    SIGNATURE,
+    TIMEOUT,
+    UPSTREAM,
+    Mirror,
+    contents,
+    damage,
+)
+from mirrors import apply, fetch, free_port, wait_rotation
 from nodes import wait_for
 from upstreams import AptClient, AptRepository, SigningKey, Upstream, run
-
-UPSTREAM, TIMEOUT, EMPTY, INCONSISTENT, SIGNATURE, OUTDATED, MASS_DELETION, NO_SPACE, LOCAL = range(520, 529)
-
-
-def contents(root):
-    return {str(path.relative_to(root)): path.read_bytes() for path in root.rglob("*") if path.is_file()}
-
-
-def damage(file):
-    """Changes the content, but neither the size nor the modification time."""
-    mtime = file.stat().st_mtime_ns
-    file.write_bytes(bytes(byte ^ 1 for byte in file.read_bytes()))
-    os.utime(file, ns=(mtime, mtime))
-
-
-class Mirror:
-    """A node that mirrors the project `demo` on request."""
-
-    def __init__(self, node, upstream):
-        self.node, self.upstream = node, upstream
-        self.root = pathlib.Path(node.data, "mirror")
-        self.tree = self.root / "trees/demo"
-        self.configure()
-
-    @property
-    def url(self):
-        return f"{endpoint(self.node)}/demo"
-
-    def configure(self, settings="", upstream=None):
-        upstream = json.dumps(upstream or self.upstream.rsync_url)
-        apply(self.node, f"[project.demo]\nupstream = {upstream}\nschedule = 'manual'\n{settings}")
-
-    def configure_apt(self, key, settings=""):
-        apt = f"apt.suites = 'stable'\napt.signing_key = '''{key.public.read_text()}'''\n"
-        self.configure(apt + settings, self.upstream.http_url)
-
-    def sync(self, *options, check=True):
-        return self.node.run("mirror", "sync", "demo", "--wait", *options, check=check)
-
-    def fails(self, code, text, *options):
-        before = contents(self.tree)
-        done = self.sync(*options, check=False)
-        assert done.returncode == 1 and f"STEAD-0{code}" in done.stderr and text in done.stderr, done
-        assert contents(self.tree) == before
-        assert not before or fetch(f"{self.url}/{min(before)}").status == 200
-
-    def start(self):
-        self.node.start("--enable", "mirror")
-
-    @contextlib.contextmanager
-    def edge(self, directory, name):
-        (directory / f"{name}.token").write_text(self.node.run("mirror", "token", name).stdout)
-        with Edge(directory, name):
-            wait_for(lambda: self.node.json("mirror", "status")["nodes"][name]["report"])
-            yield
-
-    @contextlib.contextmanager
-    def on_disk(self, *mount):
-        self.node.end()
-        run("mount", *mount, self.root)
-        try:
-            self.start()
-            yield
-        finally:
-            self.node.end()
-            run("umount", "--lazy", self.root)
 
 
 @pytest.fixture
@@ -287,7 +232,7 @@ def test_an_embargoed_release_is_downloaded_once_and_published_when_it_opens(mir
     (upstream.root / "draft").chmod(0o640)
     mirror.configure("")
     mirror.sync()
-    with open(next(mirror.tree.parents[1].glob("work/*/embargoed/45/live.iso")), "rb") as download:
+    with open(next(mirror.tree.parents[1].glob("work/*/source/45/live.iso")), "rb") as download:
         mirror.sync()
         assert os.listdir(mirror.tree) == ["readme"]
         (upstream.root / "45").chmod(0o755)
@@ -433,12 +378,12 @@ def test_power_cut_during_publication(mirror, upstream, tmp_path):
             assert contents(mirror.tree) == old
             for number in range(50):
                 upstream.write(f"file{number}", rng.randbytes(9000))
-            # The hash cache is saved just before publication.
-            cache = mirror.root / "work/demo/verified"
-            cache.unlink()
+            # The stage is built just before publication.
+            stage = mirror.root / "work/demo/stage"
+            shutil.rmtree(stage)
             mirror.node.run("mirror", "sync", "demo")
             deadline = time.monotonic() + 60
-            while not cache.exists() and time.monotonic() < deadline:
+            while not stage.exists() and time.monotonic() < deadline:
                 time.sleep(0.0005)
             time.sleep(rng.random() ** 2 * 0.03)
             mirror.node.kill()

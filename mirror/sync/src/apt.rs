@@ -3,7 +3,7 @@
 use crate::attempt::Attempt;
 use crate::dates::check_order;
 use crate::download::Downloader;
-use crate::error::{Error, LOCAL, NO_SPACE, Result, TIMEOUT, UPSTREAM, bail};
+use crate::error::{Error, INCONSISTENT, LOCAL, NO_SPACE, Result, TIMEOUT, UPSTREAM, bail};
 use crate::index::{Entry, Format, MAX_RECORD_BYTES, Release};
 use crate::manifest::{Lookup, Record, hash_path, is_same, sha256};
 use crate::store::{Store, create_public_dir, link, remove};
@@ -229,13 +229,31 @@ impl Transfer<'_> {
                 }
             }
         }
+        let (mut has_index, mut elsewhere) = (false, None);
         for (name, variants) in release.package_indexes() {
             let mut files = variants
                 .iter()
                 .map(|entry| self.store.source.join(in_suite(&entry.path)));
             let Some(index) = files.find(|file| file.exists()) else {
-                bail!(INCONSISTENT, "{directory}/Release names {name}, which is missing");
+                let missing = Error::new(
+                    &INCONSISTENT,
+                    format!("{directory}/Release names {name}, which is missing"),
+                );
+                // Ubuntu lists the architectures that it serves from its ports archive.
+                let is_named = self
+                    .attempt
+                    .job
+                    .project
+                    .apt
+                    .iter()
+                    .any(|apt| !apt.architectures.is_empty());
+                if is_named || self.store.live.join(in_suite(name)).with_file_name("").exists() {
+                    return Err(missing);
+                }
+                elsewhere.get_or_insert(missing);
+                continue;
             };
+            has_index = true;
             let mut batch = Vec::new();
             Format::Apt.read(&index, &mut |entry| {
                 batch.push(entry);
@@ -246,6 +264,9 @@ impl Transfer<'_> {
                 }
             })?;
             self.stage_packages(batch)?;
+        }
+        if let Some(missing) = elsewhere.filter(|_| !has_index) {
+            return Err(missing);
         }
         for path in Release::FILES.map(in_suite) {
             let file = self.store.scratch.join(&path);

@@ -6,7 +6,7 @@ use crate::dates::check_order;
 use crate::error::{Error, Result, bail};
 use crate::manifest::{Key, parent};
 use crate::plan::{Inputs, Plan, summarize};
-use crate::rsync::{FileChanges, Rsync, Stamps, literal, restore_stamps, stamp_date};
+use crate::rsync::{FileChanges, Rsync, Stamps, literal, stamp_date};
 use crate::sibling::Description;
 use crate::store::{Reach, Store, Tree, remove};
 use crate::trace::{self, Trace};
@@ -236,9 +236,6 @@ impl<'a> Update<'a> {
             self.rsync.repair(store, &repairs)?;
             trees.refresh_source(store, &repairs)?;
             plan = Plan::new(store, trees, job, &self.inputs, self.attempt.shared.now())?;
-        }
-        if plan.is_frozen {
-            restore_stamps(&mut plan, &job.project)?;
         }
         if let Some(deletion) = plan.retain_superseded()? {
             let (files, total) = (deletion.files, deletion.total_files);

@@ -87,7 +87,8 @@ impl Plan<'_> {
                 break;
             }
         }
-        self.is_frozen = !self.problems.is_empty() && !self.held.is_empty() && self.tree.verified.is_empty();
+        self.is_frozen =
+            !self.problems.is_empty() && !self.tree.held.is_empty() && self.tree.verified.is_empty();
         self.withhold(present, claims)
     }
 

@@ -15,6 +15,7 @@ use crate::error::{Error, Result, bail};
 use crate::manifest::{Key, Listing, Lookup, is_safe_link, parents};
 use crate::repository::{Repository, View};
 use crate::store::{Store, Tree};
+use crate::trace::is_trace;
 use crate::trees::Trees;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -126,6 +127,9 @@ impl<'a> Plan<'a> {
             plan.check_age(&survey)?;
         }
         plan.verify(&survey.repositories)?;
+        if plan.is_frozen {
+            plan.keep_stamps()?;
+        }
         Ok(plan)
     }
 
@@ -181,6 +185,18 @@ impl<'a> Plan<'a> {
                 self.restore_missing(path)?;
                 let message = format!("{message}; its published version stays");
                 self.problems.push(Error::new(&crate::error::UPSTREAM, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Mirror checkers read the date from a file in the root or a trace file. It must not vouch for held content.
+    fn keep_stamps(&mut self) -> Result {
+        let stamp = self.job.project.freshness.file.as_deref().map(Path::new);
+        for path in self.changed.clone() {
+            let is_stamp = parents(&path).next().is_none() || is_trace(&path) || stamp == Some(&path);
+            if is_stamp && self.listing.get(&path)?.is_some_and(|record| record.is_file()) {
+                self.restore(&path)?;
             }
         }
         Ok(())

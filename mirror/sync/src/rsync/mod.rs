@@ -6,7 +6,7 @@ mod stamps;
 mod subtrees;
 
 pub use file_list::FileChanges;
-pub use stamps::{Stamps, restore_stamps, stamp_date};
+pub use stamps::{Stamps, stamp_date};
 
 use crate::attempt::Attempt;
 use crate::error::Result;

@@ -45,12 +45,14 @@ impl Rsync<'_> {
     }
 
     pub(super) fn run(&mut self, mut command: Command) -> Result {
+        // Every process of the transfer inherits this pipe, and rsync never uses it.
+        let (mut exit, alive) = io::pipe()?;
         command
             .env("LC_ALL", "C")
-            .stdin(Stdio::null())
+            .stdin(alive)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        self.attempt.wait(async {
+        let result = self.attempt.wait(async {
             let mut tries = 1;
             loop {
                 match self.run_once(&mut command).await {
@@ -63,7 +65,11 @@ impl Rsync<'_> {
                     result => return result,
                 }
             }
-        })
+        });
+        // A killed process can still write to the source tree, and holds the space of its temporary file.
+        drop(command);
+        io::copy(&mut exit, &mut io::sink())?;
+        result
     }
 
     async fn run_once(&mut self, command: &mut Command) -> Result {

@@ -4,7 +4,6 @@ use super::Rsync;
 use crate::dates::is_future;
 use crate::error::Result;
 use crate::manifest::{Key, Lookup, hash_path, parent, resolve};
-use crate::plan::Plan;
 use crate::store::{Store, remove};
 use std::collections::BTreeSet;
 use std::fs;
@@ -119,10 +118,4 @@ pub fn stamp_date(root: &PathBuf, project: &Project, now: i64) -> Result<Option<
     Ok(stated
         .filter(|time| *time >= MIN_TIME && !is_future(*time, now))
         .or(Some(record.modified.0)))
-}
-
-/// Keeps the published stamps, so that they do not vouch for content that is held back.
-pub fn restore_stamps(plan: &mut Plan, project: &Project) -> Result {
-    let paths = HEARTBEATS.into_iter().chain(project.freshness.file.as_deref());
-    paths.map(Path::new).try_for_each(|path| plan.restore(path))
 }

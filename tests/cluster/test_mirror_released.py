@@ -1,0 +1,38 @@
+"""Edges of the latest release work with this cluster, and their directories survive an upgrade and a rollback."""
+
+import os
+
+import layouts
+import pytest
+from mirror_sites import Fleet, Mirror, contents, cost
+from mirrors import Edge, fetch, wait_rotation
+from upstreams import Upstream
+
+
+@pytest.mark.full
+def test_released_edges_work_upgrade_and_roll_back(cluster, tmp_path):
+    with Upstream(tmp_path) as upstream:
+        mirror = Mirror(cluster.found("--enable", "mirror"), upstream)
+        fleet = Fleet(mirror, tmp_path, {"a": "", "b": ""}, "upstream_slots = 2\n[serve]\ndscp = 'cs1'")
+        for name in ("image.iso", "embargoed/image.iso"):
+            upstream.write(name, os.urandom(1 << 20))
+        (upstream.root / "embargoed").chmod(0o750)
+        (tmp_path / "a.token").write_text(mirror.node.run("mirror", "token", "a").stdout)
+        with mirror.edge(tmp_path, "b"):
+            for step, is_released in enumerate((True, True, False, False, True, False)):
+                edge = Edge(tmp_path, "a")
+                if is_released:
+                    edge.command[0] = os.environ["STEAD_RELEASED_BIN"]
+                with edge:
+                    for package in upstream.root.glob("os/Packages/new*"):
+                        package.unlink()
+                    layouts.rpm(upstream.root / "os", ["a", f"new{step}"])
+                    downloaded = cost(upstream, mirror.sync)
+                    assert step in (0, 4) or downloaded < 100_000
+                    wait_rotation(mirror.node, "demo", "ab")
+                    expected = {path: data for path, data in contents(upstream.root).items() if "embargoed" not in path}
+                    for name in "ab":
+                        assert contents(fleet.tree(name)).items() >= expected.items()
+                        assert not (fleet.tree(name) / "embargoed").exists()
+                    assert fetch(f"{fleet.url('a')}/os/Packages/new{max(step - 1, 0)}.rpm").status == 200
+                    assert fetch(f"{mirror.url}/image.iso").status == 302
