@@ -16,6 +16,7 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
+use stead_mirror_fleet::options::Aliases;
 use stead_mirror_fleet::route::{self, Choice, Client, Link, METALINK_TYPE, file_url};
 use stead_mirror_fleet::{Sample, SyncState};
 use stead_net::Peer;
@@ -87,9 +88,15 @@ pub async fn route(
     let Some(target) = normalize(target) else {
         return Some(text(StatusCode::BAD_REQUEST, "invalid path"));
     };
-    let (project, path) = target.split_once('/').unwrap_or((&target, ""));
     let view = &mirror.view();
-    view.snapshot.fleet.projects.get(project)?;
+    let aliases = &view.snapshot.options.aliases;
+    // Links use the project's own path, which edges of every release serve.
+    let resolved = aliases.resolve(target.as_bytes());
+    let resolved = resolved.and_then(|path| String::from_utf8(path).ok());
+    let (project, path) = Aliases::split(resolved.as_ref().unwrap_or(&target));
+    if !view.snapshot.fleet.projects.contains_key(project) {
+        return alias_parent(aliases, &target).filter(|_| format == Format::Redirect);
+    }
     if format == Format::Metalink && file_name(path).is_empty() {
         return Some(text(
             StatusCode::BAD_REQUEST,
@@ -277,6 +284,22 @@ impl Lookup<'_> {
             }
         }
     }
+}
+
+/// Lists a directory that exists only as a parent of aliases. No single edge needs to have all of them.
+fn alias_parent(aliases: &Aliases, target: &str) -> Option<Response> {
+    let directory = target.trim_end_matches('/');
+    let names = aliases.children(directory, |_| true);
+    let link = |name: &&str| {
+        let url = file_url("", "", &format!("{directory}/{name}/"));
+        let (url, name) = (url.trim_start_matches('/'), quick_xml::escape::escape(*name));
+        format!("<li><a href=\"/{url}\">{name}/</a>\n")
+    };
+    let title = format!("Index of /{}/", quick_xml::escape::escape(directory));
+    let links: String = names.iter().map(link).collect();
+    let page = format!("<!doctype html>\n<title>{title}</title>\n<h1>{title}</h1>\n<ul>\n{links}</ul>\n");
+    (!directory.is_empty() && !names.is_empty())
+        .then(|| respond(StatusCode::OK, "text/html; charset=utf-8", page))
 }
 
 fn file_name(path: &str) -> &str {

@@ -9,6 +9,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use stead_mirror_fleet::options::Aliases;
 use stead_runtime::Threads;
 
 /// Threads for operations that wait for the disk. Cached files never queue behind them.
@@ -38,6 +39,11 @@ impl TreePath {
             }
         }
         Some(Self(segments.join(&b'/')))
+    }
+
+    /// The path with its alias replaced, if it starts with one.
+    pub fn resolve(&self, aliases: &Aliases) -> Option<Self> {
+        aliases.resolve(&self.0).map(Self)
     }
 
     pub fn as_bytes(&self) -> &[u8] {

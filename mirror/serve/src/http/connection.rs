@@ -166,14 +166,13 @@ impl Connection<'_> {
                 .insert(SECURE_TRANSPORT, HeaderValue::from_static("true"));
         }
         let assignment = server.assignment();
-        let project = assignment
-            .projects
-            .get(head.path.project())
-            .filter(|_| head.is_read());
+        let resolved = head.path.resolve(&server.options.load().aliases);
+        let path = resolved.as_ref().unwrap_or(&head.path);
+        let project = assignment.projects.get(path.project()).filter(|_| head.is_read());
         let (operation, response) = match project {
             Some(_) => {
                 drop(body);
-                ("download", self.endpoint.serve_tree(&head).await)
+                ("download", self.endpoint.serve_tree(&head, path).await)
             }
             None => ("other", self.endpoint.serve_other(peer, &head, body).await),
         };
@@ -197,10 +196,8 @@ impl Connection<'_> {
             && status < 400
             && head.header(USER_AGENT) != Some(PROBE_USER_AGENT)
         {
-            let subtree = assigned
-                .project
-                .subtree_of(&head.path.relative().to_string_lossy());
-            meter.record(head.path.project(), subtree, client.ip());
+            let subtree = assigned.project.subtree_of(&path.relative().to_string_lossy());
+            meter.record(path.project(), subtree, client.ip());
         }
         Ok(result?)
     }

@@ -3,6 +3,7 @@
 use super::conditions::http_date;
 use crate::trees::{TreePath, Trees};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fmt::Display;
 use std::fs::File;
@@ -29,8 +30,8 @@ pub(super) fn encode_path(path: &[u8]) -> impl Display {
     percent_encode(path, ENCODED)
 }
 
-/// Lists the projects.
-pub(super) fn root(assignment: &Assignment) -> String {
+/// Lists the projects, and the first segments of their aliases.
+pub(super) fn root(assignment: &Assignment, aliases: &BTreeSet<&str>) -> String {
     let row = |(name, assigned): (&String, &AssignedProject)| {
         let description = assigned.project.description.as_deref().unwrap_or_default();
         format!(
@@ -39,15 +40,28 @@ pub(super) fn root(assignment: &Assignment) -> String {
             escape(description)
         )
     };
-    let rows: String = assignment.projects.iter().map(row).collect();
+    let alias = |name: &&str| format!("<tr><td>{}<td>\n", link(name.as_bytes(), "/"));
+    let rows: String = assignment
+        .projects
+        .iter()
+        .map(row)
+        .chain(aliases.iter().map(alias))
+        .collect();
     let title = assignment.site.name.as_deref().unwrap_or("Software mirror");
     header(assignment, title) + "<tr><th>Project<th>Description\n" + &rows + "</table>\n"
+}
+
+/// Lists a directory that exists only as a parent of aliases.
+pub(super) fn parent(assignment: &Assignment, path: &TreePath, names: &BTreeSet<&str>) -> String {
+    let row = |name: &&str| format!("<tr><td>{}<td><td>-\n", link(name.as_bytes(), "/"));
+    directory_header(assignment, path) + &names.iter().map(row).collect::<String>() + "</table>\n"
 }
 
 /// Lists the entries of a directory that can be downloaded, subdirectories first. Blocks on the disk.
 pub(super) fn directory(
     assignment: &Assignment,
     trees: &Trees,
+    requested: &TreePath,
     path: &TreePath,
     directory: File,
 ) -> io::Result<String> {
@@ -84,13 +98,15 @@ pub(super) fn directory(
         rows.push((metadata.is_file(), row.into_boxed_str()));
     }
     rows.sort_unstable();
-    let mut page = header(
-        assignment,
-        &format!("Index of /{}/", String::from_utf8_lossy(path.as_bytes())),
-    );
-    page += "<tr><th>Name<th>Modified<th>Bytes\n<tr><td><a href=\"../\">../</a><td><td>\n";
+    let mut page = directory_header(assignment, requested);
     page.extend(rows.into_iter().map(|(_, row)| row));
     Ok(page + "</table>\n" + note)
+}
+
+fn directory_header(assignment: &Assignment, path: &TreePath) -> String {
+    let title = format!("Index of /{}/", String::from_utf8_lossy(path.as_bytes()));
+    header(assignment, &title)
+        + "<tr><th>Name<th>Modified<th>Bytes\n<tr><td><a href=\"../\">../</a><td><td>\n"
 }
 
 fn header(assignment: &Assignment, title: &str) -> String {

@@ -2,6 +2,7 @@
 
 use super::conditions::{Selection, Validators, http_date};
 use super::request::Head;
+use crate::trees::TreePath;
 use bytes::Bytes;
 use http::StatusCode;
 use http::header::{CONNECTION, CONTENT_LENGTH, DATE, TRANSFER_ENCODING};
@@ -58,10 +59,10 @@ impl Response {
     }
 
     /// Applies the request's conditions and ranges to a regular file.
-    pub fn file(head: &Head, file: File, metadata: &Metadata) -> Self {
+    pub fn file(head: &Head, path: &TreePath, file: File, metadata: &Metadata) -> Self {
         let validators = Validators::new(metadata.mtime(), metadata.len());
         let (file, size) = (Arc::new(file), validators.size);
-        let media_type = mime_guess::from_path(head.path.relative())
+        let media_type = mime_guess::from_path(path.relative())
             .first_raw()
             .unwrap_or("application/octet-stream");
         let mut response = match validators.select(head) {

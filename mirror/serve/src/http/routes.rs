@@ -28,35 +28,34 @@ impl AsRef<[u8]> for Page {
 }
 
 impl Endpoint {
-    /// Serves a path inside an assigned project.
-    pub(super) async fn serve_tree(&self, head: &Head) -> Response {
-        self.open(head).await.unwrap_or_else(|error| match error.kind() {
-            ErrorKind::NotFound => Response::error(StatusCode::NOT_FOUND),
-            ErrorKind::PermissionDenied => Response::error(StatusCode::FORBIDDEN),
-            _ => {
-                tracing::warn!(%error, project = head.path.project(), "cannot read a mirror tree");
-                Response::error(StatusCode::INTERNAL_SERVER_ERROR)
-            }
-        })
+    /// Serves a path inside an assigned project. It differs from the requested path if that has an alias.
+    pub(super) async fn serve_tree(&self, head: &Head, path: &TreePath) -> Response {
+        self.open(head, path)
+            .await
+            .unwrap_or_else(|error| match error.kind() {
+                ErrorKind::NotFound => Response::error(StatusCode::NOT_FOUND),
+                ErrorKind::PermissionDenied => Response::error(StatusCode::FORBIDDEN),
+                _ => {
+                    tracing::warn!(%error, project = path.project(), "cannot read a mirror tree");
+                    Response::error(StatusCode::INTERNAL_SERVER_ERROR)
+                }
+            })
     }
 
-    async fn open(&self, head: &Head) -> io::Result<Response> {
-        let (file, metadata) = self.server.trees.open(&head.path).await?;
+    async fn open(&self, head: &Head, path: &TreePath) -> io::Result<Response> {
+        let (file, metadata) = self.server.trees.open(path).await?;
         match head.parts.uri.path().ends_with('/') {
-            false if metadata.is_file() => Ok(Response::file(head, file, &metadata)),
-            false if metadata.is_dir() => {
-                let location = format!("/{}/", index::encode_path(head.path.as_bytes()));
-                Ok(Response::new(StatusCode::MOVED_PERMANENTLY).header("Location", location))
-            }
-            true if metadata.is_dir() => self.list(head.path.clone(), file).await,
+            false if metadata.is_file() => Ok(Response::file(head, path, file, &metadata)),
+            false if metadata.is_dir() => Ok(add_slash(head)),
+            true if metadata.is_dir() => self.list(head.path.clone(), path.clone(), file).await,
             _ => Err(ErrorKind::NotFound.into()),
         }
     }
 
-    async fn list(&self, path: TreePath, directory: File) -> io::Result<Response> {
+    async fn list(&self, requested: TreePath, path: TreePath, directory: File) -> io::Result<Response> {
         let server = self.server.clone();
         let html = LISTINGS
-            .run(move || index::directory(&server.assignment(), &server.trees, &path, directory))
+            .run(move || index::directory(&server.assignment(), &server.trees, &requested, &path, directory))
             .await?;
         let cost = html.len().saturating_sub(UNBUDGETED_BYTES) as u32;
         Ok(match self.page_budget.clone().try_acquire_many_owned(cost) {
@@ -73,15 +72,30 @@ impl Endpoint {
             return response.into();
         }
         let assignment = self.server.assignment();
+        let options = self.server.options.load();
+        let is_assigned = |project: &str| assignment.projects.contains_key(project);
+        let children = |directory| options.aliases.children(directory, is_assigned);
+        let directory = String::from_utf8_lossy(head.path.as_bytes());
         match head.parts.uri.path() {
             _ if !head.is_read() => {
                 Response::error(StatusCode::METHOD_NOT_ALLOWED).header("Allow", "GET, HEAD")
             }
-            "/" => Response::page(index::root(&assignment)),
+            "/" => Response::page(index::root(&assignment, &children(""))),
             HEALTH_PATH => Response::new(StatusCode::OK)
                 .header("Cache-Control", "no-store")
                 .text(assignment.name.clone()),
-            _ => Response::error(StatusCode::NOT_FOUND),
+            path => match children(&directory) {
+                names if names.is_empty() || directory.is_empty() => Response::error(StatusCode::NOT_FOUND),
+                names if path.ends_with('/') => {
+                    Response::page(index::parent(&assignment, &head.path, &names))
+                }
+                _ => add_slash(head),
+            },
         }
     }
+}
+
+fn add_slash(head: &Head) -> Response {
+    let location = format!("/{}/", index::encode_path(head.path.as_bytes()));
+    Response::new(StatusCode::MOVED_PERMANENTLY).header("Location", location)
 }
