@@ -143,6 +143,37 @@ def test_invalid_image_inputs_change_nothing(cluster, tmp_path):
         assert os.listdir(tmp_path) == ["text"]
 
 
+def test_bonded_ports_become_networkd_files(cluster, tmp_path, monkeypatch):
+    member = cluster.found("--enable", "mirror")
+    text = "[project.demo]\nupstream = 'rsync://127.0.0.1/demo'\n[node.a]\nhostname = '127.0.0.1'\n[node.a.network]\n"
+    for keys, reason in (
+        ("bond.mode = '802.3ad'", "1 to 16 ports"),
+        ("bond.ports = ['eth0', 'eth0']", "listed twice"),
+        ("bond.ports = ['eth*']", "interface name"),
+        ("bond = { ports = 'eth0', mode = 'lacp' }", "802.3ad"),
+        ("bond = { ports = 'eth0', mod = 'active-backup' }", 'did you mean "mode"'),
+        ("bond.ports = 'eth0'\ninterface = 'eth1'", "cannot be combined"),
+    ):
+        assert reason in apply(member, text + keys, check=False).stderr
+    apply(member, f"{text}addresses = '192.0.2.1/31'\nbond.ports = ['enp1s0f0', '02:00:5e:10:00:01']")
+
+    # The first build tool saves the generated files, and ends the build.
+    for tool in ("mmdebstrap", "fakeroot", "sfdisk", "mke2fs", "mformat"):
+        script = f"#!/bin/sh\ncp -r {tmp_path}/stead-image-*/overlay/etc/systemd/network {tmp_path}\nexit 1\n"
+        (tmp_path / tool).write_text(script)
+        (tmp_path / tool).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    options = ("--binary", "/bin/true", "--cache", tmp_path, "--suite", "stable", "--sources", "/dev/null")
+    member.run("mirror", "image", "a", "-o", tmp_path / "a.img", *options, check=False)
+    files = {file.name: file.read_text().split() for file in (tmp_path / "network").iterdir()}
+    assert {"Name=uplink", "Kind=bond", "Mode=802.3ad"} < set(files.pop("40-stead-bond.netdev"))
+    assert files == {
+        "40-stead-port0.network": ["[Match]", "Name=enp1s0f0", "[Network]", "Bond=uplink"],
+        "40-stead-port1.network": ["[Match]", "PermanentMACAddress=02:00:5e:10:00:01", "[Network]", "Bond=uplink"],
+        "50-stead.network": ["[Match]", "Name=uplink", "[Network]", "IPv6AcceptRA=no", "Address=192.0.2.1/31"],
+    }
+
+
 @contextlib.contextmanager
 def machine(image, *options):
     """Emulates a machine on `tap0`, and cuts its power afterwards."""

@@ -1,5 +1,6 @@
 //! Builds a Debian disk image for one edge, in two steps: a cached base system, and the node's own files.
 
+mod network;
 mod overlay;
 
 use sha2::{Digest, Sha256};
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::process::Command;
 use std::time::Duration;
 use stead_mirror_fleet::Node;
+use stead_mirror_fleet::options::NodeOptions;
 use tempfile::TempDir;
 
 const BASE_SCRIPT: &str = include_str!("base.sh");
@@ -95,6 +97,11 @@ pub struct Image {
 impl Image {
     /// Validates the inputs and writes the node's files, so that mistakes surface before the slow steps.
     pub fn prepare(appliance: &Appliance, output: &Path) -> Result<Self> {
+        Self::prepare_with_options(appliance, &NodeOptions::default(), output)
+    }
+
+    /// Like [`Self::prepare`], with the node's options from the fleet file.
+    pub fn prepare_with_options(appliance: &Appliance, options: &NodeOptions, output: &Path) -> Result<Self> {
         let output = absolute(output)?;
         let (Err(_), Some(parent)) = (output.symlink_metadata(), output.parent()) else {
             return Err(Error::other(format!("{} already exists", output.display())));
@@ -103,7 +110,11 @@ impl Image {
             .prefix("stead-image-")
             .permissions(Permissions::from_mode(0o700))
             .tempdir_in(parent)?;
-        overlay::write(appliance, &work.path().join("overlay"))?;
+        overlay::write(
+            appliance,
+            options.network.bond.as_ref(),
+            &work.path().join("overlay"),
+        )?;
         Ok(Self { work, output })
     }
 

@@ -1,11 +1,11 @@
 //! The files that turn the base system into one node's appliance.
 
-use super::{Appliance, at};
+use super::{Appliance, at, network};
 use std::fs::{self, Permissions};
 use std::io::{Error, Result};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use stead_mirror_fleet::Network;
+use stead_mirror_fleet::options::Bond;
 
 const FILES: &[(&str, &str)] = &[
     (
@@ -42,16 +42,15 @@ const FILES: &[(&str, &str)] = &[
     ),
 ];
 
-pub fn write(appliance: &Appliance, root: &Path) -> Result<()> {
-    let add = |path, text: &str| write_file(root, path, text, 0o644);
+pub fn write(appliance: &Appliance, bond: Option<&Bond>, root: &Path) -> Result<()> {
+    let add = |path: &str, text: &str| write_file(root, path, text, 0o644);
     for (path, text) in FILES {
         add(path, text)?;
     }
     add("etc/hostname", &format!("{}\n", appliance.name.replace('_', "-")))?;
-    add(
-        "etc/systemd/network/50-stead.network",
-        &network_unit(&appliance.node.network),
-    )?;
+    for (name, text) in network::files(&appliance.node.network, bond) {
+        add(&format!("etc/systemd/network/{name}"), &text)?;
+    }
     if let Some(keys) = &appliance.ssh_keys {
         add("root/.ssh/authorized_keys", &public_keys(keys, " AAAA", "SSH")?)?;
     }
@@ -92,52 +91,4 @@ fn public_keys(text: &str, marker: &str, kind: &str) -> Result<String> {
         )));
     }
     Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
-}
-
-fn network_unit(network: &Network) -> String {
-    let selector = match &network.interface {
-        Some(address) if address.matches(':').count() == 5 => format!("MACAddress={address}"),
-        Some(name) => format!("Name={name}"),
-        None => "Type=ether".into(),
-    };
-    // Upstreams allow mirrors by address, so a static node must not acquire another one.
-    let mode = if network.addresses.is_empty() {
-        "DHCP=yes"
-    } else {
-        "IPv6AcceptRA=no"
-    };
-    let mut unit = format!("[Match]\n{selector}\n\n[Network]\n{mode}\n");
-    unit.extend(
-        network
-            .addresses
-            .iter()
-            .map(|address| format!("Address={address}\n")),
-    );
-    unit.extend(network.dns.iter().map(|server| format!("DNS={server}\n")));
-    unit.extend(
-        network
-            .gateways
-            .iter()
-            .map(|gateway| format!("\n[Route]\nGateway={gateway}\nGatewayOnLink=yes\n")),
-    );
-    unit
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn static_addresses_replace_dhcp() {
-        assert!(network_unit(&Network::default()).ends_with("Type=ether\n\n[Network]\nDHCP=yes\n"));
-        let network = Network {
-            addresses: vec!["192.0.2.1/31".parse().unwrap()],
-            interface: Some("02:00:00:00:00:01".into()),
-            ..Network::default()
-        };
-        assert_eq!(
-            network_unit(&network),
-            "[Match]\nMACAddress=02:00:00:00:00:01\n\n[Network]\nIPv6AcceptRA=no\nAddress=192.0.2.1/31\n"
-        );
-    }
 }

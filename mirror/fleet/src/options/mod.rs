@@ -11,7 +11,7 @@ mod syncing;
 
 pub use aliases::Aliases;
 pub use mqtt::Mqtt;
-pub use network::NetworkOptions;
+pub use network::{Bond, NetworkOptions};
 pub use serving::Serving;
 pub use syncing::{Credentials, ProjectOptions};
 

@@ -8,6 +8,7 @@ use stead_cli::client::{Needs, find};
 use stead_cli::{Global, output, progress};
 use stead_mirror_appliance::IMAGE_FAILED;
 use stead_mirror_appliance::image::{Appliance, Base, Image};
+use stead_mirror_fleet::Fleet;
 use stead_module::failure::{Failure, OK};
 use stead_runtime::blocking;
 
@@ -56,7 +57,9 @@ pub struct Args {
 
 pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     let failed = |error| errors::failure(&IMAGE_FAILED, format!("cannot build the image: {error}"));
-    let (name, (_, mut fleet)) = (args.node, load_fleet(global, None).await?);
+    let (name, (text, _)) = (args.node, load_fleet(global, None).await?);
+    let (mut fleet, mut options) = Fleet::parse_with_options(&text).map_err(errors::fleet)?;
+    let options = options.nodes.remove(&name).unwrap_or_default();
     let unknown = || {
         errors::failure(
             &errors::NOT_FOUND,
@@ -74,7 +77,7 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         upgrade_keys: args.upgrade_key.as_deref().map(read_file).transpose()?,
     };
     let output = args.output.unwrap_or_else(|| format!("{name}.img").into());
-    let image = Image::prepare(&appliance, &output).map_err(failed)?;
+    let image = Image::prepare_with_options(&appliance, &options, &output).map_err(failed)?;
     let cache = args
         .cache
         .or_else(|| Some(std::env::home_dir()?.join(".cache/stead")));
