@@ -2,6 +2,7 @@
 
 use super::{Demand, Scope, Source};
 use crate::error::DEMAND;
+use crate::options::Aliases;
 use crate::route::Client;
 use crate::{Error, Fleet};
 use serde::Serialize;
@@ -31,6 +32,7 @@ pub struct LogSummary {
 pub struct AccessLogs<'a, 'b> {
     totals: Demand<'a>,
     prefix: &'b str,
+    aliases: Aliases,
     locate: &'b dyn Fn(IpAddr) -> Client,
     regions: HashMap<IpAddr, Option<String>>,
     hours: BTreeSet<i64>,
@@ -47,10 +49,16 @@ impl<'a, 'b> AccessLogs<'a, 'b> {
         Self {
             totals: Demand::new(fleet, scope, Source::AccessLogs),
             prefix: prefix.trim_matches('/'),
+            aliases: Aliases::default(),
             locate,
             regions: HashMap::new(),
             hours: BTreeSet::new(),
         }
+    }
+
+    /// Counts requests below these HTTP aliases for their projects.
+    pub fn with_aliases(self, aliases: Aliases) -> Self {
+        Self { aliases, ..self }
     }
 
     /// Reads a plain or gzip-compressed log. Fails if most of its lines are malformed.
@@ -136,7 +144,12 @@ impl<'a, 'b> AccessLogs<'a, 'b> {
             percent_encoding::percent_decode_str(target.split([' ', '?']).next().unwrap_or_default())
                 .decode_utf8_lossy()
                 .replace("//", "/");
-        let path = target.trim_start_matches('/').strip_prefix(self.prefix);
+        let target = target.trim_start_matches('/');
+        let resolved = self.aliases.resolve(target.as_bytes());
+        let path = match &resolved {
+            Some(path) => str::from_utf8(path).ok(),
+            None => target.strip_prefix(self.prefix),
+        };
         let Some((project, path)) = path.and_then(|path| path.trim_start_matches('/').split_once('/')) else {
             return false;
         };

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use stead_cli::client::{Needs, find};
 use stead_cli::{Global, output, progress};
+use stead_mirror_fleet::options::Aliases;
 use stead_mirror_fleet::plan::{AccessLogs, Demand, Options, Plan, Scope, Source, plan};
 use stead_mirror_fleet::route::Client;
 use stead_mirror_fleet::{Fleet, Placement, Projects, Size, Sizes};
@@ -63,21 +64,18 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     if !(0.0..=100.0).contains(&args.min_gain) {
         return Err(Failure::usage("--min-gain must be from 0 to 100"));
     }
-    let (fleet, current, status) = if args.file.is_some() {
+    let (text, current, status) = if args.file.is_some() {
         (
-            load_fleet(global, args.file.as_deref()).await?.1,
+            load_fleet(global, args.file.as_deref()).await?.0,
             Placement::new(),
             wire::Status::default(),
         )
     } else {
         let client = find(global, Needs::Node).await?;
         let file: wire::FleetFile = client.get(url("fleet")).await?;
-        (
-            Fleet::parse(&file.text).map_err(errors::fleet)?,
-            file.placement,
-            client.get(url("status")).await?,
-        )
+        (file.text, file.placement, client.get(url("status")).await?)
     };
+    let (fleet, file_options) = Fleet::parse_with_options(&text).map_err(errors::fleet)?;
     let scope = match args.scope {
         ScopeArg::Fleet => Scope::Fleet,
         ScopeArg::Continent => Scope::Continent,
@@ -92,7 +90,7 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
             &find(global, Needs::Node).await?.get(url("traffic")).await?,
         )
     } else {
-        access_logs(global, &fleet, scope, &args)?
+        access_logs(global, &fleet, file_options.aliases, scope, &args)?
     };
     let has_auto = fleet.nodes.values().any(|node| node.projects == Projects::Auto);
     let options = Options {
@@ -172,6 +170,7 @@ fn statistics<'a>(fleet: &'a Fleet, scope: Scope, traffic: &wire::FleetTraffic) 
 fn access_logs<'a>(
     global: &Global,
     fleet: &'a Fleet,
+    aliases: Aliases,
     scope: Scope,
     args: &Args,
 ) -> Result<Demand<'a>, Failure> {
@@ -182,7 +181,8 @@ fn access_logs<'a>(
         scope,
         args.strip_prefix.as_deref().unwrap_or_default(),
         &locate,
-    );
+    )
+    .with_aliases(aliases);
     for path in &args.access_log {
         let (name, file) = (path.display().to_string(), inputs::open(path)?);
         let bar = progress::bytes(
