@@ -1,20 +1,27 @@
 //! Serves mirror trees over HTTP, HTTPS and rsync, and counts traffic.
 //!
-//! A [`Server`] only reads the trees, and exposes only the projects of its assignment. It logs and stores no client
-//! address.
+//! A [`Server`] only reads the trees, and exposes only the projects of its assignment. It stores client addresses
+//! only in the optional access log.
 
+mod access_log;
+mod digest;
+mod dscp;
 mod http;
 mod limits;
 mod rsync;
 #[cfg(test)]
 mod tests;
+mod throttle;
 mod traffic;
 mod trees;
 
 pub use self::http::{HEALTH_PATH, Hook, PROBE_USER_AGENT, check_request_parser};
+pub use digest::Digests;
 pub use traffic::{Counters, History};
 
+use access_log::AccessLog;
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,7 +33,10 @@ use trees::Trees;
 /// The state that all listeners of one node share.
 pub struct Server {
     assignment: ArcSwap<Assignment>,
-    options: ArcSwap<Options>,
+    options: Arc<ArcSwap<Options>>,
+    access_log: Arc<AccessLog>,
+    buckets: Mutex<throttle::Buckets>,
+    digests: Mutex<Option<Digests>>,
     trees: Arc<Trees>,
     rsync: rsync::Daemon,
     traffic: Counters,
@@ -35,10 +45,14 @@ pub struct Server {
 
 impl Server {
     /// Creates a server for `trees/PROJECT`. The rsync listener writes its configuration to `rsync_config`.
+    /// The access log is in the directory `logs` beside that file.
     pub fn new(trees: &Path, rsync_config: PathBuf, runtime: Runtime) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             assignment: ArcSwap::default(),
-            options: ArcSwap::default(),
+            options: Arc::default(),
+            access_log: AccessLog::new(rsync_config.with_file_name("logs").join("access.log")),
+            buckets: Mutex::default(),
+            digests: Mutex::default(),
             trees: Arc::new(Trees::new(trees)?),
             rsync: rsync::Daemon::new(rsync_config),
             traffic: Counters::new(runtime.clock.clone()),
@@ -51,7 +65,7 @@ impl Server {
         self.assignment.store(Arc::new(assignment));
     }
 
-    /// Replaces the options for new requests.
+    /// Replaces the options. Rate limits also apply to transfers in progress.
     pub fn configure(&self, options: Options) {
         self.options.store(Arc::new(options));
     }

@@ -46,6 +46,11 @@ impl TreePath {
         aliases.resolve(&self.0).map(Self)
     }
 
+    /// The path of an entry in this directory.
+    pub fn join(&self, name: &str) -> Self {
+        Self([&self.0, &b"/"[..], name.as_bytes()].concat())
+    }
+
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }

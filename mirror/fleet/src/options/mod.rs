@@ -12,7 +12,7 @@ mod syncing;
 pub use aliases::Aliases;
 pub use mqtt::Mqtt;
 pub use network::{Bond, NetworkOptions};
-pub use serving::Serving;
+pub use serving::{Dscp, RateLimit, Serving};
 pub use syncing::{Credentials, ProjectOptions};
 
 use crate::Fleet;

@@ -4,10 +4,14 @@ use super::request::Head;
 use super::response::Response;
 use super::transport::Transport;
 use super::{Endpoint, PROBE_USER_AGENT, UNBUDGETED_BYTES};
+use crate::Server;
+use crate::access_log::Entry;
+use crate::throttle::{Class, Transfer};
 use bytes::Bytes;
-use http::header::{EXPECT, USER_AGENT};
+use http::header::{EXPECT, REFERER, USER_AGENT};
 use http::{HeaderValue, Method, StatusCode};
 use std::io;
+use std::net::IpAddr;
 use std::pin::pin;
 use std::time::Duration;
 use stead_metrics::Answered;
@@ -17,6 +21,8 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 const MAX_IDLE: Duration = Duration::from_secs(60);
+/// The monitor downloads no larger files.
+const MAX_PROBE_BYTES: u64 = 8 << 20;
 
 /// Why a connection ends early.
 enum Abort {
@@ -54,6 +60,7 @@ pub(super) async fn serve(endpoint: &Endpoint, stream: TcpStream, peer: Peer) ->
         endpoint.server.runtime.metrics.refused(endpoint.options.name);
         return Ok(());
     }
+    endpoint.server.mark(&stream);
     let transport = match &endpoint.tls {
         Some(tls) => {
             Transport::tls(timeout(endpoint.options.head_timeout, Box::pin(tls.accept(stream))).await??)
@@ -70,6 +77,13 @@ pub(super) async fn serve(endpoint: &Endpoint, stream: TcpStream, peer: Peer) ->
         Ok(()) => {}
         Err(Abort::Io(error)) => return Err(error),
         Err(Abort::Reject(status)) => {
+            if let Some(client) = peer.remote {
+                let entry = Entry {
+                    status: status.as_u16(),
+                    ..Entry::default()
+                };
+                endpoint.server.log_access(client.ip(), &entry);
+            }
             let (head, _) = Response::new(status).finish(connection.unix_time(), false);
             connection.transport.write(&head).await?;
         }
@@ -185,19 +199,30 @@ impl Connection<'_> {
             took,
         });
 
+        let client = peer.remote.map(|remote| remote.ip());
+        let is_probe = head.header(USER_AGENT) == Some(PROBE_USER_AGENT);
+        let class = match is_probe && response.body_bytes() <= MAX_PROBE_BYTES {
+            true => Class::Probe,
+            false => Class::Download,
+        };
+        // Health checks, redirects and the edge protocol are never limited.
+        let mut transfer = Transfer::new(server, project.and(client).map(|client| (client, class)));
         let (response_head, mut segments) = response.finish(self.unix_time(), keep_alive);
         if head.parts.method == Method::HEAD {
             segments.clear();
         }
-        let mut meter = server.traffic.meter();
-        let result = self.transport.send(response_head, segments, &mut meter).await;
+        let result = self.transport.send(response_head, segments, &mut transfer).await;
+        let meter = transfer.meter;
         server.runtime.metrics.sent(options.name, meter.bytes);
-        if let (Some(assigned), Some(client)) = (project, peer.remote)
+        if let Some(client) = client.filter(|_| server.logs_access()) {
+            log(server, client, &head, status, meter.bytes);
+        }
+        if let (Some(assigned), Some(client)) = (project, client)
             && status < 400
-            && head.header(USER_AGENT) != Some(PROBE_USER_AGENT)
+            && !is_probe
         {
             let subtree = assigned.project.subtree_of(&path.relative().to_string_lossy());
-            meter.record(path.project(), subtree, client.ip());
+            meter.record(path.project(), subtree, client);
         }
         Ok(result?)
     }
@@ -205,6 +230,19 @@ impl Connection<'_> {
     fn unix_time(&self) -> i64 {
         self.endpoint.server.runtime.clock.now_micros() / 1_000_000
     }
+}
+
+fn log(server: &Server, client: IpAddr, Head { parts, .. }: &Head, status: u16, bytes: u64) {
+    let header = |name| parts.headers.get(name).map_or(&[][..], HeaderValue::as_bytes);
+    let target = parts.uri.path_and_query().map_or("", |target| target.as_str());
+    let entry = Entry {
+        request: &format!("{} {target} {:?}", parts.method, parts.version),
+        status,
+        bytes,
+        referer: header(REFERER),
+        user_agent: header(USER_AGENT),
+    };
+    server.log_access(client, &entry);
 }
 
 async fn within<T>(limit: Duration, read: impl Future<Output = Result<T, Abort>>) -> Result<T, Abort> {

@@ -8,6 +8,7 @@ use http::{HeaderName, Method, StatusCode, Version};
 const MAX_HEAD_BYTES: usize = 16 << 10;
 const MAX_HEADERS: usize = 64;
 const MAX_BODY_BYTES: u64 = 4 << 20;
+const WANT_REPR_DIGEST: HeaderName = HeaderName::from_static("want-repr-digest");
 
 /// A request without its body.
 pub(crate) struct Head {
@@ -45,6 +46,15 @@ impl Head {
 
     pub fn is_read(&self) -> bool {
         matches!(self.parts.method, Method::GET | Method::HEAD)
+    }
+
+    /// Whether this is a `HEAD` request that accepts a SHA-256 digest (RFC 9530).
+    pub fn wants_digest(&self) -> bool {
+        let accepts = |item: &str| item.trim().strip_prefix("sha-256=").and_then(decimal) > Some(0);
+        self.parts.method == Method::HEAD
+            && self
+                .header(WANT_REPR_DIGEST)
+                .is_some_and(|list| list.split(',').any(accepts))
     }
 
     pub fn keep_alive(&self) -> bool {

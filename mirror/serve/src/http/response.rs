@@ -59,9 +59,9 @@ impl Response {
     }
 
     /// Applies the request's conditions and ranges to a regular file.
-    pub fn file(head: &Head, path: &TreePath, file: File, metadata: &Metadata) -> Self {
+    pub fn file(head: &Head, path: &TreePath, file: Arc<File>, metadata: &Metadata) -> Self {
         let validators = Validators::new(metadata.mtime(), metadata.len());
-        let (file, size) = (Arc::new(file), validators.size);
+        let size = validators.size;
         let media_type = mime_guess::from_path(path.relative())
             .first_raw()
             .unwrap_or("application/octet-stream");
@@ -132,16 +132,20 @@ impl Response {
         self
     }
 
+    pub fn body_bytes(&self) -> u64 {
+        let lengths = self.body.iter().map(|segment| match segment {
+            Segment::Memory(bytes) => bytes.len() as u64,
+            Segment::File(_, range) => range.end - range.start,
+        });
+        lengths.sum()
+    }
+
     /// Adds the framing headers, and returns the head and the body.
     pub fn finish(mut self, unix_time: i64, keep_alive: bool) -> (Vec<u8>, Vec<Segment>) {
         if matches!(self.status, StatusCode::NOT_MODIFIED | StatusCode::NO_CONTENT) {
             self.body.clear();
         } else {
-            let lengths = self.body.iter().map(|segment| match segment {
-                Segment::Memory(bytes) => bytes.len() as u64,
-                Segment::File(_, range) => range.end - range.start,
-            });
-            let length: u64 = lengths.sum();
+            let length = self.body_bytes();
             self = self.header("Content-Length", length);
         }
         self = self

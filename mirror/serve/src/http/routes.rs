@@ -4,13 +4,19 @@ use super::request::Head;
 use super::response::Response;
 use super::{Endpoint, HEALTH_PATH, UNBUDGETED_BYTES, index};
 use crate::trees::TreePath;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http::StatusCode;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
+use std::sync::Arc;
 use stead_net::Peer;
 use stead_runtime::Threads;
 use tokio::sync::OwnedSemaphorePermit;
+
+/// Excludes crawlers, except Wget: people use its recursive mode to download directories.
+const ROBOTS: &str = "User-agent: Wget\nUser-agent: Wget2\nDisallow:\n\nUser-agent: *\nDisallow: /\n";
 
 /// Separate from the threads for downloads, which crawlers would otherwise delay.
 static LISTINGS: Threads = Threads::new(2);
@@ -45,11 +51,34 @@ impl Endpoint {
     async fn open(&self, head: &Head, path: &TreePath) -> io::Result<Response> {
         let (file, metadata) = self.server.trees.open(path).await?;
         match head.parts.uri.path().ends_with('/') {
-            false if metadata.is_file() => Ok(Response::file(head, path, file, &metadata)),
+            false if metadata.is_file() => Ok(self.file(head, path, file, &metadata).await),
             false if metadata.is_dir() => Ok(add_slash(head)),
-            true if metadata.is_dir() => self.list(head.path.clone(), path.clone(), file).await,
+            true if metadata.is_dir() => {
+                let page = path.join("index.html");
+                match self.server.trees.open(&page).await {
+                    Ok((file, metadata)) if metadata.is_file() => {
+                        Ok(self.file(head, &page, file, &metadata).await)
+                    }
+                    _ => self.list(head.path.clone(), path.clone(), file).await,
+                }
+            }
             _ => Err(ErrorKind::NotFound.into()),
         }
+    }
+
+    async fn file(&self, head: &Head, path: &TreePath, file: File, metadata: &Metadata) -> Response {
+        let file = Arc::new(file);
+        let response = Response::file(head, path, file.clone(), metadata);
+        if head.wants_digest()
+            && response.status == StatusCode::OK
+            && let Some(digest) = self.server.digest(path, file, metadata).await
+        {
+            return response.header(
+                "Repr-Digest",
+                format!("sha-256=:{}:", BASE64_STANDARD.encode(digest)),
+            );
+        }
+        response
     }
 
     async fn list(&self, requested: TreePath, path: TreePath, directory: File) -> io::Result<Response> {
@@ -81,6 +110,9 @@ impl Endpoint {
                 Response::error(StatusCode::METHOD_NOT_ALLOWED).header("Allow", "GET, HEAD")
             }
             "/" => Response::page(index::root(&assignment, &children(""))),
+            "/robots.txt" => {
+                Response::new(StatusCode::OK).text(options.serve.robots.as_deref().unwrap_or(ROBOTS).into())
+            }
             HEALTH_PATH => Response::new(StatusCode::OK)
                 .header("Cache-Control", "no-store")
                 .text(assignment.name.clone()),

@@ -4,7 +4,7 @@
 //! only the clients that need it.
 
 use super::response::Segment;
-use crate::traffic::Meter;
+use crate::throttle::Transfer;
 use crate::trees::DISK;
 use rustix::io::{ReadWriteFlags, preadv2};
 use rustix::net::{SendFlags, Shutdown};
@@ -58,15 +58,22 @@ impl Transport {
     }
 
     /// Sends a response. The head shares a packet with the start of the body.
-    pub async fn send(&mut self, head: Vec<u8>, body: Vec<Segment>, meter: &mut Meter<'_>) -> Result<()> {
+    pub async fn send(
+        &mut self,
+        head: Vec<u8>,
+        body: Vec<Segment>,
+        transfer: &mut Transfer<'_>,
+    ) -> Result<()> {
         let mut pending = head;
         for segment in body {
             match segment {
-                Segment::Memory(bytes) => {
-                    for chunk in bytes.chunks(CHUNK_BYTES) {
-                        pending.extend_from_slice(chunk);
+                Segment::Memory(mut bytes) => {
+                    while !bytes.is_empty() {
+                        let count = transfer.admit(bytes.len().min(CHUNK_BYTES) as u64).await;
+                        let chunk = bytes.split_to(count as usize);
+                        pending.extend_from_slice(&chunk);
                         self.write(&std::mem::take(&mut pending)).await?;
-                        meter.add(chunk.len());
+                        transfer.sent(chunk.len());
                     }
                 }
                 Segment::File(file, range) => {
@@ -74,9 +81,9 @@ impl Transport {
                     match self {
                         Self::Plain(reader, writer) => {
                             write_plain(reader.as_ref(), &prefix, SendFlags::MORE).await?;
-                            send_plain(writer, &file, range, meter).await?;
+                            send_plain(writer, &file, range, transfer).await?;
                         }
-                        Self::Tls(stream) => send_tls(stream, &prefix, &file, range, meter).await?,
+                        Self::Tls(stream) => send_tls(stream, &prefix, &file, range, transfer).await?,
                     }
                 }
             }
@@ -122,11 +129,11 @@ async fn send_plain(
     writer: &Arc<OwnedWriteHalf>,
     file: &Arc<File>,
     mut range: Range<u64>,
-    meter: &mut Meter<'_>,
+    transfer: &mut Transfer<'_>,
 ) -> Result<()> {
     let (mut cached, mut probed) = (true, range.start..range.start);
     while !range.is_empty() {
-        let chunk = range.start..range.end.min(range.start + SENDFILE_BYTES);
+        let chunk = admit(transfer, &range, SENDFILE_BYTES).await;
         // After one miss, stop probing: probes would disturb the kernel's sequential readahead.
         if cached && chunk.end > probed.end {
             probed = probed.end..range.end.min(probed.end + SENDFILE_BYTES);
@@ -145,7 +152,7 @@ async fn send_plain(
             result => {
                 let count = nonzero(result?)?;
                 range.start += count as u64;
-                meter.add(count);
+                transfer.sent(count);
                 if count as u64 == SENDFILE_BYTES {
                     tokio::task::yield_now().await;
                 }
@@ -153,6 +160,11 @@ async fn send_plain(
         }
     }
     Ok(())
+}
+
+/// The start of a range: at most `limit` bytes, and no more than the rate limit allows.
+async fn admit(transfer: &mut Transfer<'_>, range: &Range<u64>, limit: u64) -> Range<u64> {
+    range.start..range.start + transfer.admit(limit.min(range.end - range.start)).await
 }
 
 fn sendfile(writer: &OwnedWriteHalf, file: &File, mut range: Range<u64>) -> Result<usize> {
@@ -183,10 +195,10 @@ async fn send_tls(
     mut prefix: &[u8],
     file: &Arc<File>,
     mut range: Range<u64>,
-    meter: &mut Meter<'_>,
+    transfer: &mut Transfer<'_>,
 ) -> Result<()> {
     while !range.is_empty() {
-        let chunk = read_chunk(file, &range).await?;
+        let chunk = read_chunk(file, &admit(transfer, &range, CHUNK_BYTES as u64).await).await?;
         let written = stream
             .write_vectored(&[IoSlice::new(prefix), IoSlice::new(&chunk)])
             .await?;
@@ -195,14 +207,14 @@ async fn send_tls(
         timeout(SEND_TIMEOUT, stream.flush()).await??;
         prefix = &[];
         range.start += count as u64;
-        meter.add(count);
+        transfer.sent(count);
     }
     Ok(())
 }
 
 async fn read_chunk(file: &Arc<File>, range: &Range<u64>) -> Result<Vec<u8>> {
     let offset = range.start;
-    let mut chunk = vec![0; (range.end - offset).min(CHUNK_BYTES as u64) as usize];
+    let mut chunk = vec![0; (range.end - offset) as usize];
     if let Some(count) = read_cached(file, &mut chunk, offset) {
         chunk.truncate(count);
         return Ok(chunk);

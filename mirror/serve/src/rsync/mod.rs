@@ -7,7 +7,9 @@ mod modules;
 mod session;
 
 use crate::Server;
+use crate::access_log::Entry;
 use crate::limits::ClientLimit;
+use crate::throttle::{Class, Transfer};
 use modules::{Module, Modules};
 use parking_lot::Mutex;
 use session::Session;
@@ -79,21 +81,41 @@ impl Server {
     }
 
     async fn rsync_session(self: &Arc<Self>, client: TcpStream, address: IpAddr) -> io::Result<()> {
+        self.mark(&client);
+        let log = |request: &str, status, bytes| {
+            let entry = Entry {
+                request,
+                status,
+                bytes,
+                user_agent: b"rsync",
+                ..Entry::default()
+            };
+            self.log_access(address, &entry);
+        };
         let (Ok(_permit), Some(_slot)) = (
             self.rsync.processes.try_acquire(),
             self.rsync.clients.acquire(address),
         ) else {
             self.runtime.metrics.refused(NAME);
+            log("", 503, 0);
             return refuse(client, "max connections reached -- try again later").await;
         };
         let Some((process, daemon, modules)) = self.start_rsync().await else {
+            log("", 503, 0);
             return refuse(client, "rsync is unavailable on this mirror").await;
         };
-        let (mut session, mut meter) = (Session::new(client, daemon), self.traffic.meter());
-        let result = session.run(&self.trees, &modules, &mut meter).await;
+        let mut session = Session::new(client, daemon);
+        let mut transfer = Transfer::new(self, Some((address, Class::Download)));
+        let result = session.run(&self.trees, &modules, &mut transfer).await;
         // The process must not outlive the session's locks.
         drop(process);
+        let meter = transfer.meter;
         self.runtime.metrics.sent(NAME, meter.bytes);
+        log(
+            &format!("RSYNC /{} RSYNC", session.name),
+            session.status,
+            meter.bytes,
+        );
         if let Some((project, directory)) = modules.get(&session.name).and_then(Module::project)
             && let Some(assigned) = self.assignment().projects.get(project)
         {

@@ -2,7 +2,7 @@
 
 use super::IDLE_TIMEOUT;
 use super::modules::{Locks, Module, Modules};
-use crate::traffic::Meter;
+use crate::throttle::Transfer;
 use crate::trees::{DISK, Trees};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -21,8 +21,8 @@ pub(super) struct Session {
     locks: Locks,
     /// The module that the client requested. Empty for the list of modules.
     pub name: String,
-    /// Whether the request was passed on to the daemon.
-    pub accepted: bool,
+    /// The outcome of the handshake, as an HTTP status for the access log.
+    pub status: u16,
 }
 
 impl Session {
@@ -32,7 +32,7 @@ impl Session {
             daemon: BufReader::new(daemon),
             locks: Locks::default(),
             name: String::new(),
-            accepted: false,
+            status: 400,
         }
     }
 
@@ -41,13 +41,14 @@ impl Session {
         &mut self,
         trees: &Arc<Trees>,
         modules: &Modules,
-        meter: &mut Meter<'_>,
+        transfer: &mut Transfer<'_>,
     ) -> io::Result<()> {
         let greeting = read_line(&mut self.daemon).await?;
         self.client.write_all(greeting.as_bytes()).await?;
         let greeting = read_line(&mut self.client).await?;
         self.daemon.write_all(greeting.as_bytes()).await?;
         self.name = read_line(&mut self.client).await?.trim().to_owned();
+        self.status = 404;
         if let Some(module) = modules.get(&self.name) {
             let Ok(answer) = self.open(trees, module).await else {
                 let reason = format!("the module '{}' is unavailable on this mirror", self.name);
@@ -60,8 +61,8 @@ impl Session {
             let reason = format!("Unknown module '{}'", self.name.escape_debug());
             return refuse(self.client.get_mut(), &reason).await;
         }
-        self.accepted = true;
-        self.relay(meter).await
+        self.status = 200;
+        self.relay(transfer).await
     }
 
     /// Returns the daemon's answer. A publication can replace a tree at any time, so this locks before and after.
@@ -81,7 +82,7 @@ impl Session {
         Ok(())
     }
 
-    async fn relay(&mut self, meter: &mut Meter<'_>) -> io::Result<()> {
+    async fn relay(&mut self, transfer: &mut Transfer<'_>) -> io::Result<()> {
         let (mut from_client, mut to_client) = tokio::io::split(&mut self.client);
         let (mut from_daemon, mut to_daemon) = tokio::io::split(&mut self.daemon);
         let upload = async {
@@ -93,8 +94,13 @@ impl Session {
         let download = async {
             let mut buffer = vec![0; RELAY_BYTES];
             while let count @ 1.. = timeout(IDLE_TIMEOUT, from_daemon.read(&mut buffer)).await?? {
-                timeout(IDLE_TIMEOUT, to_client.write_all(&buffer[..count])).await??;
-                meter.add(count);
+                let mut rest = &buffer[..count];
+                while !rest.is_empty() {
+                    let (chunk, later) = rest.split_at(transfer.admit(rest.len() as u64).await as usize);
+                    timeout(IDLE_TIMEOUT, to_client.write_all(chunk)).await??;
+                    transfer.sent(chunk.len());
+                    rest = later;
+                }
             }
             Ok(())
         };
