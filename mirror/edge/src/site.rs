@@ -106,6 +106,15 @@ impl Site {
         self.server.serve_http(listener, options, hook).await;
     }
 
+    /// The metadata and SHA-256 digest of a published file.
+    pub async fn describe(
+        &self,
+        project: &str,
+        path: &str,
+    ) -> io::Result<(std::fs::Metadata, Option<[u8; 32]>)> {
+        self.server.describe(project, path).await
+    }
+
     /// Serves `rsync://` until shutdown.
     pub async fn serve_rsync(self, listener: Listener) {
         self.server.serve_rsync(listener).await;

@@ -181,17 +181,17 @@ pub struct Link {
     pub country: Option<String>,
 }
 
-/// A Metalink 4 document (RFC 5854) with the links in order of priority.
+/// A Metalink 4 document (RFC 5854) with the links in order of priority. An empty hash is omitted.
 pub fn metalink(file_name: &str, sample: Option<&Sample>, links: &[Link]) -> String {
     let mut xml = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<metalink xmlns=\"urn:ietf:params:xml:ns:metalink\">\n  <file name=\"{}\">\n",
         escape_xml(file_name.rsplit('/').next().unwrap_or_default())
     );
     if let Some(Sample { size, sha256, .. }) = sample {
-        xml += &format!(
-            "    <size>{size}</size>\n    <hash type=\"sha-256\">{}</hash>\n",
-            escape_xml(sha256)
-        );
+        xml += &format!("    <size>{size}</size>\n");
+        if !sha256.is_empty() {
+            xml += &format!("    <hash type=\"sha-256\">{}</hash>\n", escape_xml(sha256));
+        }
     }
     for (priority, link) in (1..).zip(links) {
         let location = link

@@ -10,6 +10,7 @@ mod edges;
 mod errors;
 mod geo;
 mod health;
+mod metalink;
 mod metrics;
 mod module;
 mod monitor;

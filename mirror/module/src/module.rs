@@ -126,8 +126,10 @@ impl Module for MirrorModule {
         host.spawn_on_leader("mirror-upgrade", move || upgrade::run(leader.clone()));
         host.spawn("mirror-local", run_local(mirror.clone(), site.clone()));
 
-        let hook: Hook =
-            Arc::new(move |peer, request| Box::pin(public::handle(mirror.clone(), peer, request)));
+        let local = site.clone();
+        let hook: Hook = Arc::new(move |peer, request| {
+            Box::pin(public::handle(mirror.clone(), local.clone(), peer, request))
+        });
         host.serve(
             "mirror",
             site.serve_http(listener, host.listen_options(), Some(hook)),

@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use http::header::USER_AGENT;
-use http::{Method, Request, StatusCode};
+use http::response::Parts;
+use http::{Method, Request, Response, StatusCode};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -49,17 +50,34 @@ impl Prober {
         path: &str,
         timeout: Duration,
     ) -> Result<(StatusCode, Bytes), HttpError> {
-        let request = Request::builder()
+        let (parts, body) = self.exchange(method, base, path, false, timeout).await?;
+        Ok((parts.status, body))
+    }
+
+    /// Like [`Self::request`], but returns the headers, and can ask for the file's digest.
+    pub async fn exchange(
+        &self,
+        method: Method,
+        base: &str,
+        path: &str,
+        want_digest: bool,
+        timeout: Duration,
+    ) -> Result<(Parts, Bytes), HttpError> {
+        let mut request = Request::builder()
             .method(method)
             .uri(path)
             .header(USER_AGENT, PROBE_USER_AGENT);
+        if want_digest {
+            request = request.header("want-repr-digest", "sha-256=10");
+        }
         let request = request
             .body(Default::default())
             .map_err(|error| HttpError::Connect(error.to_string()))?;
         let client = self.client(base)?;
         let exchange = async {
-            let response = client.send(request).await?;
-            Ok((response.status(), read_body(response, MAX_BODY_BYTES).await?))
+            let (parts, body) = client.send(request).await?.into_parts();
+            let response = Response::from_parts(parts.clone(), body);
+            Ok((parts, read_body(response, MAX_BODY_BYTES).await?))
         };
         let timed_out = |_| HttpError::Transfer(format!("no response within {} s", timeout.as_secs()));
         tokio::time::timeout(timeout, exchange).await.map_err(timed_out)?

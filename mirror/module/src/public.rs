@@ -8,7 +8,7 @@ use http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HOST, RETRY_AFTER, X_CONT
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use std::sync::Arc;
-use stead_mirror_edge::protocol;
+use stead_mirror_edge::{Site, protocol};
 use stead_mirror_fleet::Upgrade;
 use stead_net::Peer;
 
@@ -17,7 +17,12 @@ pub type Response = http::Response<Bytes>;
 pub const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 
 /// Returns `None` to leave the request to the file server.
-pub async fn handle(mirror: Arc<Mirror>, peer: Peer, request: Request<Bytes>) -> Option<Response> {
+pub async fn handle(
+    mirror: Arc<Mirror>,
+    site: Site,
+    peer: Peer,
+    request: Request<Bytes>,
+) -> Option<Response> {
     let (path, headers) = (request.uri().path(), request.headers());
     let target = path.strip_prefix('/')?;
     let (first, rest) = target.split_once('/').unwrap_or((target, ""));
@@ -44,7 +49,7 @@ pub async fn handle(mirror: Arc<Mirror>, peer: Peer, request: Request<Bytes>) ->
             "the mirror fleet is not loaded yet",
         ));
     }
-    let route = |format, target| redirect::route(&mirror, peer, headers, format, target);
+    let route = |format, target| redirect::route(&mirror, &site, peer, headers, format, target);
     match (first, rest) {
         _ if path == protocol::PATH => Some(mirror.poll(request.body()).await),
         _ if path.starts_with(Upgrade::PATH) => Some(upgrade::download(&mirror, path).await),

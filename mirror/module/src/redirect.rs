@@ -5,22 +5,26 @@
 //! has not responded within the last second, so a failed edge loses its clients before the monitor notices.
 
 use crate::errors::UNAVAILABLE;
+use crate::metalink::{self, Sources, Version, file_name};
 use crate::public::{PLAIN_TEXT, Response, respond, text};
 use crate::rotation::{REPORT_OVERDUE_SECS, View};
 use crate::service::Mirror;
 use crate::wire::Origin;
-use http::header::{CONTENT_DISPOSITION, LINK, LOCATION};
+use futures::future::join_all;
+use http::header::{LINK, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use parking_lot::Mutex;
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::percent_decode_str;
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
+use stead_mirror_edge::Site;
+use stead_mirror_fleet::SyncState;
 use stead_mirror_fleet::options::Aliases;
-use stead_mirror_fleet::route::{self, Choice, Client, Link, METALINK_TYPE, file_url};
-use stead_mirror_fleet::{Sample, SyncState};
+use stead_mirror_fleet::route::{self, Choice, Client, Link, file_url};
 use stead_net::Peer;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 const MAX_PATH_BYTES: usize = 4096;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,6 +53,8 @@ pub struct FileChecks {
     files: Mutex<HashSet<u64>>,
     hasher: RandomState,
     permits: Semaphore,
+    /// Limits the Metalink requests that wait for edges.
+    metalinks: Semaphore,
 }
 
 impl Default for FileChecks {
@@ -58,6 +64,7 @@ impl Default for FileChecks {
             files: Default::default(),
             hasher: Default::default(),
             permits: Semaphore::new(MAX_CONCURRENT_CHECKS),
+            metalinks: Semaphore::new(MAX_CONCURRENT_CHECKS),
         }
     }
 }
@@ -80,6 +87,7 @@ struct Lookup<'a> {
 /// Responds to a request for `PROJECT/PATH`. Returns `None` for an unknown project.
 pub async fn route(
     mirror: &Mirror,
+    site: &Site,
     peer: Peer,
     headers: &HeaderMap,
     format: Format,
@@ -105,7 +113,11 @@ pub async fn route(
     }
     if view.snapshot.is_local() {
         let url = file_url(&mirror.base_url(headers), project, path);
-        return Some(render(format, path, None, &[Link { url, country: None }]));
+        let link = Link { url, country: None };
+        return Some(match format {
+            Format::Metalink => metalink::local(site, project, path, link).await,
+            _ => render(format, path, &[link]),
+        });
     }
     let address = peer.remote?.ip();
     let Origin { asn, location } = mirror.geo.read().lookup(address);
@@ -147,22 +159,76 @@ impl Lookup<'_> {
         let Some(best) = choices.first().copied() else {
             return self.without_node(format, outage);
         };
-        if format != Format::List {
+        if format == Format::Metalink {
+            return self.metalink(&choices).await;
+        }
+        if format == Format::Redirect {
             // A client may combine ranges from all links.
             choices.retain(|choice| self.revision(choice) == self.revision(&best));
         }
-        let link = |choice: &Choice| Link {
-            url: file_url(&self.base(choice), project, path),
-            country: choice.node.location.country.clone(),
+        let links: Vec<_> = choices.iter().map(|choice| self.link(choice)).collect();
+        self.count(render(format, path, &links), best.name, best.reason.as_str())
+    }
+
+    /// Asks the best node of each revision for its version of the file, and links the nodes whose version is known.
+    async fn metalink(&self, choices: &[Choice<'_>]) -> Response {
+        let permit = timeout(CHECK_TIMEOUT, self.mirror.file_checks.metalinks.acquire()).await;
+        let Ok(_permit) = permit else {
+            return self.without_node(Format::Metalink, true);
         };
-        let links: Vec<_> = choices.iter().map(link).collect();
-        let copy = view.project(best.name, project);
-        let sample = copy.and_then(|copy| copy.samples.iter().find(|sample| sample.path == path));
+        let (mut sources, mut versions) = (Sources::default(), HashMap::new());
+        let (mut remaining, mut outage) = (choices.to_vec(), false);
+        // The second round replaces nodes that have just failed.
+        for _ in 0..2 {
+            let mut seen = HashSet::new();
+            let asked = remaining
+                .iter()
+                .filter(|choice| seen.insert(self.revision(choice)));
+            let asked: Vec<_> = asked.take(MAX_CHECKS_PER_REQUEST).copied().collect();
+            let results = join_all(asked.iter().map(|choice| self.version(choice))).await;
+            for (choice, result) in asked.iter().zip(results) {
+                match result {
+                    Ok(version) => _ = versions.insert(self.revision(choice), sources.add_version(version)),
+                    Err(status) => {
+                        outage |= status.is_server_error();
+                        remaining.retain(|other| other.name != choice.name);
+                    }
+                }
+            }
+            if !versions.is_empty() {
+                break;
+            }
+        }
+        remaining.retain(|choice| versions.contains_key(&self.revision(choice)));
+        let Some(best) = remaining.first() else {
+            return self.without_node(Format::Metalink, outage);
+        };
+        for choice in &remaining {
+            sources.add_link(versions[&self.revision(choice)], self.link(choice));
+        }
         self.count(
-            render(format, path, sample, &links),
+            sources.response(file_name(self.path)),
             best.name,
             best.reason.as_str(),
         )
+    }
+
+    async fn version(&self, choice: &Choice<'_>) -> Result<Version, StatusCode> {
+        let path = file_url("", self.project, self.path);
+        let mut version = Version::fetch(&self.mirror.prober, &self.base(choice), &path).await?;
+        if let (None, Some(copy)) = (&version.sha256, self.view.project(choice.name, self.project)) {
+            let mut samples = copy.samples.iter();
+            let sample = samples.find(|sample| sample.path == self.path && sample.size == version.size);
+            version.sha256 = sample.map(|sample| sample.sha256.clone());
+        }
+        Ok(version)
+    }
+
+    fn link(&self, choice: &Choice) -> Link {
+        Link {
+            url: file_url(&self.base(choice), self.project, self.path),
+            country: choice.node.location.country.clone(),
+        }
     }
 
     fn without_node(&self, format: Format, outage: bool) -> Response {
@@ -173,7 +239,7 @@ impl Lookup<'_> {
             let path = file_url("", "", self.path);
             let url = format!("{}/{}", base.trim_end_matches('/'), path.trim_start_matches('/'));
             self.count(
-                render(format, self.path, None, &[Link { url, country: None }]),
+                render(format, self.path, &[Link { url, country: None }]),
                 "",
                 "fallback",
             )
@@ -302,27 +368,9 @@ fn alias_parent(aliases: &Aliases, target: &str) -> Option<Response> {
         .then(|| respond(StatusCode::OK, "text/html; charset=utf-8", page))
 }
 
-fn file_name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
-}
-
-fn render(format: Format, path: &str, sample: Option<&Sample>, links: &[Link]) -> Response {
+fn render(format: Format, path: &str, links: &[Link]) -> Response {
     match format {
-        Format::Metalink => {
-            let mut response = respond(
-                StatusCode::OK,
-                METALINK_TYPE,
-                route::metalink(file_name(path), sample, links),
-            );
-            // Without its own name, the document would be saved in place of the file.
-            let name = utf8_percent_encode(file_name(path), NON_ALPHANUMERIC);
-            add_header(
-                &mut response,
-                CONTENT_DISPOSITION,
-                format!("attachment; filename*=UTF-8''{name}.meta4"),
-            );
-            response
-        }
+        Format::Metalink => Sources::unverified(links).response(file_name(path)),
         Format::List => respond(StatusCode::OK, PLAIN_TEXT, route::mirror_list(links)),
         Format::Redirect => {
             let mut response = respond(StatusCode::FOUND, PLAIN_TEXT, "");
