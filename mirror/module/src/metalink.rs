@@ -130,7 +130,7 @@ impl Sources {
         self.links.push((version, link));
     }
 
-    /// A Metalink 4 document. It links only the preferred version, because clients combine ranges from all links.
+    /// A Metalink 4 document. It links only one version, because clients combine ranges from all links.
     pub fn response(&self, name: &str) -> Response {
         let sample = self.versions.first().map(|version| Sample {
             path: name.into(),
@@ -175,7 +175,8 @@ impl Sources {
                 .as_ref()
                 .map(|code| format!(" location=\"{}\"", escape(code.to_uppercase())));
             xml += &format!(
-                "        <url protocol=\"{scheme}\" type=\"{scheme}\"{} preference=\"{preference}\">{}</url>\n",
+                "        <url protocol=\"{scheme}\" type=\"{scheme}\"{} \
+                 preference=\"{preference}\">{}</url>\n",
                 location.unwrap_or_default(),
                 escape(url)
             );

@@ -170,7 +170,7 @@ impl Lookup<'_> {
         self.count(render(format, path, &links), best.name, best.reason.as_str())
     }
 
-    /// Asks the best node of each revision for its version of the file, and links the nodes whose version is known.
+    /// Asks the best node of each revision about the file, and links the nodes whose version is known.
     async fn metalink(&self, choices: &[Choice<'_>]) -> Response {
         let permit = timeout(CHECK_TIMEOUT, self.mirror.file_checks.metalinks.acquire()).await;
         let Ok(_permit) = permit else {

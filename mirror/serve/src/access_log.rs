@@ -117,7 +117,7 @@ impl AccessLog {
     }
 }
 
-/// Appends whole lines, and rotates before a file would exceed `limit` bytes. Other programs may move the files.
+/// Appends whole lines, and rotates before a file would exceed `limit` bytes.
 fn append(path: &Path, mut lines: &str, limit: u64) -> io::Result<()> {
     path.parent().map(fs::create_dir_all).transpose()?;
     while !lines.is_empty() {

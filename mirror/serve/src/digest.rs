@@ -18,7 +18,7 @@ const CHUNK_BYTES: u64 = 64 << 10;
 /// Files of one chunk, such as `repomd.xml`, do not queue here.
 static HASHING: Threads = Threads::new(2);
 
-/// Looks up a known digest by project, requested path inside the project, and metadata of the opened file. May block.
+/// Looks up a digest by project, requested path inside it, and metadata of the opened file. It may block.
 pub type Digests = Arc<dyn Fn(&str, &Path, &Metadata) -> Option<[u8; 32]> + Send + Sync>;
 
 impl Server {

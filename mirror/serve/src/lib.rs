@@ -1,7 +1,7 @@
 //! Serves mirror trees over HTTP, HTTPS and rsync, and counts traffic.
 //!
-//! A [`Server`] only reads the trees, and exposes only the projects of its assignment. It stores client addresses
-//! only in the optional access log.
+//! A [`Server`] only reads the trees, and exposes only the projects of its assignment. It stores client
+//! addresses only in the optional access log.
 
 mod access_log;
 mod digest;

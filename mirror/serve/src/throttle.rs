@@ -64,7 +64,7 @@ impl<'a> Transfer<'a> {
         }
     }
 
-    /// Waits until some of the `wanted` bytes may be sent, and returns how many. Follows changes of the limits.
+    /// Waits until some of the `wanted` bytes may be sent, and returns how many.
     pub async fn admit(&mut self, wanted: u64) -> u64 {
         if self.credit == 0 {
             let Some((key, rate)) = self.limit() else {

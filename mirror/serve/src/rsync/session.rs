@@ -1,4 +1,4 @@
-//! Relays one connection. The relay reads the handshake, so it can check and lock a module before rsync opens it.
+//! Relays one connection. It reads the handshake, to check and lock a module before rsync opens it.
 
 use super::IDLE_TIMEOUT;
 use super::modules::{Locks, Module, Modules};
@@ -65,7 +65,7 @@ impl Session {
         self.relay(transfer).await
     }
 
-    /// Returns the daemon's answer. A publication can replace a tree at any time, so this locks before and after.
+    /// Returns the daemon's answer. Locks before and after, because a publication can replace a tree meanwhile.
     async fn open(&mut self, trees: &Arc<Trees>, module: &Module) -> io::Result<String> {
         self.lock(trees, module).await?;
         let line = format!("{}\n", self.name);
