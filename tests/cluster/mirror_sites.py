@@ -120,7 +120,7 @@ def describe(root):
     for directory, directories, files in os.walk(root):
         for path in (pathlib.Path(directory, name) for name in directories + files):
             content = os.readlink(path) if path.is_symlink() else path.is_file() and path.read_bytes()
-            date = None if path.is_dir() else path.lstat().st_mtime_ns
+            date = None if path.is_symlink() or path.is_dir() else path.stat().st_mtime_ns
             found[str(path.relative_to(root))] = (path.lstat().st_mode, date, content)
     return found
 

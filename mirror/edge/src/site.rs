@@ -49,6 +49,10 @@ impl Site {
             errors: Arc::default(),
             runtime,
         };
+        let supervisor = site.supervisor.clone();
+        site.server.set_digests(Arc::new(move |project, path, file| {
+            supervisor.digest(project, path, file)
+        }));
         site.server
             .traffic()
             .restore(site.store.load_or_default(TRAFFIC_FILE));

@@ -292,6 +292,8 @@ impl Lookup<'_> {
                     .project(choice.name, self.project)
                     .is_some_and(|copy| copy.state != SyncState::Syncing)
                 && self.view.report_age_secs(choice.name) < Some(REPORT_OVERDUE_SECS)
+                // A copy of subtrees has only some of the files outside them.
+                && self.view.is_assigned(choice.name, self.project, self.path)
         });
         let (mut unreachable, mut missing) = (Vec::new(), Vec::new());
         for _ in 0..MAX_CHECKS_PER_REQUEST.min(choices.len()) {

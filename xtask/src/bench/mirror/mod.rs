@@ -3,6 +3,7 @@
 mod placement;
 mod serve;
 mod sync;
+mod updates;
 
 use super::page::Section;
 use crate::args::Args;
@@ -16,12 +17,16 @@ type Part = fn(&Path, &Path, &mut Section) -> Outcome;
 const PARTS: &[(&str, Part)] = &[
     ("serve", serve::run),
     ("sync", sync::run),
+    ("downloads", updates::downloads),
+    ("file-list", updates::file_list),
     ("placement", placement::run),
 ];
 
 const ABOUT: &str = "`cargo xtask bench mirror`. An edge and nginx serve the same cached files to wrk over \
     loopback, each on one core. Figures are per second of server CPU time, and the median of nine alternating \
-    rounds. HTTPS is TLS 1.3 with AES-128-GCM.";
+    rounds. HTTPS is TLS 1.3 with AES-128-GCM. An update adds hard links to 25 MiB of packages, replaces a 40 MiB \
+    image with one that is 90% equal, and adds 5 MiB. Its control is `rsync -aH --fuzzy --delete-delay \
+    --delay-updates`. Sync times are the median of three rounds with a warm cache.";
 
 /// `cargo xtask bench mirror [--part NAME]...`. Only a run of all parts updates docs/benchmarks.md.
 pub fn run(mut args: Args) -> Outcome {
