@@ -9,7 +9,9 @@
  *   projects: Record<string, {state: string, bytes: number}>}} Report
  * @typedef {{state: string, sponsor: ?string, projects: Record<string, Copy>, report: ?Report,
  *   problems: {message: string, next: string}[]}} MirrorNode
- * @typedef {{projects: string[], nodes: Record<string, MirrorNode>}} Status
+ * @typedef {{content_time: ?number, warnings: string[], waiting: ?object}} CopyDetails
+ * @typedef {{projects: string[], nodes: Record<string, MirrorNode>,
+ *   details?: Record<string, Record<string, CopyDetails>>}} Status
  */
 
 const REFRESH_MS = 5000;
@@ -24,16 +26,20 @@ export default async function mirrors({ root, signal, kit }) {
   /** @param {?string | false} text */
   const detail = (text) => text && h('div', { class: 'quiet' }, h('small', {}, text));
 
-  /** @param {MirrorNode} node @param {string} project */
-  function cell(node, project) {
+  /** @param {MirrorNode} node @param {string} project @param {CopyDetails} [details] */
+  function cell(node, project, details) {
     if (!Object.hasOwn(node.projects, project)) return h('td', { class: 'quiet' }, '–');
     const { state, age_secs: age, selection } = node.projects[project];
     const report = node.report?.projects[project];
     return h('td', {},
       badge(node.state === 'online' ? state : 'out of rotation'), ' ',
       report?.state === 'syncing' && badge('syncing'),
+      Boolean(details?.waiting) && badge('waiting'),
       report?.state === 'failed' && badge('sync failed'),
       detail(age !== null && `${bytes(report?.bytes)}, ${span(age)} ago`),
+      detail(typeof details?.content_time === 'number'
+        && `Content ${span(Math.max(0, Date.now() / 1000 - details.content_time))} old`),
+      detail(details?.warnings?.[0] ?? null),
       detail(selection.variant ?? selection.subtrees.join(', ')));
   }
 
@@ -41,14 +47,14 @@ export default async function mirrors({ root, signal, kit }) {
   const notice = h('p', { class: 'quiet', role: 'status' });
 
   /** @param {Status} status */
-  function render({ projects, nodes }) {
+  function render({ projects, nodes, details }) {
     const headings = ['Node', 'State', 'Disk free', 'Egress', ...projects].map((text) => h('th', { scope: 'col' }, text));
     const rows = Object.entries(nodes).map(([name, node]) => h('tr', {},
       h('td', { role: 'rowheader' }, h('strong', {}, name), detail(node.sponsor)),
       h('td', {}, badge(node.state)),
       h('td', {}, node.report?.disk ? bytes(node.report.disk.free_bytes) : '–'),
       h('td', {}, node.report && node.state !== 'offline' ? rate(node.report.egress_rate) : '–'),
-      projects.map((project) => cell(node, project))));
+      projects.map((project) => cell(node, project, details?.[name]?.[project]))));
     put(table, h('thead', {}, h('tr', {}, headings)), h('tbody', {}, rows));
     const items = Object.entries(nodes).flatMap(([name, node]) => node.problems.map(({ message, next }) =>
       h('li', {}, h('strong', {}, name), `: ${message}`, detail(`Next step: ${next}`))));

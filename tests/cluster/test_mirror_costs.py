@@ -114,6 +114,11 @@ def test_one_edge_uses_the_upstream_and_the_others_fill_from_it(mirror, upstream
         assert reports["a"]["revision"] == reports["b"]["revision"]
         assert reports["a"]["files"] == reports["b"]["files"] == len(contents(upstream.root))
 
+        fleet.tables = fleet.tables.replace("hostname", "supply_siblings = false\nhostname")
+        fleet.configure("")
+        upstream.write("os/image", os.urandom(MIB))
+        assert cost(upstream, mirror.sync) > 3 * MIB
+        fleet.tables = fleet.tables.replace("supply_siblings = false", "")
         fleet.configure("fill_from_siblings = false")
         upstream.write("os/image", os.urandom(MIB))
         assert cost(upstream, mirror.sync) > 3 * MIB

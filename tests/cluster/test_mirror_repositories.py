@@ -106,9 +106,10 @@ def test_unreadable_missing_and_excluded_files(mirror, upstream, tmp_path):
     (upstream.root / "notes").chmod(0o644)
     mirror.configure("exclude = 'c.rpm'")
     mirror.sync()
-    for flaw in (lambda: retired.parents[1].chmod(0o700), lambda: shutil.rmtree(retired.parent)):
+    flaws = (retired.parents[1], 0o700), (retired, 0o600), (retired.parent, None)
+    for path, mode in flaws:
         good = contents(mirror.tree)
-        flaw()
+        path.chmod(mode) if mode else shutil.rmtree(path)
         assert_partial(mirror, INCONSISTENT, "missing, invalid or not readable")
         assert contents(mirror.tree) == good
         assert all(mode & 0o004 for mode, _, _ in describe(mirror.tree).values())

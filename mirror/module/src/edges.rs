@@ -270,10 +270,9 @@ impl Mirror {
             return Err(Reply::Refused(REMOVED.into()));
         };
         for (name, project) in &mut assignment.projects {
-            let is_shared = view.snapshot.options.project(name).fill_from_siblings;
-            project
-                .siblings
-                .retain(|sibling| is_shared && view.in_rotation(&sibling.name, name));
+            project.siblings.retain(|sibling| {
+                view.snapshot.options.may_supply(&sibling.name, name) && view.in_rotation(&sibling.name, name)
+            });
         }
         let mut instructions = Instructions::default();
         instructions.options = view.snapshot.options.for_node(&request.node);

@@ -302,7 +302,10 @@ impl Lookup<'_> {
                 Presence::Unreachable => unreachable.push(choices.remove(0)),
                 Presence::Missing => {
                     missing.push(self.revision(&choices.remove(0)));
-                    choices.sort_by_key(|choice| missing.contains(&self.revision(choice)));
+                    choices.sort_by_key(|choice| {
+                        let is_assigned = self.view.is_assigned(choice.name, self.project, self.path);
+                        (missing.contains(&self.revision(choice)), !is_assigned)
+                    });
                     settled = false;
                 }
             }

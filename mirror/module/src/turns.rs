@@ -88,7 +88,7 @@ fn participant(view: &View, project: &str, name: &str, granted: Option<&Turn>) -
     let node = snapshot.fleet.nodes.get(name)?;
     let is_usable = matches!(view.node_state(name), NodeState::Online | NodeState::Unknown)
         && view.copy_state(name, project) != CopyState::Corrupt
-        && snapshot.options.project(project).fill_from_siblings
+        && snapshot.options.may_supply(name, project)
         && (node.rsync_port != 0 || snapshot.fleet.projects[project].apt.is_some());
     this.urls = is_usable.then(|| Sibling {
         name: name.into(),

@@ -67,6 +67,10 @@ impl Attempt {
     pub fn run(&self, store: &mut Store, sibling: Option<&Sibling>) -> Outcome {
         store.state.pending_deletion = None;
         store.recover()?;
+        if store.live.exists() {
+            // An adoption finished after the first publication.
+            remove(&adopted(&self.shared.root, &self.name))?;
+        }
         // Damage in a few samples suggests more in the other files.
         self.checksum
             .set(has_damaged_sample(store) || self.compares_content(store));
@@ -110,7 +114,9 @@ impl Attempt {
         );
         self.runtime.block_on(self.shared.reclaim_space());
         remove(&store.scratch)?;
-        store.expire(store.generation())?;
+        if let Err(error) = store.expire(store.generation()) {
+            tracing::warn!(project = self.name, %error, "cannot delete old files");
+        }
         Ok(free_bytes(&self.shared.root)? > before)
     }
 

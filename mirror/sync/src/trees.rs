@@ -4,6 +4,7 @@ use crate::manifest::{Hashes, Index, Key, Listing, Lookup, Manifest, Record, Sto
 use crate::materialize::materialize;
 use crate::store::{Store, Tree, is_in_use, remove};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{Error, Result};
 use std::path::Path;
@@ -149,11 +150,25 @@ impl Trees {
 
     /// Reads only the paths that can have changed since a trusted checkpoint, as superseded files expire.
     pub fn refresh_published(&mut self, store: &Store) -> Result<()> {
-        let paths = self.live.differences(&self.source)?;
-        self.live.refresh(&store.live, &paths)?;
+        self.refresh_shared(store, &self.live.differences(&self.source)?)
+    }
+
+    /// Notices the published files that rsync has made private through their links in the source tree.
+    pub fn refresh_private(&mut self, store: &Store) -> Result<()> {
+        let mut paths = BTreeSet::new();
+        for (path, record) in &self.source.changes {
+            if record.as_ref().is_some_and(|record| !record.is_public()) && self.live.contains(path)? {
+                paths.insert(path.clone());
+            }
+        }
+        self.refresh_shared(store, &paths)
+    }
+
+    fn refresh_shared(&mut self, store: &Store, paths: &BTreeSet<Key>) -> Result<()> {
+        self.live.refresh(&store.live, paths)?;
         self.hashes.fill(&mut self.live, &store.live)?;
         match store.stage.exists() {
-            true => self.stage.refresh(&store.stage, &paths),
+            true => self.stage.refresh(&store.stage, paths),
             false => Ok(()),
         }
     }

@@ -17,7 +17,8 @@ pub struct Turns {
 }
 
 impl Shared {
-    pub async fn wait_for_turn(&self, project: &str, ticket: u32) -> Turn {
+    /// Returns an upstream slot without asking if the cluster does not respond, or at `limit`.
+    pub async fn wait_for_turn(&self, project: &str, ticket: u32, limit: Option<Instant>) -> Turn {
         let mut updates = self.turns.subscribe();
         loop {
             let deadline = match &*updates.borrow_and_update() {
@@ -27,7 +28,13 @@ impl Shared {
                 },
                 None => return Turn::default(),
             };
-            if timeout_at(deadline, updates.changed()).await.is_err() {
+            if timeout_at(
+                limit.map_or(deadline, |limit| limit.min(deadline)),
+                updates.changed(),
+            )
+            .await
+            .is_err()
+            {
                 return Turn::default();
             }
         }

@@ -4,7 +4,7 @@ use crate::apt::Suites;
 use crate::attempt::{Attempt, Source, filters_hash, settings_hash};
 use crate::dates::check_order;
 use crate::error::{Error, Result, bail};
-use crate::manifest::{Key, parent};
+use crate::manifest::{Key, Listing, parent};
 use crate::plan::{Inputs, Plan, summarize};
 use crate::rsync::{FileChanges, Rsync, Stamps, literal, stamp_date};
 use crate::sibling::Description;
@@ -131,9 +131,12 @@ impl<'a> Update<'a> {
         let (tree, file) = (store.state.tree.as_ref()?, self.stamps.file.as_deref()?);
         let mut changes = match self.source {
             Source::Upstream if tree.marker == self.marker() => FileChanges::default(),
-            Source::Upstream if FileChanges::is_file_list(file) => {
-                FileChanges::compare(file, &store.file_list(), &self.stamps.directory.join(file))?
-            }
+            Source::Upstream if FileChanges::is_file_list(file) => FileChanges::compare(
+                &self.attempt.job.project,
+                file,
+                &store.file_list(),
+                &self.stamps.directory.join(file),
+            )?,
             _ => return None,
         };
         if !self.attempt.job.selection.subtrees.is_empty() {
@@ -228,6 +231,7 @@ impl<'a> Update<'a> {
 
     fn publish(&mut self, store: &mut Store, trees: &mut Trees) -> Outcome {
         let job = &self.attempt.job;
+        trees.refresh_private(store)?;
         self.inputs.unreadable = self.rsync.unreadable.clone();
         let mut plan = Plan::new(store, trees, job, &self.inputs, self.attempt.shared.now())?;
         if !plan.repairs.is_empty() && !self.inputs.is_adopted {
@@ -308,14 +312,10 @@ impl<'a> Update<'a> {
         Ok(())
     }
 
-    fn commit(
-        &self,
-        store: &mut Store,
-        trees: &mut Trees,
-        listing: crate::manifest::Listing,
-        mut tree: Tree,
-    ) -> Result {
+    fn commit(&self, store: &mut Store, trees: &mut Trees, listing: Listing, mut tree: Tree) -> Result {
         if store.live.exists() && listing.differences(&trees.live)?.is_empty() {
+            // A newly superseded file needs a generation to expire with.
+            tree.generation = tree.superseded.values().copied().fold(tree.generation, u64::max);
             store.state.tree = Some(tree);
         } else {
             if !self.inputs.is_adopted {

@@ -28,6 +28,8 @@ const UNASSIGNED_RETENTION: Duration = Duration::from_hours(24);
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_hours(1));
 /// A broken repository is retried early this often. It may stay broken, and each retry costs the upstream a scan.
 const PARTIAL_RETRIES: u32 = 3;
+/// Turns depend on the reports of other edges, and a faulty one must not make this copy stale.
+const MAX_TURN_WAIT: Duration = Duration::from_hours(4);
 const ADOPTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A deadline is computed repeatedly, so its jitter varies only between nodes.
 static JITTER_SEED: LazyLock<u64> = LazyLock::new(|| u64::from_le_bytes(Rng::system().bytes()));
@@ -46,6 +48,7 @@ pub struct Worker {
     inherited_age: Option<Duration>,
     /// Set while the project waits for its turn.
     ticket: Option<Ticket>,
+    waiting_since: Instant,
     /// Whether the sibling of the last turn was of no use.
     needs_upstream: bool,
     /// When each generation's grace period ends, oldest first. A restart renews it.
@@ -76,6 +79,7 @@ impl Worker {
             is_partial: false,
             inherited_age: None,
             ticket: None,
+            waiting_since: Instant::now(),
             needs_upstream: false,
         };
         (worker, status)
@@ -109,9 +113,16 @@ impl Worker {
             let is_due = due.is_some_and(|due| due <= Instant::now());
             self.request_turn(job.filter(|_| is_due));
             let (name, ticket) = (self.name.clone(), self.ticket);
+            let limit = self
+                .store
+                .lock()
+                .state
+                .tree
+                .as_ref()
+                .map(|_| self.waiting_since + MAX_TURN_WAIT);
             let turn = async {
                 match ticket {
-                    Some(ticket) => shared.wait_for_turn(&name, ticket.id).await,
+                    Some(ticket) => shared.wait_for_turn(&name, ticket.id, limit).await,
                     None => std::future::pending().await,
                 }
             };
@@ -150,6 +161,9 @@ impl Worker {
     /// Tells the cluster whether the project is due. A turn for other conditions is void.
     fn request_turn(&mut self, job: Option<&AssignedProject>) {
         let completed = self.store.lock().state.completed_request;
+        if self.ticket.is_none() {
+            self.waiting_since = Instant::now();
+        }
         let ticket = job.map(|job| {
             let mut ticket = self.ticket.unwrap_or_default();
             ticket.request = Some(job.sync_request).filter(|request| *request != completed);

@@ -7,7 +7,7 @@
 
 use super::{Session, steps, tools};
 use crate::server::{Build, Server, Settings, binary};
-use crate::{Outcome, paths, process};
+use crate::{Outcome, paths, process, revision};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -195,6 +195,12 @@ pub fn standalone(session: &Session, file: &str) -> Outcome {
     let work = paths::scratch(&format!("client-{}", session.step.name))?;
     let mut command = command(&python, &binary(Build::Test)?, &work);
     command.env("STEAD_XTASK", process::own_binary()?);
+    if file == "cluster/test_mirror_released.py" {
+        command.env(
+            "STEAD_RELEASED_BIN",
+            revision::binary(revision::LATEST_RELEASE, Build::Test)?,
+        );
+    }
     command.args(PYTEST).arg(format!("tests/{file}"));
     command.args(session.step.part.map(|part| format!("--part={part}")));
     if session.full {

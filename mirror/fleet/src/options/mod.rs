@@ -51,6 +51,8 @@ pub struct NodeOptions {
     pub serve: Serving,
     /// Keys of the node's `network` table.
     pub network: NetworkOptions,
+    /// If false, no other edge copies from this one.
+    pub supply_siblings: Option<bool>,
 }
 
 impl Options {
@@ -68,6 +70,17 @@ impl Options {
     /// The options of a project, or the defaults.
     pub fn project(&self, name: &str) -> ProjectOptions {
         self.projects.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Whether other edges may copy a project from a node.
+    pub fn may_supply(&self, node: &str, project: &str) -> bool {
+        self.projects
+            .get(project)
+            .is_none_or(|project| project.fill_from_siblings)
+            && self
+                .nodes
+                .get(node)
+                .is_none_or(|node| node.supply_siblings != Some(false))
     }
 
     /// The whole file as one JSON document, from which both types can be deserialized.

@@ -19,6 +19,8 @@ pub struct FileListLine<'a> {
     pub size: Option<u64>,
     /// Whether the path is a symbolic link.
     pub is_link: bool,
+    /// Whether the path is a directory.
+    pub is_dir: bool,
     /// Whether the line is from the section of checksums.
     pub is_checksum: bool,
 }
@@ -38,6 +40,7 @@ impl<'a> FileListLine<'a> {
             path: OsStr::from_bytes(path).as_ref(),
             is_checksum: size.is_none(),
             size: size.filter(|_| kind == b"f"),
+            is_dir: kind.starts_with(b"d"),
             is_link: kind.starts_with(b"l"),
         })
     }

@@ -47,6 +47,43 @@ proptest! {
     }
 
     #[test]
+    fn checksum_lists_round_trip(path in "[a-z][a-z ()=]{0,9}[a-z]", digest: [u8; 32], end in "\r?\n") {
+        let hash = hex::encode(digest);
+        let lines = [format!("\u{feff}{hash} *{path}"), "# comment".into(), format!("{hash}  ./{path}"),
+            format!("{hash}  ../{path}"), format!("SHA256 ({path}) = {hash}"), format!("SHA1 ({path}) = 00")];
+        let mut entries = Vec::new();
+        parse_checksums(lines.join(&end).as_bytes(), &mut |entry| {
+            entries.push(entry);
+            Ok(())
+        }).unwrap();
+        prop_assert_eq!(entries, vec![Entry { path, size: None, sha256: Some(digest) }; 3]);
+    }
+
+    #[test]
+    fn file_lists_name_only_paths_inside_the_tree(path in "[a. /]{0,8}", size: u64, cut in 0..8usize) {
+        let text = format!("[Version]\n2\n\n[Files]\n1\tf\t{size}\t{path}\n\n[End]\n");
+        let mut lines = Vec::new();
+        let result = parse_file_list(&text.as_bytes()[..text.len() - cut], &mut |line| lines.push(line.to_vec()));
+        prop_assert_eq!(result.is_ok_and(|is_complete| is_complete), cut < 2);
+        let is_plain = path.strip_prefix("./").unwrap_or(&path).split('/').all(|part| !matches!(part, "" | "." | ".."));
+        prop_assert_eq!(FileListLine::parse(&lines[0]).and_then(|line| line.size), is_plain.then_some(size));
+    }
+
+    #[test]
+    fn alpine_indexes_name_packages_by_version(name in "[a-z./]{1,6}", size: u64) {
+        let text = format!("p:other\nP:{name}\nV:1-r0\nS:{size}\n\n");
+        let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+        header.set_size(text.len() as u64);
+        archive.append_data(&mut header, "APKINDEX", text.as_bytes()).unwrap();
+        let mut found = None;
+        let _ = parse_alpine(&archive.into_inner().unwrap()[..], &mut |entry| {
+            found = Some(entry);
+            Ok(())
+        });
+        prop_assert_eq!(found, Entry::new(&format!("{name}-1-r0.apk"), Some(&size.to_string()), None).ok());
+    }
+
+    #[test]
     fn damaged_indexes_never_name_a_path_outside_the_tree(path in "[a./]{0,8}", offset: usize, byte: u8) {
         for (format, mut index) in indexes(&path, 1, &"0".repeat(64)) {
             let offset = offset % index.len();

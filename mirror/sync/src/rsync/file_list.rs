@@ -3,7 +3,7 @@
 use super::Rsync;
 use crate::error::Result;
 use crate::index::{FileListLine, parse_file_list};
-use crate::manifest::{Key, Lookup, parent};
+use crate::manifest::{Key, Listing, Lookup, parent, parents};
 use crate::repository::is_wanted;
 use crate::store::{Store, remove};
 use crate::trees::Trees;
@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
+use stead_mirror_fleet::Project;
 use xxhash_rust::xxh3::xxh3_64;
 
 const NAME: &str = "fullfiletimelist";
@@ -37,7 +38,7 @@ impl FileChanges {
     }
 
     /// Compares the files `old` and `new`, which are versions of `list`. Returns `None` if that is not possible.
-    pub fn compare(list: &Path, old: &Path, new: &Path) -> Option<Self> {
+    pub fn compare(project: &Project, list: &Path, old: &Path, new: &Path) -> Option<Self> {
         let read = |file: &Path, visit: &mut dyn FnMut(u64, &[u8])| {
             let input = BufReader::with_capacity(1 << 20, File::open(file).ok()?);
             parse_file_list(input, &mut |line| visit(xxh3_64(line), line)).ok()
@@ -49,6 +50,17 @@ impl FileChanges {
         let mut note = |this: &mut Self, line: &[u8], is_new: bool| match FileListLine::parse(line) {
             Some(line) if this.changed.len() + this.removed.len() < MAX_CHANGES => {
                 let path = Key::from(parent(list).join(line.path));
+                // Some patterns match only directories, whose paths end with a slash.
+                if !is_wanted(
+                    project,
+                    &if line.is_dir {
+                        path.join("")
+                    } else {
+                        path.to_path_buf()
+                    },
+                ) {
+                    return;
+                }
                 this.has_links |= line.is_link;
                 if is_new {
                     this.sizes.extend(line.size.map(|size| (path.clone(), size)));
@@ -88,25 +100,25 @@ impl FileChanges {
     }
 }
 
+/// Omits the paths below a link or file that stays, because rsync would replace that with a directory.
+fn reachable<'a>(paths: &'a BTreeSet<Key>, listing: &Listing) -> Result<Vec<&'a Key>> {
+    let mut result = Vec::new();
+    for path in paths {
+        let mut is_blocked = false;
+        for above in parents(path).filter(|above| !paths.contains(*above)) {
+            is_blocked |= listing.get(above)?.is_some_and(|record| !record.is_dir());
+        }
+        result.extend((!is_blocked).then_some(path));
+    }
+    Ok(result)
+}
+
 impl Rsync<'_> {
     /// Applies the changes to the source tree and its listing.
     pub fn copy_changes(&mut self, store: &Store, trees: &mut Trees, mut changes: FileChanges) -> Result {
         changes.retain(|path| is_wanted(&self.attempt.job.project, path));
-        let mut wanted = Vec::new();
-        for path in &changes.changed {
-            // A path below a link would turn that link into a directory.
-            let mut above = crate::manifest::parents(path).filter(|above| !changes.changed.contains(*above));
-            if !above.any(|above| {
-                trees
-                    .source
-                    .get(above)
-                    .is_ok_and(|found| found.is_some_and(|found| !found.is_dir()))
-            }) {
-                wanted.push(path);
-            }
-        }
         // Removed files go last, because they may be the basis of a delta.
-        self.copy_files(store, wanted)?;
+        self.copy_files(store, reachable(&changes.changed, &trees.source)?)?;
         trees.refresh_source(store, &changes.changed)?;
         for path in &changes.removed {
             if trees.source.contains(path)? {
@@ -114,7 +126,7 @@ impl Rsync<'_> {
             }
         }
         if !changes.is_complete {
-            self.copy_files(store, &changes.removed)?;
+            self.copy_files(store, reachable(&changes.removed, &trees.source)?)?;
         }
         trees.refresh_source(store, &changes.removed)?;
         // A mirror may publish the list before the files.

@@ -130,8 +130,10 @@ impl<'a> Rsync<'a> {
     fn command(&self, store: &Store) -> Result<Command> {
         let project = &self.attempt.job.project;
         let mut command = self.bare_command()?;
-        command.args(["--hard-links", "--fuzzy", "--force", "--out-format=%i %l"]);
+        command.args(["--hard-links", "--force", "--out-format=%i %l"]);
         command.args(["--perms", "--chmod=Du+rwx,Dg+x,ug+r,u+w,go-w,a-st"]);
+        // Searching for similar names is slow in large directories, and useless during the first download.
+        command.args(store.live.exists().then_some("--fuzzy"));
         // Compare nanoseconds, or a second change within one second is never noticed.
         command.args((!store.state.has_whole_seconds).then_some("--modify-window=-1"));
         command.args(

@@ -117,6 +117,13 @@ impl Rsync<'_> {
             .chain(stamps.iter().copied());
         let selected: Vec<Key> = selected.map(|path| Path::new(path).into()).collect();
         let mut needs = self.copy_linked(store, trees, &selected, protected)?;
+        let mut exists = false;
+        for subtree in &job.selection.subtrees {
+            exists |= resolve(&trees.source, subtree.as_ref())?.record.is_some();
+        }
+        if !exists {
+            bail!(EMPTY, "the upstream has none of the node's subtrees");
+        }
         let (linked, named) = (needs.files.len(), self.copy_named(store, trees, &mut needs)?);
         let aliases = self.copy_aliases(store, trees, &needs)?;
 
