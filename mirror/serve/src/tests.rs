@@ -332,3 +332,21 @@ fn random_paths_and_ranges_stay_in_bounds() {
         check_request_parser(request.as_bytes(), rng.below(20));
     }
 }
+
+#[tokio::test]
+async fn digests_come_from_the_lookup_or_from_small_files() {
+    use sha2::{Digest, Sha256};
+    let fixture = Fixture::new().await;
+    for name in ["known", "unknown"] {
+        let file = File::create(fixture.tree.join(name)).unwrap();
+        file.set_len(9 << 20).unwrap();
+    }
+    fixture.server.set_digests(Arc::new(|project, path, metadata| {
+        ((project, path.to_str(), metadata.len()) == ("demo", Some("known"), 9 << 20)).then_some([7; 32])
+    }));
+    let digest = async |path| fixture.server.describe("demo", path).await.unwrap().1;
+    assert_eq!(digest("known").await, Some([7; 32]));
+    assert_eq!(digest("unknown").await, None);
+    assert_eq!(digest("digits").await, Some(Sha256::digest("0123456789").into()));
+    assert!(fixture.server.describe("demo", "../other/file").await.is_err());
+}
