@@ -60,6 +60,13 @@ pub const MMDB: Page = Page {
     meaning: "A file in mirror.mmdb is unreadable or not in MaxMind DB format. A running node keeps the last good one.",
     next: "provide an uncompressed .mmdb file, or remove it from mirror.mmdb",
 };
+pub const MQTT: Page = Page {
+    code: Code(519),
+    title: "The MQTT subscription is down",
+    meaning: "The leader cannot reach the broker in the fleet file, or the broker refuses it. Projects still sync \
+              on their schedules, and catch up after the next connection.",
+    next: "check the broker and the [mqtt] table of the fleet file",
+};
 
 pub const PAGES: &[Page] = &[
     NOT_FOUND,
@@ -71,6 +78,7 @@ pub const PAGES: &[Page] = &[
     CERTIFICATE,
     UNAVAILABLE,
     MMDB,
+    MQTT,
 ];
 
 pub fn failure(page: &Page, message: impl Into<String>) -> Failure {

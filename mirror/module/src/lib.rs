@@ -13,6 +13,7 @@ mod health;
 mod metrics;
 mod module;
 mod monitor;
+mod mqtt;
 mod observations;
 mod peers;
 mod probe;

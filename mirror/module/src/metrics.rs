@@ -68,6 +68,7 @@ pub fn register(mirror: &Arc<Mirror>) {
         .metrics
         .register(mirror.host.name(), |registry| {
             registry.register("redirects", "Routing decisions", mirror.redirects.clone());
+            mirror.mqtt.register(registry);
             registry.register_collector(Box::new(Gauges(Arc::downgrade(mirror))));
         });
 }

@@ -120,6 +120,7 @@ impl Module for MirrorModule {
         peers::register(&mirror);
         health::register(&mirror);
         metrics::register(&mirror);
+        crate::mqtt::start(&mirror);
         host.spawn("mirror-monitor", monitor::run(mirror.clone()));
         host.spawn("mirror-state", mirror.clone().follow_log());
         let leader = mirror.clone();

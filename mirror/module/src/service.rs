@@ -38,6 +38,7 @@ pub struct Mirror {
     pub probe_now: Notify,
     pub file_checks: redirect::FileChecks,
     pub redirects: metrics::Redirects,
+    pub mqtt: crate::mqtt::Metrics,
     pub geo: RwLock<Geo>,
     pub verifier: OnceLock<Verifier>,
     /// The URLs that members offer to edges.
@@ -97,6 +98,7 @@ impl Mirror {
             probe_now: Default::default(),
             file_checks: Default::default(),
             redirects: Default::default(),
+            mqtt: Default::default(),
             geo: Default::default(),
             verifier: Default::default(),
             member_urls: Default::default(),
@@ -215,6 +217,7 @@ impl Mirror {
         let mut warnings = self.check_budgets(&fleet, &placement)?;
         warnings.extend(removal_warnings(&old, &fleet));
         warnings.extend(schedule_warnings(&fleet));
+        warnings.extend(self.authorize_mqtt(caller, &old, &options)?);
         let document = options.document(&fleet);
         let changes = diff_documents(&old.options.document(&old.fleet), &document);
         let applied = !request.dry_run && request.text != old.text;

@@ -13,7 +13,7 @@ use stead_module::api::ApiError;
 use stead_module::{Failure, codes};
 
 /// Pushes within this time become one event, which bounds the growth of the log.
-const PUSH_WINDOW: Duration = Duration::from_secs(5);
+pub const PUSH_WINDOW: Duration = Duration::from_secs(5);
 
 fn hash(token: &str) -> String {
     hex::encode(Sha256::digest(token))

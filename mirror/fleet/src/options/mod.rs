@@ -11,6 +11,7 @@ mod syncing;
 
 pub use aliases::Aliases;
 pub use mqtt::Mqtt;
+pub(crate) use mqtt::topic_matches;
 pub use network::NetworkOptions;
 pub use serving::Serving;
 pub use syncing::{Credentials, ProjectOptions};
