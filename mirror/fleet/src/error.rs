@@ -16,10 +16,10 @@ pub(crate) const OVER_BUDGET: Page = Page {
 };
 pub(crate) const IMPORT: Page = Page {
     code: Code(502),
-    title: "The mirror inventory cannot be imported",
-    meaning: "The importer reads host_vars/HOSTNAME.yaml files with a `hostedprojects` list, and takes \
-              upstreams from templates/update-mirror.sh or from --upstream.",
-    next: "Pass the directory that contains host_vars, and correct any file that the message names.",
+    title: "The mirror configuration cannot be imported",
+    meaning: "A file is unreadable, has a syntax error or exceeds a limit, or the files describe no public \
+              directory. Nothing was changed.",
+    next: "Correct the file that the message names. docs/mirror-migration.md describes the inputs.",
 };
 pub(crate) const REGISTRATION: Page = Page {
     code: Code(503),

@@ -15,7 +15,7 @@ const MAX_NODES: usize = 500;
 const MAX_SUBTREES: usize = 2000;
 
 /// Routes of the `mirror` endpoint, keywords of `projects`, and rsyncd's global section.
-const RESERVED: &[&str] = &[
+pub(crate) const RESERVED: &[&str] = &[
     "status",
     "api",
     "edge",

@@ -5,19 +5,39 @@ use crate::errors;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use stead_cli::{Global, output};
-use stead_mirror_fleet::import::{Inventory, import};
+use stead_mirror_fleet::import::{
+    Files, Inventory, Migration, Server, Tree, import_repository, import_server,
+};
 use stead_module::failure::{Failure, OK};
 
 #[derive(clap::Args)]
-#[command(after_help = "\
+#[command(
+    group = clap::ArgGroup::new("input").args(["dir", "nginx", "rsyncd"]).required(true).multiple(true),
+    after_help = "\
 Examples:
+  stead mirror import --nginx /etc/nginx/nginx.conf --rsyncd /etc/rsyncd.conf \\
+    --script /etc/cron.d/mirror --output fleet.toml
   stead mirror import micromirrors > fleet.toml
   stead mirror import host_vars --upstream rsync://hub.example.org
 
-Reads host_vars/*.yaml and templates/update-mirror.sh. Nothing is applied.")]
+Warnings list every setting that is not converted. Nothing is run or applied."
+)]
 pub struct Args {
     /// The Ansible repository, or its host_vars directory
-    dir: PathBuf,
+    #[arg(conflicts_with_all = ["nginx", "rsyncd", "script", "server_name"])]
+    dir: Option<PathBuf>,
+    /// This machine's nginx configuration
+    #[arg(long, value_name = "FILE")]
+    nginx: Option<String>,
+    /// The nginx server to import, if there are several
+    #[arg(long, value_name = "NAME", requires = "nginx")]
+    server_name: Option<String>,
+    /// This machine's rsync daemon configuration
+    #[arg(long, value_name = "FILE")]
+    rsyncd: Option<String>,
+    /// A sync script or crontab (repeatable)
+    #[arg(long, value_name = "FILE")]
+    script: Vec<String>,
     /// Sync from this rsync server instead of the script's
     #[arg(long, value_name = "URL")]
     upstream: Option<String>,
@@ -26,45 +46,52 @@ pub struct Args {
     output: Option<PathBuf>,
 }
 
-pub fn run(global: &Global, args: Args) -> Result<u8, Failure> {
-    let host_vars = Some(args.dir.join("host_vars"))
-        .filter(|path| path.is_dir())
-        .unwrap_or(args.dir);
-    let mut inventory = Inventory {
-        upstream: args.upstream,
-        ..Inventory::default()
-    };
-    let mut skipped = Vec::new();
-    for path in directory_entries(&host_vars)? {
-        if path
-            .extension()
-            .is_some_and(|extension| extension == "yaml" || extension == "yml")
-        {
-            let hostname = path.file_stem().unwrap_or_default().to_string_lossy();
-            if inventory
-                .hosts
-                .insert(hostname.to_string(), read_text(&path)?)
-                .is_some()
-            {
-                return Err(
-                    Failure::usage(format!("{hostname} has more than one YAML file")).next("merge the files")
-                );
-            }
-        } else if path.extension().is_none_or(|extension| extension != "md") {
-            skipped.push(format!("skipped {}: expected HOSTNAME.yaml", path.display()));
+/// The file system, with relative paths below a directory.
+struct Disk(PathBuf);
+
+impl Files for Disk {
+    fn read(&self, path: &str) -> Result<String, String> {
+        let path = self.0.join(path);
+        // Scripts also name devices and pipes, which would block.
+        match path.metadata() {
+            Ok(metadata) if metadata.is_file() => read_text(&path).map_err(|failure| {
+                let prefix = format!("cannot read {}: ", path.display());
+                failure.message.trim_start_matches(&prefix).into()
+            }),
+            Ok(_) => Err("not a regular file".into()),
+            Err(error) => Err(error.to_string()),
         }
     }
-    let script = host_vars.join("../templates/update-mirror.sh");
-    if script.exists() {
-        inventory.script = read_text(&script)?;
+
+    fn entries(&self, path: &str) -> Option<Vec<String>> {
+        let entries = std::fs::read_dir(self.0.join(path)).ok()?.flatten();
+        let mut names: Vec<_> = entries
+            .map(|entry| entry.file_name().to_string_lossy().into())
+            .collect();
+        names.sort();
+        Some(names)
     }
-    let mut imported = import(&inventory).map_err(errors::fleet)?;
-    imported.warnings.extend(skipped);
+
+    fn resolve(&self, path: &str) -> Option<String> {
+        Some(self.0.join(path).canonicalize().ok()?.to_string_lossy().into())
+    }
+}
+
+pub fn run(global: &Global, args: Args) -> Result<u8, Failure> {
+    let migration = if let Some(dir) = args.dir {
+        from_inventory(dir, args.upstream)?
+    } else {
+        let mut server = Server::default();
+        (server.nginx, server.server_name) = (args.nginx, args.server_name);
+        (server.rsyncd, server.scripts, server.upstream) = (args.rsyncd, args.script, args.upstream);
+        import_server(&server, &Disk(".".into())).map_err(errors::fleet)?
+    };
+    let imported = &migration.imported;
     if let Some(path) = &args.output {
         create(path, &imported.text)?;
     }
     if global.json {
-        output::json(&imported);
+        output::json(&migration);
         return Ok(OK);
     }
     if args.output.is_none() {
@@ -73,12 +100,83 @@ pub fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     for warning in &imported.warnings {
         output::aside(format_args!("warning: {warning}"));
     }
+    let projects = output::count(imported.projects as u64, "project");
+    if imported.nodes > 0 {
+        output::aside(format_args!(
+            "Imported {} and {projects}.\nNext: add sizes and budgets, then run `stead mirror apply FILE`.",
+            output::count(imported.nodes as u64, "node"),
+        ));
+        return Ok(OK);
+    }
     output::aside(format_args!(
-        "Imported {} and {}.\nNext: add sizes and budgets, then run `stead mirror apply FILE`.",
-        output::count(imported.nodes as u64, "node"),
-        output::count(imported.projects as u64, "project"),
+        "Imported {projects}.\nNext: stop the old sync jobs, and adopt the trees:"
     ));
+    for tree in migration
+        .trees
+        .iter()
+        .filter(|tree| Path::new(&tree.directory).is_dir())
+    {
+        output::aside(adopt_command(tree));
+    }
+    output::aside("Then run `stead mirror apply FILE`.");
     Ok(OK)
+}
+
+/// The command is commented out if it would publish private files.
+fn adopt_command(tree: &Tree) -> String {
+    let directory = shlex::try_quote(&tree.directory).unwrap_or_default();
+    let command = format!(
+        "stead mirror adopt {} {directory} --data \"$STEAD_DATA\"",
+        tree.project
+    );
+    match tree.private.is_empty() {
+        true => format!("  {command}"),
+        false => format!(
+            "  # Move {} out of the tree first:\n  # {command}",
+            tree.private.join(", ")
+        ),
+    }
+}
+
+fn from_inventory(dir: PathBuf, upstream: Option<String>) -> Result<Migration, Failure> {
+    let host_vars = Some(dir.join("host_vars"))
+        .filter(|path| path.is_dir())
+        .unwrap_or(dir);
+    let mut inventory = Inventory {
+        upstream,
+        ..Inventory::default()
+    };
+    let mut skipped = Vec::new();
+    for path in directory_entries(&host_vars)? {
+        let extension = path.extension().unwrap_or_default();
+        if extension == "yaml" || extension == "yml" {
+            let hostname = path.file_stem().unwrap_or_default().to_string_lossy();
+            if inventory
+                .hosts
+                .insert(hostname.to_string(), read_text(&path)?)
+                .is_some()
+            {
+                let message = format!("{hostname} has more than one YAML file");
+                return Err(Failure::usage(message).next("merge the files"));
+            }
+        } else if extension != "md" {
+            skipped.push(path);
+        }
+    }
+    let root = host_vars.join("..");
+    let scripts = ["templates/update-mirror.sh", "templates/update-mirror.sh.j2"];
+    if let Some(script) = scripts
+        .iter()
+        .map(|path| root.join(path))
+        .find(|path| path.exists())
+    {
+        inventory.script = read_text(&script)?;
+    }
+    let mut migration = import_repository(&inventory, &Disk(root)).map_err(errors::fleet)?;
+    for path in skipped {
+        migration.report(&path.to_string_lossy(), "skipped: expected HOSTNAME.yaml");
+    }
+    Ok(migration)
 }
 
 fn create(path: &Path, text: &str) -> Result<(), Failure> {

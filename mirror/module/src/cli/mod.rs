@@ -51,7 +51,7 @@ pub(crate) enum MirrorCommand {
     Traffic(traffic::Args),
     /// Assign projects to nodes by demand
     Plan(plan::Args),
-    /// Convert a Micro Mirror Ansible inventory to a fleet file
+    /// Convert an nginx and rsync mirror or an inventory to a fleet file
     Import(import::Args),
     /// Generate registrations for a project's mirror list
     Register(register::Args),
