@@ -1,5 +1,7 @@
-//! Any text as a fleet file, access log, inventory, template, mirror list or rsync pattern: nothing panics.
+//! Any text as a fleet file, access log, imported configuration, template, mirror list or rsync pattern:
+//! nothing panics.
 
+use std::collections::BTreeMap;
 use stead_mirror_fleet::plan::{self, AccessLogs, Demand, Options, Scope};
 use stead_mirror_fleet::{Fleet, Placement, Project, Selection, Sizes, drift, import, register, route};
 
@@ -34,11 +36,7 @@ pub fn run(text: &str) {
         let _ = mirror.render(text);
     }
     let (first, rest) = text.split_once('\n').unwrap_or_default();
-    let _ = import::import(&import::Inventory {
-        hosts: [("n.test".into(), first.into())].into(),
-        script: rest.into(),
-        upstream: None,
-    });
+    import_all(first, rest);
     Selection::default().covers(
         &Project {
             exclude: vec![first.into()],
@@ -46,4 +44,35 @@ pub fn run(text: &str) {
         },
         rest,
     );
+}
+
+/// Form feeds separate the script, nginx.conf, rsyncd.conf and the MQTT unit.
+fn import_all(host_vars: &str, text: &str) {
+    let names = [
+        "templates/update-mirror.sh",
+        "templates/nginx.conf",
+        "templates/rsyncd.conf",
+        "files/mqtt-exec.service",
+    ];
+    let texts = names.into_iter().zip(text.split('\x0c')).chain([("/www/a/", "")]);
+    let files: BTreeMap<String, String> = texts.map(|(name, text)| (name.into(), text.into())).collect();
+    let inventory = import::Inventory {
+        hosts: [("n.test".into(), host_vars.into())].into(),
+        script: files[names[0]].clone(),
+        upstream: None,
+    };
+    let present = |name: &str| files.contains_key(name).then(|| name.to_owned());
+    let mut server = import::Server::default();
+    (server.nginx, server.rsyncd) = (present(names[1]), present(names[2]));
+    server.scripts.push(names[0].into());
+    for migration in [
+        import::import_repository(&inventory, &files),
+        import::import_server(&server, &files),
+    ] {
+        assert!(
+            migration
+                .iter()
+                .all(|migration| Fleet::parse(&migration.imported.text).is_ok())
+        );
+    }
 }

@@ -88,6 +88,56 @@ def test_import_preserves_urls_and_filters(mirror, tmp_path):
     assert "c.mm.test" in error and "hunter2" not in error
 
 
+def test_import_keeps_modules_places_and_push(mirror, tmp_path):
+    topics = """{% for name in hostedprojects %}
+if [[ $1 = "sync/$UPSTREAM/{{ name[:4] }}" ]]; then PROJECT={{ name }}; fi
+{% endfor %}
+"""
+    files = {
+        "templates/update-mirror.sh": SCRIPT + topics,
+        "templates/rsyncd.conf": """{% if "rpms" in hostedprojects or "rpms-amd64" in hostedprojects %}
+[ pub-rpms ]
+  path = {{ root }}/rpms/
+{% endif %}
+[backup]
+  path = /backup
+  hosts allow = {{ vault_hosts }}
+""",
+        "templates/nginx.conf": """http { server {
+{% if tls_setup %}
+  listen 443 ssl; ssl_certificate /etc/letsencrypt/live/{{ inventory_hostname }}/fullchain.pem;
+{% endif %}
+  listen 80; server_name {{ inventory_hostname }}; root {{ root }}; autoindex on;
+  rewrite ^/latest /rpms/ redirect;
+  location /pub/rpms/ { alias {{ root }}/rpms/; }
+} }
+""",
+        "files/systemd.mqtt-exec.service": "[Service]\nExecStart=/bin/mqtt-exec -h hub.test -t 'sync/#' -u me -P hunter2 -v -- x\n",
+        "files/cron.d/update": "59 1 * * *\tmirror\t/usr/local/bin/update-mirror.sh\n",
+        "group_vars/all.yaml": "root: /data/mirror\ntls_setup: False\n",
+        "host_vars/a.test.yaml": "hostedprojects: [rpms]\ntls_setup: True\n"
+        "geolocation: {continent: North America, country: CA, state_province: Alberta, city: Calgary}\n",
+        "host_vars/b.test.yaml": "hostedprojects: [rpms-amd64, debs-main]\ncountry: Norway\n",
+    }
+    for path, text in files.items():
+        write(tmp_path / path, "\ufeff" + text.replace("\n", "\r\n"))
+    result = mirror("import . --json")
+    fleet = tomllib.loads(result["text"])
+    assert fleet["alias"] == {"rsync": {"pub-rpms": "rpms"}, "http": {"pub/rpms": "rpms"}}
+    assert fleet["node"]["a"]["location"] == {"continent": "NA", "country": "CA", "region": "Alberta", "city": "Calgary"}
+    assert fleet["node"]["b"] == {"hostname": "b.test", "projects": ["debs/main", "rpms:amd64"], "https_port": 0}
+    assert fleet["acme"] == {} and set(fleet["project"]) == {"debs", "rpms"} and fleet["project"]["debs"]["schedule"] == "1d"
+    assert fleet["mqtt"] == {
+        "broker": "mqtt://hub.test:1883",
+        "user": "me",
+        "password_secret": "mqtt-password",
+        "topics": {"sync/hub.test/debs": ["debs"], "sync/hub.test/rpms": ["rpms"]},
+    }
+    dropped = {(entry["file"], entry["line"]) for entry in result["dropped"]}
+    assert {("templates/nginx.conf", 6), ("templates/rsyncd.conf", 7), ("host_vars/b.test.yaml", 2)} < dropped
+    assert len(result["warnings"]) == len(result["dropped"]) and "hunter2" not in str(result)
+
+
 def test_registrations_quote_text_and_have_no_drift(mirror, tmp_path):
     sponsor = 'IX: #1 "{{asn}}"'
     write(tmp_path / "fleet.toml", EXAMPLE.replace('"Example IX"', json.dumps(sponsor)).replace('"NL"', '"no"'))

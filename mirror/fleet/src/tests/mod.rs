@@ -1,6 +1,7 @@
 //! Tests of the public interface. tests/cluster/test_mirror_fleet.py covers import and registration.
 
 mod file;
+mod import;
 mod mqtt;
 mod parsers;
 mod routing;

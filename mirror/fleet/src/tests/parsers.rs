@@ -9,7 +9,7 @@ const SCRIPT: &str = "UPSTREAM=hub.test\n{% if 'a' in hostedprojects %}\n\
     rsync --exclude '/x' --bwlimit=1M rsync://$UPSTREAM/a/b/ /data/mirror/a/b/\n";
 const LOG: &str = "192.0.2.7 - - [01/Mar/2026:00:10:00 +0000] \"GET /epel/9/a HTTP/1.1\" 200 1000";
 
-fn damaged(text: &'static str) -> impl Strategy<Value = String> {
+pub fn damaged(text: &'static str) -> impl Strategy<Value = String> {
     (0..text.len(), 0..4usize, "[ -~\né\u{a0}]{0,3}").prop_map(move |(start, length, insert)| {
         [&text[..start], &insert, &text[text.len().min(start + length)..]].concat()
     })

@@ -1,0 +1,246 @@
+//! Imports of single mirrors. tests/cluster covers inventories, symlinks and real servers.
+
+use super::parsers::damaged;
+use crate::Fleet;
+use crate::import::{Inventory, Migration, Server, import_repository, import_server};
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+const NGINX: &str = r#"server { listen 80; return 301 https://$host$request_uri; }
+server {
+    root "/www"; autoindex on; # comment
+    location /old/ { alias /www/a/sub/; }
+    location /a/staff/ { allow 192.0.2.0/24; deny all; }
+    location /secret/ { auth_basic "Staff"; }
+    location ~ ^/vault { internal; }
+    rewrite ^/x /a/ permanent;
+}"#;
+const RSYNCD: &str = "[a]\npath = /www/a\n[ b-mod ]\ncomment = B\npath = /www/pub/b/\n[all.x]\npath = /www\n\
+    [hidden]\npath = /opt/hidden\nAuth Users = u\n";
+const SCRIPT: &str = r#"ARGS=(-a --delete # comment
+  --exclude={'x y',/z})
+pull() { flock /lock rsync "${ARGS[@]}" "$@" >>/log 2>&1 || echo rsync failed; }
+for name in a secret; do pull hub.test::$name/ /www/${name}/; done
+pull --password-file=/etc/b rsync://u@hub.test/m/b /www/pub
+"#;
+
+fn convert(
+    nginx: &str,
+    rsyncd: &str,
+    script: &str,
+    more: &[(&str, &str)],
+) -> Result<Migration, crate::Error> {
+    let directories = [
+        "/www/a/sub/",
+        "/www/pub/b/",
+        "/www/secret/",
+        "/www/vault/",
+        "/opt/hidden/",
+    ]
+    .map(|path| (path, ""));
+    let files = [("/nginx", nginx), ("/rsyncd", rsyncd), ("/script", script)];
+    let files = files.iter().chain(&directories).chain(more);
+    let files: BTreeMap<String, String> = files.map(|&(path, text)| (path.into(), text.into())).collect();
+    let server = Server {
+        nginx: (!nginx.is_empty()).then(|| "/nginx".into()),
+        rsyncd: Some("/rsyncd".into()),
+        scripts: vec!["/script".into()],
+        ..Server::default()
+    };
+    import_server(&server, &files)
+}
+
+fn document(migration: &Migration) -> Value {
+    toml::from_str(&migration.imported.text).unwrap()
+}
+
+#[track_caller]
+fn assert_reported(migration: &Migration, expected: &[&str]) {
+    let warnings = &migration.imported.warnings;
+    for start in expected {
+        assert!(
+            warnings.iter().any(|warning| warning.starts_with(start)),
+            "{start}: {warnings:#?}"
+        );
+    }
+}
+
+#[test]
+fn public_names_are_kept_and_private_ones_reported() {
+    let migration = convert(NGINX, RSYNCD, SCRIPT, &[]).unwrap();
+    let expected = json!({
+        "project": {
+            "a": { "upstream": "rsync://hub.test/a", "exclude": ["x y", "/z", "/staff/"] },
+            "b-mod": {
+                "upstream": "rsync://hub.test/m/b", "exclude": ["x y", "/z"], "description": "B",
+                "credentials": { "user": "u", "password_file": "/etc/b" },
+            },
+        },
+        "alias": { "http": { "old": "a/sub", "pub/b": "b-mod" } },
+    });
+    let without_root = RSYNCD.replace("[all.x]\npath = /www\n", "");
+    assert_eq!(
+        document(&convert(NGINX, &without_root, SCRIPT, &[]).unwrap()),
+        expected
+    );
+    assert_eq!(document(&migration), expected);
+    assert_eq!(migration.trees[0].private, ["/staff/"]);
+    assert_reported(
+        &migration,
+        &[
+            "/nginx:1: server _ not imported",
+            "/nginx:5: /staff/ is excluded from a",
+            "/nginx:6: /secret/ not imported",
+            "/nginx:7: /vault/ not imported",
+            "/nginx:8: `rewrite` not imported",
+            "/rsyncd:6: module all.x not imported",
+            "/rsyncd:10: module hidden not imported",
+            "/script:4: /www/secret not imported",
+        ],
+    );
+    let windows = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let again = convert(&windows(NGINX), &windows(RSYNCD), &windows(SCRIPT), &[]).unwrap();
+    assert_eq!(
+        (again.imported.text, again.dropped),
+        (migration.imported.text, migration.dropped)
+    );
+}
+
+#[test]
+fn access_rules_are_inherited_as_the_servers_do() {
+    let nginx = "http { deny all; server { root /www; include open/*; location /secret/ { root /www; } } }";
+    let rsyncd = "hosts allow = 192.0.2.1\n&include /d\n[vault]\npath = /www/vault\n&merge /comment";
+    let more = [
+        ("/open/a", "location /a/ { allow all; }"),
+        ("/d/b.conf", "hosts allow = *\n[b]\npath = /www/pub/b"),
+        ("/d/c.conf", "[c]\npath = /opt/hidden"),
+        ("/comment", "comment = x"),
+    ];
+    let migration = convert(nginx, rsyncd, "", &more).unwrap();
+    assert_eq!(
+        Vec::from_iter(migration.trees.iter().map(|tree| &tree.project)),
+        ["a", "b"]
+    );
+    assert_reported(
+        &migration,
+        &["/d/b.conf:2: all of /www/pub/b becomes public over HTTP"],
+    );
+}
+
+#[test]
+fn cron_jobs_are_followed_and_guesses_are_refused() {
+    let cron = "MAILTO = root\n5 1,9,17 * * * user /pull a\n@daily ftpsync\n0 0 * * * /guess";
+    let more = [
+        (
+            "/pull",
+            "#!/bin/sh\n. /conf\nrsync -aL --exclude-from /list $HUB/$1/x/ /www/$1/sub/",
+        ),
+        ("/conf", "HUB=${HUB:-rsync://hub.test:8730}"),
+        ("/list", "# comment\n- *.iso"),
+        (
+            "/guess",
+            "#!/bin/sh\ncase $1 in a) M=a;; *) M=b;; esac\nrsync hub.test::$M /www/vault",
+        ),
+    ];
+    let migration = convert("", "[a]\npath = /www/a/sub", cron, &more).unwrap();
+    let expected = json!({ "upstream": "rsync://hub.test:8730/a/x", "exclude": ["*.iso"], "schedule": "8h" });
+    assert_eq!(document(&migration)["project"], json!({ "a": expected }));
+    assert_reported(
+        &migration,
+        &[
+            "/pull:3: option -L not imported",
+            "/pull:3: the command has no --delete",
+            "/script:3: cron job not imported",
+            "/guess:3: rsync command not imported: it uses a variable",
+        ],
+    );
+}
+
+#[test]
+fn a_module_above_a_synced_subtree_stays_one_project() {
+    let script = "rsync -a --delete --exclude /x rsync://hub.test/m/sub/ /www/a/sub/";
+    let migration = convert("", "[a]\npath = /www/a", script, &[]).unwrap();
+    let expected =
+        json!({ "upstream": "rsync://hub.test/m", "exclude": ["/sub/x", "/*"], "include": ["/sub/"] });
+    assert_eq!(document(&migration)["project"]["a"], expected);
+}
+
+#[test]
+fn cycles_and_runaway_input_fail_with_a_position() {
+    let loops = format!(
+        "{}:{}",
+        "for a in 1 2 3 4 5 6 7 8 9; do ".repeat(9),
+        "; done".repeat(9)
+    );
+    for (nginx, rsyncd, script, expected) in [
+        ("include /nginx;", "", "", "/nginx:1: nesting"),
+        (&"a {".repeat(100), "", "", "/nginx:1: nesting"),
+        ("\ninclude /missing;", "", "", "/nginx:2: cannot read /missing"),
+        ("server {\nroot /www\n}", "", "", "/nginx:2: the closing ;"),
+        ("", "&merge /rsyncd", "", "/rsyncd:1: nesting"),
+        ("", &"#".repeat(2 << 20), "", "/rsyncd:1: the file exceeds"),
+        ("", "", "\necho 'a", "/script:2: the closing '"),
+        ("", "", &loops, "/script:1: the configuration is too large"),
+        (
+            "",
+            "[a]\npath = /www/a\nlist = no",
+            "",
+            "found no public directory\n/rsyncd:3",
+        ),
+    ] {
+        let message = convert(nginx, rsyncd, script, &[]).unwrap_err().message;
+        assert!(message.starts_with(expected), "{message}");
+    }
+    let inventory = Inventory {
+        hosts: [("a.test".into(), "hostedprojects: [a]".into())].into(),
+        script: "\n{% for a in range(9999) %}{% for b in range(9999) %}x{% endfor %}{% endfor %}".into(),
+        upstream: None,
+    };
+    let message = import_repository(&inventory, &BTreeMap::new())
+        .unwrap_err()
+        .message;
+    assert!(
+        message.starts_with("templates/update-mirror.sh:2: cannot render"),
+        "{message}"
+    );
+}
+
+fn check(result: Result<Migration, crate::Error>) -> Result<(), TestCaseError> {
+    match result {
+        Ok(migration) => {
+            prop_assert_eq!(
+                Fleet::parse(&migration.imported.text).unwrap().projects.len(),
+                migration.trees.len()
+            );
+            prop_assert!(
+                migration
+                    .dropped
+                    .iter()
+                    .all(|dropped| (1..=12).contains(&dropped.line))
+            );
+        }
+        Err(error) => prop_assert!(error.message.starts_with('/'), "{error}"),
+    }
+    Ok(())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
+
+    #[test]
+    fn damaged_files_give_a_valid_fleet_or_a_position(
+        nginx in damaged(NGINX), rsyncd in damaged(RSYNCD), script in damaged(SCRIPT),
+    ) {
+        check(convert(&nginx, RSYNCD, SCRIPT, &[]))?;
+        check(convert(NGINX, &rsyncd, SCRIPT, &[]))?;
+        check(convert(NGINX, RSYNCD, &script, &[]))?;
+    }
+
+    #[test]
+    fn arbitrary_shell_syntax_is_handled(script in r#"([a1é=$(){}'"\\<>;|&`#* \n-]|rsync |for a in |do |done){0,30}"#) {
+        prop_assume!(script.lines().count() < 12);
+        check(convert(NGINX, RSYNCD, &script, &[]))?;
+    }
+}
