@@ -12,6 +12,7 @@ mod host_vars;
 mod inventory;
 mod layout;
 mod mqtt_exec;
+mod names;
 mod nginx;
 mod nginx_syntax;
 mod routes;

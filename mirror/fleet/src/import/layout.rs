@@ -3,13 +3,12 @@
 //! A directory becomes a project only if all of it is public over HTTP or rsync.
 
 use super::command::{Job, Settings};
-use super::context::{Context, Place, file_name, join, relative};
+use super::context::{Context, Place, join, relative};
 use super::nginx::{Pattern, Site};
 use super::routes::{self, Known, Route};
-use super::rsyncd::Daemon;
-use crate::validate::RESERVED;
-use crate::{Error, syntax};
-use std::collections::{BTreeMap, BTreeSet};
+use super::rsyncd::{Daemon, Module};
+use crate::Error;
+use std::collections::BTreeMap;
 
 /// The limit for the sync commands, modules and public directories of one host.
 const MAX_ITEMS: usize = 2000;
@@ -82,7 +81,16 @@ pub fn arrange(context: &mut Context, jobs: &[Job], site: &Site, daemon: &Daemon
             .is_some_and(|location| location.blocker.is_none())
     });
     replicas.retain(|replica| {
-        let is_public = public.keys().any(|path| relative(&replica.path, path).is_some())
+        // An enclosing module does not override nginx's restrictions.
+        let in_root = root
+            .as_ref()
+            .is_some_and(|root| relative(&replica.path, root).is_some());
+        let contains = |path: &String| relative(&replica.path, path).is_some();
+        let is_public = routes.iter().any(|route| contains(&route.path))
+            || known
+                .modules
+                .iter()
+                .any(|path| *path == replica.path || (contains(path) && !in_root))
             || public_root == Some(&replica.path);
         if !is_public {
             context.report(
@@ -106,7 +114,7 @@ pub fn arrange(context: &mut Context, jobs: &[Job], site: &Site, daemon: &Daemon
             });
         }
     }
-    assign_names(&mut replicas, &routes, daemon);
+    super::names::assign(&mut replicas, &routes, daemon);
     let mut layout = Layout {
         replicas,
         aliases: Vec::new(),
@@ -116,48 +124,34 @@ pub fn arrange(context: &mut Context, jobs: &[Job], site: &Site, daemon: &Daemon
     Ok(layout)
 }
 
-/// Prefers a top-level URL, then a module name, then a name that hides no other URL or module.
-fn assign_names(replicas: &mut [Replica], routes: &[Route], daemon: &Daemon) {
-    let urls = routes.iter().map(|route| (route.url.as_str(), &route.path));
-    let public: Vec<_> = urls
-        .chain(
-            daemon
-                .modules
-                .iter()
-                .map(|module| (module.name.as_str(), &module.path)),
-        )
-        .collect();
-    let mut taken: BTreeSet<_> = RESERVED.iter().map(|&name| name.to_owned()).collect();
-    for replica in replicas {
-        let mut own: Vec<_> = public
-            .iter()
-            .filter(|(_, path)| **path == replica.path)
-            .map(|(name, _)| *name)
-            .collect();
-        // A real directory is a better name than a symlink to it.
-        own.sort_by_key(|name| *name != file_name(&replica.path));
-        let base = file_name(&replica.path).replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-        let base: String = base.trim_matches('-').chars().take(50).collect();
-        let base = if base.is_empty() { "project".into() } else { base };
-        let numbered = (2..).map(|number| format!("{base}-{number}"));
-        let mut candidates = own
-            .iter()
-            .map(|&name| name.to_owned())
-            .chain([base.clone()])
-            .chain(numbered);
-        let hides = |name: &str| {
-            let mut others = public
-                .iter()
-                .filter(|(_, path)| relative(path, &replica.path).is_none());
-            routes
-                .iter()
-                .all(|route| route.url != name || route.path != replica.path)
-                && (others.any(|(other, _)| relative(&other.to_lowercase(), &name.to_lowercase()).is_some())
-                    || routes.iter().any(|route| relative(&route.url, name).is_some()))
-        };
-        let name = candidates
-            .find(|name| syntax::name(name).is_ok() && !hides(name) && taken.insert(name.to_lowercase()));
-        replica.name = name.unwrap_or_default();
+impl Replica {
+    /// Excludes the restricted locations below `url`, at which nginx serves the replica's `directory`.
+    fn hide_private(&mut self, context: &mut Context, site: &Site, url: &str, directory: &str) {
+        let base = format!("/{url}/").replace("//", "/");
+        for location in &site.locations {
+            let below = location
+                .prefix
+                .strip_prefix(&base)
+                .filter(|below| !below.is_empty());
+            let (Some(below), Some(blocker)) = (below, &location.blocker) else {
+                continue;
+            };
+            let pattern = match location.pattern {
+                Pattern::Prefix { .. } if !below.ends_with('/') => format!("/{}*", join(directory, below)),
+                Pattern::Regex(_) => continue,
+                _ => format!("/{}", join(directory, below)),
+            };
+            let caveat = if self.settings.include.is_empty() {
+                ""
+            } else {
+                " unless `include` matches"
+            };
+            let message = format!("{pattern} is excluded from {}{caveat}", self.name);
+            context.report(blocker, format_args!("{message}; move it away before adopting"));
+            if !self.private.contains(&pattern) {
+                self.private.push(pattern);
+            }
+        }
     }
 }
 
@@ -183,6 +177,10 @@ impl Layout {
     }
 
     fn add_routes(&mut self, context: &mut Context, site: &Site, routes: &[Route]) {
+        let root = site.path("/").map(|path| context.real(&path));
+        if let Some((replica, rest)) = root.as_ref().and_then(|root| self.find(root)) {
+            replica.hide_private(context, site, "", rest);
+        }
         for route in routes {
             let nested = self.replicas.iter().filter(|replica| replica.path != route.path);
             for (rest, replica) in
@@ -201,24 +199,7 @@ impl Layout {
                 );
                 continue;
             };
-            for location in &site.locations {
-                let below = relative(location.prefix.trim_start_matches('/'), &route.url)
-                    .filter(|below| !below.is_empty());
-                let (Some(below), Some(blocker)) = (below, &location.blocker) else {
-                    continue;
-                };
-                let pattern = match location.pattern {
-                    Pattern::Prefix { .. } if !below.ends_with('/') => format!("/{}*", join(rest, below)),
-                    Pattern::Regex(_) => continue,
-                    _ => format!("/{}", join(rest, below)),
-                };
-                let message = format_args!(
-                    "{pattern} is excluded from {}; move it away before adopting",
-                    replica.name
-                );
-                context.report(blocker, message);
-                replica.private.push(pattern);
-            }
+            replica.hide_private(context, site, &route.url, rest);
             let target = join(&replica.name, rest);
             self.add_alias(&route.place, "http", &route.url, target);
         }
@@ -262,6 +243,11 @@ impl Layout {
                 if moved.len() < self.replicas.len() {
                     context.report(place, format_args!("module {name} now contains every project"));
                 }
+                for entry in context.files.entries(&module.path).unwrap_or_default() {
+                    if self.replicas.iter().all(|replica| replica.name != entry) {
+                        context.report(place, format_args!("module {name} no longer contains {entry}"));
+                    }
+                }
                 self.add_alias(place, "rsync", name, "/".into());
             }
             if comment.is_some() {
@@ -271,15 +257,19 @@ impl Layout {
                 );
             }
         }
-        for (name, place) in &daemon.private {
-            if self
-                .replicas
-                .iter()
-                .any(|replica| replica.name.eq_ignore_ascii_case(name))
-            {
-                let message =
-                    format_args!("module {name} becomes public, because its project is; or leave rsync off");
-                context.report(place, message);
+        for Module {
+            place, name, path, ..
+        } in &daemon.private
+        {
+            for replica in &self.replicas {
+                let overlaps = relative(path, &replica.path)
+                    .or(relative(&replica.path, path))
+                    .is_some();
+                if overlaps && !path.is_empty() {
+                    let project = &replica.name;
+                    let message = format!("files of the restricted module {name} become public");
+                    context.report(place, format_args!("{message} in the module {project}"));
+                }
             }
         }
     }

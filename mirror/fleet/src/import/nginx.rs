@@ -158,9 +158,7 @@ impl Site {
                 .find_map(|modifier| Some((*modifier, text.strip_prefix(modifier)?)))
                 .unwrap_or_default();
             let mut inherited = outer.clone();
-            inherited
-                .blockers
-                .retain(|(name, _)| parent.name == "server" || name != "handler");
+            inherited.restrict("handler", None);
             let scope = inherited.enter(context, block, prefix);
             let has_own_path = block
                 .children("root")
@@ -216,10 +214,15 @@ impl Site {
                 matches!(location.pattern, Pattern::Prefix { .. }) && url.starts_with(&location.prefix)
             })
             .max_by_key(|location| location.prefix.len())?;
+        // A rule for a directory that does not match its files affects only the index page.
+        let file = if url.ends_with('/') {
+            format!("{url}file")
+        } else {
+            url.into()
+        };
         let regex = all()
             .filter(|_| !matches!(longest.pattern, Pattern::Prefix { skips_regexes: true }))
-            .find(|location| matches!(&location.pattern, Pattern::Regex(regex) if regex.is_match(url)));
-        // An exact match for a directory affects only its index page.
+            .find(|location| matches!(&location.pattern, Pattern::Regex(regex) if regex.is_match(&file)));
         exact.filter(|_| !url.ends_with('/')).or(regex).or(Some(longest))
     }
 
@@ -290,14 +293,25 @@ impl Scope {
                     }
                     ": expected an absolute path without variables"
                 }
-                "auth_basic" | "auth_request" | "auth_jwt" | "auth_pam" | "auth_ldap" | "auth_digest"
-                | "internal" | "secure_link" | "secure_link_secret" | "ssl_verify_client" => {
+                "auth_basic"
+                | "auth_request"
+                | "auth_jwt"
+                | "auth_pam"
+                | "auth_ldap"
+                | "auth_digest"
+                | "internal"
+                | "secure_link"
+                | "secure_link_secret"
+                | "ssl_verify_client"
+                | "access_by_lua_file"
+                | "access_by_lua_block" => {
                     self.restrict(name, (value != "off").then_some(place));
                     continue;
                 }
                 "limit_except" if directive.arguments.iter().any(|method| method == "GET") => continue,
                 "limit_except" | "return" | "proxy_pass" | "fastcgi_pass" | "uwsgi_pass" => {
-                    self.restrict("handler", Some(place));
+                    // Only a server's `return` applies to nested locations.
+                    self.restrict(if block.name == "server" { name } else { "handler" }, Some(place));
                     ""
                 }
                 "deny" if value == "all" => continue,

@@ -140,7 +140,7 @@ impl Walk<'_, '_> {
         }
         let as_directory = format!("/{url}/").replace("//", "/");
         let path = site.path(&as_directory).map(|path| self.context.real(&path));
-        let entries = path.as_ref().and_then(|path| files.entries(path));
+        let entries = path.as_ref().and_then(|path| files.entries(&format!("{path}/")));
         let is_synced = path.as_ref().is_some_and(|path| self.known.synced.contains(path));
         let is_directory = entries.is_some() || is_synced;
         let request = if is_directory || path.is_none() {

@@ -35,7 +35,6 @@ const HANDLED: &[&str] = &[
     "writeonly",
 ];
 
-/// A public module.
 pub struct Module {
     pub place: Place,
     pub name: String,
@@ -45,9 +44,10 @@ pub struct Module {
 
 #[derive(Default)]
 pub struct Daemon {
+    /// The public modules.
     pub modules: Vec<Module>,
-    /// The names and positions of the restricted modules.
-    pub private: Vec<(String, Place)>,
+    /// The restricted modules, at the position of their restriction.
+    pub private: Vec<Module>,
     pub port: Option<(Place, u16)>,
 }
 
@@ -77,6 +77,9 @@ pub fn read(context: &mut Context, text: &Text) -> Result<Daemon, Error> {
             parameters.entry(key.clone()).or_insert_with(|| value.clone());
         }
         parameters.retain(|_, (_, _, value)| !value.is_empty());
+        let value = |key: &str| parameters.get(key).map(|(_, _, value)| value.clone());
+        let path = value("path").filter(|path| path.starts_with('/') && !path.contains(['%', '$']));
+        let path = context.real(&path.unwrap_or_default());
         if let Some((_, (place, parameter, _))) = parameters
             .iter()
             .find(|(key, (_, _, value))| restricts(key, value))
@@ -85,18 +88,21 @@ pub fn read(context: &mut Context, text: &Text) -> Result<Daemon, Error> {
                 place,
                 format_args!("module {name} not imported: `{parameter}` restricts it"),
             );
-            daemon.private.push((name, place.clone()));
+            daemon.private.push(Module {
+                place: place.clone(),
+                name,
+                path,
+                comment: None,
+            });
             continue;
         }
-        let value = |key: &str| parameters.get(key).map(|(_, _, value)| value.clone());
-        let Some(path) = value("path").filter(|path| path.starts_with('/') && !path.contains(['%', '$']))
-        else {
+        if path.is_empty() {
             context.report(
                 &place,
-                format_args!("module {name} not imported: it has no fixed absolute path"),
+                format_args!("module {name} not imported: it has no fixed directory"),
             );
             continue;
-        };
+        }
         for (key, (place, parameter, value)) in &parameters {
             let consequence = match key.as_str() {
                 "readonly" if !is_no(value) => continue,
@@ -111,7 +117,7 @@ pub fn read(context: &mut Context, text: &Text) -> Result<Daemon, Error> {
         daemon.modules.push(Module {
             place,
             name,
-            path: context.real(&path),
+            path,
             comment: value("comment"),
         });
     }

@@ -37,7 +37,7 @@ pub fn synced(context: &mut Context, jobs: &[Job], root: Option<&str>, modules: 
         }) {
             continue;
         }
-        // In an inventory, the first segment of a URL is the project. On a host, only a module suggests a parent.
+        // In an inventory, a URL's first segment is the project. On a host, only a module implies a parent.
         let top = root
             .filter(|_| !context.on_host)
             .and_then(|root| Some(join(root, relative(path, root)?.split('/').next()?)));

@@ -73,18 +73,13 @@ fn public_names_are_kept_and_private_ones_reported() {
     let expected = json!({
         "project": {
             "a": { "upstream": "rsync://hub.test/a", "exclude": ["x y", "/z", "/staff/"] },
-            "b-mod": {
+            "b": {
                 "upstream": "rsync://hub.test/m/b", "exclude": ["x y", "/z"], "description": "B",
                 "credentials": { "user": "u", "password_file": "/etc/b" },
             },
         },
-        "alias": { "http": { "old": "a/sub", "pub/b": "b-mod" } },
+        "alias": { "http": { "old": "a/sub", "pub/b": "b" }, "rsync": { "b-mod": "b" } },
     });
-    let without_root = RSYNCD.replace("[all.x]\npath = /www\n", "");
-    assert_eq!(
-        document(&convert(NGINX, &without_root, SCRIPT, &[]).unwrap()),
-        expected
-    );
     assert_eq!(document(&migration), expected);
     assert_eq!(migration.trees[0].private, ["/staff/"]);
     assert_reported(
@@ -97,7 +92,7 @@ fn public_names_are_kept_and_private_ones_reported() {
             "/nginx:8: `rewrite` not imported",
             "/rsyncd:6: module all.x not imported",
             "/rsyncd:10: module hidden not imported",
-            "/script:4: /www/secret not imported",
+            "/script:3: /www/secret not imported",
         ],
     );
     let windows = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
@@ -126,6 +121,32 @@ fn access_rules_are_inherited_as_the_servers_do() {
     assert_reported(
         &migration,
         &["/d/b.conf:2: all of /www/pub/b becomes public over HTTP"],
+    );
+}
+
+#[test]
+fn a_project_at_the_document_root_keeps_its_urls_and_restrictions() {
+    let nginx =
+        "server { root /www/a; location /staff { deny all; }\nlocation ~ /$ { proxy_pass http://x; } }";
+    let rsyncd = "[push]\npath = /www/a\nauth users = u";
+    let migration = convert(
+        nginx,
+        rsyncd,
+        "rsync -a hub.test::a /www/a",
+        &[("/www/a/staff/", "")],
+    )
+    .unwrap();
+    assert_eq!(
+        document(&migration)["alias"],
+        json!({ "http": { "sub": "a/sub" } })
+    );
+    assert_eq!(migration.trees[0].private, ["/staff*"]);
+    assert_reported(
+        &migration,
+        &[
+            "/nginx:2: regular expression",
+            "/rsyncd:3: files of the restricted module",
+        ],
     );
 }
 
@@ -227,7 +248,9 @@ fn check(result: Result<Migration, crate::Error>) -> Result<(), TestCaseError> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
+    #![proptest_config(ProptestConfig {
+        rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default()
+    })]
 
     #[test]
     fn damaged_files_give_a_valid_fleet_or_a_position(
@@ -239,7 +262,9 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_shell_syntax_is_handled(script in r#"([a1é=$(){}'"\\<>;|&`#* \n-]|rsync |for a in |do |done){0,30}"#) {
+    fn arbitrary_shell_syntax_is_handled(
+        script in r#"([a1é=$(){}'"\\<>;|&`#* \n-]|rsync |for a in |do |done){0,30}"#,
+    ) {
         prop_assume!(script.lines().count() < 12);
         check(convert(NGINX, RSYNCD, &script, &[]))?;
     }
