@@ -175,7 +175,10 @@ impl Job {
             .filter(|_| !host.contains(':'))
             .map(|port| format!(":{port}"))
             .unwrap_or_default();
-        let upstream = format!("rsync://{host}{port}/{}", path.trim_end_matches('/'));
+        let upstream = format!(
+            "rsync://{host}{port}/{}",
+            path.trim_end_matches('/').replace("//", "/")
+        );
         if user.contains(':') || path.contains('*') || syntax::upstream(&upstream).is_err() {
             return Err("expected a source of the form rsync://HOST/MODULE/PATH".into());
         }

@@ -72,7 +72,7 @@ impl Place {
     }
 }
 
-/// The text of a file, without a byte order mark or CRLF.
+/// The text of a file, without a byte order mark or carriage returns.
 #[derive(Clone, Default)]
 pub struct Text {
     pub file: Rc<str>,
@@ -88,7 +88,10 @@ impl Text {
         }
         Ok(Self {
             file: file.into(),
-            content: content.trim_start_matches('\u{feff}').replace("\r\n", "\n"),
+            content: content
+                .trim_start_matches('\u{feff}')
+                .replace("\r\n", "\n")
+                .replace('\r', "\n"),
             origins: Vec::new(),
         })
     }

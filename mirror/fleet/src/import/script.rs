@@ -217,6 +217,10 @@ impl Interpreter<'_, '_> {
             place,
             word.len() + new.iter().map(|field| field.len() + 16).sum::<usize>(),
         )?;
+        // An option that any branch appends counts, so appending does not make a value unknown.
+        if name != target {
+            self.variables.unset(name);
+        }
         self.variables.set(name, new);
         Ok(true)
     }
@@ -232,7 +236,9 @@ impl Interpreter<'_, '_> {
             );
         }
         while let [first, rest @ ..] = words
-            && (DECLARATIONS.contains(&first.as_str()) || self.assign(place, first)?)
+            && (DECLARATIONS.contains(&first.as_str())
+                || first.starts_with('-')
+                || self.assign(place, first)?)
         {
             words = rest;
         }

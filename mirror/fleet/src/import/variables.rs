@@ -40,6 +40,10 @@ impl Variables {
         self.values.insert(name.into(), value);
     }
 
+    pub fn unset(&mut self, name: &str) {
+        self.values.remove(name);
+    }
+
     pub fn enter_branch(&mut self) {
         self.branches.push(BTreeSet::new());
     }

@@ -180,6 +180,24 @@ fn cron_jobs_are_followed_and_guesses_are_refused() {
 }
 
 #[test]
+fn a_command_that_is_assembled_in_an_array_is_found() {
+    let script = r#"function pull {
+  local -a command=(rsync -a --delete)
+  if tty -s; then command+=(-v); else command+=(--bwlimit 500); fi
+  "${command[@]}" "$@"
+}
+cat <<END
+It's not a command: rsync hub.test::vault /www/a
+END
+pull rsync://hub.test/a//stamp /www/a/stamp
+pull rsync://hub.test/a/ /www/a"#;
+    let migration = convert("", "[a]\npath = /www/a", script, &[]).unwrap();
+    let expected = json!({ "upstream": "rsync://hub.test/a", "bandwidth_limit": "500 KiB/s" });
+    assert_eq!(document(&migration)["project"]["a"], expected);
+    assert_eq!(migration.dropped, []);
+}
+
+#[test]
 fn a_module_above_a_synced_subtree_stays_one_project() {
     let script = "rsync -a --delete --exclude /x rsync://hub.test/m/sub/ /www/a/sub/";
     let migration = convert("", "[a]\npath = /www/a", script, &[]).unwrap();
