@@ -170,7 +170,7 @@ impl Lookup<'_> {
         self.count(render(format, path, &links), best.name, best.reason.as_str())
     }
 
-    /// Asks the best node of each revision for its version of the file, and links the nodes whose version is known.
+    /// Asks the best node of each revision about the file, and links the nodes whose version is known.
     async fn metalink(&self, choices: &[Choice<'_>]) -> Response {
         let permit = timeout(CHECK_TIMEOUT, self.mirror.file_checks.metalinks.acquire()).await;
         let Ok(_permit) = permit else {
@@ -292,6 +292,8 @@ impl Lookup<'_> {
                     .project(choice.name, self.project)
                     .is_some_and(|copy| copy.state != SyncState::Syncing)
                 && self.view.report_age_secs(choice.name) < Some(REPORT_OVERDUE_SECS)
+                // A copy of subtrees has only some of the files outside them.
+                && self.view.is_assigned(choice.name, self.project, self.path)
         });
         let (mut unreachable, mut missing) = (Vec::new(), Vec::new());
         for _ in 0..MAX_CHECKS_PER_REQUEST.min(choices.len()) {
