@@ -14,6 +14,7 @@ mod metalink;
 mod metrics;
 mod module;
 mod monitor;
+mod mqtt;
 mod observations;
 mod peers;
 mod probe;

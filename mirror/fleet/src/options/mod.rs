@@ -11,6 +11,7 @@ mod syncing;
 
 pub use aliases::Aliases;
 pub use mqtt::Mqtt;
+pub(crate) use mqtt::topic_matches;
 pub use network::{Bond, NetworkOptions};
 pub use serving::{Dscp, RateLimit, Serving};
 pub use syncing::{Credentials, ProjectOptions};
