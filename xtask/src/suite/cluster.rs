@@ -53,6 +53,9 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("rewrites", &["nbdinfo"]),
     ("types", &["chromium"]),
     ("mirror_edge", &["curl", "pebble"]),
+    ("mirror_migration", &["curl"]),
+    ("mirror_push", &["mosquitto", "mosquitto_pub"]),
+    ("mirror_serving", &["createrepo_c", "curl", "dnf", "wget"]),
     ("nfs", &["nfs-cp"]),
     ("offsite", &["minio"]),
     (

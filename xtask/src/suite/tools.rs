@@ -178,6 +178,12 @@ pub const APPLIANCE: [(&str, &str); 8] = [
     ("/usr/share/ovmf/OVMF.fd", "ovmf"),
 ];
 
+/// Installed only for the mirror steps that need them.
+const MIRROR: [(&str, &str); 2] = [
+    ("createrepo_c", "createrepo-c"),
+    ("mosquitto_pub", "mosquitto-clients"),
+];
+
 /// Installed only for the compute steps that need them.
 const COMPUTE: [(&str, &str); 11] = [
     ("as", "binutils"),
@@ -298,6 +304,7 @@ fn package(program: &str) -> &str {
         .chain(&NFS_CLIENT)
         .chain(&COMPUTE)
         .chain(&WORDPRESS)
+        .chain(&MIRROR)
         .find(|(own, _)| *own == program)
         .map_or(program, |(_, package)| package)
 }

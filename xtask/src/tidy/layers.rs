@@ -31,7 +31,7 @@ const CAPABILITIES: &[(&str, &[&str])] = &[
         ],
     ),
     ("lab/", &[]),
-    ("mirror/", &["identity/acme"]),
+    ("mirror/", &["identity/accounts", "identity/acme"]),
     ("operations/", &["information/ipfs", "lab/guide"]),
     ("storage/", &[]),
 ];
