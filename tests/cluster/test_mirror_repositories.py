@@ -264,16 +264,20 @@ def test_an_adopted_tree_is_served_without_a_download_or_a_copy(mirror, upstream
     assert plain_rsync(upstream, old) == 0
     expected = contents(old)
     layouts.link(old / "outside", "/etc")
+    (old / "staff").mkdir(0o750)
+    shutil.copytree(old / "os", old / "excluded")
+    mirror.configure("exclude = 'excluded/'")
     for arguments, text in (
         (("../demo", old), "invalid project name"),
         (("demo", old / "large.iso"), "not a directory"),
-        (("demo", old.parent), "contains the mirror directory"),
+        (("demo", old / "staff"), "not world-readable"),
+        (("demo", mirror.root), "contains the mirror directory"),
         (("demo", "/dev/shm"), "file system"),
     ):
         assert text in mirror.node.run("mirror", "adopt", *arguments, check=False).stderr
     upstream.hang()
     result = mirror.node.json("mirror", "adopt", "demo", old)
-    assert result["files"] == len(expected) and [path for path, _ in result["skipped"]] == ["outside"]
+    assert [path for path, _ in result["skipped"]] == ["outside", "staff"]
     wait_for(lambda: fetch(f"{endpoint(mirror.node)}/demo/large.iso").status == 200)
     assert contents(mirror.tree) == expected
     wait_for(lambda: "d.rpm, which is missing" in problems(mirror))

@@ -284,9 +284,14 @@ def test_apt_clients_never_see_a_half_synced_repository(mirror, upstream, key, t
 
     repository.publish(2)
     shutil.rmtree(upstream.root / "dists/stable/main")
-    mirror.fails(INCONSISTENT, "Packages, which is missing")
+    assert "Packages, which is missing" in mirror.sync(check=False).stderr
+    apt.update()
+    assert all("+r1" in name for name in apt.download())
+    shutil.rmtree(upstream.root / "pool")
     shutil.copytree(tmp_path / "old", upstream.root, dirs_exist_ok=True)
-    mirror.fails(OUTDATED, "older than the published")
+    assert f"STEAD-0{OUTDATED}" in mirror.sync(check=False).stderr
+    apt.update()
+    assert all("+r1" in name for name in apt.download())
 
 
 def test_apt_signatures_and_filters(mirror, upstream, key, tmp_path):
@@ -329,8 +334,11 @@ def test_rpm_and_pacman_indexes(mirror, upstream, tmp_path):
     upstream.write("os/repodata/repomd.xml", f"<repomd><data>{entry('repodata/primary.xml.gz', primary)}</data></repomd>")
     (tmp_path / "desc").write_text("%FILENAME%\na.pkg.tar.zst\n\n%CSIZE%\n3\n")
     run("tar", "-czf", upstream.root / "os/core.db.tar.gz", "-C", tmp_path, "desc")
-    for path, data in (("a.pkg.tar.zst", "pkg"), ("repodata/primary.xml.gz", primary), ("a.rpm", "rpm")):
-        mirror.fails(INCONSISTENT, f"{path}, which is missing")
+    for path, data in (("repodata/primary.xml.gz", primary), ("a.rpm", "rpm"), ("a.pkg.tar.zst", "pkg")):
+        assert f"{path}, which is missing" in mirror.sync(check=False).stderr
+        # The two repositories share a directory, and each is published once it is complete.
+        assert (mirror.tree / "os/repodata/repomd.xml").exists() == path.startswith("a.pkg")
+        assert not (mirror.tree / "os/core.db.tar.gz").exists()
         upstream.write(f"os/{path}", data)
     mirror.sync()
     upstream.write("Archive-Update-in-Progress-upstream", "")

@@ -1,7 +1,7 @@
 //! Takes over a tree that another program has mirrored, with hard links instead of a copy.
 
 use crate::directory::Directory;
-use crate::manifest::{Listing, is_safe_link};
+use crate::manifest::{Listing, Record, is_safe_link};
 use crate::materialize::materialize;
 use crate::store::{adopted, remove};
 use serde::Serialize;
@@ -34,6 +34,8 @@ pub fn adopt(root: &Path, project: &str, tree: &Path) -> Result<Adopted> {
     let refuse = |message: String| Err(Error::new(ErrorKind::InvalidInput, message));
     if !tree.is_dir() {
         return refuse("it is not a directory".into());
+    } else if Record::read(&tree)?.is_some_and(|record| !record.is_public()) {
+        return refuse("it is not world-readable; run `chmod o+rx` on it if it should become public".into());
     } else if existing.canonicalize()?.starts_with(&tree) {
         return refuse(format!("it contains the mirror directory {}", root.display()));
     } else if root.join("trees").join(project).exists() {

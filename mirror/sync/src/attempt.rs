@@ -114,6 +114,7 @@ impl Attempt {
         );
         self.runtime.block_on(self.shared.reclaim_space());
         remove(&store.scratch)?;
+        remove(&store.partial())?;
         if let Err(error) = store.expire(store.generation()) {
             tracing::warn!(project = self.name, %error, "cannot delete old files");
         }

@@ -50,6 +50,14 @@ pub fn is_wanted(project: &Project, path: &Path) -> bool {
     Selection::default().covers(project, &path.to_string_lossy())
 }
 
+/// Like [`is_wanted`], but also applies the patterns that match only directories.
+pub fn is_record_wanted(project: &Project, path: &Path, is_dir: bool) -> bool {
+    match is_dir {
+        true => is_wanted(project, &path.join("")),
+        false => is_wanted(project, path),
+    }
+}
+
 /// A listing, and the directories in which its files are.
 #[derive(Clone, Copy)]
 pub struct View<'a> {

@@ -219,6 +219,11 @@ impl Store {
         self.work.join("embargoed")
     }
 
+    /// Holds an interrupted download. Resuming it needs space for a second copy.
+    pub fn partial(&self) -> PathBuf {
+        self.work.join("partial")
+    }
+
     /// Holds the files that this node adds to the tree.
     pub fn generated(&self) -> PathBuf {
         self.scratch.join("generated")
@@ -236,12 +241,7 @@ impl Store {
         if self.state.intent.is_none() {
             remove(&self.stage)?;
         }
-        let paths = [
-            &self.source,
-            &self.scratch,
-            &self.embargoed(),
-            &self.work.join("partial"),
-        ];
+        let paths = [&self.source, &self.scratch, &self.embargoed(), &self.partial()];
         paths.into_iter().try_for_each(|path| remove(path))
     }
 

@@ -346,7 +346,7 @@ impl<'a> Update<'a> {
             remove(&store.file_list())?;
             fs::hard_link(self.stamps.directory.join(list), store.file_list())?;
         }
-        [&store.work.join("partial"), &store.embargoed(), &store.scratch]
+        [&store.partial(), &store.embargoed(), &store.scratch]
             .into_iter()
             .try_for_each(|path| Ok(remove(path)?))
     }

@@ -13,7 +13,7 @@ pub use summary::summarize;
 use crate::attempt::{Attempt, filters_hash, settings_hash};
 use crate::error::{Error, Result, bail};
 use crate::manifest::{Key, Listing, Lookup, is_safe_link, parents};
-use crate::repository::{Repository, View};
+use crate::repository::{Repository, View, is_record_wanted};
 use crate::store::{Store, Tree};
 use crate::trace::is_trace;
 use crate::trees::Trees;
@@ -165,6 +165,8 @@ impl<'a> Plan<'a> {
                     "skipped the link {}, which could leave the tree",
                     path.display()
                 ));
+            } else if self.inputs.is_adopted && !is_record_wanted(&self.job.project, path, record.is_dir()) {
+                // No transfer has applied the filters yet.
             } else if record.is_public() && (record.is_file() || record.is_dir() || record.target().is_some())
             {
                 continue;

@@ -4,7 +4,7 @@ use super::Rsync;
 use crate::error::Result;
 use crate::index::{FileListLine, parse_file_list};
 use crate::manifest::{Key, Listing, Lookup, parent, parents};
-use crate::repository::is_wanted;
+use crate::repository::{is_record_wanted, is_wanted};
 use crate::store::{Store, remove};
 use crate::trees::Trees;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,15 +50,7 @@ impl FileChanges {
         let mut note = |this: &mut Self, line: &[u8], is_new: bool| match FileListLine::parse(line) {
             Some(line) if this.changed.len() + this.removed.len() < MAX_CHANGES => {
                 let path = Key::from(parent(list).join(line.path));
-                // Some patterns match only directories, whose paths end with a slash.
-                if !is_wanted(
-                    project,
-                    &if line.is_dir {
-                        path.join("")
-                    } else {
-                        path.to_path_buf()
-                    },
-                ) {
+                if !is_record_wanted(project, &path, line.is_dir) {
                     return;
                 }
                 this.has_links |= line.is_link;
