@@ -5,7 +5,7 @@ import shutil
 
 import layouts
 import pytest
-from mirror_sites import Fleet, Mirror, contents, cost, describe, plain_rsync
+from mirror_sites import Fleet, Mirror, contents, cost, damage, describe, plain_rsync
 from mirrors import Edge, apply, fetch, free_port
 from nodes import wait_for
 from upstreams import Upstream
@@ -82,12 +82,16 @@ def test_a_file_list_replaces_the_scan(mirror, upstream, tmp_path, end):
     update()
 
     # A mirror may publish the list before a file that it names.
-    upstream.write("late", "data")
+    for name in ("late", "never", "brief"):
+        upstream.write(name, "data")
     layouts.file_list(root, end=end)
-    (root / "late").unlink()
+    for name in ("late", "never"):
+        (root / name).unlink()
     mirror.sync()
     upstream.write("late", "data")
     assert cost(upstream, mirror.sync) < 30_000 and (mirror.tree / "late").exists()
+    (root / "brief").unlink()
+    update()
 
     for damage in ("fullfiletimelist-demo", "manifest-*", "checkpoint"):
         upstream.write("readme", damage)
@@ -157,6 +161,22 @@ def test_an_edge_uses_the_upstream_if_its_sibling_fails(mirror, upstream, tmp_pa
             mirror.sync()
             assert contents(fleet.tree("b")) == contents(upstream.root)
             assert "cannot fill from the sibling" in (tmp_path / "b.log").read_text()
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+def test_damage_does_not_spread_to_a_sibling(mirror, upstream, tmp_path, is_new):
+    with Fleet(mirror, tmp_path, {"a": "", "b": "projects = []" if is_new else "supply_siblings = false"}) as fleet:
+        mirror.sync()
+        # The file is too large to be a sample.
+        upstream.write("image", os.urandom(5 * MIB))
+        mirror.sync("--node", "a")
+        damage(fleet.tree("a") / "image")
+        if is_new:
+            fleet.tables = fleet.tables.replace("projects = []", "")
+            fleet.configure("")
+        mirror.sync()
+        assert contents(fleet.tree("b")) == contents(upstream.root)
+        assert "image is damaged on a" in (tmp_path / "b.log").read_text()
 
 
 def test_files_that_are_no_longer_served_give_way(mirror, upstream, tmp_path):

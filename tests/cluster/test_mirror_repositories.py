@@ -106,18 +106,42 @@ def test_unreadable_missing_and_excluded_files(mirror, upstream, tmp_path):
     (upstream.root / "notes").chmod(0o644)
     mirror.configure("exclude = 'c.rpm'")
     mirror.sync()
-    flaws = (retired.parents[1], 0o700), (retired, 0o600), (retired.parent, None)
-    for path, mode in flaws:
+    for path, mode in ((retired, 0o600), (retired.parent, None)):
         good = contents(mirror.tree)
         path.chmod(mode) if mode else shutil.rmtree(path)
         assert_partial(mirror, INCONSISTENT, "missing, invalid or not readable")
         assert contents(mirror.tree) == good
         assert all(mode & 0o004 for mode, _, _ in describe(mirror.tree).values())
-        retired.parents[1].chmod(0o755)
-    shutil.rmtree(retired.parents[1])
+    retired.parents[1].chmod(0o700)
     mirror.configure("max_delete_percent = 100")
     mirror.sync()
-    assert published(mirror, retired) is None
+    assert not (mirror.tree / "retired").exists()
+
+
+def test_an_embargo_opens_and_closes_again(mirror, upstream):
+    index, _ = layouts.rpm(upstream.root / "44/os", "ab")
+    for name in ("TIME", "readme"):
+        upstream.write(name, "1")
+    (upstream.root / "44").chmod(0o700)
+    mirror.configure("freshness.file = 'TIME'\nmax_delete_percent = 100")
+    mirror.sync()
+    assert published(mirror, index) is None
+    (upstream.root / "44").chmod(0o755)
+    assert mirror.sync().stderr == "" and published(mirror, index) == index.read_bytes()
+    (upstream.root / "44").chmod(0o700)
+    mirror.sync("--full")
+    assert sorted(os.listdir(mirror.tree)) == ["TIME", "readme"]
+
+
+def test_corrected_dates_and_a_checksum_list_that_names_itself(mirror, upstream):
+    upstream.write("a.iso", "a")
+    upstream.write("SHA256SUMS", f"{layouts.sha256(b'a')}  a.iso\n{layouts.sha256(b'')}  SHA256SUMS\n")
+    for age in (-12 * 3600, 0):
+        index, _ = layouts.rpm(upstream.root / "os", ["a", f"b{age}"], age)
+        upstream.write("readme", str(age))
+        layouts.set_age(upstream.root / "readme", age)
+        mirror.sync()
+        assert published(mirror, index) == index.read_bytes() and (mirror.tree / "SHA256SUMS").exists()
 
 
 def test_a_link_does_not_move_to_a_broken_release(mirror, upstream):
@@ -307,3 +331,14 @@ def test_rsync_credentials(mirror, upstream, tmp_path):
     assert contents(mirror.tree) == {"file": b"data"} and "correct-horse" not in mirror.node.log()
     incomplete = f"[project.demo]\nupstream = '{upstream.rsync_url}'\ncredentials.user = 'tier1'"
     assert "credentials.password_file" in apply(mirror.node, incomplete, check=False).stderr
+
+    with Fleet(mirror, tmp_path, dict.fromkeys("abc", ""), "credentials = { user = 'tier1', password_file = 'p' }") as fleet:
+        for name in "ab":
+            for other in tmp_path.glob("*/p"):
+                other.unlink()
+            shutil.copy(password, tmp_path / name / "p")
+            upstream.write("file", name)
+            # The second sync begins after all edges have reported whether they have the file.
+            mirror.sync(check=False)
+            mirror.sync()
+            assert contents(fleet.tree("c")) == {"file": name.encode()}

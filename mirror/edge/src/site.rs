@@ -117,11 +117,20 @@ impl Site {
     pub async fn serve_http(self, listener: Listener, options: ListenOptions, hook: Option<Hook>) {
         let supervisor = self.supervisor;
         let hook: Hook = Arc::new(move |peer, request| {
-            let project = request.uri().path().strip_prefix(DESCRIPTION_PATH);
-            match (project.and_then(|project| supervisor.description(project)), &hook) {
+            let path = request
+                .uri()
+                .path()
+                .strip_prefix(DESCRIPTION_PATH)
+                .map(String::from);
+            match (path, &hook) {
                 (None, Some(hook)) => hook(peer, request),
-                (json, _) => {
-                    Box::pin(async { json.map(|json| http::Response::new(Bytes::from_owner(json))) })
+                (path, _) => {
+                    let supervisor = supervisor.clone();
+                    Box::pin(async {
+                        let path = path?;
+                        let body = blocking(move || supervisor.describe(&path)).await?;
+                        Some(http::Response::new(Bytes::from_owner(body)))
+                    })
                 }
             }
         });

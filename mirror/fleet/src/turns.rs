@@ -33,7 +33,7 @@ pub struct CopyDetails {
     pub turn: Option<Turn>,
     /// Seconds since that turn began.
     pub turn_secs: u64,
-    /// Whether the node's last sync from the upstream failed.
+    /// Whether the node's last sync from the upstream failed, or it lacks the password.
     pub has_failed: bool,
     /// The assignment's serial when the upstream was last checked, by this node or for it.
     pub checked_serial: Option<u64>,

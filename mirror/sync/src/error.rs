@@ -110,7 +110,7 @@ pub(crate) const UPSTREAM: Page = Page {
     code: Code(520),
     title: "Upstream transfer failed",
     meaning: "The upstream is unreachable, refused the request or closed the connection.",
-    next: "check the upstream URL, and that the upstream allows this node's address",
+    next: "check the upstream URL and `credentials`, and that the upstream allows this node's address",
 };
 
 pub(crate) const TIMEOUT: Page = Page {
@@ -132,7 +132,7 @@ pub(crate) const INCONSISTENT: Page = Page {
     title: "Upstream is inconsistent",
     meaning: "An index is invalid, or names a file that is missing or has different contents. That repository keeps \
               its last good copy.",
-    next: "wait for the upstream to finish its update, or add the missing file or the repository to `exclude`",
+    next: "wait for the upstream to finish its update, and if a repository stays broken, add it or its missing file to `exclude`",
 };
 
 pub(crate) const SIGNATURE: Page = Page {

@@ -8,6 +8,9 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use stead_mirror_fleet::{Project, Selection};
 
+/// An index and its detached signatures.
+const SIGNED_SUFFIXES: [&str; 5] = ["", ".asc", ".gpg", ".sig", ".sign"];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Apt,
@@ -157,7 +160,7 @@ impl Verifier<'_> {
         let Some(file) = self.view.file(index)? else {
             return Ok(false);
         };
-        for suffix in ["", ".asc", ".gpg", ".sig", ".sign"] {
+        for suffix in SIGNED_SUFFIXES {
             self.name(&with_suffix(index, suffix))?;
         }
         let mut count = 0;
@@ -181,6 +184,13 @@ impl Verifier<'_> {
             }
             Kind::Apt | Kind::Checksums => {
                 index::parse_checksums(index::open(&file)?, &mut |entry| {
+                    // `sha256sum * > SHA256SUMS` lists the unfinished list, and any earlier signature of it.
+                    if SIGNED_SUFFIXES
+                        .iter()
+                        .any(|suffix| base.join(&entry.path) == with_suffix(index, suffix))
+                    {
+                        return Ok(());
+                    }
                     count += 1;
                     self.check_if_present(index, base, &entry).map(drop)
                 })?;

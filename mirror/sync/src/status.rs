@@ -26,6 +26,8 @@ pub struct Status {
     pub description: Option<Arc<[u8]>>,
     /// The published tree's listing, loaded when a client asks for a hash.
     pub listing: Arc<OnceLock<Listing>>,
+    /// Its fingerprints, computed when a sibling asks for them.
+    pub fingerprints: Arc<OnceLock<Arc<[u8]>>>,
 }
 
 impl Status {
@@ -57,7 +59,7 @@ impl Status {
     pub fn load(&mut self, state: &State) {
         let tree = state.tree.clone().unwrap_or_default();
         self.syncing = false;
-        self.listing = Arc::default();
+        (self.listing, self.fingerprints) = Default::default();
         self.description = state
             .tree
             .as_ref()

@@ -48,6 +48,8 @@ pub struct Tree {
     pub verified: BTreeMap<String, String>,
     /// The indexes of the repositories that are held back.
     pub held: Vec<String>,
+    /// Some of the directories that are not world-readable yet.
+    pub embargoed: Vec<String>,
     pub reach: Reach,
 }
 
@@ -76,6 +78,8 @@ pub struct State {
     pub error: Option<SyncError>,
     pub pending_deletion: Option<PendingDeletion>,
     pub warnings: Vec<String>,
+    /// The listed sizes of the files that the upstream's file list named before the upstream had them.
+    pub late_files: BTreeMap<String, u64>,
     /// The hash of the checkpoint, if it describes the files. An earlier release drops it when it saves the state.
     pub checkpoint: Option<u64>,
     /// Whether the stage has the same files as the published tree, and so needs no space of its own.
@@ -229,7 +233,7 @@ impl Store {
         self.scratch.join("generated")
     }
 
-    /// The upstream's file list as of the last finished update.
+    /// The upstream's file list as of the last update.
     pub fn file_list(&self) -> PathBuf {
         self.work.join("file-list")
     }

@@ -2,7 +2,8 @@
 
 use crate::directory::Directory;
 use crate::error::{Result, bail};
-use crate::manifest::{Record, resolve};
+use crate::manifest::{Listing, Record, resolve};
+use crate::sibling::{FINGERPRINTS_SUFFIX, fingerprints};
 use crate::status::Status;
 use crate::trees::Trees;
 use crate::turn::Turns;
@@ -10,7 +11,7 @@ use crate::worker::Worker;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{fs, io};
 use stead_mirror_fleet::options::Options;
@@ -117,23 +118,47 @@ impl Supervisor {
     /// The details of each assigned project.
     pub fn details(&self) -> Details {
         let (assignment, statuses) = (self.0.assignment(), self.0.statuses.lock());
-        let names = assignment.projects.keys();
-        names
-            .filter_map(|name| Some((name.clone(), statuses.get(name)?.details())))
-            .collect()
+        let details = |name: &String| {
+            let mut details = statuses.get(name)?.details();
+            // Without the password, a slot would be wasted.
+            let credentials = self.0.options.lock().project(name).credentials;
+            details.has_failed |=
+                credentials.is_some_and(|login| !self.0.root.join(login.password_file).exists());
+            Some((name.clone(), details))
+        };
+        assignment.projects.keys().filter_map(details).collect()
     }
 
-    /// The JSON document that siblings request at [`DESCRIPTION_PATH`](crate::DESCRIPTION_PATH).
-    pub fn description(&self, project: &str) -> Option<Arc<[u8]>> {
+    /// The response to a sibling's request below [`DESCRIPTION_PATH`](crate::DESCRIPTION_PATH). Blocks.
+    pub fn describe(&self, path: &str) -> Option<Arc<[u8]>> {
+        let project = path.strip_suffix(FINGERPRINTS_SUFFIX).unwrap_or(path);
         self.0.assignment().projects.get(project)?;
-        self.0.statuses.lock().get(project)?.description.clone()
+        let (description, cached) = {
+            let statuses = self.0.statuses.lock();
+            let status = statuses.get(project)?;
+            (status.description.clone()?, status.fingerprints.clone())
+        };
+        if project == path {
+            return Some(description);
+        }
+        let listing = self.listing(project)?;
+        Some(
+            cached
+                .get_or_init(|| listing.get().map(fingerprints).unwrap_or_default().into())
+                .clone(),
+        )
+    }
+
+    /// The published tree's listing, which is loaded on first use.
+    fn listing(&self, project: &str) -> Option<Arc<OnceLock<Listing>>> {
+        let listing = self.0.statuses.lock().get(project)?.listing.clone();
+        listing.get_or_init(|| Trees::load(&self.0.root.join("work").join(project)).live);
+        Some(listing)
     }
 
     /// The SHA-256 hash of a published file that was opened at `path`, if the manifest has it. Blocks.
     pub fn digest(&self, project: &str, path: &Path, opened: &fs::Metadata) -> Option<[u8; 32]> {
-        let listing = self.0.statuses.lock().get(project)?.listing.clone();
-        let listing = listing.get_or_init(|| Trees::load(&self.0.root.join("work").join(project)).live);
-        let record = resolve(listing, path).ok()?.record?;
+        let record = resolve(self.listing(project)?.get()?, path).ok()?.record?;
         record.sha256.filter(|_| {
             Record::new(opened, PathBuf::new).is_ok_and(|file| file.version() == record.version())
         })

@@ -7,7 +7,7 @@ use crate::error::{Error, Result, bail};
 use crate::manifest::{Key, Listing, parent};
 use crate::plan::{Inputs, Plan, summarize};
 use crate::rsync::{FileChanges, Rsync, Stamps, literal, stamp_date};
-use crate::sibling::Description;
+use crate::sibling::{Description, remove_damaged};
 use crate::store::{Reach, Store, Tree, remove};
 use crate::trace::{self, Trace};
 use crate::trees::Trees;
@@ -84,7 +84,7 @@ impl<'a> Update<'a> {
     /// Whether the last sync succeeded with these settings, and all files were compared within the last day.
     fn is_recent(&self, store: &Store) -> bool {
         let is_due = self.started.abs_diff(store.state.full_sync_at) >= FULL_SYNC_INTERVAL_SECS;
-        store.state.checkpoint.is_some() && !self.inputs.verify_all && !is_due
+        store.state.checkpoint.is_some() && !self.inputs.verify_all && !is_due && !self.stamps.has_opened
     }
 
     /// Asks the source for its version. Returns whether there is anything to transfer.
@@ -146,6 +146,7 @@ impl<'a> Update<'a> {
             let roots = || tree.reach.roots.iter().map(Path::new);
             changes.retain(|path| roots().any(|root| path.starts_with(root) || root.starts_with(path)));
         }
+        changes.add_late(&store.state.late_files);
         changes.changed.extend(self.stamps.changed.iter().cloned());
         Some(changes)
     }
@@ -156,9 +157,11 @@ impl<'a> Update<'a> {
             trees.refresh_published(store)?;
             self.stamps.keep(store)?;
             trees.refresh_source(store, &self.stamps.file.as_deref().map(Key::from))?;
-            return self.rsync.copy_changes(store, trees, changes);
+            store.state.late_files = self.rsync.copy_changes(store, trees, changes)?;
+            return Ok(());
         }
         remove(&store.file_list())?;
+        store.state.late_files.clear();
         trees.scan_published(store)?;
         if self.attempt.checksum.get() {
             trees.invalidate_damaged(store)?;
@@ -197,6 +200,7 @@ impl<'a> Update<'a> {
         self.stamps.keep(store)?;
         self.reach = copy(&mut self.rsync, self.attempt, store, trees, &protected)?;
         if let Source::Sibling(sibling) | Source::Fallback(sibling) = self.source {
+            remove_damaged(self.attempt, store, sibling, trees)?;
             if Description::fetch(self.attempt, store, sibling)?.revision != self.sibling.revision {
                 bail!(
                     INCONSISTENT,
@@ -219,11 +223,12 @@ impl<'a> Update<'a> {
         {
             return;
         }
-        for url in attempt.siblings().filter_map(|sibling| sibling.rsync.as_ref()) {
+        for sibling in attempt.siblings() {
+            let Some(url) = &sibling.rsync else { continue };
             let result = copy(&mut Rsync::new(attempt, url, false), attempt, store, trees, &[]);
             attempt.shared.reset_progress(&attempt.name);
-            match result {
-                Ok(_) => return,
+            match result.and_then(|_| remove_damaged(attempt, store, sibling, trees)) {
+                Ok(()) => return,
                 Err(error) => tracing::warn!(url, %error, "cannot fill from the sibling"),
             }
         }
@@ -308,7 +313,9 @@ impl<'a> Update<'a> {
                 (job.selection.clone(), settings_hash(job), filters_hash(job));
         }
         // An unchanged marker must not hide an unfinished update.
-        tree.marker = self.marker().filter(|_| is_complete && tree.held.is_empty());
+        tree.marker = self
+            .marker()
+            .filter(|_| is_complete && tree.held.is_empty() && store.state.late_files.is_empty());
         Ok(())
     }
 
@@ -336,13 +343,13 @@ impl<'a> Update<'a> {
         if is_full {
             store.state.full_sync_at = if is_upstream { self.attempt.shared.now() } else { 0 };
         }
-        // After an unfinished update, the previous list still reveals all changes.
+        // If files vanished during a complete transfer, the next one must be complete too.
         let list = self
             .stamps
             .file
             .as_ref()
             .filter(|file| FileChanges::is_file_list(file));
-        if let Some(list) = list.filter(|_| is_upstream && !self.rsync.has_changed) {
+        if let Some(list) = list.filter(|_| is_upstream && !(is_full && self.rsync.has_changed)) {
             remove(&store.file_list())?;
             fs::hard_link(self.stamps.directory.join(list), store.file_list())?;
         }

@@ -18,7 +18,7 @@ struct Checked {
     changed: BTreeSet<Key>,
     /// The directory that contains all its files.
     scope: PathBuf,
-    /// The number of its files inside its own directory, and how many of them the source has.
+    /// The number of its files inside its own directory, and how many of them the plan has.
     local: (u64, u64),
 }
 
@@ -157,7 +157,7 @@ impl Plan<'_> {
             changed.extend(difference.cloned());
             if is_published && path.starts_with(directory) {
                 local.0 += 1;
-                local.1 += u64::from(difference.is_none() || self.source.contains(path).unwrap_or(false));
+                local.1 += u64::from(difference.is_none() || self.listing.contains(path).unwrap_or(false));
             }
         };
         let mut verifier = Verifier {
@@ -192,7 +192,7 @@ impl Plan<'_> {
         }
     }
 
-    /// Whether a published repository is private, or still has a third of its files. Otherwise it was removed.
+    /// Whether a published repository still has a third of its files. Otherwise it was removed or withdrawn.
     fn has_lost_index(&self, repository: &Repository) -> Result<bool> {
         if repository.kind == Kind::Checksums
             || !self.published.repositories.contains(repository)
@@ -205,11 +205,7 @@ impl Plan<'_> {
             local: (named, present),
             ..
         } = self.check(repository, self.live)?;
-        let mut is_private = false;
-        for path in repository.index.ancestors() {
-            is_private |= self.source.get(path)?.is_some_and(|record| !record.is_public());
-        }
-        Ok(matches!(result, Ok(true)) && (is_private || (present > 0 && present * 3 >= named)))
+        Ok(matches!(result, Ok(true)) && present > 0 && present * 3 >= named)
     }
 
     /// Replaces the faulty files with published ones, if all of those match the index.

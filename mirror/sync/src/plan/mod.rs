@@ -27,6 +27,9 @@ pub const UPDATE_LOCK: &str = "Archive-Update-in-Progress";
 /// An older lock was left by a crash.
 const UPDATE_LOCK_MAX_AGE_SECS: i64 = 6 * 3600;
 
+/// Each freshness check asks for the modes of this many embargoed directories.
+const MAX_EMBARGOED: usize = 100;
+
 /// Facts about a sync that its files do not show.
 #[derive(Default)]
 pub struct Inputs {
@@ -170,6 +173,13 @@ impl<'a> Plan<'a> {
             } else if record.is_public() && (record.is_file() || record.is_dir() || record.target().is_some())
             {
                 continue;
+            }
+            if record.is_dir()
+                && !record.is_public()
+                && self.listing.contains(path)?
+                && self.tree.embargoed.len() < MAX_EMBARGOED
+            {
+                self.tree.embargoed.extend(path.to_str().map(String::from));
             }
             self.listing.set(path, None)?;
         }

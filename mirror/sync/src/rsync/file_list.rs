@@ -50,7 +50,7 @@ impl FileChanges {
         let mut note = |this: &mut Self, line: &[u8], is_new: bool| match FileListLine::parse(line) {
             Some(line) if this.changed.len() + this.removed.len() < MAX_CHANGES => {
                 let path = Key::from(parent(list).join(line.path));
-                if !is_record_wanted(project, &path, line.is_dir) {
+                if *path == *list || !is_record_wanted(project, &path, line.is_dir) {
                     return;
                 }
                 this.has_links |= line.is_link;
@@ -85,6 +85,16 @@ impl FileChanges {
         (is_valid && !after.is_empty()).then_some(this)
     }
 
+    /// Adds the files that an earlier list named before the source had them.
+    pub fn add_late(&mut self, late: &BTreeMap<String, u64>) {
+        for (path, size) in late {
+            let path = Key::from(Path::new(path));
+            if !self.removed.contains(&path) && self.changed.insert(path.clone()) {
+                self.sizes.insert(path, *size);
+            }
+        }
+    }
+
     pub fn retain(&mut self, keep: impl Fn(&Path) -> bool) {
         self.changed.retain(|path| keep(path));
         self.removed.retain(|path| keep(path));
@@ -106,8 +116,13 @@ fn reachable<'a>(paths: &'a BTreeSet<Key>, listing: &Listing) -> Result<Vec<&'a 
 }
 
 impl Rsync<'_> {
-    /// Applies the changes to the source tree and its listing.
-    pub fn copy_changes(&mut self, store: &Store, trees: &mut Trees, mut changes: FileChanges) -> Result {
+    /// Applies the changes to the source tree and its listing. Returns the files that lack their listed size.
+    pub fn copy_changes(
+        &mut self,
+        store: &Store,
+        trees: &mut Trees,
+        mut changes: FileChanges,
+    ) -> Result<BTreeMap<String, u64>> {
         changes.retain(|path| is_wanted(&self.attempt.job.project, path));
         // Removed files go last, because they may be the basis of a delta.
         self.copy_files(store, reachable(&changes.changed, &trees.source)?)?;
@@ -122,11 +137,12 @@ impl Rsync<'_> {
         }
         trees.refresh_source(store, &changes.removed)?;
         // A mirror may publish the list before the files.
-        for (path, size) in &changes.sizes {
-            let is_current = trees.source.get(path)?.is_some_and(|record| record.size == *size);
-            let is_unreadable = path.ancestors().any(|path| self.unreadable.contains(path));
-            self.has_changed |= !is_current && !is_unreadable;
+        let mut late = BTreeMap::new();
+        for (path, size) in changes.sizes {
+            if trees.source.get(&path)?.is_none_or(|record| record.size != size) {
+                late.extend(path.to_str().map(|path| (path.into(), size)));
+            }
         }
-        Ok(())
+        Ok(late)
     }
 }

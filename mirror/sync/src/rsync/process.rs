@@ -1,7 +1,7 @@
 //! Runs `rsync`, and interprets its output.
 
 use super::Rsync;
-use crate::error::{Error, LOCAL, Result, bail};
+use crate::error::{Error, LOCAL, Result, UPSTREAM, bail};
 use crate::process::ProcessGroup;
 use std::fs::File;
 use std::io::{self, Read};
@@ -29,7 +29,7 @@ impl Rsync<'_> {
                 let file = self.attempt.shared.root.join(&credentials.password_file);
                 let password = read_password(&file).map_err(|error| {
                     Error::new(
-                        &LOCAL,
+                        &UPSTREAM,
                         format!("cannot use the password file {}: {error}", file.display()),
                     )
                 })?;

@@ -33,6 +33,8 @@ pub struct Stamps {
     pub file: Option<PathBuf>,
     /// The heartbeats that differ from the published ones.
     pub changed: BTreeSet<Key>,
+    /// Whether an embargoed directory has become readable. That changes no stamp.
+    pub has_opened: bool,
 }
 
 impl Rsync<'_> {
@@ -60,8 +62,21 @@ impl Rsync<'_> {
             );
         }
         paths.extend(heartbeats.iter().map(|(path, _)| Key::from(*path)));
+        let embargoed = store
+            .state
+            .tree
+            .iter()
+            .flat_map(|tree| &tree.embargoed)
+            .map(Path::new);
+        paths.extend(embargoed.clone().map(Key::from));
         fs::create_dir(&stamps.directory)?;
         self.copy_listed(store, &paths, &stamps.directory, &[])?;
+        for path in embargoed {
+            stamps.has_opened |= stamps
+                .directory
+                .get(path)?
+                .is_some_and(|record| record.is_public());
+        }
         for (path, (_, size, modified)) in heartbeats {
             if stamps
                 .directory
