@@ -3,6 +3,7 @@
 mod conditions;
 mod connection;
 mod index;
+mod media_type;
 mod request;
 mod response;
 mod routes;

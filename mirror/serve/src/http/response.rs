@@ -1,6 +1,7 @@
 //! Builds responses.
 
 use super::conditions::{Selection, Validators, http_date};
+use super::media_type;
 use super::request::Head;
 use crate::trees::TreePath;
 use bytes::Bytes;
@@ -62,9 +63,7 @@ impl Response {
     pub fn file(head: &Head, path: &TreePath, file: Arc<File>, metadata: &Metadata) -> Self {
         let validators = Validators::new(metadata.mtime(), metadata.len());
         let size = validators.size;
-        let media_type = mime_guess::from_path(path.relative())
-            .first_raw()
-            .unwrap_or("application/octet-stream");
+        let media_type = media_type::of(path.relative());
         let mut response = match validators.select(head) {
             Selection::PreconditionFailed => Self::error(StatusCode::PRECONDITION_FAILED),
             Selection::NotModified => Self::new(StatusCode::NOT_MODIFIED),
