@@ -4,16 +4,22 @@ import contextlib
 import os
 import pathlib
 import re
+import shlex
 import socket
+import ssl
 import subprocess
+import urllib.error
 import urllib.parse
+import urllib.request
 
 import pytest
-from mirrors import fetch, free_port, wait_rotation
+from mirrors import Edge, fetch, free_port, wait_rotation
 from nodes import BINARY, Node, wait_for
 from upstreams import Upstream, run, write
 
 GUIDE = (pathlib.Path(__file__).parents[2] / "docs/mirror-migration.md").read_text()
+
+PUBLIC = {"8080": 80, "8443": 443, "8873": 873}
 
 NGINX = """user {user};
 pid /var/log/nginx/pid;
@@ -26,6 +32,9 @@ http {{
 """
 SITE = """server {
     listen 127.0.0.1:80;
+    listen 127.0.0.1:443 ssl;
+    ssl_certificate /etc/ssl/mirror.pem;
+    ssl_certificate_key /etc/ssl/mirror.key;
     root /srv/www;
     autoindex on;
     location /packages/ { alias /srv/www/debian/pool/; }
@@ -58,14 +67,20 @@ def listening(port):
         return client.connect_ex(("127.0.0.1", port)) == 0
 
 
-def crawl(port, path="/"):
+def crawl(base, tls, path="/"):
     """The content of every file that the index pages link."""
-    response = fetch(f"http://127.0.0.1:{port}{path}")
-    if response.status != 200 or not path.endswith("/"):
-        return {urllib.parse.unquote(path): response.text} if response.status == 200 else {}
-    links = {urllib.parse.urljoin(path, link) for link in re.findall(r'href="([^"]+)"', response.text)}
+    client = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
+    try:
+        with client.open(base + path, timeout=60) as response:
+            text = response.read().decode()
+    except urllib.error.HTTPError as error:
+        error.close()
+        return {}
+    if not path.endswith("/"):
+        return {urllib.parse.unquote(path): text}
+    links = {urllib.parse.urljoin(path, link) for link in re.findall(r'href="([^"]+)"', text)}
     below = [link for link in links if link.startswith(path) and link != path]
-    return {url: text for link in below for url, text in crawl(port, link).items()}
+    return {url: text for link in below for url, text in crawl(base, tls, link).items()}
 
 
 class Machine:
@@ -73,13 +88,15 @@ class Machine:
 
     def __init__(self, root):
         self.root = root
-        self.ports = {port: free_port() for port in (80, 873, 8080, 8873)}
+        self.ports = {port: free_port() for port in (80, 443, 873, 8080, 8443, 8873)}
         self.blocks = iter(re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL))
         self.prelude = 'stead() { "$STEAD_BIN" "$@"; }\nsudo() { [ "$1" = systemctl ] || "$@"; }\n' + next(self.blocks)
 
     def localize(self, text):
-        text = re.sub(r":(80|873|8080|8873)\b", lambda match: f":{self.ports[int(match[1])]}", text)
-        return re.sub(r"/(srv|etc|var/log)/", rf"{self.root}/\1/", text).replace("[::]", "127.0.0.1")
+        # The public ports are the defaults, which the guide selects by deleting the keys.
+        text = re.sub(r"/\^(\w+ = )(8080|8443|8873)/d", lambda m: f"s/^{m[1]}{m[2]}/{m[1]}{PUBLIC[m[2]]}/", text)
+        text = re.sub(r"(:|_port = )(\d+)\b", lambda match: f"{match[1]}{self.ports.get(int(match[2]), match[2])}", text)
+        return re.sub(r"/(srv|etc|var/log)/", rf"{self.root}/\1/", text).replace("mirror.example.org", "127.0.0.1")
 
     def write(self, path, text):
         write(pathlib.Path(self.localize(path)), self.localize(text))
@@ -105,9 +122,14 @@ class Machine:
                 process.terminate()
                 process.wait()
 
-    def content(self, http, rsync):
+    def content(self, http, https, rsync):
         """Every public file, by URL or by module and path."""
-        files = crawl(self.ports[http]) | crawl(self.ports[http], "/packages/") | crawl(self.ports[http], "/robots.txt")
+        tls = ssl.create_default_context(cafile=self.root / "etc/ssl/mirror.pem")
+        files, secure = (
+            crawl(base, tls) | crawl(base, tls, "/packages/") | crawl(base, tls, "/robots.txt")
+            for base in (f"http://127.0.0.1:{self.ports[http]}", f"https://127.0.0.1:{self.ports[https]}")
+        )
+        assert files == secure
         base = f"rsync://127.0.0.1:{self.ports[rsync]}"
         for module in (line.split()[0] for line in run("rsync", f"{base}/").splitlines()):
             copy = self.root / "client" / module
@@ -130,6 +152,9 @@ def machine(cluster):
         temporary = "".join(f"{kind}_temp_path /var/log/nginx/{kind};" for kind in kinds)
         machine.write("/etc/nginx/nginx.conf", NGINX.format(user=run("id", "-un").strip(), temporary=temporary))
         machine.write("/etc/nginx/sites/mirror.conf", SITE)
+        (machine.root / "etc/ssl").mkdir()
+        options = "-x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -keyout mirror.key -out mirror.pem"
+        run("openssl", "req", *options.split(), "-addext", "subjectAltName=IP:127.0.0.1", cwd=machine.root / "etc/ssl")
         rsyncd = RSYNCD.format(uid=os.getuid(), gid=os.getgid())
         machine.write("/etc/rsyncd.conf", rsyncd if os.getuid() == 0 else re.sub(r"[ug]id = \d+\n", "", rsyncd))
         machine.write("/srv/sync.sh", SCRIPT.replace("DEBIAN", debian.rsync_url).replace("EPEL", machine.epel.rsync_url))
@@ -145,33 +170,89 @@ def machine(cluster):
 
 def test_the_guide_keeps_every_url_and_module(cluster, machine):
     node = Node(machine.root / "srv/stead", 1)
-    with machine.old_services():
-        before = machine.content(80, 873)
-        assert {"/pub/debian/current/with space.deb", "/packages/main/a+b_1.0~2.deb", ("epel-9", "x86_64/a.rpm")} < set(before)
-        printed = machine.follow(errors=True)
-        for command in re.findall("stead mirror adopt \\w+ /.*", GUIDE):
-            assert machine.localize(command) in printed
+    with contextlib.ExitStack() as running:
+        with machine.old_services():
+            before = machine.content(80, 443, 873)
+            samples = {"/pub/debian/current/with space.deb", "/packages/main/a+b_1.0~2.deb", ("epel-9", "x86_64/a.rpm")}
+            assert samples < set(before)
+            printed = machine.follow(errors=True)
+            assert "HTTPS beside HTTP needs an edge" in printed
+            for command in re.findall("stead mirror adopt \\w+ /.*", GUIDE):
+                assert f"\n  {machine.localize(command)}" in printed
+            _, command, *options = next(machine.blocks).split()
+            cluster.nodes.append(node.start(*options, command=command))
+            machine.follow()
+            machine.follow()
+            (machine.root / "edge.token").rename(machine.root / "srv/edge.token")
+            words = shlex.split(machine.localize(next(machine.blocks)))
+            assert words[:7] == ["stead", "mirror", "edge", "--data", "$EDGE_DATA", "--token-file", "edge.token"]
+            running.enter_context(Edge(machine.root / "srv", "edge", "--bind", "127.0.0.1", *words[7:]))
+            wait_rotation(node, "epel", ["main"])
+            assert machine.follow() == ""
+            after = machine.content(8080, 8443, 8873)
+        assert before.items() <= after.items() and "private" not in after.values()
+        assert fetch(f"http://127.0.0.1:{machine.ports[8080]}/staff/salaries").status == 404
+        assert (machine.root / "srv/www/debian/README").stat().st_nlink > 1
+
         machine.follow()
-        _, command, *options = next(machine.blocks).split()
-        cluster.nodes.append(node.start(*options, command=command))
-        machine.follow()
-        assert machine.follow() == ""
-        after = machine.content(8080, 8873)
-    assert before.items() <= after.items() and "private" not in after.values()
-    assert fetch(f"http://127.0.0.1:{machine.ports[8080]}/staff/salaries").status == 404
-    assert (machine.root / "srv/www/debian/README").stat().st_nlink > 1
+        wait_for(lambda: all(listening(machine.ports[port]) for port in PUBLIC.values()))
+        assert machine.content(80, 443, 873) == after
+        machine.epel.write("9/x86_64/a.rpm", "second")
+        node.run("mirror", "sync", "epel", "--wait")
+        package = fetch(f"http://127.0.0.1:{machine.ports[80]}/pub/epel/9/x86_64/a.rpm")
+        assert (package.text, package.headers["Content-Type"]) == ("second", "application/x-redhat-package-manager")
 
     node.stop()
     machine.follow()
-    node.start(*options)
-    wait_rotation(node, "epel", ["local"])
-    assert machine.content(80, 873) == after
-    machine.epel.write("9/x86_64/a.rpm", "second")
-    node.run("mirror", "sync", "epel", "--wait")
-    assert fetch(f"http://127.0.0.1:{machine.ports[80]}/pub/epel/9/x86_64/a.rpm").text == "second"
-
-    node.stop()
-    machine.follow()
     with machine.old_services():
-        assert machine.content(80, 873) == before
+        assert machine.content(80, 443, 873) == before
     assert (machine.root / "etc/cron.d/mirror").exists() and next(machine.blocks, None) is None
+
+
+def run_import(directory, *arguments):
+    """Imports without root's right to read every directory."""
+    prefix = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.getuid() == 0 else []
+    command = [*prefix, BINARY, "mirror", "import", *arguments]
+    return subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=60, check=False)
+
+
+def test_restricted_directories_get_no_active_command(tmp_path):
+    for name, mode in (("open", 0o755), ("geo", 0o755), ("staff", 0o750)):
+        write(tmp_path / "www" / name / "file", name)
+        (tmp_path / "www" / name).chmod(mode)
+    rules = "location /geo/ { if ($outside) { return 403; } } include acl/*.conf; include absent/*.conf;"
+    write(tmp_path / "nginx.conf", f"server {{ root {tmp_path}/www; {rules} }}")
+    (tmp_path / "acl").mkdir()
+    result = run_import(tmp_path, "--nginx", "nginx.conf")
+    assert re.findall(r"^  (# )?stead mirror adopt (\w+)", result.stderr, re.MULTILINE) == [("# ", "geo"), ("", "open")]
+    assert f"# nginx.conf:1 may restrict {tmp_path}/www/geo" in result.stderr
+    assert "/staff/ not imported: it is not world-readable" in result.stderr and "staff" not in result.stdout
+
+    (tmp_path / "acl").chmod(0)
+    for keyword in ("include", "merge"):
+        write(tmp_path / keyword, f"[open]\npath = {tmp_path}/www/open\n&{keyword} acl\n")
+    inputs = (("--nginx", "nginx.conf"), ("--rsyncd", "include"), ("--rsyncd", "merge"))
+    results = [run_import(tmp_path, *arguments) for arguments in inputs]
+    (tmp_path / "acl").chmod(0o755)
+    for result in results:
+        assert result.returncode != 0 and re.search("cannot read .*acl/?: Permission denied", result.stderr)
+
+
+def test_nested_projects_sync_after_adoption(cluster):
+    root, www = cluster.directory, cluster.directory / "www"
+    with Upstream(root / "hub", "nest") as outer, Upstream(root / "hub", "alt") as inner:
+        for number in range(20):
+            outer.write(f"file{number}", "outer")
+            inner.write(f"file{number}", "inner")
+        www.mkdir()
+        write(root / "sync.sh", f"rsync -a {outer.rsync_url}/ {www}/nest/\nrsync -a {inner.rsync_url}/ {www}/nest/alt/\n")
+        run("sh", root / "sync.sh")
+        write(root / "nginx.conf", f"server {{ root {www}; }}")
+        printed = run_import(root, "--nginx", "nginx.conf", "--script", "sync.sh", "--output", "fleet.toml").stderr
+        node = cluster.add("--enable", "mirror")
+        trees = re.findall(r"^  stead mirror adopt (\S+) (\S+)", printed, re.MULTILINE)
+        assert len(trees) == 2
+        for project, directory in trees:
+            node.run("mirror", "adopt", project, directory)
+        node.run("mirror", "apply", root / "fleet.toml")
+        node.run("mirror", "sync", "--wait")

@@ -3,6 +3,7 @@
 //! Parsers read one host's sync commands, nginx locations and rsync modules. `layout` matches them by directory,
 //! and `document` merges the hosts. Scripts are never executed, and reports never quote passwords.
 
+mod audit;
 mod command;
 mod context;
 mod cron;
@@ -114,6 +115,9 @@ pub struct Tree {
     pub directory: String,
     /// Patterns of files that were not public. Adopting the directory with them would publish them.
     pub private: Vec<String>,
+    /// The positions (`FILE:LINE`) of unconverted rules that may restrict access to the directory.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub restrictions: Vec<String>,
 }
 
 /// Converts an inventory. Projects keep their public paths: `epel-amd64`, which the script syncs to `/epel/`

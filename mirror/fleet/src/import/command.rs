@@ -103,8 +103,13 @@ pub struct Job {
     pub dropped: Vec<String>,
 }
 
-/// Returns the job, or the reason that the command is unusable.
-pub fn parse(context: &mut Context, place: &Place, arguments: &[String]) -> Result<Job, String> {
+/// Returns the job, or the reason that the command is unusable. `directory` is the working directory.
+pub fn parse(
+    context: &mut Context,
+    place: &Place,
+    arguments: &[String],
+    directory: Option<&str>,
+) -> Result<Job, String> {
     let mut job = Job {
         place: place.clone(),
         ..Job::default()
@@ -152,7 +157,13 @@ pub fn parse(context: &mut Context, place: &Place, arguments: &[String]) -> Resu
     let [source, destination] = operands[..] else {
         return Err("expected one source and one destination".into());
     };
-    job.locate(source, destination, port)?;
+    let destination = match directory {
+        Some(directory) if !destination.starts_with(['/', '~']) && !destination.contains(':') => {
+            format!("{directory}/{destination}")
+        }
+        _ => destination.into(),
+    };
+    job.locate(source, &destination, port)?;
     if !deletes && !job.is_file {
         job.dropped
             .push("the command has no --delete, but Stead deletes files that the upstream lacks".into());

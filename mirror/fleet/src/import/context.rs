@@ -24,6 +24,14 @@ pub trait Files {
     fn entries(&self, path: &str) -> Option<Vec<String>>;
     /// The absolute path without symlinks, or `None` if it does not exist.
     fn resolve(&self, path: &str) -> Option<String>;
+    /// Fails with the reason if the path may be a directory, but cannot be listed.
+    fn check_listable(&self, _path: &str) -> Result<(), String> {
+        Ok(())
+    }
+    /// Whether the path is a directory that is not world-readable.
+    fn is_private_directory(&self, _path: &str) -> bool {
+        false
+    }
 }
 
 /// Texts by path. A path that ends with a slash is an empty directory.
@@ -166,6 +174,13 @@ impl<'a> Context<'a> {
         Text::new(path, &content)
     }
 
+    /// Lists a directory of included files. An unreadable one is an error, but a missing one is not.
+    pub fn list(&self, place: &Place, path: &str) -> Result<Option<Vec<String>>, Error> {
+        let listable = self.files.check_listable(path);
+        listable.map_err(|reason| place.error(format_args!("cannot read {path}: {reason}")))?;
+        Ok(self.files.entries(path))
+    }
+
     /// Reads the files that match a pattern. An unreadable one is an error, because it could restrict access.
     pub fn include(&mut self, place: &Place, pattern: &str) -> Result<Vec<Text>, Error> {
         if !self.on_host {
@@ -187,7 +202,7 @@ impl<'a> Context<'a> {
                     next.push(format!("{parent}{part}"));
                     continue;
                 };
-                let entries = self.files.entries(parent).unwrap_or_default();
+                let entries = self.list(place, parent)?.unwrap_or_default();
                 self.spend(place, STEP * entries.len())?;
                 let found = entries
                     .iter()

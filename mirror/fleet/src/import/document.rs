@@ -105,6 +105,7 @@ impl Document {
             project: name.clone(),
             directory: replica.path.clone(),
             private: replica.private.clone(),
+            restrictions: replica.restrictions.iter().cloned().collect(),
         });
     }
 

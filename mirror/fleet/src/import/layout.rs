@@ -2,13 +2,14 @@
 //!
 //! A directory becomes a project only if all of it is public over HTTP or rsync.
 
+use super::audit;
 use super::command::{Job, Settings};
 use super::context::{Context, Place, join, relative};
 use super::nginx::{Pattern, Site};
 use super::routes::{self, Known, Route};
 use super::rsyncd::{Daemon, Module};
 use crate::Error;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The limit for the sync commands, modules and public directories of one host.
 const MAX_ITEMS: usize = 2000;
@@ -26,6 +27,8 @@ pub struct Replica {
     pub description: Option<String>,
     /// Patterns of the files that nginx does not serve.
     pub private: Vec<String>,
+    /// The positions of unconverted rules that may restrict access.
+    pub restrictions: BTreeSet<String>,
 }
 
 pub struct Alias {
@@ -113,6 +116,20 @@ pub fn arrange(context: &mut Context, jobs: &[Job], site: &Site, daemon: &Daemon
                 ..Replica::default()
             });
         }
+    }
+    replicas.retain(|Replica { place, path, .. }| {
+        let is_private = context.files.is_private_directory(path);
+        if is_private {
+            context.report(
+                place,
+                format_args!("{path} not imported: it is not world-readable"),
+            );
+        }
+        !is_private
+    });
+    if context.on_host {
+        audit::restrictions(context, &mut replicas, site, &routes, daemon);
+        audit::exclusions(context, &mut replicas);
     }
     super::names::assign(&mut replicas, &routes, daemon);
     let mut layout = Layout {
@@ -232,15 +249,20 @@ impl Layout {
                     .replicas
                     .iter()
                     .filter_map(|replica| Some((relative(&replica.path, &module.path)?, replica)));
-                let moved: Vec<_> = paths.map(|(rest, replica)| rest != replica.name).collect();
-                if moved.is_empty() || moved.contains(&true) {
-                    context.report(
-                        place,
-                        format_args!("module {name} not imported: it is neither in a project nor their root"),
-                    );
+                let contained: Vec<_> = paths.collect();
+                let obstacle = match contained.iter().find(|(rest, replica)| *rest != replica.name) {
+                    Some((rest, Replica { name: project, .. })) => Some(format!(
+                        "a module with several projects serves each under its name, so {rest}/ would move to {project}/"
+                    )),
+                    None => contained
+                        .is_empty()
+                        .then(|| "it contains no imported project".into()),
+                };
+                if let Some(obstacle) = obstacle {
+                    context.report(place, format_args!("module {name} not imported: {obstacle}"));
                     continue;
                 }
-                if moved.len() < self.replicas.len() {
+                if contained.len() < self.replicas.len() {
                     context.report(place, format_args!("module {name} now contains every project"));
                 }
                 for entry in context.files.entries(&module.path).unwrap_or_default() {

@@ -1,5 +1,6 @@
 //! Interprets one nginx `server` block: the directory behind each URL, and whether it is public.
 
+use super::audit::{Extent, Restriction};
 use super::context::{Context, Place, STEP};
 use super::nginx_syntax::Directive;
 use crate::Error;
@@ -40,6 +41,92 @@ const HANDLED: &[&str] = &[
     "types_",
 ];
 
+/// Directives that are not converted, but cannot hide files. Every other one counts as a restriction.
+const HARMLESS: &[&str] = &[
+    "absolute_redirect",
+    "add_",
+    "aio_",
+    "autoindex_",
+    "brotli",
+    "brotli_",
+    "charset_",
+    "directio_",
+    "error_page",
+    "etag",
+    "expires",
+    "fancyindex",
+    "fancyindex_",
+    "fastcgi_",
+    "geo",
+    "geoip_",
+    "geoip2",
+    "http2",
+    "http2_",
+    "http3",
+    "if_modified_since",
+    "index",
+    "large_client_header_buffers",
+    "limit_conn",
+    "limit_conn_",
+    "limit_rate",
+    "limit_rate_",
+    "limit_req",
+    "limit_req_",
+    "lingering_",
+    "map",
+    "map_",
+    "max_ranges",
+    "more_",
+    "port_in_redirect",
+    "proxy_",
+    "read_ahead",
+    "real_ip_",
+    "reset_timedout_connection",
+    "resolver",
+    "resolver_",
+    "satisfy",
+    "scgi_",
+    "server_name_in_redirect",
+    "set",
+    "set_real_ip_from",
+    "ssl",
+    "stub_status",
+    "sub_filter",
+    "sub_filter_",
+    "upstream",
+    "uwsgi_",
+    "variables_",
+    "vhost_traffic_status_",
+];
+
+fn is_listed(names: &[&str], name: &str) -> bool {
+    names
+        .iter()
+        .any(|known| name == *known || (known.ends_with('_') && name.starts_with(known)))
+}
+
+/// Whether an unconverted directive can keep clients from files.
+fn may_restrict(directive: &Directive) -> bool {
+    match directive.name.as_str() {
+        "if" => directive.block.iter().any(may_restrict),
+        "return" => directive
+            .arguments
+            .last()
+            .is_none_or(|url| url != "https://$host$request_uri"),
+        "try_files" => directive.value() != "$uri",
+        name => name.ends_with("_pass") || !is_listed(HARMLESS, name),
+    }
+}
+
+fn compile(expression: &str, ignore_case: bool) -> Option<regex_lite::Regex> {
+    let mut builder = regex_lite::RegexBuilder::new(expression);
+    builder
+        .case_insensitive(ignore_case)
+        .size_limit(64 << 10)
+        .build()
+        .ok()
+}
+
 pub enum Pattern {
     Prefix { skips_regexes: bool },
     Exact,
@@ -62,6 +149,7 @@ pub struct Location {
 pub struct Site {
     pub place: Place,
     pub locations: Vec<Location>,
+    pub restrictions: Vec<Restriction>,
     pub follows_symlinks: bool,
     pub access_log: Option<Place>,
     pub http_port: Option<u16>,
@@ -132,9 +220,14 @@ impl Site {
             );
         }
         context.spend(&server.place, STEP * http.block.len())?;
-        let scope = Scope::default()
-            .enter(context, http, "")
-            .enter(context, server, "");
+        let mut unconverted = Vec::new();
+        let scope = Scope::default().enter(context, http, "", &mut unconverted).enter(
+            context,
+            server,
+            "",
+            &mut unconverted,
+        );
+        site.add_restrictions(&unconverted, &Extent::Prefix(String::new()));
         site.locations.push(scope.location(
             &server.place,
             Pattern::Prefix { skips_regexes: false },
@@ -142,7 +235,22 @@ impl Site {
             false,
         ));
         site.add_locations(context, server, &scope)?;
+        site.add_overlays(context)?;
         Ok(site)
+    }
+
+    /// `extent` is that of the enclosing block.
+    fn add_restrictions(&mut self, directives: &[&Directive], extent: &Extent) {
+        for directive in directives {
+            let own = (directive.name == "rewrite")
+                .then(|| compile(directive.value(), false))
+                .flatten();
+            self.restrictions.push(Restriction {
+                place: directive.place.clone(),
+                name: directive.name.clone(),
+                extent: own.map_or_else(|| extent.clone(), Extent::Regex),
+            });
+        }
     }
 
     fn add_locations(
@@ -159,7 +267,8 @@ impl Site {
                 .unwrap_or_default();
             let mut inherited = outer.clone();
             inherited.restrict("handler", None);
-            let scope = inherited.enter(context, block, prefix);
+            let mut unconverted = Vec::new();
+            let scope = inherited.enter(context, block, prefix, &mut unconverted);
             let has_own_path = block
                 .children("root")
                 .chain(block.children("alias"))
@@ -169,11 +278,22 @@ impl Site {
                 &block.place,
                 STEP + scope.mapping.as_ref().map_or(0, |(_, path)| path.len()),
             )?;
+            let is_regex = modifier.starts_with('~');
+            let regex = is_regex.then(|| compile(prefix, modifier == "~*")).flatten();
+            let extent = match &regex {
+                Some(regex) => Extent::Regex(regex.clone()),
+                None => Extent::Prefix(if is_regex { "" } else { prefix }.into()),
+            };
+            // An exact match of a directory affects only its index page.
+            if modifier != "=" || !prefix.ends_with('/') {
+                self.add_restrictions(&unconverted, &extent);
+            }
             let pattern = match modifier {
                 "@" => continue,
                 "=" => Pattern::Exact,
                 "~" | "~*" => {
                     if has_own_path
+                        || block.children("location").next().is_some()
                         || scope
                             .blockers
                             .iter()
@@ -182,14 +302,10 @@ impl Site {
                         let message =
                             "regular expression not imported: matching files in a project become public";
                         context.report(&block.place, message);
+                        self.add_restrictions(&[block], &extent);
                     }
-                    let mut builder = regex_lite::RegexBuilder::new(prefix);
-                    match builder
-                        .case_insensitive(modifier == "~*")
-                        .size_limit(64 << 10)
-                        .build()
-                    {
-                        Ok(regex) if has_own_path || !scope.blockers.is_empty() => Pattern::Regex(regex),
+                    match regex {
+                        Some(regex) if has_own_path || !scope.blockers.is_empty() => Pattern::Regex(regex),
                         _ => continue,
                     }
                 }
@@ -200,6 +316,43 @@ impl Site {
             self.locations
                 .push(scope.location(&block.place, pattern, prefix, has_own_path));
             self.add_locations(context, block, &scope)?;
+        }
+        Ok(())
+    }
+
+    /// A location with its own `root` or `alias` hides the directory that its parent would serve there.
+    fn add_overlays(&mut self, context: &mut Context) -> Result<(), Error> {
+        let prefixes = || {
+            self.locations
+                .iter()
+                .filter(|location| !matches!(location.pattern, Pattern::Regex(_)))
+        };
+        for location in prefixes().filter(|location| location.has_own_path && location.prefix != "/") {
+            context.spend(&location.place, self.locations.len())?;
+            let parents = prefixes().filter_map(|parent| {
+                let rest = location
+                    .prefix
+                    .strip_prefix(&parent.prefix)
+                    .filter(|rest| !rest.is_empty())?;
+                Some((parent.path.as_ref()?, rest))
+            });
+            let Some((path, rest)) = parents.min_by_key(|(_, rest)| rest.len()) else {
+                continue;
+            };
+            let hidden = context.real(&format!("{path}{rest}"));
+            let exists = context.files.resolve(&hidden).is_some() || context.files.entries(&hidden).is_some();
+            if exists
+                && location
+                    .path
+                    .as_ref()
+                    .is_none_or(|own| context.real(own) != hidden)
+            {
+                self.restrictions.push(Restriction {
+                    place: location.place.clone(),
+                    name: "location".into(),
+                    extent: Extent::Prefix(location.prefix.clone()),
+                });
+            }
         }
         Ok(())
     }
@@ -267,7 +420,14 @@ impl Scope {
     }
 
     /// Applies the directives of a block, and reports those without an equivalent.
-    fn enter(mut self, context: &mut Context, block: &Directive, prefix: &str) -> Self {
+    /// Those that may restrict access in an unknown way are added to `unconverted`.
+    fn enter<'a>(
+        mut self,
+        context: &mut Context,
+        block: &'a Directive,
+        prefix: &str,
+        unconverted: &mut Vec<&'a Directive>,
+    ) -> Self {
         // A block's own `allow` and `deny` rules replace the inherited ones, and the first match wins.
         let mut rules = block
             .block
@@ -312,7 +472,12 @@ impl Scope {
                 "limit_except" | "return" | "proxy_pass" | "fastcgi_pass" | "uwsgi_pass" => {
                     // Only a server's `return` applies to nested locations.
                     self.restrict(if block.name == "server" { name } else { "handler" }, Some(place));
-                    ""
+                    context.report(place, format_args!("`{name}` not imported"));
+                    continue;
+                }
+                "autoindex" if value == "off" && block.name == "location" => {
+                    context.report(place, "`autoindex off` not imported: Stead lists every directory");
+                    continue;
                 }
                 "deny" if value == "all" => continue,
                 "deny" | "if" => ": requests that it refuses or redirects are now served",
@@ -321,17 +486,15 @@ impl Scope {
                 {
                     continue;
                 }
-                "ssl_certificate" if context.on_host => "; docs/tls.md describes HTTPS",
+                "ssl_certificate" if context.on_host => "; pass it to the edge with --tls-cert",
                 "limit_rate" => "; serve.rate_limit limits each client network",
-                _ if HANDLED
-                    .iter()
-                    .any(|known| name == *known || (known.ends_with('_') && name.starts_with(known))) =>
-                {
-                    continue;
-                }
+                _ if is_listed(HANDLED, name) => continue,
                 _ => "",
             };
             context.report(place, format_args!("`{name}` not imported{consequence}"));
+            if !matches!(name, "root" | "alias" | "ssl_certificate") && may_restrict(directive) {
+                unconverted.push(directive);
+            }
         }
         self
     }

@@ -83,6 +83,15 @@ pub fn site(context: &mut Context, text: &Text, name: Option<&str>, known: &Know
             format_args!("server {name} not imported: Stead serves one site"),
         );
     }
+    let listeners = http
+        .children("server")
+        .flat_map(|server| server.children("listen"));
+    let mut secure = listeners.filter(|listen| listen.arguments.iter().any(|argument| argument == "ssl"));
+    if let Some(listen) = secure.next().filter(|_| context.on_host) {
+        let message =
+            "HTTPS beside HTTP needs an edge with --tls-cert or [acme]; see docs/mirror-migration.md";
+        context.report(&listen.place, message);
+    }
     let main = name
         .filter(|_| named)
         .or(names(chosen).next().map(|(_, name)| name.as_str()));
@@ -159,6 +168,13 @@ impl Walk<'_, '_> {
             return Ok(());
         }
         let place = &location.place;
+        if !url.is_empty() && path.as_ref().is_some_and(|path| files.is_private_directory(path)) {
+            self.context.report(
+                place,
+                format_args!("/{url}/ not imported: it is not world-readable"),
+            );
+            return Ok(());
+        }
         let inside_route = self
             .routes
             .iter()

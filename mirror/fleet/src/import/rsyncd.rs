@@ -1,5 +1,6 @@
 //! Reads the modules of `rsyncd.conf`.
 
+use super::audit::{Extent, Restriction};
 use super::context::{Context, Place, STEP, Text, beside};
 use crate::Error;
 use std::collections::BTreeMap;
@@ -35,11 +36,32 @@ const HANDLED: &[&str] = &[
     "writeonly",
 ];
 
+/// Parameters that are not converted, but cannot hide files. Every other one counts as a restriction.
+const HARMLESS: &[&str] = &[
+    "charset",
+    "daemongid",
+    "daemonuid",
+    "fakesuper",
+    "incomingchmod",
+    "listenbacklog",
+    "maxconnections",
+    "motdfile",
+    "opennoatime",
+    "post-xferexec",
+    "proxyprotocol",
+    "readonly",
+    "refuseoptions",
+    "syslogtag",
+    "tempdir",
+    "transferlogging",
+];
+
 pub struct Module {
     pub place: Place,
     pub name: String,
     pub path: String,
     pub comment: Option<String>,
+    pub restrictions: Vec<Restriction>,
 }
 
 #[derive(Default)]
@@ -93,6 +115,7 @@ pub fn read(context: &mut Context, text: &Text) -> Result<Daemon, Error> {
                 name,
                 path,
                 comment: None,
+                restrictions: Vec::new(),
             });
             continue;
         }
@@ -103,6 +126,7 @@ pub fn read(context: &mut Context, text: &Text) -> Result<Daemon, Error> {
             );
             continue;
         }
+        let mut restrictions = Vec::new();
         for (key, (place, parameter, value)) in &parameters {
             let consequence = match key.as_str() {
                 "readonly" if !is_no(value) => continue,
@@ -113,12 +137,27 @@ pub fn read(context: &mut Context, text: &Text) -> Result<Daemon, Error> {
                 _ => "",
             };
             context.report(place, format_args!("`{parameter}` not imported{consequence}"));
+            if !HARMLESS.contains(&key.as_str()) {
+                let words: Vec<_> = value.split_whitespace().map(String::from).collect();
+                let is_plain =
+                    key == "exclude" && !words.iter().any(|word| word == "+" || word.contains('%'));
+                restrictions.push(Restriction {
+                    place: place.clone(),
+                    name: parameter.clone(),
+                    extent: if is_plain {
+                        Extent::Excluded(words)
+                    } else {
+                        Extent::Prefix(String::new())
+                    },
+                });
+            }
         }
         daemon.modules.push(Module {
             place,
             name,
             path,
             comment: value("comment"),
+            restrictions,
         });
     }
     Ok(daemon)
@@ -136,6 +175,7 @@ fn restricts(key: &str, value: &str) -> bool {
         "authusers" => true,
         "hostsallow" => !everyone,
         "hostsdeny" => everyone,
+        "maxconnections" => value.starts_with('-'),
         "list" => is_no(value),
         "writeonly" => !is_no(value),
         _ => false,
@@ -198,7 +238,7 @@ impl Parser {
             _ => return Err(place.error("expected &include PATH or &merge PATH")),
         };
         let mut pattern = beside(&place.file, path.trim_matches([' ', '\t', '=']));
-        if context.files.entries(&pattern).is_some() {
+        if context.list(place, &pattern)?.is_some() {
             pattern = format!("{}/*.{extension}", pattern.trim_end_matches('/'));
         }
         for text in context.include(place, &pattern)? {

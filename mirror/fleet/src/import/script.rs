@@ -1,6 +1,6 @@
 //! Finds the rsync commands of a shell script or crontab.
 //!
-//! It follows variables, arrays, `for` loops, functions and `source`, and takes every branch of a condition.
+//! It follows variables, arrays, `for` loops, functions, `cd` and `source`, and takes every branch of a condition.
 
 use super::command::{self, Job};
 use super::context::{Context, Place, STEP, Text, beside, file_name};
@@ -66,6 +66,8 @@ struct Interpreter<'a, 'b> {
     /// The interval of the cron line that is being followed.
     schedule: Option<Period>,
     in_cron: bool,
+    /// The working directories that `pushd` saved.
+    directories: Vec<Option<String>>,
 }
 
 /// Reads a script or crontab. `upstream` replaces `rsync://$UPSTREAM`.
@@ -82,7 +84,9 @@ pub fn read(context: &mut Context, text: &Text, upstream: Option<&str>) -> Resul
         called: BTreeSet::new(),
         schedule: None,
         in_cron: false,
+        directories: Vec::new(),
     };
+    this.set_directory(None);
     match cron::entries(text) {
         Some(entries) => this.run_cron(entries)?,
         None => this.run_text(text, 0)?,
@@ -109,9 +113,36 @@ pub fn read(context: &mut Context, text: &Text, upstream: Option<&str>) -> Resul
 }
 
 impl Interpreter<'_, '_> {
+    fn directory(&self) -> Option<String> {
+        Some(self.variables.get("PWD")?.concat()).filter(|path| is_known(path))
+    }
+
+    /// As a variable, the working directory becomes unknown after a branch that changes it.
+    fn set_directory(&mut self, path: Option<String>) {
+        self.variables
+            .set("PWD", vec![path.unwrap_or_else(|| "$PWD".into())]);
+    }
+
+    fn change_directory(&mut self, arguments: &[String]) {
+        let target = arguments
+            .iter()
+            .find(|word| !word.starts_with('-'))
+            .and_then(|path| {
+                let base = if path.starts_with('/') {
+                    String::new()
+                } else {
+                    self.directory()?
+                };
+                Some(self.context.real(&format!("{base}/{path}")))
+            });
+        // Subshells are not tracked, so a path that does not exist is probably wrong.
+        self.set_directory(target.filter(|path| self.context.files.entries(path).is_some()));
+    }
+
     fn run_cron(&mut self, entries: Vec<cron::Entry>) -> Result<(), Error> {
         for entry in entries {
             let before = self.script.jobs.len();
+            self.set_directory(None);
             (self.schedule, self.in_cron) = (entry.interval, true);
             self.run_inline(&entry.place, &entry.command, 0)?;
             if entry.is_job && self.script.jobs.len() == before {
@@ -259,6 +290,15 @@ impl Interpreter<'_, '_> {
                     format_args!("cannot read {path}; its settings are not imported"),
                 ),
             },
+            ("cd", _) => self.change_directory(arguments),
+            ("pushd", _) => {
+                self.directories.push(self.directory());
+                self.change_directory(arguments);
+            }
+            ("popd", _) => {
+                let previous = self.directories.pop().flatten();
+                self.set_directory(previous);
+            }
             ("shift", []) => {
                 _ = self
                     .variables
@@ -306,7 +346,9 @@ impl Interpreter<'_, '_> {
                     .is_some_and(|line| line.starts_with("#!") && line.contains("sh"))
             {
                 let outer = self.variables.arguments.replace(arguments.to_vec());
+                let directory = self.directory();
                 self.run_text(&text, depth)?;
+                self.set_directory(directory);
                 self.variables.arguments = outer;
                 return Ok(());
             }
@@ -334,7 +376,8 @@ impl Interpreter<'_, '_> {
             _ => word.clone(),
         };
         let arguments: Vec<_> = arguments.iter().map(rebase).collect();
-        match command::parse(self.context, place, &arguments) {
+        let directory = self.directory();
+        match command::parse(self.context, place, &arguments, directory.as_deref()) {
             Ok(mut job) => {
                 job.settings.schedule = self.schedule;
                 self.script.jobs.push(job);

@@ -207,6 +207,95 @@ fn a_module_above_a_synced_subtree_stays_one_project() {
 }
 
 #[test]
+fn unconverted_rules_mark_the_directories_that_they_may_restrict() {
+    let (none, a, both): (&[&str], &[&str], &[&str]) = (&[], &["a"], &["a", "b"]);
+    for (nginx, rsyncd, expected) in [
+        ("location /a/ { if ($outside) { return 403; } }", "", a),
+        ("location /a/sub/ { try_files /none =404; }", "", a),
+        ("location /a { unknown_module on; }", "", a),
+        ("location /a/ { deny 192.0.2.0/24; }", "", a),
+        ("location /a/sub/ { root /elsewhere; }", "", a),
+        (r"location ~ \.key$ { deny all; }", "", a),
+        ("rewrite ^/a/sub/ /gone;", "", a),
+        ("location ~ (?!x) { deny all; }", "", both),
+        ("if ($outside) { return 403; }", "", both),
+        (r"location ~ /\.ht { deny all; } rewrite ^/x /a/;", "", none),
+        ("add_header A b; try_files $uri $uri/ =404;", "", none),
+        (
+            "if ($scheme = http) { return 301 https://$host$request_uri; }",
+            "",
+            none,
+        ),
+        ("", "pre-xfer exec = /check", a),
+        ("", "exclude = /sub/*.key", a),
+        ("", "exclude = lost+found/\nmax connections = 9", none),
+    ] {
+        let config = format!("server {{ root /www; location ~ ^/(secret|vault)/ {{ internal; }} {nginx} }}");
+        let modules = format!("[b]\npath = /www/pub/b\n[a]\npath = /www/a\n{rsyncd}");
+        let migration = convert(&config, &modules, "", &[("/www/a/sub/x.key", "")]).unwrap();
+        let marked = migration
+            .trees
+            .iter()
+            .filter(|tree| !tree.restrictions.is_empty());
+        assert_eq!(
+            Vec::from_iter(marked.map(|tree| &tree.project)),
+            expected,
+            "{nginx}{rsyncd}"
+        );
+        assert_eq!(
+            migration
+                .imported
+                .warnings
+                .concat()
+                .contains("may restrict /www/a,"),
+            !expected.is_empty()
+        );
+    }
+    let disabled = convert("", "[a]\npath = /www/a\nmax connections = -1", "", &[]).unwrap_err();
+    assert!(disabled.message.contains("`max connections` restricts it"));
+}
+
+#[test]
+fn local_files_are_reported_and_nested_projects_excluded() {
+    let script = "rsync -a --delete --exclude=HEADER.html --exclude=/absent hub.test::a /www/a
+        rsync -a --delete hub.test::other /www/a/sub";
+    let more = [("/www/a/x/HEADER.html", ""), ("/www/a/sub/HEADER.html", "")];
+    let migration = convert("server { root /www; }", "", script, &more).unwrap();
+    assert_eq!(
+        document(&migration)["project"]["a"]["exclude"],
+        json!(["HEADER.html", "/absent", "/sub/"])
+    );
+    let warning = "/script:1: /www/a has excluded files, which Stead will not serve: x/HEADER.html";
+    assert!(migration.imported.warnings.contains(&warning.into()));
+}
+
+#[test]
+fn https_listings_and_root_modules_are_explained() {
+    let nginx =
+        "server { listen 80; root /www; autoindex on;\nlisten 443 ssl;\nlocation /a/ { autoindex off; } }";
+    assert_reported(
+        &convert(nginx, RSYNCD, SCRIPT, &[]).unwrap(),
+        &[
+            "/nginx:2: HTTPS beside HTTP needs an edge",
+            "/nginx:3: `autoindex off` not imported",
+            "/rsyncd:6: module all.x not imported: a module with several projects",
+        ],
+    );
+}
+
+#[test]
+fn relative_destinations_follow_the_working_directory() {
+    let script = "cd /www; pushd pub/b > /dev/null; rsync -a --delete hub.test::b ./; popd
+        rsync -a --delete hub.test::a a/
+        if true; then cd a; fi; rsync -a --delete hub.test::c .";
+    let migration = convert("", "[a]\npath = /www/a\n[b]\npath = /www/pub/b", script, &[]).unwrap();
+    let expected =
+        json!({ "a": { "upstream": "rsync://hub.test/a" }, "b": { "upstream": "rsync://hub.test/b" } });
+    assert_eq!(document(&migration)["project"], expected);
+    assert_reported(&migration, &["/script:3: rsync command not imported"]);
+}
+
+#[test]
 fn cycles_and_runaway_input_fail_with_a_position() {
     let loops = format!(
         "{}:{}",

@@ -2,7 +2,8 @@
 
 use super::inputs::{directory_entries, read_text};
 use crate::errors;
-use std::io::Write;
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use stead_cli::{Global, output};
 use stead_mirror_fleet::import::{
@@ -75,6 +76,22 @@ impl Files for Disk {
     fn resolve(&self, path: &str) -> Option<String> {
         Some(self.0.join(path).canonicalize().ok()?.to_string_lossy().into())
     }
+
+    fn check_listable(&self, path: &str) -> Result<(), String> {
+        match std::fs::read_dir(self.0.join(path)) {
+            Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+                Err(error.to_string())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn is_private_directory(&self, path: &str) -> bool {
+        match self.0.join(path).metadata() {
+            Ok(metadata) => metadata.is_dir() && metadata.mode() & 0o005 != 0o005,
+            Err(error) => error.kind() == ErrorKind::PermissionDenied,
+        }
+    }
 }
 
 pub fn run(global: &Global, args: Args) -> Result<u8, Failure> {
@@ -109,7 +126,7 @@ pub fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         return Ok(OK);
     }
     output::aside(format_args!(
-        "Imported {projects}.\nNext: stop the old sync jobs, and adopt the trees:"
+        "Imported {projects}.\nNext: stop the old sync jobs, and adopt the trees into the edge's data directory:"
     ));
     for tree in migration
         .trees
@@ -118,24 +135,31 @@ pub fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     {
         output::aside(adopt_command(tree));
     }
-    output::aside("Then run `stead mirror apply FILE`.");
+    output::aside("docs/mirror-migration.md describes each step.");
     Ok(OK)
 }
 
-/// The command is commented out if it would publish private files.
+/// The command is commented out if it could publish private files.
 fn adopt_command(tree: &Tree) -> String {
     let directory = shlex::try_quote(&tree.directory).unwrap_or_default();
     let command = format!(
-        "stead mirror adopt {} {directory} --data \"$STEAD_DATA\"",
+        "stead mirror adopt {} {directory} --data \"$EDGE_DATA\"",
         tree.project
     );
-    match tree.private.is_empty() {
-        true => format!("  {command}"),
-        false => format!(
-            "  # Move {} out of the tree first:\n  # {command}",
-            tree.private.join(", ")
-        ),
+    let mut lines = Vec::new();
+    if !tree.private.is_empty() {
+        lines.push(format!("Move {} out of the tree first:", tree.private.join(", ")));
     }
+    if !tree.restrictions.is_empty() {
+        let rules = tree.restrictions.join(", ");
+        lines.push(format!(
+            "{rules} may restrict {directory}. Remove the project from the file unless it is public:"
+        ));
+    }
+    let prefix = if lines.is_empty() { "  " } else { "  # " };
+    lines.push(command);
+    let lines: Vec<_> = lines.iter().map(|line| format!("{prefix}{line}")).collect();
+    lines.join("\n")
 }
 
 fn from_inventory(dir: PathBuf, upstream: Option<String>) -> Result<Migration, Failure> {
