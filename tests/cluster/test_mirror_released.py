@@ -5,7 +5,7 @@ import os
 import layouts
 import pytest
 from mirror_sites import Fleet, Mirror, contents, cost
-from mirrors import Edge, fetch, wait_rotation
+from mirrors import Edge, endpoint, fetch, wait_rotation
 from upstreams import Upstream
 
 
@@ -36,3 +36,6 @@ def test_released_edges_work_upgrade_and_roll_back(cluster, tmp_path):
                         assert not (fleet.tree(name) / "embargoed").exists()
                     assert fetch(f"{fleet.url('a')}/os/Packages/new{max(step - 1, 0)}.rpm").status == 200
                     assert fetch(f"{mirror.url}/image.iso").status == 302
+                    # An edge of the release sends no digest, so the redirector hashes the index itself.
+                    metalink = fetch(f"{endpoint(mirror.node)}/metalink/demo/os/repodata/repomd.xml").text
+                    assert layouts.sha256(expected["os/repodata/repomd.xml"]) in metalink

@@ -1,0 +1,173 @@
+//! A sync from one source: decides how much to transfer, and keeps the checkpoint valid.
+
+mod publish;
+mod transfer;
+
+use crate::apt::Suites;
+use crate::attempt::{Attempt, Source};
+use crate::dates::check_order;
+use crate::error::{Error, Result, bail};
+use crate::plan::Inputs;
+use crate::rsync::{FileChanges, Rsync, Stamps, stamp_date};
+use crate::sibling::Description;
+use crate::store::{Reach, Store, remove};
+use crate::trees::Trees;
+use std::fs;
+use std::path::Path;
+
+/// All files are compared at least this often, in case the freshness file or the file list misses a change.
+const FULL_SYNC_INTERVAL_SECS: u64 = 86_400;
+
+/// A sync that published what it could. It has an error if a repository is broken.
+pub type Outcome = Result<Option<Error>>;
+
+pub struct Update<'a> {
+    attempt: &'a Attempt,
+    source: Source<'a>,
+    url: &'a str,
+    rsync: Rsync<'a>,
+    started: i64,
+    sibling: Description,
+    stamps: Stamps,
+    suites: Option<Suites>,
+    inputs: Inputs,
+    reach: Reach,
+}
+
+impl<'a> Update<'a> {
+    pub fn run(attempt: &'a Attempt, store: &mut Store, url: &'a str, source: Source<'a>) -> Outcome {
+        remove(&store.scratch)?;
+        fs::create_dir(&store.scratch)?;
+        attempt.shared.reset_progress(&attempt.name);
+        let mut update = Self {
+            attempt,
+            source,
+            url,
+            rsync: Rsync::new(attempt, url, matches!(source, Source::Upstream)),
+            started: attempt.shared.now(),
+            sibling: Description::default(),
+            stamps: Stamps::default(),
+            suites: None,
+            inputs: Inputs::new(attempt, store, matches!(source, Source::Adopted)),
+            reach: Reach::default(),
+        };
+        if !update.check(store)? {
+            return Ok(None);
+        }
+        let is_recent = update.is_recent(store);
+        // Until this sync succeeds, the checkpoint may not describe the files.
+        let checkpoint = store.state.checkpoint.take();
+        store.save()?;
+        let mut trees = Trees::load(&store.work);
+        trees.hashes.cancel = attempt.cancel.clone();
+        let changes = update
+            .known_changes(store)
+            .filter(|_| is_recent && trees.id == checkpoint);
+        let is_full = changes.is_none();
+        let transferred = update.transfer(store, &mut trees, changes);
+        let outcome = transferred.and_then(|()| update.publish(store, &mut trees));
+        // Even after a failure, the hashes are worth keeping.
+        let saved = trees
+            .save(store)
+            .inspect_err(|error| tracing::warn!(%error, "cannot save the manifest"));
+        if outcome.is_ok() {
+            store.state.checkpoint = saved.ok();
+            update.finish(store, is_full)?;
+        }
+        outcome
+    }
+
+    fn marker(&self) -> Option<u64> {
+        self.suites.as_ref().map_or(self.stamps.marker, Suites::marker)
+    }
+
+    /// Whether the last sync succeeded with these settings, and all files were compared within the last day.
+    fn is_recent(&self, store: &Store) -> bool {
+        let is_due = self.started.abs_diff(store.state.full_sync_at) >= FULL_SYNC_INTERVAL_SECS;
+        store.state.checkpoint.is_some() && !self.inputs.verify_all && !is_due && !self.stamps.has_opened
+    }
+
+    /// Asks the source for its version. Returns whether there is anything to transfer.
+    fn check(&mut self, store: &Store) -> Result<bool> {
+        let (attempt, project, published) =
+            (self.attempt, &self.attempt.job.project, store.state.tree.as_ref());
+        match self.source {
+            Source::Adopted => return Ok(true),
+            Source::Upstream => {}
+            Source::Sibling(sibling) | Source::Fallback(sibling) => {
+                self.sibling = Description::fetch(attempt, store, sibling)?;
+                self.inputs.held_by_sibling = self.sibling.held.clone();
+            }
+        }
+        if let Source::Sibling(_) = self.source
+            && published.is_some_and(|tree| tree.revision == self.sibling.revision)
+            && store.state.checkpoint.is_some()
+            && !self.inputs.verify_all
+        {
+            return Ok(false);
+        }
+        let is_newer = if let Some(apt) = &project.apt {
+            self.suites = Some(Suites::fetch(attempt, store, apt, self.url)?);
+            published.is_none_or(|tree| tree.marker != self.marker())
+        } else {
+            self.stamps = self.rsync.fetch_stamps(store)?;
+            let new = stamp_date(&self.stamps.directory, project, self.started)?;
+            let dates = new.zip(stamp_date(&store.live, project, self.started)?);
+            if let Some((new, old)) = dates.filter(|_| !attempt.options.allow_rollback) {
+                check_order("the freshness file", new, old, self.started)?;
+            }
+            dates.is_some_and(|(new, old)| new > old)
+        };
+        if matches!(self.source, Source::Fallback(_)) && store.live.exists() && !is_newer {
+            bail!(UPSTREAM, "the sibling has no newer copy");
+        }
+        let is_unchanged =
+            self.marker().is_some() && published.is_some_and(|tree| tree.marker == self.marker());
+        Ok(!(is_unchanged && self.is_recent(store) && self.stamps.changed.is_empty()))
+    }
+
+    /// The paths that changed since the last sync, if the upstream's stamps reveal all of them.
+    fn known_changes(&self, store: &Store) -> Option<FileChanges> {
+        let (tree, file) = (store.state.tree.as_ref()?, self.stamps.file.as_deref()?);
+        let mut changes = match self.source {
+            Source::Upstream if tree.marker == self.marker() => FileChanges::default(),
+            Source::Upstream if FileChanges::is_file_list(file) => FileChanges::compare(
+                &self.attempt.job.project,
+                file,
+                &store.file_list(),
+                &self.stamps.directory.join(file),
+            )?,
+            _ => return None,
+        };
+        if !self.attempt.job.selection.subtrees.is_empty() {
+            if tree.marker != self.marker() && (changes.has_links || !tree.reach.is_self_contained) {
+                return None;
+            }
+            let roots = || tree.reach.roots.iter().map(Path::new);
+            changes.retain(|path| roots().any(|root| path.starts_with(root) || root.starts_with(path)));
+        }
+        changes.add_late(&store.state.late_files);
+        changes.changed.extend(self.stamps.changed.iter().cloned());
+        Some(changes)
+    }
+
+    fn finish(&self, store: &mut Store, is_full: bool) -> Result {
+        let is_upstream = matches!(self.source, Source::Upstream);
+        if is_full {
+            store.state.full_sync_at = if is_upstream { self.attempt.shared.now() } else { 0 };
+        }
+        // If files vanished during a complete transfer, the next one must be complete too.
+        let list = self
+            .stamps
+            .file
+            .as_ref()
+            .filter(|file| FileChanges::is_file_list(file));
+        if let Some(list) = list.filter(|_| is_upstream && !(is_full && self.rsync.has_changed)) {
+            remove(&store.file_list())?;
+            fs::hard_link(self.stamps.directory.join(list), store.file_list())?;
+        }
+        [&store.partial(), &store.embargoed(), &store.scratch]
+            .into_iter()
+            .try_for_each(|path| Ok(remove(path)?))
+    }
+}
