@@ -193,6 +193,7 @@ def test_files_that_are_no_longer_served_give_way(mirror, upstream, tmp_path):
         superseded = f"{mirror.url.removesuffix('demo')}other/Packages/old.rpm"
         assert fetch(superseded).status == 200
         upstream.write("new.iso", os.urandom(10 * MIB))
+        (mirror.root / "work/demo/source/.new.iso.a1B2c3").write_bytes(bytes(3 * MIB))
         mirror.sync()
         assert contents(mirror.tree) == contents(upstream.root) and fetch(superseded).status == 404
         mirror.node.run("mirror", "sync", "other", "--wait")

@@ -113,8 +113,7 @@ impl Attempt {
             "the disk is full; deleting replaced files and unassigned projects"
         );
         self.runtime.block_on(self.shared.reclaim_space());
-        remove(&store.scratch)?;
-        remove(&store.partial())?;
+        store.discard_unfinished()?;
         if let Err(error) = store.expire(store.generation()) {
             tracing::warn!(project = self.name, %error, "cannot delete old files");
         }

@@ -238,6 +238,22 @@ impl Store {
         self.work.join("file-list")
     }
 
+    /// Frees the space of interrupted downloads.
+    pub fn discard_unfinished(&mut self) -> Result<()> {
+        self.state.checkpoint = None;
+        // A killed rsync leaves `.NAME.XXXXXX`. Its `--temp-dir` would collect those, but makes downloads much slower.
+        for entry in walkdir::WalkDir::new(&self.source).into_iter().flatten() {
+            if let [b'.', .., b'.', _, _, _, _, _, _] = entry.file_name().as_encoded_bytes()
+                && entry
+                    .metadata()
+                    .is_ok_and(|file| file.is_file() && file.nlink() == 1)
+            {
+                remove(entry.path())?;
+            }
+        }
+        remove(&self.scratch).and_then(|()| remove(&self.partial()))
+    }
+
     /// Frees the space of unpublished downloads.
     pub fn discard_downloads(&mut self) -> Result<()> {
         self.state.checkpoint = None;

@@ -141,8 +141,6 @@ impl<'a> Rsync<'a> {
                 .bandwidth_limit
                 .map(|rate| format!("--bwlimit={}", rate.0.div_ceil(1024))),
         );
-        // A killed transfer leaves its temporary file where the next attempt deletes it first.
-        command.arg("--temp-dir").arg(&store.scratch);
         command.arg("--partial-dir").arg(store.partial());
         for known in [&store.live, &store.embargoed()]
             .into_iter()
