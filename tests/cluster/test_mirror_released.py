@@ -13,7 +13,7 @@ from upstreams import Upstream
 def test_released_edges_work_upgrade_and_roll_back(cluster, tmp_path):
     with Upstream(tmp_path) as upstream:
         mirror = Mirror(cluster.found("--enable", "mirror"), upstream)
-        fleet = Fleet(mirror, tmp_path, {"a": "", "b": ""}, "upstream_slots = 2\n[serve]\ndscp = 'cs1'")
+        fleet = Fleet(mirror, tmp_path, {"a": "", "b": ""}, "upstream_slots = 2\nmax_delete_percent = 100\n[serve]\ndscp = 'cs1'")
         for name in ("image.iso", "embargoed/image.iso"):
             upstream.write(name, os.urandom(1 << 20))
         (upstream.root / "embargoed").chmod(0o750)
@@ -28,12 +28,14 @@ def test_released_edges_work_upgrade_and_roll_back(cluster, tmp_path):
                         package.unlink()
                     layouts.rpm(upstream.root / "os", ["a", f"new{step}"])
                     downloaded = cost(upstream, mirror.sync)
+                    # After the rollback, the release downloads the embargoed image again.
                     assert step in (0, 4) or downloaded < 100_000
                     wait_rotation(mirror.node, "demo", "ab")
                     expected = {path: data for path, data in contents(upstream.root).items() if "embargoed" not in path}
                     for name in "ab":
                         assert contents(fleet.tree(name)).items() >= expected.items()
-                        assert not (fleet.tree(name) / "embargoed").exists()
+                        # The release itself has no embargoes.
+                        assert (fleet.tree(name) / "embargoed").exists() == (is_released and name == "a")
                     assert fetch(f"{fleet.url('a')}/os/Packages/new{max(step - 1, 0)}.rpm").status == 200
                     assert fetch(f"{mirror.url}/image.iso").status == 302
                     # An edge of the release sends no digest, so the redirector hashes the index itself.
