@@ -93,12 +93,12 @@ def test_a_file_list_replaces_the_scan(mirror, upstream, tmp_path, end):
     (root / "brief").unlink()
     update()
 
-    for damage in ("fullfiletimelist-demo", "manifest-*", "checkpoint"):
-        upstream.write("readme", damage)
+    for damaged in ("fullfiletimelist-demo", "manifest-*", "checkpoint"):
+        upstream.write("readme", damaged)
         layouts.file_list(root, end=end)
-        next((root if damage.startswith("full") else mirror.root / "work/demo").glob(damage)).write_text("\0" * 99)
+        next((root if damaged.startswith("full") else mirror.root / "work/demo").glob(damaged)).write_text("\0" * 99)
         mirror.sync()
-        assert (mirror.tree / "readme").read_text() == damage
+        assert (mirror.tree / "readme").read_text() == damaged
 
 
 @pytest.mark.essential

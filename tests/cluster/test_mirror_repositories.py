@@ -8,7 +8,15 @@ import time
 
 import layouts
 import pytest
-from mirror_sites import INCONSISTENT, OUTDATED, Fleet, Mirror, contents, describe, plain_rsync
+from mirror_sites import (
+    INCONSISTENT,
+    OUTDATED,
+    Fleet,
+    Mirror,
+    contents,
+    describe,
+    plain_rsync,
+)
 from mirrors import apply, endpoint, fetch, wait_rotation
 from nodes import wait_for
 from upstreams import AptClient, AptRepository, SigningKey, Upstream
