@@ -48,6 +48,8 @@ pub struct Status {
 
 /// The response of `GET /api/v1/mirror/status`.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+// Generated clients depend on the schema's name.
+#[schemars(rename = "Status")]
 #[non_exhaustive]
 pub struct DetailedStatus {
     /// The fields of earlier releases.
