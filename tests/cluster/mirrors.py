@@ -12,6 +12,7 @@ import urllib.parse
 from nodes import BINARY, Node, wait_for
 
 MANUAL = pathlib.Path(__file__).parents[2] / "docs/mirrors.md"
+RESERVATIONS = []
 
 
 def examples(language):
@@ -41,8 +42,18 @@ def endpoint(node):
 
 
 def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
+    """A port below the range that the kernel assigns. An abstract socket reserves it among all test processes."""
+    for port in range(24000, 28000):
+        reservation = socket.socket(socket.AF_UNIX)
+        try:
+            reservation.bind(f"\0stead-test-port-{port}")
+            socket.create_server(("127.0.0.1", port)).close()
+        except OSError:
+            reservation.close()
+        else:
+            RESERVATIONS.append(reservation)
+            return port
+    raise AssertionError("no port is free")
 
 
 def apply(node, text, *options, check=True):
