@@ -62,6 +62,17 @@ pub struct Sibling {
     pub rsync: Option<String>,
 }
 
+impl Sibling {
+    /// A node's copy of a project.
+    pub fn new(name: &str, node: &Node, project: &str) -> Self {
+        Self {
+            name: name.into(),
+            http: format!("{}/{project}", node.http_url()),
+            rsync: node.rsync_url().map(|url| format!("{url}/{project}")),
+        }
+    }
+}
+
 impl Fleet {
     /// What a node should host. Empty for an unknown node.
     pub fn selections(&self, node: &str, placement: &Placement) -> Selections {
@@ -119,11 +130,7 @@ impl Fleet {
             let siblings = others
                 .iter()
                 .filter(|(_, _, held)| held.get(&key).is_some_and(|held| held.contains(&selection)))
-                .map(|(name, node, _)| Sibling {
-                    name: (*name).clone(),
-                    http: format!("{}/{key}", node.http_url()),
-                    rsync: node.rsync_url().map(|url| format!("{url}/{key}")),
-                })
+                .map(|(name, node, _)| Sibling::new(name, node, &key))
                 .collect();
             projects.insert(
                 key,

@@ -90,10 +90,6 @@ fn participant(view: &View, project: &str, name: &str, granted: Option<&Turn>) -
         && view.copy_state(name, project) != CopyState::Corrupt
         && snapshot.options.may_supply(name, project)
         && (node.rsync_port != 0 || snapshot.fleet.projects[project].apt.is_some());
-    this.urls = is_usable.then(|| Sibling {
-        name: name.into(),
-        http: format!("{}/{project}", node.http_url()),
-        rsync: node.rsync_url().map(|url| format!("{url}/{project}")),
-    });
+    this.urls = is_usable.then(|| Sibling::new(name, node, project));
     Some(this)
 }

@@ -36,10 +36,7 @@ fn download(
 
 /// Eight bytes that identify a file's path, size and time, and the first eight of its hash.
 fn fingerprint(path: &Path, record: &Record) -> Option<[[u8; 8]; 2]> {
-    let key = hash_path(
-        path,
-        record.size ^ record.modified.0.cast_unsigned().rotate_left(32),
-    );
+    let key = hash_path(path, record.size_and_time());
     Some([key.to_be_bytes(), *record.sha256?.first_chunk()?])
 }
 

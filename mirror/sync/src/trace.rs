@@ -1,7 +1,7 @@
 //! The trace files that Debian and Ubuntu expect each mirror to add to `project/trace`.
 
 use crate::error::Result;
-use crate::manifest::{Hashes, Listing, Record};
+use crate::manifest::{Listing, Record, sha256};
 use crate::repository::View;
 use crate::store::Store;
 use std::collections::BTreeSet;
@@ -91,7 +91,7 @@ impl Trace<'_> {
             fs::write(&file, text)?;
             fs::set_permissions(&file, Permissions::from_mode(0o644))?;
             let mut record = Record::new(&file.metadata()?, PathBuf::new)?;
-            record.sha256 = Some(Hashes::default().compute(&file)?);
+            record.sha256 = Some(sha256(&file)?);
             listing.set(path, Some(record.into()))?;
         }
         Ok(())

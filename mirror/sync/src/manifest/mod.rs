@@ -116,6 +116,11 @@ impl Record {
         if self.is_dir() { 0o005 } else { 0o004 }
     }
 
+    /// Combines the size and the time in seconds, which are equal on every node that has the file.
+    pub fn size_and_time(&self) -> u64 {
+        self.size ^ self.modified.0.cast_unsigned().rotate_left(32)
+    }
+
     /// Changes whenever the content does.
     pub fn version(&self) -> (u64, u64, (i64, i64)) {
         (self.inode, self.size, self.modified)

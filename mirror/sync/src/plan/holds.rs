@@ -48,8 +48,7 @@ impl Plan<'_> {
             .iter()
             .any(|repository| repository.kind != Kind::Checksums);
         // A download over HTTP has verified its files already.
-        if let Some(apt) = &self.job.project.apt {
-            self.is_frozen = self.held.len() >= apt.suites.len().max(1);
+        if self.job.project.apt.is_some() {
             return self.withhold(present, claims);
         }
         if let Some(tree) = self.store.state.tree.as_ref().filter(|_| !self.inputs.verify_all) {
@@ -74,11 +73,7 @@ impl Plan<'_> {
                 .verified
                 .retain(|_, scope| within(&edited, scope.as_ref()).next().is_none());
             for repository in &all {
-                let is_verified = repository
-                    .index
-                    .to_str()
-                    .is_some_and(|index| self.tree.verified.contains_key(index));
-                if !is_verified && !self.held.contains_key(repository) {
+                if !self.is_verified(repository) && !self.held.contains_key(repository) {
                     self.decide(repository, &mut claims, &mut patched)?;
                 }
             }
@@ -90,6 +85,11 @@ impl Plan<'_> {
         self.is_frozen =
             !self.problems.is_empty() && !self.tree.held.is_empty() && self.tree.verified.is_empty();
         self.withhold(present, claims)
+    }
+
+    fn is_verified(&self, repository: &Repository) -> bool {
+        let index = repository.index.to_str();
+        index.is_some_and(|index| self.tree.verified.contains_key(index))
     }
 
     fn decide(
@@ -264,10 +264,7 @@ impl Plan<'_> {
         }
         let owns = |repository: &&Repository| repository.kind != Kind::Checksums;
         let is_healthy = |repository: &&Repository| {
-            repository
-                .index
-                .to_str()
-                .is_some_and(|index| self.tree.verified.contains_key(index))
+            self.is_verified(repository)
                 || (self.job.project.apt.is_some() && !self.held.contains_key(repository))
         };
         let healthy: BTreeSet<_> = present

@@ -70,7 +70,7 @@ pub fn summarize(tree: &mut Tree, listing: &Listing, project: &Project, now: i64
 fn version(path: &Path, record: &Record, project: &Project) -> u64 {
     match record.target() {
         Some(target) => hash_path(target, 0),
-        None if project.apt.is_none() => record.size ^ record.modified.0.cast_unsigned().rotate_left(32),
+        None if project.apt.is_none() => record.size_and_time(),
         // HTTP sources differ in their modification times, but the Release files cover everything else.
         None if Release::FILES.iter().any(|name| path.ends_with(name)) => {
             xxh3_64(&record.sha256.unwrap_or_default())

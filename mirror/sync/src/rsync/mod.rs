@@ -11,6 +11,7 @@ pub use stamps::{Stamps, stamp_date};
 use crate::attempt::Attempt;
 use crate::error::Result;
 use crate::manifest::Key;
+use crate::plan::UPDATE_LOCK;
 use crate::store::Store;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -68,7 +69,7 @@ impl<'a> Rsync<'a> {
             "--delete-delay",
             "--ignore-errors",
         ]);
-        let own = ["H .~tmp~/".into(), "+ /Archive-Update-in-Progress*".into()];
+        let own = ["H .~tmp~/".into(), format!("+ /{UPDATE_LOCK}*")];
         let includes = project.include.iter().map(|pattern| format!("+ {pattern}"));
         // Hidden files are deleted here, unlike excluded ones.
         let excludes = project.exclude.iter().map(|pattern| format!("H {pattern}"));

@@ -88,9 +88,7 @@ impl Rsync<'_> {
         }
         let found = resolve(&stamps.directory, file.as_ref())?;
         if let Some(record) = found.file() {
-            let (seconds, nanoseconds) = record.modified;
-            let version =
-                record.size ^ seconds.cast_unsigned().rotate_left(32) ^ nanoseconds.cast_unsigned() << 2;
+            let version = record.size_and_time() ^ (record.modified.1.cast_unsigned() << 2);
             stamps.marker = Some(hash_path(&found.path, version));
             stamps.file = Some(found.path);
         } else if found.links.is_empty() {
