@@ -42,6 +42,7 @@ const CORE: &[&[&str]] = &[
         "checksum",
         "cipher",
         "codes",
+        "debian",
         "event",
         "placement",
         "runtime",

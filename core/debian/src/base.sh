@@ -1,11 +1,20 @@
-# Builds the Debian system that all nodes share.
+# Builds the Debian system that all images share.
 # Arguments: [MMDEBSTRAP_OPTION...] SUITE OUTPUT.tar SOURCES...
 
 # Boot loaders are prepared here, so that assembly needs no loop device and no GRUB on the host.
 loaders='
-    modules="part_gpt ext2 normal linux gzio all_video"
+    modules="part_gpt ext2 normal linux gzio all_video search configfile test"
     grub-mkimage -O i386-pc -p "(,gpt3)/boot/grub" -o /boot/grub-bios.img biosdisk $modules
     grub-mkimage -O x86_64-efi -p "(,gpt3)/boot/grub" -o /boot/grub.efi $modules
+'
+
+# An installer boots from a squashfs in memory. These modules are loaded only then.
+initramfs='
+    hook=$1/etc/initramfs-tools/hooks/stead
+    mkdir -p "${hook%/*}"
+    printf "%s\n" "#!/bin/sh" "[ \"\$1\" != prereqs ] || exit 0" \
+        ". /usr/share/initramfs-tools/hook-functions" "manual_add_modules loop squashfs overlay" >"$hook"
+    chmod 755 "$hook"
 '
 
 # systemd-repart is a separate package since Debian 13.
@@ -14,6 +23,7 @@ exec mmdebstrap --variant=apt --architectures=amd64 \
     --include=systemd-sysv,systemd-resolved,systemd-timesyncd,udev,dbus,iproute2,netbase \
     --include='?exact-name(systemd-repart)' \
     --include=ca-certificates,gpgv,rsync,openssh-server,unattended-upgrades \
+    --setup-hook="$initramfs" \
     --customize-hook="chroot \"\$1\" sh -ec '$loaders'" \
     --customize-hook='chroot "$1" useradd --system --home-dir /srv/stead --shell /usr/sbin/nologin stead' \
     --customize-hook='chroot "$1" systemctl enable systemd-networkd' \
