@@ -35,6 +35,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("compose", Bytes(stead_compose::fuzz)),
     ("dag_decode", Bytes(dag_decode::run)),
     ("database_input", Bytes(database_input::run)),
+    ("dhcp_packet", Bytes(stead_netboot::fuzz_dhcp)),
     ("dns_query", Bytes(stead_dns::fuzz_query)),
     ("dockerfile", Bytes(stead_engine::fuzz)),
     ("document_filter", Bytes(stead_models::fuzz_filter)),

@@ -71,6 +71,7 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_alerts::AlertsModule)
         .module(stead_planner::PlannerModule)
         .module(stead_mirror::MirrorModule)
+        .module(stead_netboot::NetbootModule)
         .module(stead_setup::SetupModule::new(stead_engine::programs::find))
         .module(stead_gateway_api::ApiModule)
         .module(stead_gateway_web::WebModule)

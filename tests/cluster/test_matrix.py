@@ -19,7 +19,7 @@ from storage import MIB
 from test_journals import loss
 from test_wrong_clocks import DAY, IN_1970, YEAR, set_offset
 
-MODULES = ("--enable", "functions,mirror,nbd,nfs,oidc,postgres,redis,registry,rest,solid,timeseries,webdav")
+MODULES = ("--enable", "functions,mirror,nbd,netboot,nfs,oidc,postgres,redis,registry,rest,solid,timeseries,webdav")
 SEPARATE_KINDS = [kind for kind in KINDS if kind.separate]
 SEPARATE_OPTIONS = ("--tls", "auto", "--enable", "apps,ci,registry,vpn")
 TIMEOUT = 180

@@ -107,13 +107,16 @@ fn address<const DEFAULT_PORT: u16>(text: &str) -> Result<SocketAddr, String> {
 #[command(after_help = "\
 Examples:
   stead approve 7QXKMA
-  stead approve 7QXKMA --instead-of cellar    replace the failed node cellar")]
+  stead approve 7QXKMA --instead-of cellar    replace the failed node cellar
+  stead approve 7QXK-MA2B-CD3E --disk S4EWNX0R123456    install a new machine")]
 pub struct Approve {
-    /// The six-character code that the joining node prints
+    /// The code that the joining node or the installer prints
     pub code: String,
     /// Name or id of an offline node to remove after the new one joins; the new node may reuse the name
     #[arg(long, value_name = "NODE")]
     pub instead_of: Option<String>,
+    #[command(flatten)]
+    pub install: stead_netboot::InstallArgs,
 }
 
 /// `node`

@@ -52,7 +52,14 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
     let wanted = wire::Approve {
         code: args.code.clone(),
     };
-    let node: wire::NodeName = client.post(Url::new("/api/v1/cluster/approve"), &wanted).await?;
+    let installation = args.install.run(global, &client, &args.code).await?;
+    let node = match &installation {
+        Some(installation) if !installation.has_joined => return Ok(failure::OK),
+        Some(installation) => wire::NodeName {
+            node: installation.node.clone(),
+        },
+        None => client.post(Url::new("/api/v1/cluster/approve"), &wanted).await?,
+    };
     if !global.json {
         let names = NodeNames::fetch(&client).await;
         output::line(format!("node {} joined", names.get(&node.node)));
@@ -70,7 +77,10 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
         })?;
     }
     if global.json {
-        output::json(&node);
+        // An installation has printed its own result, which includes the node.
+        if installation.is_none() {
+            output::json(&node);
+        }
     } else {
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
         let soon = soon(&cluster, &node.node).map_or(String::new(), |has| {

@@ -26,6 +26,18 @@ class Images(Kind):
             equal(digest(registry.send("GET", f"{self.name}/blobs/{link['digest']}").body), link["digest"])
 
 
+class NetbootMachines(Kind):
+    modules = ("netboot",)
+
+    def write(self, node, tag):
+        mac = "02" + blob(tag, 5).hex()
+        node.run("netboot", "add", f"m{mac}", "--mac", mac)
+        return f"m{mac}"
+
+    def verify(self, node, tag):
+        contains(node.run("netboot", "list").stdout, self.receipts[tag])
+
+
 class Apps(Kind):
     """Apps without replicas, so that no container starts. Jobs and machines are stored in the same tables."""
 

@@ -16,6 +16,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("identity_directory", &["ldapsearch", "slapd"]),
     ("setup", &["curl"]),
     ("vpn_devices", &["zbarimg"]),
+    ("bare_machines", &[super::tools::BUSYBOX, "cpio", "dnsmasq", "mksquashfs", "swtpm"]),
     ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
     ("compatibility", &["nbdinfo", "oathtool"]),
     ("apps_builds", &["buildah", "setcap"]),
@@ -63,6 +64,10 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("mirror_migration", &["curl"]),
     ("mirror_push", &["mosquitto", "mosquitto_pub"]),
     ("mirror_serving", &["createrepo_c", "curl", "dnf", "wget"]),
+    (
+        "netboot",
+        &[super::tools::BUSYBOX, "chromium", "cpio", "curl", "dnsmasq", "mksquashfs", "tcpdump"],
+    ),
     ("nfs", &["nfs-cp"]),
     ("offsite", &["minio"]),
     (
@@ -258,7 +263,7 @@ fn run(session: &Session) -> Outcome {
         super::tools::cargo_install("pjdfstest@0.2.2")?;
         super::tools::cargo_install("fsx@0.3.2")?;
     }
-    if subject == "mirror_appliance" && session.full {
+    if ["bare_machines", "mirror_appliance"].contains(&subject) && session.full {
         need(&super::tools::APPLIANCE.map(|(program, _)| program))?;
     }
     if subject == "volume_failover" && session.full {

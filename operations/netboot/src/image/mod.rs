@@ -1,0 +1,95 @@
+//! Builds the installer, which is also the system that it installs.
+
+use crate::state::FILES;
+use std::fs;
+use std::io::{Error, Result};
+use std::path::{Path, PathBuf, absolute};
+use stead_debian::{Base, Overlay, check_tools, run, script};
+
+const ASSEMBLE_SCRIPT: &str = include_str!("assemble.sh");
+const TOOLS: [(&str, &str); 2] = [("mksquashfs", "squashfs-tools"), ("cpio", "cpio")];
+
+#[rustfmt::skip]
+const PACKAGES: [&str; 15] = [
+    // Network boot and installation. systemd-cryptsetup is a separate package since Debian 13.
+    "cryptsetup-bin", "tpm2-tools", "?exact-name(systemd-cryptsetup)", "fdisk", "mtools", "squashfs-tools", "ipxe",
+    // Workloads, so that an installation needs no internet access.
+    "runc", "nftables", "wireguard-tools", "qemu-utils", "qemu-system-common", "usbip", "iputils-arping", "kmod",
+];
+
+const SYSTEM_FILES: [(&str, &str); 5] = [
+    ("etc/hostname", "stead-installer\n"),
+    (
+        "etc/systemd/system/stead-installer.service",
+        include_str!("stead-installer.service"),
+    ),
+    // Only physical ports, not those of containers. With the MAC address as its DHCP identity, a machine keeps its lease.
+    (
+        "etc/systemd/network/50-stead.network",
+        "[Match]\nType=ether\nKind=!*\n\n[Network]\nDHCP=yes\n\n[DHCPv4]\nClientIdentifier=mac\n",
+    ),
+    (
+        "etc/systemd/networkd.conf.d/stead.conf",
+        "[Network]\nManageForeignRoutingPolicyRules=no\nManageForeignRoutes=no\n",
+    ),
+    // A port without a cable must not delay the start.
+    (
+        "etc/systemd/system/systemd-networkd-wait-online.service.d/stead.conf",
+        "[Service]\nExecStart=\nExecStart=/lib/systemd/systemd-networkd-wait-online --any\n",
+    ),
+];
+
+/// The installer's kernel options. `server` is a [`Server`](crate::channel::Server).
+pub fn kernel_options(server: &str) -> String {
+    // Without a login prompt, the installer's messages stay on the screen.
+    format!(
+        "boot=stead stead.server={server} quiet printk.devkmsg=on systemd.mask=getty.target \
+         console=ttyS0,115200 console=tty0"
+    )
+}
+
+/// An image whose inputs are valid. Dropping it removes its temporary files.
+pub struct Image {
+    work: Overlay,
+    usb: Option<PathBuf>,
+}
+
+impl Image {
+    /// Validates the inputs, so that mistakes surface before the slow steps.
+    pub fn prepare(binary: &Path, ssh_keys: Option<&str>, usb: Option<&Path>, cache: &Path) -> Result<Self> {
+        let usb = usb.map(absolute).transpose()?;
+        if let Some(usb) = usb.as_ref().filter(|usb| usb.symlink_metadata().is_ok()) {
+            return Err(Error::other(format!("{} already exists", usb.display())));
+        }
+        check_tools(&TOOLS)?;
+        fs::create_dir_all(cache).map_err(stead_debian::at(cache))?;
+        // On the file system of the USB image, which is then moved into place.
+        let parent = usb.as_deref().and_then(Path::parent).unwrap_or(cache);
+        let work = Overlay::new(&absolute(parent)?, ssh_keys)?;
+        for (path, text) in SYSTEM_FILES {
+            work.add(path, text, 0o644)?;
+        }
+        work.add_executable("usr/bin/stead", binary)?;
+        Ok(Self { work, usb })
+    }
+
+    /// Returns the archive of the base system.
+    pub fn base(mut base: Base, cache: &Path) -> Result<PathBuf> {
+        base.packages.extend(PACKAGES.map(String::from));
+        base.build(cache)
+    }
+
+    /// Writes the USB image, if one was requested, and returns the paths of the [`FILES`].
+    pub fn assemble(&self, base: &Path, server: &str) -> Result<[PathBuf; 4]> {
+        let directory = self.work.directory();
+        let options = self.usb.as_ref().map(|_| kernel_options(server));
+        run(script(ASSEMBLE_SCRIPT)
+            .arg(base)
+            .args(options)
+            .current_dir(directory))?;
+        if let Some(usb) = &self.usb {
+            fs::rename(directory.join("usb.img"), usb)?;
+        }
+        Ok(FILES.map(|name| directory.join(name)))
+    }
+}
