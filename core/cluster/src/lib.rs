@@ -63,7 +63,10 @@ pub use introduction::{NotFound, find_at};
 pub use join::{JoinOptions, Joined, Waiting, join, join_with_features};
 pub use last_known::{Ahead, KnownMember, LastKnown, last_known};
 pub use membership::{NodeStatus, PeerHandler, RequiredFeatures, Survival};
-pub use mesh::{Guest, GuestHandler, GuestStream, Relay, RelayError, Traffic};
+pub use mesh::{
+    Adapter, AdapterSource, Guest, GuestHandler, GuestStream, LinkState, LinkStatus, Relay, RelayError,
+    Traffic,
+};
 pub use options::{ClusterOptions, PeerOptions, RepairOptions, Status};
 pub use placement::{Classes, DEFAULT_REPLICAS, MAX_COPIES, ReplicationPolicy};
 pub use raft_log::{RaftLog, start};

@@ -4,7 +4,7 @@ use crate::convert::{append_out, appended_in, ask_vote, vote_in, vote_out, voted
 use crate::integrity::Integrity;
 use crate::machine::{Content, ViewExport};
 use crate::members::DriverState;
-use crate::mesh::{Mesh, MeshError, Reply, Request, SnapshotOffer};
+use crate::mesh::{AdapterSource, Mesh, MeshError, Reply, Request, SnapshotOffer};
 use crate::types::{Member, TypeConfig, Vote, id_out};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
@@ -32,6 +32,7 @@ const SNAPSHOT: Duration = Duration::from_secs(24 * 3600);
 #[derive(Clone, Default)]
 pub(crate) struct Link {
     mesh: Arc<OnceLock<Arc<Mesh>>>,
+    adapters: Arc<Mutex<Option<AdapterSource>>>,
     pub integrity: Arc<Integrity>,
     /// Who takes this node's log over now.
     receivers: Arc<Mutex<BTreeMap<NodeId, ViewExport>>>,
@@ -43,6 +44,20 @@ impl Link {
     pub fn set(&self, mesh: Arc<Mesh>) {
         // Made once, by whoever composes the node.
         let _ = self.mesh.set(mesh);
+        self.start_links();
+    }
+
+    pub fn set_adapters(&self, adapters: AdapterSource) {
+        *self.adapters.lock() = Some(adapters);
+        self.start_links();
+    }
+
+    /// The mesh and the adapters are set in either order.
+    fn start_links(&self) {
+        let adapters = self.adapters.lock().clone();
+        if let (Some(mesh), Some(adapters)) = (self.get(), adapters) {
+            mesh.start_links(adapters);
+        }
     }
 
     pub fn get(&self) -> Option<&Arc<Mesh>> {

@@ -1,4 +1,4 @@
-//! Keeps iroh's UDP sockets open across network changes.
+//! Keeps iroh's UDP sockets open across network changes, and lets callers bind them to an interface.
 //!
 //! iroh closes and rebinds its socket whenever an interface changes, as one does when an app starts. A child process
 //! holds the old socket between fork and exec, so the bind can fail, and the endpoint then shuts down permanently.
@@ -11,6 +11,17 @@ use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::Arc;
 
+tokio::task_local! {
+    static INTERFACE: Option<String>;
+}
+
+/// Runs `future`. The sockets that it creates send and receive only through `interface`, if one is given.
+///
+/// iroh has no such option. Without it, Linux sends through one interface even if several are in the same subnet.
+pub async fn with_interface<F: Future>(interface: Option<String>, future: F) -> F::Output {
+    INTERFACE.scope(interface, future).await
+}
+
 /// A UDP socket that keeps its port.
 #[derive(Debug)]
 pub struct UdpSocket(Arc<upstream::UdpSocket>);
@@ -18,6 +29,14 @@ pub struct UdpSocket(Arc<upstream::UdpSocket>);
 impl UdpSocket {
     /// Binds to `address`.
     pub fn bind_full(address: impl Into<SocketAddr>) -> io::Result<Self> {
+        #[cfg(target_os = "linux")]
+        if let Ok(Some(interface)) = INTERFACE.try_with(Clone::clone) {
+            let options = upstream::BindOptions::new().configure_socket(move |socket, _| {
+                socket2::SockRef::from(&socket).bind_device(Some(interface.as_bytes()))
+            });
+            let socket = upstream::UdpSocket::bind_with(address.into(), options)?;
+            return Ok(Self(Arc::new(socket)));
+        }
         Ok(Self(Arc::new(upstream::UdpSocket::bind_full(address)?)))
     }
 

@@ -201,7 +201,10 @@ pub fn is_product(dir: &str) -> bool {
 }
 
 fn may_import(dir: &str, imported: &str) -> bool {
-    if let Some(own) = core_layer(dir) {
+    if (dir, imported) == ("core/cluster", "patches/netwatch") {
+        // It binds iroh's sockets to an interface.
+        true
+    } else if let Some(own) = core_layer(dir) {
         core_layer(imported).is_some_and(|layer| layer < own)
     } else if let Some((own, others)) = capability(dir) {
         matches(&["core/", own], imported) || matches(others, imported)

@@ -2,7 +2,7 @@
 //!
 //! Promises: it ends by itself, at the node that is cut off; being told to end it, too, is answered while it lasts.
 
-use super::Mesh;
+use super::{Mesh, Request};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -19,6 +19,11 @@ impl CutOff {
     /// Whether this node is cut off.
     pub fn is_on(&self) -> bool {
         self.on.load(Ordering::Acquire) != 0
+    }
+
+    /// Whether an incoming request must be dropped. Ending a drill requires a handshake, so that is answered.
+    pub fn blocks(&self, request: &Request) -> bool {
+        self.is_on() && !matches!(request, Request::Drill(_) | Request::Handshake(_))
     }
 }
 

@@ -6,7 +6,7 @@
 //! ever told, takes the first answer, and ends the attempt where that one has the wrong key.
 
 use super::{ALPN, CONNECT, Mesh, transport};
-use iroh::endpoint::presets;
+use iroh::endpoint::{Builder, QuicTransportConfig, presets};
 use iroh::{Endpoint, EndpointAddr, PublicKey, TransportAddr};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -78,15 +78,23 @@ pub(super) fn public_key(node: &NodeId) -> Result<PublicKey, String> {
     key.ok_or_else(|| "its id is not a valid public key".into())
 }
 
-/// An endpoint that knows no address yet, and has a key that is nobody's: nodes take it for a stranger who leaves.
-async fn bind(from: SocketAddr) -> Result<Endpoint, String> {
-    let builder = Endpoint::builder(presets::Minimal)
+/// Configures an endpoint that uses only `address`, without relays or address lookup.
+pub(super) fn endpoint_builder(
+    address: SocketAddr,
+    transport: QuicTransportConfig,
+) -> Result<Builder, String> {
+    Endpoint::builder(presets::Minimal)
         .clear_ip_transports()
         .clear_relay_transports()
         .clear_address_lookup()
-        .transport_config(transport())
-        .bind_addr(from)
-        .map_err(|error| error.to_string())?;
+        .transport_config(transport)
+        .bind_addr(address)
+        .map_err(|error| error.to_string())
+}
+
+/// An endpoint that knows no address yet, and has a key that is nobody's: nodes take it for a stranger who leaves.
+async fn bind(from: SocketAddr) -> Result<Endpoint, String> {
+    let builder = endpoint_builder(from, transport())?;
     builder.bind().await.map_err(|error| error.to_string())
 }
 

@@ -34,11 +34,18 @@ pub(super) enum FrameError {
     Decode(String),
 }
 
-pub(super) async fn write<T: Serialize>(stream: &mut SendStream, message: &T) -> Result<(), FrameError> {
+/// Encodes a message without its length prefix.
+pub(super) fn encode<T: Serialize>(message: &T) -> Result<Vec<Bytes>, FrameError> {
     let body = whole::encode(message).map_err(FrameError::Decode)?;
-    let bytes = body.iter().map(Bytes::len).sum();
-    let length = u32::try_from(bytes).ok().filter(|_| bytes <= MAX);
-    let length = length.ok_or(FrameError::TooLong(bytes))?;
+    match body.iter().map(Bytes::len).sum() {
+        ..=MAX => Ok(body),
+        bytes => Err(FrameError::TooLong(bytes)),
+    }
+}
+
+pub(super) async fn write<T: Serialize>(stream: &mut SendStream, message: &T) -> Result<(), FrameError> {
+    let body = encode(message)?;
+    let length = body.iter().map(Bytes::len).sum::<usize>() as u32;
     let mut pieces = vec![Bytes::copy_from_slice(&length.to_be_bytes())];
     pieces.extend(body);
     let written = stream.write_all_chunks(&mut pieces).await;

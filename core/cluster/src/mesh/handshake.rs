@@ -7,7 +7,7 @@
 
 use super::version::PROTOCOL_VERSION;
 use super::wire::{Reply, Request};
-use super::{Mesh, frame};
+use super::{Mesh, PROBE_TIMEOUT, frame};
 use iroh::endpoint::Connection;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -15,11 +15,8 @@ use std::collections::HashMap;
 use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
-use std::time::Duration;
 use stead_event::NodeId;
 
-/// Timeout for probing the previous process.
-const PROBE: Duration = Duration::from_secs(1);
 /// The file that counts the starts, in the Raft directory.
 const FILE: &str = "starts";
 
@@ -40,6 +37,8 @@ pub(crate) struct Incarnation {
 pub(crate) struct Session {
     pub process: Incarnation,
     connection: usize,
+    /// The number of link connections since the handshake.
+    links: u64,
 }
 
 impl Incarnation {
@@ -88,9 +87,9 @@ impl Incarnation {
     }
 }
 
-/// The last handshake with each node.
+/// The last handshake with each node, and the number of link connections since then.
 #[derive(Default)]
-pub(super) struct Met(Mutex<HashMap<NodeId, (Incarnation, Connection)>>);
+pub(super) struct Met(Mutex<HashMap<NodeId, (Incarnation, Connection, u64)>>);
 
 impl Mesh {
     /// This process.
@@ -101,30 +100,45 @@ impl Mesh {
     /// The latest handshake with a node.
     pub fn session(&self, node: &NodeId) -> Option<Session> {
         let met = self.met.0.lock();
-        met.get(node).map(|(process, connection)| Session {
+        met.get(node).map(|(process, connection, links)| Session {
             process: *process,
             connection: connection.stable_id(),
+            links: *links,
         })
+    }
+
+    /// Starts a new session for a new link connection, so that the peer is verified again.
+    pub(super) fn renew_session(&self, node: &NodeId) {
+        if let Some((_, _, links)) = self.met.0.lock().get_mut(node) {
+            *links += 1;
+        }
+    }
+
+    /// The nodes that have completed a handshake.
+    pub(super) fn known_peers(&self) -> Vec<NodeId> {
+        self.met.0.lock().keys().cloned().collect()
     }
 
     /// Whether this is the node's accepted process.
     pub(super) fn is_current(&self, node: &NodeId, process: Incarnation) -> bool {
         let met = self.met.0.lock();
-        met.get(node).is_none_or(|(known, _)| *known == process)
+        met.get(node).is_none_or(|(known, ..)| *known == process)
     }
 
     /// The node's process, if it is connected.
     pub fn process(&self, node: &NodeId) -> Option<Incarnation> {
-        self.open(node)?;
+        if !self.links.is_connected(node) {
+            self.open(node)?;
+        }
         let met = self.met.0.lock();
-        met.get(node).map(|(process, _)| *process)
+        met.get(node).map(|(process, ..)| *process)
     }
 
     /// The protocol version from the last handshake.
     pub(super) fn version(&self, node: &NodeId) -> u16 {
         let met = self.met.0.lock();
         met.get(node)
-            .map_or(PROTOCOL_VERSION, |(process, _)| process.version)
+            .map_or(PROTOCOL_VERSION, |(process, ..)| process.version)
     }
 
     /// Whether a node understands [`Request::ProposeAll`].
@@ -148,7 +162,7 @@ impl Mesh {
             return Err("the cluster uses features of a newer release; upgrade this node".into());
         }
         let known = self.met.0.lock().get(node).cloned();
-        let previous = known.filter(|(known, _)| *known != process);
+        let previous = known.filter(|(known, ..)| *known != process);
         let verified = self
             .service
             .get()
@@ -157,7 +171,7 @@ impl Mesh {
         if verified.is_none_or(|(_, run)| run != process.lot) {
             let verifiable = process.supports_verify() && process.start > 0;
             let latest_start = match &previous {
-                Some((known, _)) if !verifiable || !known.supports_verify() => Some(known.start),
+                Some((known, ..)) if !verifiable || !known.supports_verify() => Some(known.start),
                 _ => verified
                     .filter(|_| !process.supports_verify())
                     .map(|(start, _)| start),
@@ -168,8 +182,11 @@ impl Mesh {
                     process.start
                 ));
             }
-            if let Some((known, old)) = &previous
-                && self.answers(old, *known).await
+            if let Some((known, old, _)) = &previous
+                && tokio::join!(
+                    self.answers(old, *known),
+                    self.links.responds(node, self.incarnation)
+                ) != (false, false)
             {
                 return Err("another process is running with a copy of this node's data directory".into());
             }
@@ -177,16 +194,17 @@ impl Mesh {
         if previous.is_some() {
             // Requests must reach the new process without waiting for the old connection to time out.
             self.connections.lock().remove(node);
+            self.links.disconnect(node);
         }
         let mut met = self.met.0.lock();
-        met.insert(node.clone(), (process, connection.clone()));
+        met.insert(node.clone(), (process, connection.clone(), 0));
         Ok(())
     }
 
     /// Whether a known process still responds.
     async fn answers(&self, connection: &Connection, process: Incarnation) -> bool {
         let asked = self.send_handshake(connection);
-        matches!(tokio::time::timeout(PROBE, asked).await, Ok(Ok(Reply::Handshake(now))) if now == process)
+        matches!(tokio::time::timeout(PROBE_TIMEOUT, asked).await, Ok(Ok(Reply::Handshake(now))) if now == process)
     }
 
     async fn send_handshake(&self, connection: &Connection) -> Result<Reply, String> {

@@ -12,6 +12,7 @@ mod find;
 mod frame;
 mod guest;
 mod handshake;
+mod links;
 mod relay;
 mod serve;
 #[cfg(test)]
@@ -23,6 +24,7 @@ mod wire;
 
 pub use guest::{Guest, GuestHandler, GuestStream};
 pub(crate) use handshake::{Incarnation, Session};
+pub use links::{Adapter, AdapterSource, LinkState, LinkStatus};
 pub use relay::{Relay, RelayError};
 pub(crate) use serve::Service;
 pub use traffic::Traffic;
@@ -35,7 +37,7 @@ use crate::error::ClusterError;
 use crate::lifecycle::TaskScope;
 use frame::FrameError;
 use futures::future::BoxFuture;
-use iroh::endpoint::{Connection, IdleTimeout, QuicTransportConfig, presets};
+use iroh::endpoint::{Connection, IdleTimeout, QuicTransportConfig, QuicTransportConfigBuilder};
 use iroh::{Endpoint, EndpointAddr, SecretKey};
 use parking_lot::Mutex;
 use serve::Handshake;
@@ -56,6 +58,8 @@ const ALPN: &[u8] = b"stead/2";
 const STREAMS: u32 = 256;
 /// How long a connection may take to come about.
 const CONNECT: Duration = Duration::from_secs(3);
+/// Timeout for probing the previous process of a peer.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long those who look for nodes may take to end: the library waits up to 3 s for somebody who does not answer.
 const CLOSE: Duration = Duration::from_secs(4);
 /// A connection that is silent for so long is gone.
@@ -120,6 +124,7 @@ pub(crate) struct Mesh {
     incarnation: Incarnation,
     met: handshake::Met,
     book: book::Book,
+    links: links::Links,
     connections: Mutex<HashMap<NodeId, Connection>>,
     /// Locked during a connection attempt, so that each peer has one at a time.
     making: Mutex<HashMap<NodeId, Arc<tokio::sync::Mutex<Option<FailedAttempt>>>>>,
@@ -151,14 +156,17 @@ async fn wait_for_port(address: SocketAddr) {
 
 /// ACK frequency must stay off. noq 1.6 writes that frame without checking for space, and aborts the process when it
 /// follows a short packet in a segmentation batch, as after a delayed handshake.
-fn transport() -> QuicTransportConfig {
+fn transport_builder() -> QuicTransportConfigBuilder {
     let idle = IdleTimeout::try_from(IDLE).ok();
     QuicTransportConfig::builder()
         .max_concurrent_bidi_streams(STREAMS.into())
         .max_concurrent_uni_streams(0_u32.into())
         .max_idle_timeout(idle)
         .keep_alive_interval(KEEP_ALIVE)
-        .build()
+}
+
+fn transport() -> QuicTransportConfig {
+    transport_builder().build()
 }
 
 impl Mesh {
@@ -168,15 +176,10 @@ impl Mesh {
         let secret = SecretKey::from_bytes(&options.secret);
         let own = NodeId::from_public_key(secret.public().as_bytes());
         let failed = |why: String| ClusterError::Mesh(format!("cannot listen on {}: {why}", options.listen));
-        let builder = Endpoint::builder(presets::Minimal)
+        let builder = find::endpoint_builder(options.listen, transport())
+            .map_err(failed)?
             .secret_key(secret)
-            .alpns(vec![ALPN.to_vec(), guest::ALPN.to_vec()])
-            .clear_ip_transports()
-            .clear_relay_transports()
-            .clear_address_lookup()
-            .transport_config(transport())
-            .bind_addr(options.listen)
-            .map_err(|error| failed(error.to_string()))?;
+            .alpns(vec![ALPN.to_vec(), guest::ALPN.to_vec()]);
         let builder = match &options.relay {
             Some(relay) => relay.with(builder),
             None => builder,
@@ -197,6 +200,7 @@ impl Mesh {
             incarnation: options.incarnation,
             met: handshake::Met::default(),
             book: book::Book::default(),
+            links: links::Links::default(),
             connections: Mutex::default(),
             making: Mutex::default(),
             away: Mutex::default(),
@@ -276,6 +280,9 @@ impl Mesh {
 
     /// Connects to a node, unless it is connected.
     pub async fn reach(self: &Arc<Self>, node: &NodeId) -> Result<(), MeshError> {
+        if self.links.is_connected(node) {
+            return Ok(());
+        }
         self.connection(node).await.map(drop)
     }
 
@@ -315,36 +322,27 @@ impl Mesh {
                 why: "this node is isolated for a drill".into(),
             });
         }
-        let connection = self.connection(node).await?;
-        let request = version::downgrade(request, self.version(node));
         let lost = |why: String| MeshError::Lost {
             node: self.name(node),
             why,
         };
-        let exchange = async {
-            let (mut send, mut receive) = connection.open_bi().await.map_err(|error| {
-                self.drop_connection(node, &connection);
-                MeshError::Unreachable {
-                    node: self.name(node),
-                    why: error.to_string(),
-                }
-            })?;
-            frame::write(&mut send, &*request)
-                .await
-                .map_err(|e| lost(e.to_string()))?;
-            // The end of the stream may have been met already; then the answer is on its way.
-            let _ = send.finish();
-            frame::read::<Reply>(&mut receive, frame::MAX)
-                .await
-                .map_err(|error| {
-                    if matches!(error, FrameError::Stream(_)) {
-                        self.drop_connection(node, &connection);
-                    }
-                    lost(error.to_string())
-                })
+        let timed_out = |_| lost(format!("timed out after {limit:?}"));
+        let linked = version::downgrade(request, self.version(node));
+        let (reply, connection) = match self.links.request(node, &linked) {
+            Some(reply) => {
+                let reply = tokio::time::timeout(limit, reply).await.map_err(timed_out)?;
+                (reply.map_err(lost)?, None)
+            }
+            None => {
+                let connection = self.connection(node).await?;
+                // Connecting may have changed the peer's version.
+                let request = version::downgrade(request, self.version(node));
+                let reply = tokio::time::timeout(limit, self.exchange_on(&connection, node, &request)).await;
+                (reply.map_err(timed_out)??, Some(connection))
+            }
         };
-        match tokio::time::timeout(limit, exchange).await {
-            Ok(Ok(Reply::Refused(why))) => {
+        match reply {
+            Reply::Refused(why) => {
                 if why == NO_MEMBER {
                     self.refusers.lock().insert(node.clone());
                 }
@@ -353,21 +351,51 @@ impl Mesh {
                     why,
                 })
             }
-            Ok(Ok(Reply::Superseded(why))) => {
-                // Greeting anew finds out which of the two counts.
-                self.drop_connection(node, &connection);
+            Reply::Superseded(why) => {
+                // A new handshake determines which process is the member.
+                self.links.disconnect(node);
+                if let Some(connection) = connection {
+                    self.drop_connection(node, &connection);
+                }
                 Err(MeshError::Unreachable {
                     node: self.name(node),
                     why,
                 })
             }
-            Ok(Ok(reply)) => {
+            reply => {
                 self.refusers.lock().remove(node);
                 Ok(reply)
             }
-            Ok(Err(error)) => Err(error),
-            Err(_) => Err(lost(format!("timed out after {limit:?}"))),
         }
+    }
+
+    /// Sends a request over the main connection.
+    async fn exchange_on(
+        &self,
+        connection: &Connection,
+        node: &NodeId,
+        request: &Request,
+    ) -> Result<Reply, MeshError> {
+        let lost = |error: FrameError| MeshError::Lost {
+            node: self.name(node),
+            why: error.to_string(),
+        };
+        let (mut send, mut receive) = connection.open_bi().await.map_err(|error| {
+            self.drop_connection(node, connection);
+            MeshError::Unreachable {
+                node: self.name(node),
+                why: error.to_string(),
+            }
+        })?;
+        frame::write(&mut send, request).await.map_err(lost)?;
+        // This fails if the peer has already read the request and closed the stream.
+        let _ = send.finish();
+        frame::read(&mut receive, frame::MAX).await.map_err(|error| {
+            if matches!(error, FrameError::Stream(_)) {
+                self.drop_connection(node, connection);
+            }
+            lost(error)
+        })
     }
 
     /// Who says that this node is no member. One that was away when it was let in says so, too.
@@ -381,6 +409,9 @@ impl Mesh {
     }
 
     fn note_away(&self, node: &NodeId, why: &str) {
+        if self.links.is_connected(node) {
+            return;
+        }
         // At the end it is this node that does not ask any more.
         if self.away.lock().insert(node.clone()) && !self.finding.shutdown_signal().is_set() {
             tracing::warn!(%node, name = self.name(node), why, "peer is not responding");
@@ -506,7 +537,7 @@ impl Mesh {
         self.connections.lock().clear();
         self.finding.shutdown();
         let found = self.finding.drain(TaskKind::Background, CLOSE);
-        tokio::join!(self.endpoint.close(), found);
+        tokio::join!(self.endpoint.close(), self.links.close(), found);
         self.tasks.cancel().await;
     }
 

@@ -116,13 +116,6 @@ impl Handshake {
         mesh.session(from)
             .is_some_and(|session| Some(session.process) == process && session.process.supports_verify())
     }
-
-    /// Whether questions of a member are answered.
-    fn may_ask(&self, mesh: &Mesh, from: &NodeId) -> bool {
-        self.0
-            .lock()
-            .is_some_and(|process| mesh.is_current(from, process))
-    }
 }
 
 /// Answers what comes over a connection, whichever side made it. A stranger takes one of the places that there are for them
@@ -168,8 +161,7 @@ async fn serve_request(
         }
         Err(_) => return,
     };
-    // Greeting is answered, or nobody could be told that it is over.
-    if mesh.drill.is_on() && !matches!(request, Request::Drill(_) | Request::Handshake(_)) {
+    if mesh.drill.blocks(&request) {
         return;
     }
     let member = service.is_member(&from);
@@ -195,21 +187,39 @@ async fn serve_request(
             *handshake.0.lock() = Some(process);
             Reply::Handshake(mesh.incarnation)
         }
-        request if member && !handshake.may_ask(mesh, &from) => {
-            tracing::debug!(%from, ?request, "rejected a request from a duplicate process");
-            Reply::Superseded("another process is active as this node".into())
-        }
-        request if member || matches!(request, Request::Meet(_) | Request::Knock(_) | Request::Join(_)) => {
+        request => {
+            let process = *handshake.0.lock();
             tokio::select! {
-                reply = service.answer(from, request) => reply,
+                reply = respond(mesh, &*service, from, process, request) => reply,
                 _ = connection.closed() => return,
             }
-        }
-        _ => {
-            service.refused();
-            Reply::Refused(NO_MEMBER.into())
         }
     };
     let _ = frame::write(&mut send, &reply).await;
     let _ = send.finish();
+}
+
+/// Authorizes and handles a request from the main connection or a link. `process` is the sender's, from its handshake.
+pub(super) async fn respond(
+    mesh: &Mesh,
+    service: &dyn Service,
+    from: NodeId,
+    process: Option<Incarnation>,
+    request: Request,
+) -> Reply {
+    if !service.is_member(&from) {
+        if matches!(request, Request::Meet(_) | Request::Knock(_) | Request::Join(_)) {
+            return service.answer(from, request).await;
+        }
+        service.refused();
+        return Reply::Refused(NO_MEMBER.into());
+    }
+    let Some(process) = process.filter(|process| mesh.is_current(&from, *process)) else {
+        tracing::debug!(%from, ?request, "rejected a request from a duplicate process");
+        return Reply::Superseded("another process is active as this node".into());
+    };
+    match request {
+        Request::Links(offer) => Reply::Links(mesh.accept_offer(&from, process, offer)),
+        request => service.answer(from, request).await,
+    }
 }

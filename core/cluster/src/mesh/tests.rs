@@ -14,10 +14,10 @@ use std::time::Duration;
 use stead_event::{NodeId, cids};
 use stead_runtime::Tasks;
 
-const LIMIT: Duration = Duration::from_secs(10);
+pub(super) const LIMIT: Duration = Duration::from_secs(10);
 
 /// Answers everything with "done", and takes everybody for a member or nobody.
-struct RpcHandler(AtomicBool);
+pub(super) struct RpcHandler(pub AtomicBool);
 
 #[async_trait]
 impl Service for RpcHandler {
@@ -36,7 +36,7 @@ impl Service for RpcHandler {
     }
 }
 
-async fn mesh(key: u8) -> Arc<Mesh> {
+pub(super) async fn mesh(key: u8) -> Arc<Mesh> {
     mesh_by(key, None).await
 }
 

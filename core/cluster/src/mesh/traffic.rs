@@ -1,6 +1,7 @@
 //! How the ways to other nodes do, for who watches them.
 
 use super::Mesh;
+use iroh::endpoint::Connection;
 use std::time::Duration;
 use stead_event::NodeId;
 
@@ -19,19 +20,31 @@ pub struct Traffic {
     pub sent_packets: u64,
 }
 
-impl Mesh {
-    /// What went over the connection to a node; nothing where there is none.
-    pub fn traffic(&self, node: &NodeId) -> Option<Traffic> {
-        let connection = self.open(node)?;
+impl Traffic {
+    /// Adds the counters of a connection.
+    pub(super) fn add(&mut self, connection: &Connection) {
         let stats = connection.stats();
+        self.sent_bytes += stats.udp_tx.bytes;
+        self.received_bytes += stats.udp_rx.bytes;
+        self.lost_packets += stats.lost_packets;
+        self.sent_packets += stats.sent_packets;
+    }
+}
+
+impl Mesh {
+    /// The traffic of the links to a node, or else of its main connection; `None` if it is disconnected.
+    pub fn traffic(&self, node: &NodeId) -> Option<Traffic> {
+        if let Some(traffic) = self.links.traffic(node) {
+            return Some(traffic);
+        }
+        let connection = self.open(node)?;
         let paths = connection.paths();
         let selected = paths.iter().find(|path| path.is_selected());
-        Some(Traffic {
+        let mut traffic = Traffic {
             round_trip: selected.map(|path| path.rtt()),
-            sent_bytes: stats.udp_tx.bytes,
-            received_bytes: stats.udp_rx.bytes,
-            lost_packets: stats.lost_packets,
-            sent_packets: stats.sent_packets,
-        })
+            ..Traffic::default()
+        };
+        traffic.add(&connection);
+        Some(traffic)
     }
 }

@@ -1,6 +1,7 @@
 //! Peer messages. DAG-CBOR maps have text keys only, so other maps are encoded as lists.
 
 use super::handshake::Incarnation;
+use super::links::LinkOffer;
 use super::whole;
 use crate::reports::{RepairProgress, VerifyReply, VerifyRequest};
 use crate::types::Facts;
@@ -160,6 +161,8 @@ pub(crate) enum Request {
     Verify(VerifyRequest),
     /// The sender's addresses.
     Hello(Vec<SocketAddr>),
+    /// Exchanges the addresses of network adapters. Older releases refuse it.
+    Links(LinkOffer),
     Append(AppendEntries),
     Vote(WireVoteRequest),
     Snapshot(SnapshotOffer),
@@ -248,6 +251,7 @@ pub(crate) enum Reply {
     Superseded(String),
     Verify(Box<VerifyReply>),
     Refused(String),
+    Links(LinkOffer),
     Append(AppendReply),
     Vote(VoteReply),
     Snapshot(WireVote),

@@ -1,7 +1,7 @@
 //! The public methods of the consensus component.
 
 use super::RaftLog;
-use crate::mesh::Traffic;
+use crate::mesh::{AdapterSource, LinkStatus, Traffic};
 use crate::options::Status;
 use std::path::PathBuf;
 use std::sync::Weak;
@@ -34,6 +34,20 @@ impl RaftLog {
     /// Each peer's id, label and, if it is connected, traffic counters.
     pub fn traffic(&self) -> Vec<(NodeId, String, Option<Traffic>)> {
         self.consensus.traffic()
+    }
+
+    /// Spreads traffic to peers across these adapters once the mesh is open. Call it once, inside the runtime.
+    pub fn use_adapters(&self, adapters: AdapterSource) {
+        self.consensus.link.set_adapters(adapters);
+    }
+
+    /// The links to all peers that share at least two networks with this node.
+    pub fn links(&self) -> Vec<LinkStatus> {
+        self.consensus
+            .link
+            .get()
+            .map(|mesh| mesh.link_status())
+            .unwrap_or_default()
     }
 
     /// The state of Raft and the WAL.
