@@ -9,6 +9,7 @@ mod bucket;
 mod cat;
 mod clock;
 mod cluster;
+mod cluster_links;
 mod cluster_status;
 mod config;
 mod confirm;

@@ -2,7 +2,8 @@
 //! has its page. A code's number is never reused and never changes its meaning.
 //!
 //! Numbers: 1–29 the data directory, 30–49 damage, 50–69 the disk and the node, 70–99 settings and the
-//! command line, 100–199 objects and buckets, 200–249 who asks, 250–299 how they ask, 300–349 IPFS.
+//! command line, 100–199 objects and buckets, 200–249 who asks, 250–299 how they ask, 300–349 IPFS,
+//! 935–939 network links.
 //! Modules [`register`] theirs: 400–419 TLS, 420–429 alerts, 430–439 import, 440–449 the system service, 500–549 mirrors.
 
 pub mod characters;

@@ -389,4 +389,9 @@ pages! {
     IPFS_RECORD = 308: "Invalid IPNS record",
         "The record's signature, size or fields are invalid for its name.",
         "Fetch the record from another source.";
+    LINK_DOWN = 935: "A network link is down",
+        "Two members cannot reach each other through one pair of network adapters. Their traffic uses the \
+         remaining links, with less bandwidth and redundancy.",
+        "Run `stead cluster links`, then check the cable, switch port and firewall. To exclude an adapter, list \
+         the others in links.interfaces.";
 }

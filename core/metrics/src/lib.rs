@@ -2,6 +2,7 @@
 
 mod clock;
 mod health;
+mod links;
 mod mesh;
 mod power;
 mod source;
@@ -9,6 +10,7 @@ mod totals;
 mod transfers;
 mod webhooks;
 
+pub use links::Link;
 pub use mesh::Peer;
 pub use power::{PowerRound, UpsFigures};
 pub use prometheus_client;

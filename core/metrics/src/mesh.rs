@@ -45,12 +45,23 @@ impl std::fmt::Debug for Mesh {
     }
 }
 
-/// Writes one metric of all peers that have a value.
-fn family<M: EncodeMetric>(
+/// An item with its own time series.
+pub(super) trait Labelled {
+    fn labels(&self) -> Vec<(&'static str, &str)>;
+}
+
+impl Labelled for Peer {
+    fn labels(&self) -> Vec<(&'static str, &str)> {
+        vec![("node", &self.node), ("name", &self.name)]
+    }
+}
+
+/// Writes one metric of all items that have a value.
+pub(super) fn family<T: Labelled, M: EncodeMetric>(
     encoder: &mut DescriptorEncoder<'_>,
     (name, help, unit): (&str, &str, Option<&Unit>),
-    peers: &[Peer],
-    value: impl Fn(&Peer) -> Option<M>,
+    peers: &[T],
+    value: impl Fn(&T) -> Option<M>,
 ) -> Result<(), Error> {
     let values: Vec<_> = peers
         .iter()
@@ -61,8 +72,7 @@ fn family<M: EncodeMetric>(
     };
     let mut metric = encoder.encode_descriptor(name, help, unit, first.metric_type())?;
     for (peer, value) in &values {
-        let labels = [("node", peer.node.as_str()), ("name", peer.name.as_str())];
-        value.encode(metric.encode_family(&labels)?)?;
+        value.encode(metric.encode_family(&peer.labels())?)?;
     }
     Ok(())
 }

@@ -113,6 +113,7 @@ fn local_checks(node: &NodeState) -> Vec<(Code, Check)> {
     let mut checks: Vec<_> = CHECKS.iter().map(|(code, check)| (*code, check(node))).collect();
     checks.extend(storage::packs(node).map(|check| (codes::BLOCK_DAMAGED, check)));
     checks.extend(storage::redundancy(node).map(|check| (codes::REDUCED_REDUNDANCY, check)));
+    checks.extend(crate::links::check(node).map(|check| (codes::LINK_DOWN, check)));
     for (tenant, damage) in node.findings.damaged_logs() {
         let next = codes::next_step(codes::LOG_DAMAGED);
         checks.push((

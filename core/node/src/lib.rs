@@ -28,6 +28,7 @@ mod join_target;
 mod journals;
 mod key_files;
 mod last_backup;
+mod links;
 mod listen;
 pub mod machine;
 pub mod members;

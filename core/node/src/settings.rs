@@ -5,7 +5,7 @@ mod place;
 mod proxy;
 mod storage;
 
-pub use cluster::{Copies, Mesh};
+pub use cluster::{Copies, Links, Mesh};
 pub use place::{Place, Placed, Places};
 pub use proxy::Proxy;
 pub use storage::{Backup, Gc, Scrub, Storage};
@@ -44,6 +44,7 @@ sections! {
     cluster: ClusterSettings,
     proxy: Proxy,
     mesh: Mesh,
+    links: Links,
     node: Place,
     places: Places,
     copies: Copies,

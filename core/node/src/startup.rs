@@ -368,6 +368,7 @@ impl Startup {
         reclaim::serve_peers(&state);
         clock::serve_peers(&state);
         machine::serve_peers(&registry);
+        crate::links::start(&state, &raft, mesh.listen.ip());
         raft.on_peer_request(Box::new(move |request| registry.dispatch(&request)));
         clock::start(ambient, stead_module::Host::new(CORE, core.clone(), None)).await;
         probe::set_probe(&context, &raft);

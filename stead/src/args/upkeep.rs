@@ -196,6 +196,14 @@ pub enum ClusterCommand {
     /// Show the cluster's health, quorum and members
     #[command(after_help = "Examples:\n  stead cluster status\n  stead cluster status --json | jq .can_lose")]
     Status,
+    /// Show the network links between members, with their state and speed
+    ///
+    /// Members that share two or more networks spread their traffic across them. The speed is the send rate during
+    /// recent large transfers.
+    #[command(
+        after_help = "Examples:\n  stead cluster links\n  stead cluster links --json | jq '.[].links[].state'"
+    )]
+    Links,
     /// Show how many node failures the cluster can tolerate
     #[command(after_help = "Example:\n  stead cluster can-lose")]
     CanLose,

@@ -404,6 +404,7 @@ async fn remove_with(
 pub(super) async fn cluster(global: &Global, command: ClusterCommand) -> Result<u8, Failure> {
     match command {
         ClusterCommand::Status => super::cluster_status::run(global).await,
+        ClusterCommand::Links => super::cluster_links::run(global).await,
         ClusterCommand::CanLose => can_lose(global).await,
         ClusterCommand::Stop => stop(global).await,
         ClusterCommand::Recover {

@@ -28,6 +28,14 @@ pub(super) fn routes() -> Vec<Route> {
         )
         .access(Access::Monitor)
         .json::<Vec<wire::NodeMachine>>(),
+        get(
+            "/api/v1/cluster/links",
+            "cluster",
+            "Each member's network links",
+            links,
+        )
+        .access(Access::Monitor)
+        .json::<Vec<wire::NodeLinks>>(),
         post(
             "/api/v1/cluster/stop",
             "cluster",
@@ -137,6 +145,10 @@ async fn show(node: NodeRef) -> Result<Json<wire::Cluster>, ApiError> {
 
 async fn machines(node: NodeRef) -> Result<Json<Vec<wire::NodeMachine>>, ApiError> {
     Ok(Json(crate::machine::members(&node.running()?.host).await))
+}
+
+async fn links(node: NodeRef) -> Result<Json<Vec<wire::NodeLinks>>, ApiError> {
+    Ok(Json(crate::links::members(&node.running()?.host).await))
 }
 
 async fn stop_node(node: NodeRef) -> Result<StatusCode, ApiError> {

@@ -1,5 +1,6 @@
 //! Settings for connections and replication between members.
 
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use stead_cluster::{LevelOptions, Relay};
@@ -19,6 +20,30 @@ settings! {
         /// other. Nothing is announced if `mesh.listen` is on loopback. The node also sends its identity to TCP clients
         /// on the mesh port, so that its address is enough to join.
         shared announce: bool = true;
+    }
+}
+
+settings! {
+    /// Network links between members.
+    #[non_exhaustive]
+    pub struct Links in "links" {
+        /// Interfaces across which traffic to other members is spread ([links.md](links.md)). If empty, a mesh on all
+        /// addresses uses every adapter, and a mesh on one address uses no other. `none` disables links.
+        local interfaces: Vec<String> = Vec::new(), format("list of interface names");
+    }
+    check Self::validate;
+}
+
+impl Links {
+    /// The value of `interfaces` that disables links.
+    pub(crate) const NONE: &str = "none";
+
+    fn validate(&self) -> Result<(), String> {
+        let names = BTreeSet::from_iter(self.interfaces.iter().map(String::as_str));
+        match (names.len(), names.contains(Self::NONE)) {
+            (0, _) | (1, true) | (2..=8, false) => Ok(()),
+            _ => Err("links.interfaces must list 2 to 8 different interfaces, or only \"none\"".into()),
+        }
     }
 }
 

@@ -31,7 +31,8 @@ fn defaults_are_valid() {
 #[test]
 fn machine_settings_cannot_be_shared() {
     let schema = schema().unwrap();
-    let local = "api.listen ipfs.bitswap_listen ipfs.listen mesh.listen node.circuit node.rack node.site node.switch \
+    let local = "api.listen ipfs.bitswap_listen ipfs.listen links.interfaces mesh.listen \
+        node.circuit node.rack node.site node.switch \
         power.breaker_watts power.run_watts power.sleep power.sleep_after_minutes power.sleep_command power.sources \
         power.start_watts power.ups power.ups_nodes power.wake_mac power.wake_to proxy.ipfs_url proxy.s3_url \
         proxy.trusted proxy.web_url s3.listen storage.blocks storage.buffer_mib storage.capacity_gib web.listen webhook";

@@ -2,8 +2,8 @@
 
 import { ask, get, path, post, remove } from '../api.js';
 import { h, icon, put } from '../dom.js';
-import { bytes, count, many, nodeLabel, span } from '../format.js';
-import { attempt, card, copyButton, dialog, failed, field, figure, form, toast, waiting } from '../ui.js';
+import { bytes, count, decimal, many, nodeLabel, span } from '../format.js';
+import { attempt, card, copyButton, dialog, failed, field, figure, form, table, toast, waiting } from '../ui.js';
 
 const REFRESH_MS = 2000;
 const STATES = { up: ['good', 'badge on', 'online'], away: ['bad', 'badge bad', 'offline'], asleep: ['good', 'badge', 'asleep'], unknown: ['warn', 'badge warn', 'unknown'] };
@@ -96,6 +96,28 @@ function nodes(cluster, usage, me, reload) {
       h('td', {}, me.may_operate && acts(node, alone, reload)))))));
 }
 
+/**
+ * The network links of all nodes, or nothing if the cluster has none.
+ * @param {{ name: string, id: string, links: Record<string, any>[] }[]} members
+ * @returns {HTMLElement | null}
+ */
+function links(members) {
+  const rows = members.flatMap((node) => node.links.map((link) => {
+    const [sign, style] = STATES[{ up: 'up', down: 'away' }[link.state] ?? 'unknown'];
+    return [
+      [nodeLabel(node), h('div', { class: 'mono' }, `${link.interface} ${link.address}`)],
+      [link.peer_name, h('div', { class: 'mono' }, `${link.peer_interface} ${link.peer_address}`)],
+      h('span', { class: style }, icon(sign), link.state),
+      link.bytes_per_second ? `${decimal(link.bytes_per_second * 8 / 1e6)} Mbit/s` : unknown(),
+      bytes(link.sent_bytes), bytes(link.received_bytes),
+    ];
+  }));
+  if (!rows.length) return null;
+  const view = table(['Node', 'Peer', 'State', 'Speed', 'Sent', 'Received'], rows);
+  Object.assign(view, { tabIndex: 0, role: 'region', ariaLabel: 'Links between nodes' });
+  return card('Network links', null, view);
+}
+
 function drill(loss, reload) {
   const what = `${loss.kind} ${loss.name}`;
   form(`Drill: failure of ${what}`, [
@@ -177,11 +199,14 @@ function byCode(reload) {
 export default async function cluster({ root, signal, me }) {
   const slots = Object.fromEntries(['nodes', 'losses', 'waiting'].map((name) => [name, h('div', {}, waiting(3))]));
   const drilled = h('div', { data: { what: '' } });
+  const linked = h('div', { hidden: true });
   let shown = '';
   const load = async () => {
     try {
       trying(drilled, load);
-      const [now, usage] = await Promise.all([get(path('cluster'), signal), get(path('cluster', 'usage'), signal)]);
+      const [now, usage, members] = await Promise.all([get(path('cluster'), signal), get(path('cluster', 'usage'), signal), get(path('cluster', 'links'), signal)]);
+      put(linked, links(members));
+      linked.hidden = !linked.firstChild;
       const told = JSON.stringify([now, Object.values(usage).map(({ release, space }) => [release, bytes(space.used), bytes(space.free)])]);
       // What did not change stays, and with it the focus and the tooltip.
       if (told === shown) return;
@@ -196,7 +221,7 @@ export default async function cluster({ root, signal, me }) {
   };
   put(root, h('div', { class: 'row' }, h('h1', {}, 'Cluster'), me.may_operate && h('span', { class: 'end row tight' },
     h('button', { type: 'button', onclick: ticket }, 'Join ticket'), h('button', { class: 'primary', type: 'button', onclick: () => byCode(load) }, icon('plus'), 'Approve node'))), drilled,
-    card('Nodes', null, slots.nodes), card('Waiting for approval', null, slots.waiting), card('Fault tolerance', null, slots.losses));
+    card('Nodes', null, slots.nodes), linked, card('Waiting for approval', null, slots.waiting), card('Fault tolerance', null, slots.losses));
   const busy = () => document.hidden || root.contains(document.activeElement);
   const timer = setInterval(() => {
     trying(drilled, load);
