@@ -106,6 +106,8 @@ Benchmarks (complete runs update docs/benchmarks.md):
   bench copies [--only erasure|repair|many]... [--rounds N] [--gib N]
                [--nodes N]
       Erasure coding, node repair (needs 31 GiB of disk) and a 44-node cluster
+  bench links [--mbit N] [--seconds N] [--smoke]
+      Throughput over two shaped network links, and the pause when one fails
   bench nbd [--rounds N] [--smoke]
       Volumes against nbdkit and Ceph RBD, and snapshot time
   bench database [--part sql|cluster|redis|series|failover|memory|log]...

@@ -12,6 +12,7 @@ mod files;
 mod https;
 mod identity;
 mod ipfs;
+mod links;
 mod load;
 mod mirror;
 mod nbd;
@@ -69,6 +70,7 @@ pub fn run(mut args: Args) -> Outcome {
         Some("https") => return https::run(args),
         Some("identity") => return identity::run(args),
         Some("ipfs") => return ipfs::run(args),
+        Some("links") => return links::run(args),
         Some("mirror") => return mirror::run(args),
         Some("nbd") => return nbd::run(args),
         Some("notifications") => return notifications::run(args),

@@ -56,6 +56,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("import", &["minio"]),
     ("ipfs_dht", &["ipfs"]),
     ("journals", &["nbdinfo"]),
+    ("links", &["chromium", "ip", "nft"]),
     ("matrix", &["nbdinfo", "oathtool"]),
     ("rewrites", &["nbdinfo"]),
     ("types", &["chromium"]),
