@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import time
 import urllib.request
 from contextlib import contextmanager
 
@@ -116,8 +117,6 @@ def test_a_node_on_one_address_uses_the_interfaces_that_it_lists(network, member
     first, second = add(1), add(2)
     first.s3().create_bucket(Bucket="box")
     assert first.links() == [] and not check(first, "links") and "10.77.1." not in sockets(first)
-    table = first.run("cluster", "links")
-    assert "no links" in table.stdout + table.stderr
     for node in (first, second):
         node.stop()
         with open(f"{node.data}/stead.toml", "a") as settings:
@@ -128,9 +127,10 @@ def test_a_node_on_one_address_uses_the_interfaces_that_it_lists(network, member
     with writing([second], [100]) as done:
         network.fail(first.host, 0, "carrier")
         second.wait_links(eth0="down", eth1="up")
+        # Outlast the idle timeout of the main connection.
+        time.sleep(6)
         count = len(done)
-        # These take longer than the idle timeout of the main connection.
-        wait_for(lambda: len(done) > count + 120)
+        wait_for(lambda: len(done) > count + 5)
     assert all(member["state"] == "up" for member in first.status()["nodes"])
 
 

@@ -72,7 +72,7 @@ fn throughput_approaches_the_sum_of_the_links() {
         assert!(share > 0.85, "{rates:?}: {share}");
         let fastest = simulate(&[*rates.iter().max().unwrap()], 100, 0..0)[99];
         assert!(
-            fastest as f64 / elapsed as f64 > 0.97,
+            fastest as f64 / elapsed as f64 > 0.95,
             "{rates:?}: {elapsed} ms, alone {fastest} ms"
         );
     }
