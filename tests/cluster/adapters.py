@@ -9,6 +9,7 @@ import time
 from contextlib import contextmanager
 from pathlib import Path
 
+from botocore.exceptions import BotoCoreError, ClientError
 from lab import Lab, ip
 from nodes import Node, wait_for
 
@@ -111,7 +112,7 @@ def writing(nodes, sizes):
                 s3.put_object(Bucket="box", Key=key, Body=body)
                 done.append((size, time.monotonic() - start))
             assert s3.get_object(Bucket="box", Key=key)["Body"].read() == body
-        except Exception as error:
+        except (AssertionError, BotoCoreError, ClientError) as error:
             errors.append(error)
 
     jobs = [(node.s3(), f"{node.number}-{size}", size) for node in nodes for size in sizes]

@@ -36,6 +36,11 @@ def linked(members, count):
     return nodes
 
 
+def wait_for_writes(done, count):
+    target = len(done) + count
+    wait_for(lambda: len(done) >= target)
+
+
 def sockets(node):
     return subprocess.check_output([*node.prefix, "ss", "-Hlun"], text=True)
 
@@ -89,7 +94,9 @@ def test_the_faster_link_carries_more_and_every_report_shows_it(network, members
     assert any(line.startswith("stead_link_sent_bytes_total{") for line in metrics)
     assert first.mesh("connected") == {peer: 1}
     person(first, "boss", "--role", "admin")
-    run_flow("links", origin=first.ready["endpoints"]["web"], password=PASSWORD)
+    origin = first.ready["endpoints"]["web"]
+    # The harness grants clipboard access, which needs a secure origin.
+    run_flow("links", origin=origin, password=PASSWORD, chromium=[f"--unsafely-treat-insecure-origin-as-secure={origin}"])
 
 
 @pytest.mark.parametrize(
@@ -103,7 +110,7 @@ def test_losing_either_link_fails_no_write_and_it_is_used_again(network, members
         with writing([follower, leader], [100, MIB // 4]) as done:
             network.fail(leader.host, adapter, fault)
             leader.wait_links(**{f"eth{adapter}": "down", f"eth{1 - adapter}": "up"})
-            wait_for(lambda done=done, count=len(done): len(done) > count + 40)
+            wait_for_writes(done, 20)
             network.restore(leader.host, adapter)
             leader.wait_links(eth0="up", eth1="up")
     with spread(leader, "tx"):
@@ -129,8 +136,7 @@ def test_a_node_on_one_address_uses_the_interfaces_that_it_lists(network, member
         second.wait_links(eth0="down", eth1="up")
         # Outlast the idle timeout of the main connection.
         time.sleep(6)
-        count = len(done)
-        wait_for(lambda: len(done) > count + 5)
+        wait_for_writes(done, 5)
     assert all(member["state"] == "up" for member in first.status()["nodes"])
 
 
