@@ -2,8 +2,8 @@
 
 use crate::document::{Item, Result};
 use std::collections::{BTreeMap, BTreeSet};
-use stead_workload::Options;
 use stead_workload::units::parse_bytes;
+use stead_workload::{Options, is_device_id};
 
 /// Valid keys without an effect here. They are reported, but never as a misspelling of a similar key.
 const IGNORED: &str = "annotations attach blkio_config cgroup cgroup_parent cpu_count cpu_percent cpu_period cpu_quota \
@@ -146,8 +146,8 @@ pub fn devices(service: &Item<'_>) -> Result<BTreeMap<String, String>> {
             ),
             false => item.required()?,
         };
-        let (paths, permissions): (Vec<_>, Vec<_>) =
-            text.split_terminator(':').partition(|part| part.starts_with('/'));
+        let is_name = |part: &&str| part.starts_with('/') || is_device_id(part);
+        let (paths, permissions): (Vec<_>, Vec<_>) = text.split_terminator(':').partition(is_name);
         if permissions
             .iter()
             .any(|permissions| !permissions.starts_with("rw"))
@@ -157,7 +157,9 @@ pub fn devices(service: &Item<'_>) -> Result<BTreeMap<String, String>> {
         match paths[..] {
             [source] => Ok((source.to_owned(), source.to_owned())),
             [source, target] => Ok((target.to_owned(), source.to_owned())),
-            _ => item.error("expected HOST_PATH[:CONTAINER_PATH], or VENDOR/CLASS=NAME"),
+            _ => item.error(
+                "expected HOST_PATH[:CONTAINER_PATH], DEVICE_ID[:CONTAINER_PATH], or VENDOR/CLASS=NAME",
+            ),
         }
     };
     let items = service.get("devices").items().into_iter();

@@ -5,6 +5,8 @@
 
 mod build;
 mod database;
+mod inventory;
+mod lease;
 mod machine;
 mod node;
 mod options;
@@ -22,6 +24,8 @@ mod workload;
 
 pub use build::*;
 pub use database::*;
+pub use inventory::*;
+pub use lease::*;
 pub use machine::*;
 pub use node::{Capacity, Node, Observed, State};
 pub use options::*;

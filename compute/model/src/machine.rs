@@ -1,11 +1,13 @@
 //! The hardware of a virtual machine, beyond its CPUs, memory and disk.
 
-use crate::{Definition, Mount, POSTGRES_DIRECTORY, extensible};
+use crate::{Definition, Mount, POSTGRES_DIRECTORY, extensible, is_device_id};
+use std::collections::BTreeSet;
 
 /// Lists the interfaces of the reader's network namespace, which `/sys/class/net` need not do.
 const INTERFACES: &str = "/proc/sys/net/ipv4/conf/";
 const QEMU_IMG: &str = "/usr/bin/qemu-img";
 const MAX_INTERFACE_BYTES: usize = 15;
+const MAX_USB_DEVICES: usize = 8;
 
 extensible! {
     /// Firmware and devices of a virtual machine.
@@ -19,6 +21,8 @@ extensible! {
         bridge: Option<String>,
         /// The guest's MAC address. A bridge requires one.
         mac: Option<String>,
+        /// USB devices of the nodes that the guest gets, by id or path.
+        usb: BTreeSet<String>,
     }
 }
 
@@ -92,6 +96,9 @@ impl Firmware {
 
 /// Names an entry of [`Needs::paths`](crate::Needs::paths) that a node lacks.
 pub(crate) fn describe_missing(path: &str) -> String {
+    if let Some(lease) = crate::Lease::parse(path) {
+        return format!("access to device {}", lease.id);
+    }
     let mut firmware = [Firmware::AMD64, Firmware::ARM64].into_iter();
     match (
         firmware.find(|one| one.code == path),
@@ -131,6 +138,15 @@ fn is_unicast_mac(text: &str) -> bool {
 impl Hardware {
     /// Checks the values that people choose.
     pub fn check(&self) -> Result<(), String> {
+        let is_path = |name: &str| name.starts_with("/dev/") && name.len() <= 1024;
+        if let Some(name) = self.usb.iter().find(|name| !is_device_id(name) && !is_path(name)) {
+            return Err(format!(
+                "invalid USB device {name:?}: use an id from `stead device list`"
+            ));
+        }
+        if self.usb.len() > MAX_USB_DEVICES {
+            return Err(format!("the limit is {MAX_USB_DEVICES} USB devices"));
+        }
         match (&self.bridge, &self.mac) {
             (Some(name), _) if !is_interface(name) => Err(format!(
                 "invalid bridge {name:?}: name a bridge or an Ethernet interface of the nodes, such as br0"
@@ -152,6 +168,7 @@ impl Hardware {
         };
         self.check()?;
         let (disk, needs) = (disk.source.clone(), &mut service.needs);
+        needs.paths.extend(self.usb.iter().cloned());
         if self.uefi {
             let code = |architecture: &String| Firmware::of(architecture).code.to_owned();
             needs.paths.extend(needs.architectures.iter().map(code));

@@ -56,6 +56,8 @@ extensible! {
         host_program: Option<String>,
         /// The user and group that own its new volumes.
         volume_owner: Option<u32>,
+        /// Derived: the leases on its devices. A submission replaces them.
+        leases: BTreeSet<String>,
     }
 
     /// A small file or directory from the project. It is the whole initial content of the volume that is mounted at its
@@ -171,6 +173,7 @@ impl Options {
             (!self.networks.is_empty(), "a shared network"),
             (!self.buckets.is_empty(), "a bucket"),
             (self.hardware.bridge.is_some(), "a bridge"),
+            (!self.hardware.usb.is_empty(), "a USB device"),
             (self.postgres.is_some(), "a PostgreSQL database"),
             (self.host_program.is_some(), "a program of the node"),
         ];
@@ -200,7 +203,7 @@ impl Deployment {
             definition.service.stop_first |= !options.cdi_devices.is_empty();
             options.hardware.apply(definition)?;
         }
-        Ok(())
+        self.apply_leases()
     }
 
     /// Like [`Spec::privilege`], and considers the options.

@@ -1,5 +1,6 @@
 //! Chooses a node for an instance, and explains the choice.
 
+use crate::lease::remote_entry;
 use crate::units::{cores, mebibytes};
 use crate::{Capacity, Instance, Kind, Needs, Node, Workload};
 use std::collections::BTreeMap;
@@ -20,6 +21,14 @@ impl Usage {
             let needs = workload.service_of(instance).map(|service| service.needs.clone());
             self.0.entry(instance.node.clone()).or_default().extend(needs);
         }
+    }
+
+    /// The id of a device that an instance holds, and that `needs` has a lease on.
+    pub(crate) fn held_device(&self, needs: &Needs) -> Option<String> {
+        self.0
+            .values()
+            .flatten()
+            .find_map(|held| needs.common_device(held))
     }
 
     /// The number of instances on a node, and their reserved CPU, memory and milliwatts.
@@ -61,7 +70,8 @@ fn load(kind: Kind, needs: &Needs, node: &Node, usage: &Usage) -> Result<(u64, u
     if !needs.architectures.is_empty() && !needs.architectures.contains(&capacity.architecture) {
         return Err(format!("has the architecture {}", capacity.architecture));
     }
-    if let Some(path) = needs.paths.difference(&capacity.paths).next() {
+    let mut missing = needs.paths.difference(&capacity.paths);
+    if let Some(path) = missing.find(|path| !capacity.paths.contains(&remote_entry(path))) {
         return Err(format!("has no {}", crate::machine::describe_missing(path)));
     }
     if let Some(rule) = needs
@@ -106,8 +116,18 @@ fn load(kind: Kind, needs: &Needs, node: &Node, usage: &Usage) -> Result<(u64, u
     Ok((percent, instances))
 }
 
-/// Among the nodes that fit, prefers those that share the fewest failure domains with the service's other `replicas`,
-/// and then the least loaded. `home` is the only acceptable node, if set. The error gives each node's reason.
+/// The number of leased devices that are not plugged into the node.
+pub(crate) fn remote_devices(needs: &Needs, node: &Node) -> usize {
+    let is_local = |entry: &String| node.capacity.iter().any(|one| one.paths.contains(entry));
+    needs
+        .leases()
+        .filter(|lease| !is_local(&lease.to_string()))
+        .count()
+}
+
+/// Among the nodes that fit, prefers those that have the service's devices, then those that share the fewest failure
+/// domains with its other `replicas`, and then the least loaded.
+/// `home` is the only acceptable node, if set. The error gives each node's reason.
 pub fn place(
     kind: Kind,
     needs: &Needs,
@@ -133,7 +153,7 @@ pub fn place(
         };
         let shared = DOMAINS.map(|domain| replicas.iter().filter(|other| shares(other, domain)).count());
         match load(kind, needs, node, usage) {
-            Ok(load) => candidates.push((shared, load, node.id.as_str())),
+            Ok(load) => candidates.push((remote_devices(needs, node), shared, load, node.id.as_str())),
             Err(reason) => refusals.push(format!("{} {reason}", node.name())),
         }
     }
@@ -143,7 +163,8 @@ pub fn place(
         [] => return Err(format!("no node fits: {}", refusals.join("; "))),
         [_] if home.is_some() => "its data is on this node".into(),
         [_] => "the only node that fits".into(),
-        [best, second, ..] => match (0..DOMAINS.len()).find(|index| best.0[*index] != second.0[*index]) {
+        [best, second, ..] if best.0 != second.0 => "its device is on this node".into(),
+        [best, second, ..] => match (0..DOMAINS.len()).find(|index| best.1[*index] != second.1[*index]) {
             Some(index) => format!(
                 "its {} has the fewest replicas",
                 DOMAINS[index].replace("name", "node")
@@ -151,12 +172,12 @@ pub fn place(
             None => format!(
                 "the least loaded of {} suitable nodes ({}% reserved)",
                 candidates.len(),
-                best.1.0
+                best.2.0
             ),
         },
     };
     Ok(Placement {
-        node: candidates[0].2.to_owned(),
+        node: candidates[0].3.to_owned(),
         reason,
     })
 }

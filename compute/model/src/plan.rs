@@ -243,11 +243,11 @@ impl<'a> Planner<'a> {
     /// Jobs finish on a draining node.
     fn should_move(&self, instance: &Instance) -> bool {
         let is_draining = self.node(instance).is_some_and(|node| node.draining);
-        is_draining
-            && instance.is_live()
+        instance.is_live()
             && !self.before.kind.is_batch()
             && !instance.is_one_off()
-            && self.place_elsewhere(instance).is_ok()
+            && ((is_draining && self.place_elsewhere(instance).is_ok())
+                || self.should_follow_device(instance))
     }
 
     /// Stops the matching instances, each after those of them that depend on it. Returns whether none is left.
@@ -394,6 +394,11 @@ impl<'a> Planner<'a> {
         Placement { node, reason }: Placement,
     ) -> Result<(), String> {
         let (live, serial) = (self.select(Instance::is_live), self.after.last_serial + 1);
+        let mut usage = self.others.clone();
+        usage.add(&self.after, &live);
+        if let Some(id) = usage.held_device(&service.needs) {
+            return Err(format!("another instance has device {id} open"));
+        }
         // At the address of a lost instance, the replacement resets its clients' connections, which would otherwise hang.
         let previous = self
             .before

@@ -1,6 +1,6 @@
 //! The description of a workload, and its validation.
 
-use crate::{MountKind, Task, choice, record};
+use crate::{MountKind, Task, choice, is_device_id, record};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -328,9 +328,14 @@ impl Definition {
         let sources = task
             .mounts_of(MountKind::Bind)
             .map(|mount| &mount.source)
-            .chain(task.devices.values());
+            .chain(task.devices.values().filter(|source| !is_device_id(source)));
+        // An id that is its own target puts all files of the device at their usual paths.
+        let devices = task
+            .devices
+            .iter()
+            .filter(|(target, source)| !is_device_id(target) || target != source);
         targets
-            .chain(task.devices.keys())
+            .chain(devices.map(|(target, _)| target))
             .try_for_each(|path| check_target(path, task))?;
         for path in sources.chain(&task.working_dir) {
             require(path.starts_with('/') && path.len() <= 1024, || {

@@ -80,7 +80,7 @@ record! {
         cap_add: Vec<String>,
         /// Capabilities to drop, without `CAP_`.
         cap_drop: Vec<String>,
-        /// The node's devices, by their paths in the container.
+        /// The ids or host paths of devices, by their paths in the container.
         devices: BTreeMap<String, String>,
         /// Addresses for `/etc/hosts`, by name.
         extra_hosts: BTreeMap<String, String>,

@@ -1,5 +1,6 @@
 //! Runs the planner against simulated nodes.
 
+mod devices;
 mod updates;
 
 use crate::*;

@@ -125,6 +125,8 @@ pub fn refusal(failure: Failure) -> ApiError {
         (NOT_FOUND, StatusCode::NOT_FOUND),
         (stead_volumes::NOT_FOUND, StatusCode::NOT_FOUND),
         (NO_NODE, StatusCode::CONFLICT),
+        (crate::DEVICE_IN_USE, StatusCode::CONFLICT),
+        (crate::DEVICE_NOT_FOUND, StatusCode::CONFLICT),
     ];
     let (status, error) = (
         statuses.into_iter().find(|(code, _)| failure.is(*code)),

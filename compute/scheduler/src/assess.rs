@@ -186,10 +186,17 @@ impl Scheduler {
         stead_workload::check_name(name)
             .and(deployment.normalize())
             .map_err(crate::invalid)?;
-        let (spec, state) = (&deployment.spec, self.current().await?);
         let privilege = deployment
             .privilege(name)
             .map_or(Ok(()), |reason| require_administrator(caller, &reason));
+        let leased = match privilege {
+            Ok(()) => self
+                .lease_devices(Kind::App, name, &mut deployment)
+                .await
+                .map(drop),
+            Err(_) => Ok(()),
+        };
+        let (spec, state) = (&deployment.spec, self.current().await?);
         // Only an administrator may learn which paths exist.
         let members = self
             .survey(
@@ -255,6 +262,7 @@ impl Scheduler {
         }
         Ok(Assessment {
             refusal: privilege
+                .and(leased)
                 .and(admitted)
                 .and(check_fit(Kind::App, spec, &members))
                 .err()

@@ -12,6 +12,7 @@ pub mod cli;
 mod control;
 mod coordinator;
 pub mod copy;
+mod devices;
 mod driver;
 mod homes;
 mod image_volumes;
@@ -32,6 +33,7 @@ mod terminal;
 pub use agent::addresses::Addresses;
 pub use agent::mounts::system_mounts;
 pub use assess::{WorkloadRisk, workload_risks};
+pub use devices::{Attachment, DEVICE_IN_USE, DEVICE_NOT_FOUND, DeviceProvider};
 pub use driver::{Driver, Launch, missing_programs, required_programs};
 pub use service::{Scheduler, Snapshot};
 pub use submit::Submission;
@@ -47,7 +49,7 @@ pub const NO_NODE: Code = Code(831);
 /// A workload has failed or is degraded.
 pub const FAILED: Code = Code(832);
 
-const PAGES: [Page; 3] = [
+const PAGES: [Page; 5] = [
     Page {
         code: NOT_FOUND,
         title: "Workload not found",
@@ -65,6 +67,18 @@ const PAGES: [Page; 3] = [
         title: "A workload has failed",
         meaning: "An instance crashes, fails its health check or fits on no node.",
         next: "run `stead app show NAME` and `stead app logs NAME`, or the same with `job` or `vm`",
+    },
+    Page {
+        code: DEVICE_IN_USE,
+        title: "Device in use",
+        meaning: "Another app, job or virtual machine holds the device. A stopped one keeps its lease.",
+        next: "run `stead device list`, and remove the device from its holder",
+    },
+    Page {
+        code: DEVICE_NOT_FOUND,
+        title: "Device not found",
+        meaning: "The id or path matches no device of an online node, or it matches several.",
+        next: "use an id from `stead device list`",
     },
 ];
 

@@ -97,8 +97,9 @@ fn volumes(spec: &Spec) -> impl Iterator<Item = &workload::Mount> {
         .flat_map(|one| one.task.mounts_of(MountKind::Volume))
 }
 
-/// Removes what a submission resolves: images, hashes and the values of secrets.
+/// Removes what a submission resolves: images, leases, hashes and the values of secrets.
 fn declared(name: &str, mut deployment: Deployment) -> Deployment {
+    deployment.clear_leases();
     crate::image_volumes::remove(name, &mut deployment);
     let spec = &mut deployment.spec;
     spec.timeout_secs.get_or_insert(DEFAULT_TIMEOUT_SECS);
@@ -155,7 +156,7 @@ impl Workloads {
         }
     }
 
-    /// Keeps a copy from sharing data, ports or host names with the original.
+    /// Keeps a copy from sharing data, devices, ports or host names with the original.
     fn separate(&self, deployment: &mut Deployment, original: &str, copy: &str, backup: &Restore) -> Result {
         for (name, Definition { service, task }) in &mut deployment.spec.services {
             if service.pinned {
@@ -168,6 +169,17 @@ impl Workloads {
                 .claims()
                 .for_each(|claim| backup.note(format!("{}/{copy} does not take over {claim}", self.0)));
             (service.ports, service.routes) = Default::default();
+            for lease in service.needs.leases().filter(|lease| lease.excludes(lease)) {
+                backup.note(format!(
+                    "{}/{copy} does not take over device {}",
+                    self.0, lease.id
+                ));
+                task.devices.retain(|_, source| *source != lease.source);
+                if let Some(options) = deployment.options.get_mut(name) {
+                    options.leases.remove(&lease.to_string());
+                    options.hardware.usb.remove(&lease.source);
+                }
+            }
             for mount in task
                 .mounts
                 .iter_mut()

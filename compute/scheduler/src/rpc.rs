@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_module::{Failure, Rpc, codes};
-use stead_workload::{Capacity, Kind, Node, Observed};
+use stead_workload::{Capacity, Kind, Lease, Node, Observed};
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -134,6 +134,19 @@ impl Scheduler {
 
     /// Asks every online member for its report.
     pub(crate) async fn survey(self: &Arc<Self>, paths: BTreeSet<String>) -> Survey {
+        let (leases, paths): (BTreeSet<_>, _) =
+            paths.into_iter().partition(|path| Lease::parse(path).is_some());
+        let Some(provider) = self.device_provider().filter(|_| !leases.is_empty()) else {
+            return self.collect_reports(paths).await;
+        };
+        let (mut survey, inventory) =
+            tokio::join!(self.collect_reports(paths), provider.inventory(BTreeSet::new()));
+        let held = self.snapshot().unwrap_or_default().leases();
+        inventory.annotate(&mut survey.nodes, &leases, &held);
+        survey
+    }
+
+    async fn collect_reports(self: &Arc<Self>, paths: BTreeSet<String>) -> Survey {
         let members: Vec<_> = self
             .host
             .cluster()

@@ -100,8 +100,9 @@ impl Snapshot {
         all.filter(move |(_, instance)| instance.node == node)
     }
 
-    /// Fails if another workload has one of the revision's ports, host names or volumes.
+    /// Fails if another workload has one of the revision's ports, host names, volumes or devices.
     pub(crate) fn check_claims(&self, kind: Kind, name: &str, revision: &Revision) -> Result<(), Failure> {
+        self.check_leases(kind, name, revision)?;
         let common = |other: &stead_workload::Service| {
             revision.services.values().find_map(|own| {
                 let volume = own.volumes.intersection(&other.volumes).next();
@@ -376,6 +377,10 @@ impl Scheduler {
                 return Err(invalid(format!(
                     "name at least one service; the limit is {limit} instances"
                 )));
+            }
+            for (name, service) in workload.services() {
+                let wanted = replicas.get(name).copied().unwrap_or_default();
+                service.check_replicas(wanted).map_err(invalid)?;
             }
             replicas.iter().try_for_each(|(service, &replicas)| {
                 match workload.services().any(|(known, _)| known == service) {

@@ -335,6 +335,7 @@ impl Scheduler {
             ) = (submission, caller.undelegated());
             let mut deployment = Deployment::from(spec);
             deployment.options = options;
+            deployment.clear_leases();
             managed::refuse(&name)?;
             check_name(&name).and(deployment.normalize()).map_err(invalid)?;
             let spec = &deployment.spec;
@@ -355,8 +356,14 @@ impl Scheduler {
             privilege
                 .iter()
                 .try_for_each(|reason| require_administrator(caller, reason))?;
-            let nodes = self.survey(homes::probes(spec)).await.nodes;
-            check_fit(kind, &deployment.spec, &nodes)?;
+            let usbip_problems = self.lease_devices(kind, &name, &mut deployment).await?;
+            let nodes = self.survey(homes::probes(&deployment.spec)).await.nodes;
+            check_fit(kind, &deployment.spec, &nodes).map_err(|mut failure| {
+                if !usbip_problems.is_empty() {
+                    failure.message += &format!(". USB/IP is unavailable: {}", usbip_problems.join("; "));
+                }
+                failure
+            })?;
             if kind.module() == "apps" {
                 self.resolve_images(&own, &mut deployment, kind, &nodes).await?;
             }

@@ -62,6 +62,8 @@ impl std::fmt::Display for MachineSettings {
             hardware.cdrom.then(|| "CD-ROM".into()),
             hardware.bridge.as_ref().map(|bridge| format!("bridge {bridge}")),
             hardware.mac.as_ref().map(|mac| format!("MAC {mac}")),
+            (!hardware.usb.is_empty())
+                .then(|| format!("USB {}", Vec::from_iter(hardware.usb.clone()).join(" "))),
         ];
         formatter.write_str(&Vec::from_iter(parts.into_iter().flatten()).join(", "))
     }

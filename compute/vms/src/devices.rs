@@ -78,6 +78,20 @@ impl Devices<'_> {
         }
     }
 
+    /// The agent has replaced each id with the path of its device file. The first controller has too few ports.
+    fn usb(&self) -> String {
+        let (paths, mut words) = (&self.hardware.usb, String::new());
+        if !paths.is_empty() {
+            words += "-device qemu-xhci,id=passthrough,p2=8,p3=8";
+        }
+        words.extend(
+            paths
+                .iter()
+                .map(|path| format!(" -device usb-host,bus=passthrough.0,hostdevice={path}")),
+        );
+        words
+    }
+
     pub fn arguments(&self) -> Vec<String> {
         let (vga, arm_devices) = match IS_ARM {
             true => ("", "-device usb-kbd -device virtio-gpu-pci"),
@@ -88,10 +102,11 @@ impl Devices<'_> {
              -chardev socket,id=serial,path=/sockets/serial,server=on,wait=off,logfile=/dev/stdout,logappend=on -serial chardev:serial \
              -blockdev driver=vvfat,node-name=seed,dir={SEED},label=CIDATA,read-only=on \
              {vga} {} -device virtio-rng-pci -device virtio-blk-pci,drive=disk,bootindex=0 -device virtio-blk-pci,drive=seed \
-             -device qemu-xhci -device usb-tablet {arm_devices} {}",
+             -device qemu-xhci -device usb-tablet {arm_devices} {} {}",
             self.board(),
             self.network(),
             self.cdrom(),
+            self.usb(),
         );
         let cdrom = self.cdrom.iter().map(|export| nbd("cdrom", export, true));
         let nodes = [nbd("disk", self.disk, false)].into_iter().chain(cdrom);

@@ -103,6 +103,7 @@ impl Driver for Qemu {
             lan::connect(container, launch.setup.network.as_deref(), bridge, mac).await?;
             host_devices.push(lan::TUN);
         }
+        host_devices.extend(hardware.usb.iter().map(String::as_str));
         let task = Task {
             command: Some(command),
             mounts,

@@ -1,6 +1,7 @@
 //! Places a service with those that share its data.
 
 use super::Planner;
+use crate::place::remote_devices;
 use crate::sharing::{are_tied, reachable};
 use crate::{Instance, Needs, Placement, Service, place};
 use std::collections::BTreeSet;
@@ -80,6 +81,25 @@ impl Planner<'_> {
             None => place(&combined, None),
         };
         preferred.or_else(|_| place(&service.needs, None))
+    }
+
+    /// Whether a replacement would run on a node that has more of the instance's devices.
+    pub(super) fn should_follow_device(&self, instance: &Instance) -> bool {
+        let mut services = self.before.services();
+        let Some((name, service)) = services.find(|(name, _)| **name == instance.service) else {
+            return false;
+        };
+        let remote = |id: &str| {
+            let node = self
+                .nodes
+                .iter()
+                .find(|node| node.id == id && node.capacity.is_some());
+            node.map(|node| remote_devices(&service.needs, node))
+        };
+        remote(&instance.node).is_some_and(|now| {
+            let placement = || self.place(name, service, |other| other.serial == instance.serial);
+            now > 0 && placement().is_ok_and(|new| remote(&new.node).is_some_and(|then| then < now))
+        })
     }
 
     /// Checks that the instance's service could run elsewhere once its node is empty.

@@ -51,7 +51,8 @@ impl Supervisor {
 
     pub(super) async fn prepare(&self, assignment: &Assignment) -> Result<Prepared, StartError> {
         let (agent, mut task) = (&self.agent, assignment.task.clone());
-        let container = self.container.with_options(assignment.options.clone());
+        let mut options = assignment.options.clone();
+        let container = self.container.with_options(options.clone());
         agent.overlay.failure().map_or(Ok(()), |problem| {
             Err(StartError::Waiting(format!("its node {problem}")))
         })?;
@@ -65,6 +66,8 @@ impl Supervisor {
         }
         self.pull(&assignment.image).await?;
         container.mount(&assignment.image).await?;
+        self.attach_devices(assignment, &mut task, &mut options).await?;
+        let container = container.with_options(options);
         let (volumes, disk) = match task.machine {
             Some(_) => (BTreeMap::new(), agent.export_disks(assignment, &container)?),
             None => (self.provide_mounts(assignment, &mut task).await?, None),

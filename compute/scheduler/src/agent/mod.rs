@@ -2,6 +2,7 @@
 
 pub mod addresses;
 mod buckets;
+mod devices;
 mod disks;
 mod dns;
 pub mod file_task;

@@ -1,6 +1,7 @@
 //! Starts, restarts and stops one instance. Every step can be repeated, so a restarted node simply continues.
 
 use super::Agent;
+use super::devices::DISCONNECTED;
 use crate::state::StoredTask;
 use std::io;
 use std::path::PathBuf;
@@ -264,7 +265,14 @@ impl Supervisor {
     async fn watch(&self, assignment: &Assignment) -> Result<i32, &'static str> {
         let problem = tokio::select! {
             biased;
-            () = self.container.wait() => return self.container.exit_code().ok_or("its shim was killed"),
+            () = self.container.wait() => return match self.has_lost_device(assignment).await {
+                true => Err(DISCONNECTED),
+                false => self.container.exit_code().ok_or("its shim was killed"),
+            },
+            () = self.device_failure(assignment) => {
+                self.stop(assignment).await;
+                DISCONNECTED
+            }
             () = self.container.layer_failure() => "its writable layer has failed, because the disk was full",
             () = self.check_health(assignment) => "its health check has ended",
             () = self.agent.volume_failure(&self.id) => "its volume has failed; check the free disk space",
@@ -329,6 +337,7 @@ impl Supervisor {
                     self.container.wait().await;
                 }
                 self.remove_children().await?;
+                self.release_devices().await;
                 self.agent.release_volumes(&self.id).await?;
                 self.agent.disconnect(&self.container).await?;
                 self.container.remove().await

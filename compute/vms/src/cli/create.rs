@@ -69,6 +69,9 @@ pub struct CreateOptions {
     /// The guest's MAC address [default: on a bridge, derived from the name]
     #[arg(long, value_name = "ADDRESS", conflicts_with = "count")]
     mac: Option<String>,
+    /// Give the guest a USB device of any node; see `stead device list`
+    #[arg(long, value_name = "ID", conflicts_with = "count")]
+    usb: Vec<String>,
 }
 
 fn settings(options: &CreateOptions) -> Result<NewMachine, Failure> {
@@ -98,6 +101,7 @@ fn describe(options: &CreateOptions, user_data: &str, keys: &str) -> Result<NewM
     let mut hardware = Hardware::default();
     (hardware.uefi, hardware.cdrom) = (options.uefi, options.iso.is_some());
     (hardware.bridge, hardware.mac) = (options.bridge.clone(), options.mac.clone());
+    hardware.usb = options.usb.iter().cloned().collect();
     hardware.check().map_err(Failure::usage)?;
     Ok(NewMachine {
         hardware,

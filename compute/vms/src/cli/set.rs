@@ -45,6 +45,12 @@ pub struct SetOptions {
     /// The guest's MAC address
     #[arg(long, group = "change", value_name = "ADDRESS")]
     mac: Option<String>,
+    /// Give the guest these USB devices instead of its current ones; see `stead device list`
+    #[arg(long, group = "change", value_name = "ID", conflicts_with = "no_usb")]
+    usb: Vec<String>,
+    /// Remove its USB devices
+    #[arg(long, group = "change")]
+    no_usb: bool,
 }
 
 impl SetOptions {
@@ -60,6 +66,9 @@ impl SetOptions {
         *memory_bytes = self.memory.unwrap_or(*memory_bytes);
         hardware.uefi = self.uefi || (hardware.uefi && !self.bios);
         hardware.cdrom |= self.iso.is_some();
+        if self.no_usb || !self.usb.is_empty() {
+            hardware.usb = self.usb.iter().cloned().collect();
+        }
         // A restored copy still has the address of its original, and needs its own on the LAN.
         let joins_lan = self.bridge.is_some() && hardware.bridge.is_none();
         hardware.mac = self.mac.clone().or(hardware.mac.take().filter(|_| !joins_lan));

@@ -1,0 +1,122 @@
+//! Leases, with inventories that the tests make up.
+
+use super::*;
+
+const STICK: &str = "usb-0403-6001-A5";
+const PATH: &str = "/dev/ttyUSB0";
+
+/// Nodes `a`, `b` and `c`, which support USB/IP. Those in `owners` have a stick at [`PATH`], all with the same id.
+fn inventory(owners: &[&str]) -> Inventory {
+    let report = |name: &str| {
+        let mut report = NodeDevices {
+            node: name.into(),
+            name: name.into(),
+            ..NodeDevices::default()
+        };
+        if owners.contains(&name) {
+            let location = format!("usb-0403-6001@{name}");
+            report
+                .paths
+                .insert(PATH.into(), (location.clone(), "ttyUSB#0".into()));
+            report.devices.push(Device {
+                id: STICK.into(),
+                location,
+                ..Device::default()
+            });
+        }
+        report
+    };
+    Inventory {
+        nodes: ["a", "b", "c"].map(report).into(),
+        ..Inventory::default()
+    }
+}
+
+fn deployment(source: &str) -> Deployment {
+    let (mut deployment, mut definition) = (Deployment::default(), Definition::default());
+    definition.service.replicas = 1;
+    definition.task.devices.insert("/dev/stick".into(), source.into());
+    deployment.spec.services.insert("main".into(), definition);
+    deployment.normalize().unwrap();
+    deployment
+}
+
+fn lease(
+    inventory: &Inventory,
+    source: &str,
+    previous: Option<&Workload>,
+    others: &[&Workload],
+) -> Result<Service, LeaseError> {
+    let mut deployment = deployment(source);
+    inventory.lease(&mut deployment, previous, others, true)?;
+    Ok(deployment.spec.services["main"].service.clone())
+}
+
+fn deployed(service: Service) -> Simulation {
+    let mut simulation = Simulation::new(Kind::App);
+    simulation.deploy(&[("main", service)]);
+    simulation
+}
+
+fn settle_with(simulation: &mut Simulation, inventory: &Inventory) {
+    let leases = leases_of([&simulation.workload]);
+    let capacities = simulation
+        .nodes
+        .iter_mut()
+        .filter_map(|node| node.capacity.as_mut());
+    capacities.for_each(|capacity| capacity.paths.clear());
+    let paths = leases.iter().map(Lease::to_string).collect();
+    inventory.annotate(&mut simulation.nodes, &paths, &leases);
+    simulation.settle(|workload| assert!(workload.instances.len() <= 1));
+}
+
+#[test]
+fn a_service_follows_its_device_and_imports_it_only_if_it_must() {
+    let mut simulation = deployed(lease(&inventory(&["c"]), STICK, None, &[]).unwrap());
+    for (owners, home) in [(&["c"][..], "c"), (&[], "c"), (&["b"], "b")] {
+        settle_with(&mut simulation, &inventory(owners));
+        assert_eq!(simulation.homes(), [home]);
+    }
+    for (is_draining, home) in [(true, "a"), (false, "b")] {
+        simulation.nodes[1].draining = is_draining;
+        settle_with(&mut simulation, &inventory(&["b"]));
+        assert_eq!(simulation.homes(), [home]);
+    }
+}
+
+#[test]
+fn a_path_from_an_earlier_release_stays_unchanged_and_protected() {
+    let (inventory, plain) = (inventory(&["a"]), deployment(PATH));
+    let service = &plain.spec.services["main"].service;
+    let old = deployed(service.clone()).workload;
+    assert_eq!(lease(&inventory, PATH, Some(&old), &[&old]).as_ref(), Ok(service));
+    assert!(matches!(
+        lease(&inventory, STICK, None, &[&old]),
+        Err(LeaseError::InUse(_))
+    ));
+}
+
+#[test]
+fn a_cluster_with_older_members_gets_no_leases() {
+    let (inventory, mut by_path) = (inventory(&["a"]), deployment(PATH));
+    inventory.lease(&mut by_path, None, &[], false).unwrap();
+    assert_eq!(by_path, deployment(PATH));
+    assert!(inventory.lease(&mut deployment(STICK), None, &[], false).is_err());
+}
+
+#[test]
+fn a_holder_never_takes_a_twin_that_has_a_lease() {
+    let first = deployed(lease(&inventory(&["a"]), STICK, None, &[]).unwrap()).workload;
+    let twins = inventory(&["a", "b"]);
+    assert!(matches!(
+        lease(&twins, "usb-0403-6001@a", None, &[&first]),
+        Err(LeaseError::InUse(_))
+    ));
+    let second = deployed(lease(&twins, PATH, None, &[&first]).unwrap()).workload;
+    let leases = leases_of([&first, &second]);
+    let owners = leases
+        .iter()
+        .map(|lease| twins.find(lease, &leases).unwrap().0.name.as_str());
+    assert_eq!(Vec::from_iter(owners), ["a", "b"]);
+    assert!(inventory(&["b"]).find(&leases[0], &leases).is_err());
+}

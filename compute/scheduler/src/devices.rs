@@ -1,0 +1,117 @@
+//! Leases the devices of a deployment. The `devices` module finds and attaches them.
+
+use crate::{Scheduler, Snapshot};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use stead_module::codes::Code;
+use stead_module::{Failure, async_trait};
+use stead_workload::{Deployment, Inventory, Kind, Lease, LeaseError, Revision, leases_of, unleased_paths};
+
+/// Another workload holds a device.
+pub const DEVICE_IN_USE: Code = Code(920);
+/// A name matches no device, or several.
+pub const DEVICE_NOT_FOUND: Code = Code(921);
+
+/// A device that is ready on this node.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Attachment {
+    /// Its device files, by their usual paths, in the order of [`Device::files`](stead_workload::Device::files).
+    pub files: Vec<String>,
+    /// The actual path of each file.
+    pub paths: BTreeMap<String, String>,
+    /// One line that identifies this connection of the device, also after a restart of the node.
+    pub token: String,
+}
+
+/// Finds devices, and makes them available on this node. Provide it as `Box<dyn DeviceProvider>`.
+#[async_trait]
+pub trait DeviceProvider: Send + Sync {
+    /// Asks all nodes for their devices, and where these paths lead.
+    async fn inventory(&self, paths: BTreeSet<String>) -> Inventory;
+
+    /// Makes a lease's device available to an instance. It can be repeated. The error is the reason to wait.
+    async fn attach(&self, instance: &str, lease: &Lease) -> Result<Attachment, String>;
+
+    /// Whether the device is still connected as it was when [`Self::attach`] returned this token.
+    fn is_attached(&self, token: &str) -> bool;
+
+    /// Returns the devices of an instance that has ended to their own drivers.
+    async fn release(&self, instance: &str, tokens: Vec<String>);
+}
+
+fn in_use(message: String) -> Failure {
+    Failure::new(DEVICE_IN_USE, message)
+        .next("remove the device from its holder first; see `stead device list`")
+}
+
+impl Snapshot {
+    /// All leases on devices.
+    pub fn leases(&self) -> Vec<Lease> {
+        leases_of(self.active())
+    }
+
+    /// The paths in `/dev` that services open without a lease.
+    pub fn unleased_paths(&self) -> BTreeSet<String> {
+        let services = self.active().flat_map(|workload| workload.services_in_use());
+        let paths = services.flat_map(|(_, service)| unleased_paths(service));
+        paths.cloned().collect()
+    }
+
+    /// Fails if another workload has a lease on one of the revision's devices.
+    pub(crate) fn check_leases(&self, kind: Kind, name: &str, revision: &Revision) -> Result<(), Failure> {
+        for other in self
+            .active()
+            .filter(|one| (one.kind, one.name.as_str()) != (kind, name))
+        {
+            for (service, held) in other.services_in_use() {
+                let mut own = revision.services.values();
+                if let Some(id) = own.find_map(|own| own.needs.common_device(&held.needs)) {
+                    let holder = format!("{} {} (service {service})", other.kind, other.name);
+                    return Err(in_use(format!("device {id} is in use by {holder}")));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Scheduler {
+    pub(crate) fn device_provider(&self) -> Option<Arc<Box<dyn DeviceProvider>>> {
+        self.host.registry().service()
+    }
+
+    /// Adds the leases of a normalized deployment. They take effect when its revision is committed.
+    ///
+    /// Returns why nodes cannot use USB/IP, which may explain why no node fits.
+    pub(crate) async fn lease_devices(
+        &self,
+        kind: Kind,
+        name: &str,
+        deployment: &mut Deployment,
+    ) -> Result<Vec<String>, Failure> {
+        deployment.clear_leases();
+        let names = deployment.device_names();
+        let Some(provider) = self.device_provider().filter(|_| !names.is_empty()) else {
+            return Ok(Vec::new());
+        };
+        let state = self.current().await?;
+        let inventory = provider.inventory(&names | &state.unleased_paths()).await;
+        let (own, others): (Vec<_>, Vec<_>) = state
+            .active()
+            .partition(|one| one.kind == kind && one.name == name);
+        // An older leader could not place a service that has a lease.
+        let may_lease = self.has_app_data().await;
+        let leased = inventory.lease(deployment, own.first().copied(), &others, may_lease);
+        leased.map_err(|error| match error {
+            LeaseError::InUse(message) => in_use(message),
+            LeaseError::NotFound(message) => {
+                Failure::new(DEVICE_NOT_FOUND, message).next("use an id from `stead device list`")
+            }
+            LeaseError::Invalid(message) => crate::invalid(message),
+            other => crate::invalid(format!("{other:?}")),
+        })?;
+        let has_leases = deployment.options.values().any(|one| !one.leases.is_empty());
+        Ok(inventory.usbip_problems().filter(|_| has_leases).collect())
+    }
+}
