@@ -58,6 +58,7 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_images::ImagesModule)
         .module(stead_registry::RegistryModule)
         .module(stead_scheduler::ComputeModule)
+        .module(stead_devices::DevicesModule)
         .module(stead_apps::AppsModule)
         .module(stead_managed_postgres::ManagedPostgresModule)
         .module(stead_vms::VmsModule)

@@ -12,6 +12,7 @@ __all__ = ["KINDS", "NO_DATA", "Dataset"]
 NO_DATA = {
     "api": "routes requests to other modules",
     "bitswap": "transfers the blocks of ipfs-publish",
+    "devices": "reads sysfs; the leases belong to the workloads of the compute module",
     "dns": "derives its records from the settings, the members and the workloads",
     "floating-ip": "records only the address's current holder, which the nodes elect again",
     "fuse": "is a client of the files module",

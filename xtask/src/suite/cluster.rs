@@ -181,6 +181,7 @@ fn run(session: &Session) -> Outcome {
         "apps",
         "ci",
         "compatibility",
+        "devices",
         "dns_cluster",
         "household",
         "how_to",
@@ -216,6 +217,10 @@ fn run(session: &Session) -> Outcome {
     if subject == "vms" && session.full {
         need(&super::tools::GUEST.map(|(program, _)| program))?;
         need(&["mformat", "syslinux"])?;
+    }
+    if subject == "devices" && session.full {
+        need(&super::tools::GUEST.map(|(program, _)| program))?;
+        need(&[super::tools::USB_KERNEL.0])?;
     }
     if subject == "apps_real" {
         need(&super::tools::WORDPRESS.map(|(program, _)| program))?;

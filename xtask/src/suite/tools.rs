@@ -257,6 +257,9 @@ pub const GUEST: [(&str, &str); 6] = [
     ("modprobe", "kmod"),
 ];
 
+/// Debian's cloud kernel has no USB.
+pub const USB_KERNEL: (&str, &str) = ("/usr/share/doc/linux-image-amd64/copyright", "linux-image-amd64");
+
 /// Programs that Debian lacks, and their conda-forge packages.
 const CONDA: &[(&str, &str)] = &[
     ("minio", "minio-server=2025.01.20.14.49.07"),
@@ -319,6 +322,7 @@ fn package(program: &str) -> &str {
         .chain(&APPLIANCE)
         .chain(&GANESHA)
         .chain(&GUEST)
+        .chain([&USB_KERNEL])
         .chain(&NFS_CLIENT)
         .chain(&COMPUTE)
         .chain(&WORDPRESS)
