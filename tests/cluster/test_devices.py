@@ -151,7 +151,7 @@ def test_an_app_cannot_open_its_device_twice(node, tmp_path):
     assert "only one replica" in refusal(node, tmp_path, "app", {"main": service(STICK, deploy={"replicas": 2})})
     assert "cannot both use" in refusal(node, tmp_path, "app", {"main": service(STICK), "other": service("/dev/ttyUSB0")})
     # The lock outlives the stop signal by two seconds, and a second instance records its failure to take it.
-    script = "exec 3>/shared/lock; flock -n 3 || touch /shared/twice; trap 'sleep 2; exit' TERM; while sleep 0.2; do :; done"
+    script = "trap 'sleep 2; rmdir /shared/lock; exit' TERM; mkdir /shared/lock || touch /shared/twice; while sleep 0.2; do :; done"
     (tmp_path / "shared").mkdir()
     user = service(STICK, command=["sh", "-c", script], stop_signal="SIGTERM", volumes=[f"{tmp_path}/shared:/shared"])
     up(node, tmp_path, "app", {"main": user})
@@ -264,6 +264,11 @@ def test_usbip_carries_a_stick_to_another_node_and_reattaches_it(tmp_path):
         (tmp_path / "compose.yaml").write_text(json.dumps({"services": {"main": service(f"{device}:/dev/stick", command=echo)}}))
         return user.run("app", "up", "-f", tmp_path / "compose.yaml", "-p", app, check=check)
 
+    def all_devices():
+        """An emulated node can miss the request's timeout."""
+        found = json.loads(user.run("device", "list", "--json").stdout)
+        return not found["unavailable_nodes"] and {one["id"]: one for one in found["devices"]}
+
     def drivers():
         """The drivers of the far stick and of its interface, on the real bus and on the virtual one."""
         script = "for one in $(dirname $(grep -lx FAR /sys/bus/usb/devices/*/serial)); do readlink $one/driver $one/*:1.0/driver; done"
@@ -283,7 +288,7 @@ def test_usbip_carries_a_stick_to_another_node_and_reattaches_it(tmp_path):
         owner.wait_line("ready")
         Registry(user).push("web:1", [busybox()])
         listeners = guest.run(f"ss -Hltn src {ADDRESS} or src 0.0.0.0 or src [::]")
-        devices = {one["id"]: one for one in json.loads(user.run("device", "list", "--json").stdout)["devices"]}
+        devices = wait_for(all_devices, TIMEOUT)
         assert [(devices[name]["node"], devices[name]["kind"]) for name in (far, near)] == [("owner", "serial"), ("user", "serial")]
 
         deploy("remote", far)

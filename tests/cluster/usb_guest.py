@@ -88,7 +88,7 @@ class GuestNode:
 
     def start(self, options=""):
         up = f"{BINARY} up --json --data {self.data} --name {self.name} --listen {ADDRESS}:{self.port} {options}"
-        self.pid = self.guest.run(f": >{self.data}.out; setsid {up} >>{self.data}.out 2>>{self.data}.log & echo $!")
+        self.pid = self.guest.run(f": >{self.data}.out; setsid {up} >>{self.data}.out 2>/dev/console & echo $!")
 
     def wait_line(self, key):
         line = wait_for(lambda: self.guest.run(f"grep '\"{key}\"' {self.data}.out", check=False), TIMEOUT, f"{self.name} is not {key}")
@@ -121,8 +121,7 @@ def usb_guest(directory, sticks):
         wait_for(lambda: "ftdi_sio" in guest.console.read_text(errors="replace"), TIMEOUT)
         yield guest
     except BaseException as error:
-        error.add_note(guest.console.read_text(errors="replace")[-3000:])
-        error.add_note(guest.run("tail -n 25 /run/*.log", check=False))
+        error.add_note(guest.console.read_text(errors="replace")[-5000:])
         raise
     finally:
         guest.process.kill()
