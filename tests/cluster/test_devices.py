@@ -16,7 +16,16 @@ import pytest
 from access import fetch
 from accounts import PASSWORD, call, own_key, person, piped, policy
 from browser import run_flow
-from compute import ECHO_DISK, SETTINGS, Registry, busybox, compute_cluster, shell, stead, up
+from compute import (
+    ECHO_DISK,
+    SETTINGS,
+    Registry,
+    busybox,
+    compute_cluster,
+    shell,
+    stead,
+    up,
+)
 from nodes import wait_for
 from sysfs import FULL, NULL, RANDOM, URANDOM, ZERO, Machine
 from usb_guest import ADDRESS, TIMEOUT, GuestNode, usb_guest

@@ -11,7 +11,8 @@ pub struct DeviceHolder {
     pub kind: Kind,
     pub name: String,
     pub service: String,
-    /// The name of the node that runs the service. It is null if the service is stopped, or that node is offline.
+    /// The name of the node that runs the service. It is null if the service is stopped, or that node is
+    /// offline.
     pub node: Option<String>,
 }
 

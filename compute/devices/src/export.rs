@@ -20,7 +20,8 @@ const RESET_POLL: Duration = Duration::from_millis(100);
 const RESET_TIMEOUT: Duration = Duration::from_secs(5);
 
 stead_module::requests! {
-    /// Starts a tunnel to the node that, according to the log, runs the instance. Errors complete "node NAME ...".
+    /// Starts a tunnel to the node that, according to the log, runs the instance. Errors complete "node NAME
+    /// ...".
     pub DeviceExport { instance: String, lease: String, session: String } -> Address;
 }
 

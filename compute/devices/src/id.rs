@@ -1,4 +1,5 @@
-//! Stable ids, and safe text from the strings that a device reports. Ids are stored in the log, so they must not change.
+//! Stable ids, and safe text from the strings that a device reports. Ids are stored in the log, so they must
+//! not change.
 
 use sha2::{Digest, Sha256};
 
@@ -31,7 +32,8 @@ pub fn by_serial(prefix: &str, serial: &str) -> Option<String> {
     Some(format!("{prefix}-{readable}_{}", short_hash(&[serial])))
 }
 
-/// One short line without control characters, or characters that are invisible or change the direction of text.
+/// One short line without control characters, or characters that are invisible or change the direction of
+/// text.
 pub fn description(text: &str) -> String {
     let is_safe = |c: char| c.is_ascii_graphic() || c.is_alphanumeric() || "®™©".contains(c);
     let words = Vec::from_iter(text.split(|c| !is_safe(c)).filter(|word| !word.is_empty()));

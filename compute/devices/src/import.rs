@@ -97,7 +97,8 @@ impl Devices {
         })
     }
 
-    /// Waits until the kernel has configured the device at a virtual port, and a driver has created its files.
+    /// Waits until the kernel has configured the device at a virtual port, and a driver has created its
+    /// files.
     async fn enumerated(&self, port: &str, tunnel: &AbortOnDropHandle<()>) -> Option<PathBuf> {
         let (began, mut configured) = (Instant::now(), None);
         while !tunnel.is_finished() && began.elapsed() < ENUMERATION_TIMEOUT {

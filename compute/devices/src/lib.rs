@@ -1,8 +1,8 @@
 //! Lists the devices of all nodes, and gives workloads those that they have leased.
 //!
-//! The scheduler decides the leases, and this crate stores nothing in the log. A USB device reaches another node
-//! through the kernel's USB/IP drivers. Each gets one end of a socket pair, and a tunnel carries the bytes between the
-//! other ends in requests between members.
+//! The scheduler decides the leases, and this crate stores nothing in the log. A USB device reaches another
+//! node through the kernel's USB/IP drivers. Each gets one end of a socket pair, and a tunnel carries the
+//! bytes between the other ends in requests between members.
 
 mod api;
 mod cli;

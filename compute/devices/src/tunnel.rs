@@ -1,7 +1,7 @@
 //! Carries a socket's bytes to another node and back.
 //!
-//! Each end sends numbered chunks, one at a time, and repeats a chunk until the peer acknowledges it. A short outage
-//! therefore loses and duplicates nothing. An empty chunk is a heartbeat.
+//! Each end sends numbered chunks, one at a time, and repeats a chunk until the peer acknowledges it. A short
+//! outage therefore loses and duplicates nothing. An empty chunk is a heartbeat.
 
 use crate::service::Devices;
 use base64::Engine as _;

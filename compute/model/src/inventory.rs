@@ -51,7 +51,8 @@ record! {
         name: String,
         /// The devices that are plugged into it.
         devices: Vec<Device>,
-        /// For each requested path that leads to an exclusive device: its location, and the role of that file.
+        /// For each requested path that leads to an exclusive device: its location, and the role of that
+        /// file.
         paths: BTreeMap<String, (String, String)>,
         /// Why it cannot export USB devices to other nodes.
         export_problem: Option<String>,

@@ -5,7 +5,8 @@ use crate::{Deployment, Instance, Needs, Service, Workload};
 use std::fmt;
 
 const PREFIX: &str = "lease:";
-/// In a node's [paths](crate::Capacity::paths), precedes a lease whose device it can attach from another node.
+/// In a node's [paths](crate::Capacity::paths), precedes a lease whose device it can attach from another
+/// node.
 const REMOTE_PREFIX: &str = "remote-";
 const MAX_ID_BYTES: usize = 96;
 /// Follows the id of a USB device in the id of each of its serial ports, if it has several.
@@ -33,8 +34,8 @@ pub(crate) fn overlap(one: &str, other: &str) -> bool {
     contains(one, other) || contains(other, one)
 }
 
-/// Names each device file by its type and its position among those of that type, such as `ttyUSB#0`. Unlike the
-/// kernel's numbers, these names survive a replug.
+/// Names each device file by its type and its position among those of that type, such as `ttyUSB#0`. Unlike
+/// the kernel's numbers, these names survive a replug.
 pub(crate) fn roles(files: &[String]) -> impl Iterator<Item = (String, &String)> {
     let family = |file: &str| {
         file.trim_start_matches("/dev/")
@@ -53,7 +54,8 @@ pub(crate) fn roles(files: &[String]) -> impl Iterator<Item = (String, &String)>
 pub struct Lease {
     /// The device's id.
     pub id: String,
-    /// The device's location at the deployment. It identifies the device if another has the same serial number.
+    /// The device's location at the deployment. It identifies the device if another has the same serial
+    /// number.
     pub location: String,
     /// The device file that `source` named, such as `ttyUSB#0`. It is empty if `source` is an id.
     pub role: String,
@@ -163,7 +165,8 @@ impl Deployment {
         self.options.retain(|_, options| !crate::is_default(options));
     }
 
-    /// Replaces the ids and paths that have a lease in each service's needs, and checks that none is used twice.
+    /// Replaces the ids and paths that have a lease in each service's needs, and checks that none is used
+    /// twice.
     pub(crate) fn apply_leases(&mut self) -> Result<(), String> {
         let mut earlier = Vec::<(&String, Needs)>::new();
         for (name, definition) in &mut self.spec.services {

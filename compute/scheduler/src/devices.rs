@@ -16,7 +16,8 @@ pub const DEVICE_NOT_FOUND: Code = Code(921);
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Attachment {
-    /// Its device files, by their usual paths, in the order of [`Device::files`](stead_workload::Device::files).
+    /// Its device files, by their usual paths, in the order of
+    /// [`Device::files`](stead_workload::Device::files).
     pub files: Vec<String>,
     /// The actual path of each file.
     pub paths: BTreeMap<String, String>,

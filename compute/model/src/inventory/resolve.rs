@@ -163,7 +163,8 @@ impl Inventory {
             let (service, mut entries) = (&definition.service, BTreeSet::new());
             let sources = sources(definition, deployment.options.get(name));
             for source in BTreeSet::from_iter(sources.iter().copied().chain(unleased_paths(service))) {
-                // A lease would change the hash of a service from an earlier release, and so replace its container.
+                // A lease would change the hash of a service from an earlier release, and so replace its
+                // container.
                 if old.is_some_and(|old| old.needs.paths.contains(source)) {
                     continue;
                 }

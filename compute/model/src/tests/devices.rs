@@ -5,7 +5,8 @@ use super::*;
 const STICK: &str = "usb-0403-6001-A5";
 const PATH: &str = "/dev/ttyUSB0";
 
-/// Nodes `a`, `b` and `c`, which support USB/IP. Those in `owners` have a stick at [`PATH`], all with the same id.
+/// Nodes `a`, `b` and `c`, which support USB/IP. Those in `owners` have a stick at [`PATH`], all with the
+/// same id.
 fn inventory(owners: &[&str]) -> Inventory {
     let report = |name: &str| {
         let mut report = NodeDevices {
