@@ -89,7 +89,9 @@ impl Devices {
             }
         };
         let reason = tokio::select! {
-            result = tunnel.run(socket) => result.err().map_or("it was disconnected".into(), |error| error.to_string()),
+            result = tunnel.run(socket) => {
+                result.err().map_or("it was disconnected".into(), |error| error.to_string())
+            }
             () = lease_ended => "its holder has ended".to_owned(),
         };
         tracing::info!(device = lease.id, reason, "stopped exporting a USB device");
