@@ -24,7 +24,6 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 pub mod turns;
-mod upgrade;
 mod validate;
 
 pub use assignment::{AssignedProject, Assignment, Placement, Sibling};
@@ -40,6 +39,6 @@ pub use report::{
     client_network,
 };
 pub use selection::{Selection, Selections};
+pub use stead_release::{Upgrade, UpgradeReport, UpgradeState};
 pub use stead_units::{Period, Rate, Schedule, Size};
 pub use syntax::name as check_name;
-pub use upgrade::{Upgrade, UpgradeReport, UpgradeState};

@@ -44,6 +44,7 @@ const CORE: &[&[&str]] = &[
         "codes",
         "event",
         "placement",
+        "release",
         "runtime",
         "units",
     ],

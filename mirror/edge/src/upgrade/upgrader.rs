@@ -1,9 +1,8 @@
 //! The agent's part of an upgrade: download and verify the next release, and test the running one.
 
-use super::{Candidate, STATE_FILE, State, TRIAL_VARIABLE, failed, progress, releases, save};
+use super::TRIAL_VARIABLE;
 use crate::client::Client;
 use crate::protocol::{Identity, Update};
-use crate::store::Store;
 use crate::{HEALTH_PATH, PROBE_USER_AGENT, Site};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
@@ -14,6 +13,7 @@ use std::time::Duration;
 use stead_mirror_fleet::{Report, Upgrade, UpgradeReport, UpgradeState};
 use stead_mirror_sync::verify_signature;
 use stead_net::client::{Endpoint, HttpClient};
+use stead_release::{Candidate, Releases, State};
 use stead_runtime::blocking;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{Notify, watch};
@@ -30,7 +30,7 @@ type Latest = Option<Arc<(Identity, Update)>>;
 /// Does nothing unless the launcher started this process.
 pub(crate) struct Upgrader {
     site: Site,
-    store: Store,
+    releases: Releases,
     bind: Option<IpAddr>,
     keys: Option<String>,
     /// The last update that this process received. A saved one may offer a rollout that has since halted.
@@ -43,7 +43,7 @@ pub(crate) struct Upgrader {
 impl Upgrader {
     pub fn new(site: Site, bind: Option<IpAddr>, keys: Option<String>) -> Self {
         Self {
-            store: releases(&site.store.0),
+            releases: Releases::of(&site.store.0),
             site,
             bind,
             keys,
@@ -72,14 +72,15 @@ impl Upgrader {
         let Ok(trial) = std::env::var(TRIAL_VARIABLE) else {
             return std::future::pending().await;
         };
-        let mut state: State = self.store.load_or_default(STATE_FILE);
+        let mut state = self.releases.load();
         if let Ok(candidate) = serde_json::from_str(&trial) {
             self.test(&mut state, candidate).await;
         }
         let mut updates = self.latest.subscribe();
         let offer = |latest: &Latest| latest.as_ref()?.1.assignment.upgrade.clone();
         loop {
-            self.remove_unused(&state);
+            self.releases.remove_unused(&state);
+            let _ = std::fs::remove_file(self.releases.path().join(DOWNLOAD_FILE));
             self.set_report(state.last.clone());
             let is_new = |latest: &Latest| offer(latest).is_some_and(|new| new.rollout != state.last.rollout);
             let latest = updates
@@ -90,7 +91,7 @@ impl Upgrader {
             let (Some(upgrade), Some((identity, update))) = (offer(&latest), latest.as_deref()) else {
                 continue;
             };
-            self.set_report(progress(&upgrade, UpgradeState::Downloading));
+            self.set_report(upgrade.progress(UpgradeState::Downloading));
             let mut client = Client::new(identity.clone(), self.site.clone());
             client.set_contact(&update.contact);
             let downloaded = tokio::select! {
@@ -100,25 +101,22 @@ impl Upgrader {
             let error = match downloaded {
                 Ok(()) => {
                     let known_errors = errors(&self.site.report().await).len();
-                    state.candidate = Some(Candidate {
-                        upgrade: upgrade.clone(),
-                        known_errors,
-                    });
-                    match self.store.save(STATE_FILE, &state).await {
+                    state.candidate = Some(Candidate::new(upgrade.clone(), known_errors));
+                    match self.save(&state).await {
                         Ok(()) => return tracing::info!(sha256 = upgrade.sha256, "restarting to upgrade"),
-                        Err(failure) => failure.message,
+                        Err(error) => error.to_string(),
                     }
                 }
                 Err(error) => error.to_string(),
             };
             tracing::warn!(error, "cannot upgrade");
-            (state.candidate, state.last) = (None, failed(&upgrade, format!("not installed: {error}")));
-            save(&self.store, &state).await;
+            (state.candidate, state.last) = (None, upgrade.failed(format!("not installed: {error}")));
+            let _ = self.save(&state).await;
         }
     }
 
     async fn download(&self, mut client: Client, upgrade: &Upgrade) -> Result {
-        let path = self.store.0.join(DOWNLOAD_FILE);
+        let path = self.releases.path().join(DOWNLOAD_FILE);
         let mut file = tokio::fs::File::create(&path).await?;
         let (mut hasher, mut offset, mut failures) = (Sha256::new(), 0, 0);
         while offset < upgrade.size {
@@ -150,24 +148,18 @@ impl Upgrader {
                     .as_ref()
                     .ok_or("this edge requires --signature")?,
             )?;
-            let (path, scratch) = (path.clone(), self.store.0.clone());
+            let (path, scratch) = (path.clone(), self.releases.path().to_owned());
             blocking(move || verify_signature(&keys, &path, &signature, &scratch)).await?;
         }
         file.set_permissions(PermissionsExt::from_mode(0o700)).await?;
         file.sync_all().await?;
-        Ok(std::fs::rename(path, self.store.0.join(&upgrade.sha256))?)
+        Ok(std::fs::rename(path, self.releases.executable(upgrade))?)
     }
 
     /// Installs the running release once it has stayed healthy. The launcher enforces the deadline.
-    async fn test(
-        &self,
-        state: &mut State,
-        Candidate {
-            upgrade,
-            known_errors,
-        }: Candidate,
-    ) {
-        self.set_report(progress(&upgrade, UpgradeState::Testing));
+    async fn test(&self, state: &mut State, candidate: Candidate) {
+        let (upgrade, known_errors) = (candidate.upgrade, candidate.known_errors);
+        self.set_report(upgrade.progress(UpgradeState::Testing));
         let mut healthy_since = None;
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -179,9 +171,8 @@ impl Upgrader {
                 break;
             }
         }
-        state.last = progress(&upgrade, UpgradeState::Installed);
-        state.installed = state.installed.pop().into_iter().chain([upgrade]).collect();
-        while !save(&self.store, state).await {
+        state.accept(upgrade);
+        while self.save(state).await.is_err() {
             sleep(CHECK_INTERVAL).await;
         }
     }
@@ -225,14 +216,10 @@ impl Upgrader {
         Ok(())
     }
 
-    fn remove_unused(&self, state: &State) {
-        for entry in std::fs::read_dir(&self.store.0).into_iter().flatten().flatten() {
-            let name = entry.file_name();
-            let is_executable = name == DOWNLOAD_FILE || name.len() == 2 * Sha256::output_size();
-            if is_executable && !state.installed.iter().any(|release| name == *release.sha256) {
-                let _ = std::fs::remove_file(entry.path());
-            }
-        }
+    async fn save(&self, state: &State) -> std::io::Result<()> {
+        let (releases, state) = (self.releases.clone(), state.clone());
+        let result = blocking(move || releases.save(&state)).await;
+        result.inspect_err(|error| tracing::warn!("{error}"))
     }
 }
 

@@ -1,0 +1,118 @@
+//! The directory of staged executables, and the state that the launcher and its child share.
+
+use crate::{Upgrade, UpgradeReport, UpgradeState};
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+const STATE_FILE: &str = "state.json";
+/// The length of a SHA-256 digest in hexadecimal.
+const DIGEST_LENGTH: usize = 64;
+
+/// Written by the child while it runs, and otherwise by the launcher. Old launchers must be able to read it.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct State {
+    /// The previous and the current release.
+    pub installed: Vec<Upgrade>,
+    /// A verified release for the launcher to try.
+    pub candidate: Option<Candidate>,
+    /// The outcome of the latest upgrade.
+    pub last: UpgradeReport,
+}
+
+impl State {
+    /// Makes a release that has passed its trial the current one.
+    pub fn accept(&mut self, upgrade: Upgrade) {
+        self.last = upgrade.progress(UpgradeState::Installed);
+        self.installed = self.installed.pop().into_iter().chain([upgrade]).collect();
+    }
+}
+
+/// A release that has not passed its trial yet.
+#[derive(Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Candidate {
+    /// The release.
+    pub upgrade: Upgrade,
+    /// The number of errors before the upgrade, which do not count against it.
+    pub known_errors: usize,
+}
+
+impl Candidate {
+    /// Describes a verified release.
+    pub fn new(upgrade: Upgrade, known_errors: usize) -> Self {
+        Self {
+            upgrade,
+            known_errors,
+        }
+    }
+}
+
+/// `releases/` in a data directory. It holds the state, and the executables by digest. All methods block.
+#[derive(Clone)]
+pub struct Releases(PathBuf);
+
+impl Releases {
+    /// The releases of a data directory. The directory may not exist yet.
+    pub fn of(data: &Path) -> Self {
+        Self(data.join("releases"))
+    }
+
+    /// The directory.
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// The executable of a release.
+    pub fn executable(&self, release: &Upgrade) -> PathBuf {
+        self.0.join(&release.sha256)
+    }
+
+    /// Reads the state. A damaged file counts as absent, so that the original executable can still run.
+    pub fn load(&self) -> State {
+        let path = self.0.join(STATE_FILE);
+        match fs::read(&path).and_then(|json| Ok(serde_json::from_slice(&json)?)) {
+            Ok(state) => return state,
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => tracing::warn!(%error, "cannot read {}; ignoring it", path.display()),
+        }
+        State::default()
+    }
+
+    /// Replaces the state atomically and durably.
+    pub fn save(&self, state: &State) -> io::Result<()> {
+        let path = self.0.join(STATE_FILE);
+        let write = || {
+            let (json, temporary) = (serde_json::to_vec(state)?, path.with_extension("tmp"));
+            let mut options = File::options();
+            options.write(true).create(true).truncate(true).mode(0o600);
+            let mut file = options.open(&temporary)?;
+            file.write_all(&json)?;
+            file.sync_all()?;
+            fs::rename(temporary, &path)?;
+            File::open(&self.0)?.sync_all()
+        };
+        let explain = |error| format!("cannot write {}: {error}", path.display());
+        write().map_err(|error: io::Error| io::Error::new(error.kind(), explain(error)))
+    }
+
+    /// Logs a failure instead of returning it, because a node must keep serving on a full disk.
+    pub fn save_or_warn(&self, state: &State) -> bool {
+        let result = self.save(state);
+        result.inspect_err(|error| tracing::warn!("{error}")).is_ok()
+    }
+
+    /// Deletes the executables that are not installed.
+    pub fn remove_unused(&self, state: &State) {
+        for entry in fs::read_dir(&self.0).into_iter().flatten().flatten() {
+            let name = entry.file_name();
+            if name.len() == DIGEST_LENGTH && !state.installed.iter().any(|release| name == *release.sha256) {
+                let _ = fs::remove_file(entry.path());
+            }
+        }
+    }
+}
