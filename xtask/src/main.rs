@@ -67,7 +67,7 @@ Checks and tests:
 
 Packaging:
   package [--target TRIPLE | --binary PATH] [--only tar|deb|oci]...
-          [--out DIR] [--fast]
+          [--out DIR] [--fast] [--sign KEY]
       Build a tarball, a Debian package and an OCI image in target/packages
 
 Benchmarks (complete runs update docs/benchmarks.md):

@@ -50,7 +50,7 @@ Architecture: {arch}
 Maintainer: The Stead project
 Installed-Size: {size_kib}
 Depends: libc6 (>= 2.{glibc}), libgcc-s1, passwd
-Recommends: ca-certificates
+Recommends: ca-certificates, gpgv
 Suggests: rsync, smartmontools
 Section: net
 Priority: optional

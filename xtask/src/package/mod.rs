@@ -5,6 +5,7 @@
 mod deb;
 mod elf;
 mod oci;
+mod sign;
 
 use crate::args::Args;
 use crate::process::{self, output};
@@ -40,6 +41,7 @@ pub fn run(mut args: Args) -> Outcome {
         .value("--out")?
         .map_or_else(|| paths::target().join("packages"), PathBuf::from);
     let (only, fast) = (args.values("--only")?, args.flag("--fast"));
+    let key = args.value("--sign")?;
     args.done()?;
     if let Some(unknown) = only
         .iter()
@@ -75,6 +77,7 @@ pub fn run(mut args: Args) -> Outcome {
         if only.is_empty() || only.iter().any(|name| name == format) {
             let name = build(&package)?;
             let file = package.out.join(&name);
+            sign::sign(&file, key.as_deref())?;
             checksums += &format!("{}  {name}\n", sha256(&file)?);
             println!("{} ({} MiB)", file.display(), file.metadata()?.len() >> 20);
         }
