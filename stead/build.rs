@@ -55,4 +55,7 @@ fn record_commit() {
     if let Some(commit) = git(&["rev-parse", "HEAD"]) {
         println!("cargo::rustc-env=STEAD_COMMIT={commit}");
     }
+    if let Some(time) = git(&["log", "-1", "--format=%ct"]) {
+        println!("cargo::rustc-env=STEAD_COMMIT_TIME={time}");
+    }
 }

@@ -10,12 +10,14 @@ mod argument_hint;
 mod client;
 mod commands;
 mod help;
+mod launcher;
 mod logging;
 mod modules;
 mod names;
 mod process;
 mod restart;
 mod service;
+mod staged;
 
 use clap::{ArgMatches, FromArgMatches};
 use failure::Failure;
@@ -31,10 +33,10 @@ fn main() -> ExitCode {
     process::tune_memory();
     codes::register(service::ERROR);
     let modules = modules::registry().expect("the built-in modules have valid manifests");
+    let matches = args::parser(&modules).try_get_matches_from(names::escape(std::env::args_os().collect()));
+    prefer_staged_release(matches.as_ref().ok());
     // A usage error ends here, with exit code 2.
-    let matches = args::parser(&modules)
-        .try_get_matches_from(names::escape(std::env::args_os().collect()))
-        .unwrap_or_else(|error| exit_with(&error));
+    let matches = matches.unwrap_or_else(|error| exit_with(&error));
     let mut global = Global::from_arg_matches(&matches).unwrap_or_else(|error| exit_with(&error));
     global.connect_local = Some(client::connect_local);
     match start(&modules, &global, &matches) {
@@ -46,6 +48,20 @@ fn main() -> ExitCode {
                 false => output::aside(&failure),
             }
             ExitCode::from(failure.exit)
+        }
+    }
+}
+
+/// After `stead cluster upgrade`, runs the command in the node's release, or says that this one is older.
+fn prefer_staged_release(matches: Option<&ArgMatches>) {
+    // The installed executable is the node's launcher, and the one that a unit must name.
+    if let Some("up" | "join" | "service") = matches.and_then(ArgMatches::subcommand_name) {
+        return;
+    }
+    if let Some(staged) = staged::Staged::find() {
+        staged.switch();
+        if !matches.is_some_and(|matches| matches.get_flag("json")) {
+            output::aside(staged.notice());
         }
     }
 }

@@ -72,6 +72,10 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_planner::PlannerModule)
         .module(stead_mirror::MirrorModule)
         .module(stead_setup::SetupModule::new(stead_engine::programs::find))
+        .module(stead_upgrade::UpgradeModule::new(
+            crate::staged::build(),
+            crate::launcher::trial(),
+        ))
         .module(stead_gateway_api::ApiModule)
         .module(stead_gateway_web::WebModule)
 }

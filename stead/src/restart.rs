@@ -10,8 +10,11 @@ use std::path::Path;
 use std::time::Duration;
 use stead_module::api::ApiContext;
 use stead_node::Node;
+use stead_release::Releases;
 
 const VARIABLE: &str = "STEAD_RESTART";
+/// In `releases/`. It carries a handover to the children of the launcher.
+const FILE: &str = "handover.json";
 const REAP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The state that a node passes on to its next run.
@@ -24,10 +27,38 @@ pub struct Handover {
 }
 
 impl Handover {
-    /// The handover from the previous run, if this process has restarted.
-    pub fn received() -> Option<Self> {
-        let handover: Self = serde_json::from_str(&std::env::var(VARIABLE).ok()?).ok()?;
-        (handover.pid == std::process::id()).then_some(handover)
+    /// The handover from the previous run, if the node has restarted.
+    pub fn received(releases: &Releases) -> Option<Self> {
+        let parse = |json: String| serde_json::from_str::<Self>(&json).ok();
+        let own = std::env::var(VARIABLE).ok().and_then(parse);
+        own.filter(|handover| handover.pid == std::process::id())
+            .or_else(|| {
+                let file = crate::launcher::is_child().then(|| releases.path().join(FILE))?;
+                parse(std::fs::read_to_string(file).ok()?)
+            })
+    }
+
+    /// Sets or clears the handover for the launcher's next children.
+    pub fn store(handover: Option<&Self>, releases: &Releases) {
+        let path = releases.path().join(FILE);
+        let _ = std::fs::remove_file(&path);
+        if let Some(handover) = handover
+            && let Err(error) = std::fs::write(path, serde_json::json!(handover).to_string())
+        {
+            tracing::warn!(%error, "cannot pass the listeners to the next release");
+        }
+    }
+
+    /// Starts the next run of a stopped node. Returns an exit code if the launcher must do that.
+    pub fn restart(&self, program: &Path, releases: &Releases) -> Result<u8, Failure> {
+        if releases.load().candidate.is_some() {
+            if crate::launcher::is_child() {
+                Self::store(Some(self), releases);
+                return Ok(crate::failure::OK);
+            }
+            crate::staged::record_base(releases);
+        }
+        Err(self.execute(program))
     }
 
     /// Records the state of a running node. `base` is the address of `--listen`.
@@ -53,7 +84,7 @@ impl Handover {
     }
 
     /// Executes `program` with this process's arguments, or the running binary if that fails. Returns only on failure.
-    pub fn execute(&self, program: &Path) -> Failure {
+    fn execute(&self, program: &Path) -> Failure {
         let execute = |program: &Path| {
             let mut arguments = std::env::args_os();
             std::process::Command::new(program)

@@ -24,7 +24,13 @@ impl Restart {
         }
     }
 
-    pub(crate) fn is_supported(&self) -> bool {
+    /// Asks the program to restart the node.
+    pub fn request(&self) {
+        self.0.send_replace(true);
+    }
+
+    /// Whether the program accepts restart requests. It does once the node has started.
+    pub fn is_supported(&self) -> bool {
         self.0.receiver_count() > 0 || *self.0.borrow()
     }
 }
@@ -62,7 +68,7 @@ async fn restart(Service(restart): Service<Restart>) -> Result<StatusCode, ApiEr
             "restart that program",
         ));
     }
-    restart.0.send_replace(true);
+    restart.request();
     Ok(StatusCode::ACCEPTED)
 }
 

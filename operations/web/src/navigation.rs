@@ -18,7 +18,7 @@ const GROUPS: [(&str, &str, &[&str]); 8] = [
     ("Protection", "shield", &["backups", "schedules"]),
     ("Access", "users", &["identity", "keys", "tenants", "sso", "oidc", "secrets", "audit"]),
     ("Monitoring", "health", &["health", "alerts", "logs", "log", "guides"]),
-    ("System", "cluster", &["cluster", "services", "settings", "setup", "mirror", "plan"]),
+    ("System", "cluster", &["cluster", "services", "settings", "setup", "upgrade", "mirror", "plan"]),
 ];
 const DEFAULT_GROUP: usize = 7;
 

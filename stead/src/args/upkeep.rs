@@ -199,6 +199,8 @@ pub enum ClusterCommand {
     /// Show how many node failures the cluster can tolerate
     #[command(after_help = "Example:\n  stead cluster can-lose")]
     CanLose,
+    /// Install a signed package on all nodes, one at a time
+    Upgrade(stead_upgrade::cli::UpgradeArgs),
     /// Stop all nodes gracefully
     #[command(after_help = "Example:\n  stead cluster stop")]
     Stop,

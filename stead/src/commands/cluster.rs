@@ -405,6 +405,7 @@ pub(super) async fn cluster(global: &Global, command: ClusterCommand) -> Result<
     match command {
         ClusterCommand::Status => super::cluster_status::run(global).await,
         ClusterCommand::CanLose => can_lose(global).await,
+        ClusterCommand::Upgrade(args) => stead_upgrade::cli::run(global, &args).await,
         ClusterCommand::Stop => stop(global).await,
         ClusterCommand::Recover {
             i_have_lost_quorum,

@@ -3,7 +3,7 @@
 use crate::args::{Global, NEARBY, Up};
 use crate::failure::{self, Failure};
 use crate::restart::{self, Handover};
-use crate::{codes, output, process, service};
+use crate::{codes, launcher, output, process, service};
 use sd_notify::NotifyState;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -14,6 +14,7 @@ use stead_cluster::Relay;
 use stead_module::api::ApiContext;
 use stead_module::net::tls::ServerTls;
 use stead_node::{Builder, JoinTarget, Node};
+use stead_release::Releases;
 use stead_setup::Restart;
 
 /// The exit code after a second Ctrl-C, as shells count it.
@@ -25,15 +26,20 @@ const LOCK_RETRY: Duration = Duration::from_millis(500);
 pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     let mut signals = StopSignals::listen()?;
     process::raise_open_files();
+    let data = global.data.clone().unwrap_or_else(service::default_directory);
+    if let Some(code) = launcher::run_if_needed(&data, &mut signals).await? {
+        return Ok(code);
+    }
+    let releases = Releases::of(&data);
     // Read now, because the link changes when an upgrade replaces the file.
     let program = std::env::current_exe().unwrap_or_default();
-    let handover = Handover::received();
+    let handover = Handover::received(&releases);
     let children = handover.as_ref().map(|_| restart::inherited_children());
     let node = tokio::select! {
         node = start(global, args, handover) => node?,
         signal = signals.next() => {
             tracing::info!(signal, "startup was interrupted");
-            return Ok(INTERRUPTED);
+            return Ok(launcher::stop_code(INTERRUPTED));
         }
     };
     let restart_requested = node.service::<Restart>().unwrap_or_default();
@@ -55,7 +61,7 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
         Some(signal) => stop(global, node, signals, signal).await,
         None => {
             let handover = Handover::of(&node, args.how.listen);
-            restart_node(node, signals, || handover.execute(&program)).await
+            restart_node(node, signals, || handover.restart(&program, &releases)).await
         }
     }
 }
@@ -116,7 +122,7 @@ async fn stop(global: &Global, node: Node, mut signals: StopSignals, signal: &st
         stopped = tokio::time::timeout(STOP_TIMEOUT, stop) => {
             stopped.unwrap_or(Ok(()))?;
             tracing::info!("stopped");
-            Ok(failure::OK)
+            Ok(launcher::stop_code(failure::OK))
         }
         signal = signals.next() => exit_now(signal),
     }
@@ -126,7 +132,7 @@ async fn stop(global: &Global, node: Node, mut signals: StopSignals, signal: &st
 async fn restart_node(
     node: Node,
     mut signals: StopSignals,
-    execute: impl FnOnce() -> Failure,
+    execute: impl FnOnce() -> Result<u8, Failure>,
 ) -> Result<u8, Failure> {
     // After `STOPPING=1`, systemd would expect the process to exit.
     service::notify(&[NotifyState::Status("Restarting")]);
@@ -142,8 +148,8 @@ async fn restart_node(
         }
     }
     match cancelled {
-        true => Ok(failure::OK),
-        false => Err(execute()),
+        true => Ok(launcher::stop_code(failure::OK)),
+        false => execute(),
     }
 }
 

@@ -2,19 +2,23 @@
 
 use crate::args::Global;
 use crate::directory::FORMAT;
+use crate::staged::{self, Staged};
 use crate::{failure, output};
 use std::env::consts::{ARCH, OS};
 
 pub(super) fn run(global: &Global) -> u8 {
-    let (version, commit) = (env!("CARGO_PKG_VERSION"), option_env!("STEAD_COMMIT"));
+    let build = staged::build();
     if global.json {
-        output::json(
-            &serde_json::json!({ "version": version, "commit": commit, "os": OS, "arch": ARCH, "max_data_format": FORMAT }),
-        );
+        let mut json = serde_json::json!(build);
+        if let Some(staged) = Staged::find() {
+            json["node_release"] = serde_json::json!(staged.build());
+        }
+        output::json(&json);
     } else {
         output::line(format!(
-            "stead {version} (commit {:.8}, {OS} {ARCH}, data formats 1 to {FORMAT})",
-            commit.unwrap_or("unknown")
+            "stead {} (commit {:.8}, {OS} {ARCH}, data formats 1 to {FORMAT})",
+            build.version,
+            build.commit.as_deref().unwrap_or("unknown")
         ));
     }
     failure::OK

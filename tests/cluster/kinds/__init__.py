@@ -26,6 +26,7 @@ NO_DATA = {
     "process": "tests processes through the APIs of other modules",
     "system-db": "presents the state of other modules as read-only tables",
     "thumbnails": "keeps only a cache in memory",
+    "upgrade": "keeps only the latest upgrade's progress, and its packages while it runs",
     "vms": "runs machines whose definitions belong to the compute module, and whose disks are volumes",
     "web": "is a client of the API",
 }

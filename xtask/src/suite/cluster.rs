@@ -15,6 +15,10 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("how_to", &["jq"]),
     ("identity_directory", &["ldapsearch", "slapd"]),
     ("setup", &["curl"]),
+    (
+        "upgrade",
+        &["gpg", "gpg-agent", "gpgv", "pgrep", "runc", "systemd-analyze"],
+    ),
     ("vpn_devices", &["zbarimg"]),
     ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
     ("compatibility", &["nbdinfo", "oathtool"]),

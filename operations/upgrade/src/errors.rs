@@ -1,0 +1,50 @@
+//! Error codes.
+
+use stead_module::api::{ApiError, StatusCode};
+use stead_module::codes::{Code, Page};
+
+pub const INVALID_PACKAGE: Page = Page {
+    code: Code(910),
+    title: "The package cannot be installed",
+    meaning: "The file is not a Stead package, is too large, or is older than a node's release.",
+    next: "use a current .deb or .tar.gz from `cargo xtask package`",
+};
+
+pub const UNTRUSTED: Page = Page {
+    code: Code(911),
+    title: "The package is not signed by a trusted key",
+    meaning: "The signature is missing, does not match the package, or is from a key that a node \
+              does not trust.",
+    next: "sign the package with `gpg --detach-sign`, and put the public key in \
+           /etc/stead/upgrade-keys on every node",
+};
+
+pub const NOT_READY: Page = Page {
+    code: Code(912),
+    title: "The cluster is not ready for an upgrade",
+    meaning: "A node is offline, unhealthy, too old or without a package, or the cluster cannot lose a node. \
+              No node was changed.",
+    next: "check `stead cluster status` and `stead cluster upgrade --status`",
+};
+
+pub const HALTED: Page = Page {
+    code: Code(913),
+    title: "A cluster upgrade failed",
+    meaning: "A node rejected the package or rolled it back, and the upgrade stopped. Nodes that passed \
+              earlier keep the new release.",
+    next: "read that node's log, then upgrade again, or dismiss this with `stead cluster upgrade --cancel`",
+};
+
+pub const PAGES: [Page; 4] = [INVALID_PACKAGE, UNTRUSTED, NOT_READY, HALTED];
+
+pub fn invalid_package(message: impl Into<String>) -> ApiError {
+    ApiError::new(StatusCode::BAD_REQUEST, INVALID_PACKAGE.code, message).next(INVALID_PACKAGE.next)
+}
+
+pub fn untrusted(message: impl Into<String>) -> ApiError {
+    ApiError::new(StatusCode::BAD_REQUEST, UNTRUSTED.code, message).next(UNTRUSTED.next)
+}
+
+pub fn not_ready(message: impl Into<String>) -> ApiError {
+    ApiError::new(StatusCode::CONFLICT, NOT_READY.code, message).next(NOT_READY.next)
+}

@@ -1,0 +1,41 @@
+// The upgrade page, on a single node. tests/cluster/test_upgrade.py provides a broken and a good package.
+
+import { flow, given, inspect, signIn } from './flow.mjs';
+
+const press = (scope, name) => scope.getByRole('button', { name, exact: true }).click();
+
+async function submit(dialog, file, signature) {
+  await dialog.getByLabel('Packages', { exact: true }).setInputFiles(file);
+  await dialog.getByLabel('Signatures', { exact: true }).setInputFiles(signature);
+  await dialog.getByLabel('Soak time in seconds').fill('1');
+  await dialog.getByLabel('Allow downtime').check();
+  await press(dialog, 'Start upgrade');
+}
+
+// The node's restart ends the session. The sign-in leads back to the page.
+async function signInAgain(page) {
+  await page.waitForURL('**/signin?next=/upgrade', { timeout: 120000 });
+  await page.locator('#user').fill('boss');
+  await page.locator('#password').fill(given.password);
+  await page.locator('#password').press('Enter');
+}
+
+await flow('upgrade', async (open) => {
+  const page = await open(given.origin);
+  const dialog = page.getByRole('dialog');
+  await signIn(page, given.origin, 'boss', given.password);
+  await page.goto(`${given.origin}/upgrade`);
+  await press(page, 'Upgrade');
+  await submit(dialog, given.broken, `${given.good}.sig`);
+  await dialog.getByText('is not signed').waitFor();
+  await submit(dialog, given.broken, `${given.broken}.sig`);
+  await signInAgain(page);
+  await page.getByText('Halted', { exact: true }).waitFor({ timeout: 120000 });
+  await inspect(page, 'upgrade');
+  await press(page, 'Dismiss failure');
+  await page.getByText('Cancelled', { exact: true }).waitFor();
+  await press(page, 'Upgrade');
+  await submit(dialog, given.good, `${given.good}.sig`);
+  await signInAgain(page);
+  await page.getByText('1 of 1 nodes upgraded').waitFor({ timeout: 120000 });
+});
