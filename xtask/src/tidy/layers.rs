@@ -45,6 +45,7 @@ const CORE: &[&[&str]] = &[
         "debian",
         "event",
         "placement",
+        "release",
         "runtime",
         "units",
     ],
