@@ -3,7 +3,7 @@
 
 /** @typedef {import('../../operations/web/assets/js/kit.js').PageContext} PageContext */
 /** @typedef {import('../../operations/web/assets/js/schedule.js').Schedule & {test_every_secs: number | null}} Schedule */
-/** @typedef {{name: string, location: string, schedule: Schedule, running: boolean, problem: string | null, jobs: Record<string, {succeeded: string | null} | undefined>}} Target */
+/** @typedef {{name: string, location: string, schedule: Schedule, running: boolean, problem: string | null, old_kit_snapshot?: number, jobs: Record<string, {succeeded: string | null} | undefined>}} Target */
 /** @typedef {{name: string, state: string, node: string, used_bytes: number | null, offer: {quota_bytes: number}}} Friend */
 /** @typedef {{snapshot: number, created: string | null, complete: boolean, error?: string}} Snapshot */
 /** @typedef {{resource: string, size_bytes: number, exists: boolean}} Resource */
@@ -102,6 +102,37 @@ function offerKit(context, name) {
   });
 }
 
+/** @param {PageContext} context @param {Target[]} targets */
+function replaceKits(context, targets) {
+  const { form, h, notice, path, post } = context.kit;
+  form('Replace the recovery kits', [
+    h('p', {}, 'Every backup holds the kits of all targets, so all get a new kit: ', targets.map(({ name }) => name).join(', '), '.'),
+    h('p', {}, 'The next backups upload everything again, and the old kits cannot read them. Existing backups stay until you revoke the old kits.'),
+    notice('warn', 'If a kit has leaked, run “stead key rotate” first, because backups hold the root credential. Also change the storage credentials, which stay valid.'),
+  ], 'Replace', async () => {
+    await post(path('backup', 'replace-kit'), {});
+    await listTargets(context);
+    if (targets.length === 1) setTimeout(() => offerKit(context, targets[0].name));
+  }, true);
+}
+
+/** @param {PageContext} context @param {string} name */
+function revokeKit(context, name) {
+  const { dialog, form, h, many, notice, path, textArea } = context.kit;
+  const { element, run } = progress(context);
+  form(`Revoke the old kit of ${name}`, [
+    h('p', {}, 'Paste your saved copy of the new kit. If a test restore with it passes, all backups from before the replacement are permanently deleted.'),
+    textArea('New recovery kit', 'kit'), element,
+  ], 'Test and delete', async (/** @type {Values} */ { kit }) => {
+    /** @type {{tested_snapshot: number, deleted_snapshots: number, retained_by_friend: boolean}} */
+    const result = await run('Testing', path('backup', 'targets', name, 'revoke-kit'), { kit });
+    await listTargets(context);
+    setTimeout(() => dialog('Old kit revoked', [
+      h('p', {}, `Backup ${result.tested_snapshot} can be restored with the new kit. Deleted ${many(result.deleted_snapshots, 'old backup')}.`),
+      result.retained_by_friend && notice('info', 'Your friend retains deleted files for a time. The old kit reads them until then, unless the invitation is renewed.')]));
+  }, true);
+}
+
 /** @param {PageContext} context @param {string} name @param {'backup' | 'test'} job */
 async function runJob(context, name, job) {
   const { bytes, dialog, failed, h, notice, path, put } = context.kit;
@@ -122,19 +153,21 @@ async function runJob(context, name, job) {
 async function targetCard(context, target) {
   const { ago, attempt, badge, button, capital, card, confirmButton, h, notice, path, remove, rowActions } = context.kit;
   const { describeRetention, describeTiming } = await context.kit.loadSchedule();
-  const { name, jobs, problem, schedule } = target;
+  const { name, jobs, problem, schedule, old_kit_snapshot: oldSnapshot } = target;
   const last = (/** @type {string} */ job) => (jobs[job]?.succeeded ? ago(jobs[job].succeeded) : 'Never');
   const facts = { Location: target.location, Schedule: describeTiming(schedule), Keeps: describeRetention(schedule), 'Last backup': last('backup'), 'Last test restore': last('test') };
   const state = problem ? badge('Needs attention', 'warn') : badge('OK', 'on');
   // The next step after the last semicolon is a command, which the buttons replace.
   return card(name, target.running ? badge('Running', 'on') : state, h('div', { class: 'stack' },
     problem && notice('warn', `${capital(problem.replace(/;[^;]*`stead backup [^;]*$/, ''))}.`),
+    oldSnapshot ? notice('info', `The kit was replaced. Only the old kit reads the backups up to number ${oldSnapshot}.`) : null,
     h('dl', { class: 'facts' }, Object.entries(facts).map(([label, value]) => [h('dt', {}, label), h('dd', {}, value)])),
     context.me.may_manage_cluster && rowActions(
       button('Back up now', () => attempt(() => runJob(context, name, 'backup')), `to ${name}`),
       button('Browse and restore', () => context.go(browserUrl({ target: name })), `from ${name}`),
       button('Test', () => attempt(() => runJob(context, name, 'test')), name),
       button('Recovery kit', () => offerKit(context, name), `of ${name}`),
+      oldSnapshot !== undefined && button('Revoke old kit', () => revokeKit(context, name), `of ${name}`),
       button('Edit', () => attempt(() => editTarget(context, target)), name),
       confirmButton('Remove', name, 'Its backups stay where they are, but only the recovery kit can read them afterwards.',
         () => remove(path('backup', 'targets', name)).then(() => listTargets(context))))));
@@ -169,8 +202,9 @@ async function listTargets(context) {
   /** @type {[Target[], Friend[]]} */
   const [targets, friends] = await Promise.all([get(path('backup', 'targets'), signal), get(path('friends'), signal)]);
   const add = me.may_manage_cluster && h('button', { type: 'button', class: 'primary end', onclick: () => attempt(() => editTarget(context)) }, 'Add target');
+  const replace = me.may_manage_cluster && targets.length > 0 && h('button', { type: 'button', onclick: () => replaceKits(context, targets) }, 'Replace kits');
   const none = card('Targets', null, empty('shield', 'No backup targets', h('p', {}, 'A target is a disk, a storage service or a friend’s cluster. It receives encrypted backups of the whole cluster.')));
-  put(root, h('div', { class: 'row' }, h('h1', {}, 'Backups'), add),
+  put(root, h('div', { class: 'row' }, h('h1', {}, 'Backups'), add, replace),
     targets.length ? await Promise.all(targets.map((target) => targetCard(context, target))) : none, friendCard(context, friends));
   clearTimeout(poll);
   if (targets.some((target) => target.running)) poll = setTimeout(() => listTargets(context).catch(() => {}), POLL_MILLISECONDS);

@@ -51,6 +51,14 @@ def test_restoring_one_folder_leaves_the_others_alone(node, tmp_path, versioned)
     assert (calendar["cron"], calendar["time_zone"], calendar["keep_monthly"]) == ("30 2 * * *", "Europe/Berlin", 6)
 
 
+def test_replacing_a_kit(node, tmp_path):
+    (tmp_path / "nas").mkdir()
+    old, new = tmp_path / "old.txt", tmp_path / "new.txt"
+    use_console(node, "kits", directory=str(tmp_path / "nas"), old=str(old), new=str(new))
+    node.run("backup", "verify", "--kit", new)
+    assert "no snapshot" in node.run("backup", "verify", "--kit", old, check=False).stderr
+
+
 def test_targets_on_servers_and_at_a_friend(node, tmp_path, monkeypatch):
     other = Cluster(tmp_path)
     try:
@@ -84,6 +92,8 @@ def test_only_an_administrator_manages_backups_remotely(node, tmp_path):
     read_only = own_key(node, person(node, "boss", "--role", "admin"), read_only=True)
     for key in (read_only, person(node, "operator", "--role", "operator")):
         assert call(node, key, "POST", "backup/remote/targets/nas/kit", {"print": True}).status == 403
+        for route in ("replace-kit", "targets/nas/old-kit", "targets/nas/revoke-kit"):
+            assert call(node, key, "POST", f"backup/{route}", {}).status == 403
         assert call(node, key, "GET", "backup/targets/nas/snapshots/1/files?bucket=box").status == 403
     node.run("tenant", "create", "acme")
     assert call(node, person(node, "acme/boss", "--role", "admin"), "GET", "config/reference").status == 403

@@ -68,6 +68,8 @@ its own identity and never contacts the original cluster.")]
     },
     #[command(flatten)]
     Targets(stead_backups::cli::Command),
+    #[command(flatten)]
+    Kits(stead_backups::cli::KitCommand),
 }
 
 /// `backup restore`

@@ -3,8 +3,10 @@
 
 mod contents;
 mod remote;
+mod rotation;
 
 pub use contents::Cache;
+pub use rotation::{KitsReplaced, OldKitRequest};
 
 use crate::bucket::BucketRestored;
 use crate::friend::{Invite, Offer};
@@ -46,6 +48,9 @@ pub struct BackupTarget {
     pub jobs: BTreeMap<Job, JobState>,
     /// The health warning, with its next step.
     pub problem: Option<String>,
+    /// If the kit was replaced and the old one is not revoked: the last snapshot that needs an old kit, or 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_kit_snapshot: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -263,6 +268,7 @@ pub fn routes() -> Vec<Endpoint> {
         .chain(changes)
         .chain(contents::routes())
         .chain(remote::routes())
+        .chain(rotation::routes())
         .collect()
 }
 
@@ -272,6 +278,8 @@ fn error(failure: impl Into<Failure>) -> ApiError {
     let statuses = [
         (crate::NOT_FOUND, StatusCode::NOT_FOUND),
         (crate::BAD_KIT, StatusCode::BAD_REQUEST),
+        (crate::CANNOT_REPLACE, StatusCode::CONFLICT),
+        (crate::CANNOT_REVOKE, StatusCode::CONFLICT),
         (crate::TARGET_FAILED, StatusCode::BAD_GATEWAY),
     ];
     match statuses.into_iter().find(|(page, _)| failure.is(page.code)) {
@@ -315,6 +323,7 @@ async fn targets(Service(backups): Service<Backups>) -> Result<Json<Vec<BackupTa
                 schedule: target.schedule,
                 running: running.contains(&name),
                 jobs: target.jobs,
+                old_kit_snapshot: target.old_kits.last().map(|old| old.last_snapshot),
                 problem: (check.verdict != Verdict::Ok).then(|| format!("{}; {}", check.message, check.next)),
                 name,
             }
@@ -429,6 +438,14 @@ async fn run(
         )
         .into());
     }
+    if job != Job::Backup && target.awaits_first_backup() {
+        let next = format!("run `stead backup create --target {name}`");
+        return Err(invalid(
+            format!("target {name} has no snapshot for its new kit yet"),
+            &next,
+        )
+        .into());
+    }
     Ok(steps::respond(|progress| async move {
         let tasks = backups.host.tasks().clone();
         let task = tasks.spawn(TaskKind::Background, "backup-job", async move {
@@ -452,7 +469,12 @@ async fn open(
         BackupSource::Directory(path) => stead_runtime::blocking(move || Repository::open_read_only(&path))
             .await
             .map_err(error)?,
-        BackupSource::Target(name) => backups.target(&name)?.1.read(Purpose::Use, host.tasks()).await?,
+        BackupSource::Target(name) => {
+            backups
+                .kit_of(&name, snapshot)?
+                .read(Purpose::Use, host.tasks())
+                .await?
+        }
         BackupSource::Kit(text) => Kit::parse(&text)?.read(Purpose::Recover, host.tasks()).await?,
     };
     let replay = move || {

@@ -1,8 +1,10 @@
 //! The parts of `stead backup` that concern targets and recovery kits.
 
 mod report;
+mod rotation;
 
 pub use report::Report;
+pub use rotation::KitCommand;
 
 use crate::TARGET_FAILED;
 use crate::api::RestoreResource;
@@ -196,6 +198,12 @@ impl Source {
         match (&self.dir, &self.target) {
             (Some(dir), _) => Ok(Repository::open_read_only(dir)?),
             (_, Some(name)) => {
+                if has_old_kit(global, name).await? {
+                    output::aside(format_args!(
+                        "note: this reads only the snapshots of the current kit; for older ones, \
+                         pass the output of `stead backup old-kit {name}` to --kit"
+                    ));
+                }
                 Kit::parse(&fetch_kit(global, name, false).await?.kit)?
                     .read(Purpose::Use, &tasks)
                     .await
@@ -206,14 +214,14 @@ impl Source {
 
     /// Prints the snapshots. A remote cluster reads its own target, which this machine may not reach.
     pub async fn list(&self, global: &Global) -> Result<(), Failure> {
-        let reports: Vec<Report> = match self.target.as_ref().filter(|_| is_remote(global)) {
-            Some(name) => {
+        let reports: Vec<Report> = match &self.target {
+            Some(name) if is_remote(global) || has_old_kit(global, name).await? => {
                 find(global, Needs::Node)
                     .await?
                     .get(url(name).segment("snapshots"))
                     .await?
             }
-            None => {
+            _ => {
                 let repository = self.open(global).await?;
                 tokio::task::block_in_place(|| Report::list(&repository))?
             }
@@ -245,17 +253,7 @@ impl Source {
     }
 
     fn read_kit(&self) -> Result<Kit, Failure> {
-        let (path, mut bytes) = (self.kit.as_deref().unwrap_or(Path::new("-")), Vec::new());
-        let input: std::io::Result<Box<dyn Read>> = match path == Path::new("-") {
-            true => Ok(Box::new(std::io::stdin())),
-            false => std::fs::File::open(path).map(|file| Box::new(file) as _),
-        };
-        let read = input.and_then(|input| input.take(MAX_TEXT_BYTES as u64).read_to_end(&mut bytes));
-        let text = read.and_then(|_| stead_module::encoding::utf8(bytes));
-        let text = text
-            .map_err(|error| Failure::io(format_args!("cannot read the kit {}", path.display()), &error))?;
-        let json = serde_json::from_str(&text).map(|RecoveryKit { kit }| kit);
-        let mut kit = Kit::parse(&json.unwrap_or(text))?;
+        let mut kit = read_kit(self.kit.as_deref().unwrap_or(Path::new("-")))?;
         if let Some(address) = &self.at {
             kit.1.set_address(&absolute_if_path(address));
         }
@@ -363,6 +361,29 @@ impl Source {
         });
         Ok(())
     }
+}
+
+fn read_kit(path: &Path) -> Result<Kit, Failure> {
+    let mut bytes = Vec::new();
+    let input: std::io::Result<Box<dyn Read>> = match path == Path::new("-") {
+        true => Ok(Box::new(std::io::stdin())),
+        false => std::fs::File::open(path).map(|file| Box::new(file) as _),
+    };
+    let read = input.and_then(|input| input.take(MAX_TEXT_BYTES as u64).read_to_end(&mut bytes));
+    let text = read.and_then(|_| stead_module::encoding::utf8(bytes));
+    let text =
+        text.map_err(|error| Failure::io(format_args!("cannot read the kit {}", path.display()), &error))?;
+    let json = serde_json::from_str(&text).map(|RecoveryKit { kit }| kit);
+    Kit::parse(&json.unwrap_or(text))
+}
+
+/// Whether a target has snapshots that only the node has the keys for.
+async fn has_old_kit(global: &Global, name: &str) -> Result<bool, Failure> {
+    let client = find(global, Needs::Node).await?;
+    let targets: Vec<BackupTarget> = client.get(Url::new("/api/v1/backup/targets")).await?;
+    Ok(targets
+        .iter()
+        .any(|target| target.name == name && target.old_kit_snapshot.is_some()))
 }
 
 fn absolute_if_path(address: &str) -> String {

@@ -4,7 +4,7 @@
 //! deletes anything or publishes a snapshot, a job checks that its own event is still the latest.
 
 use crate::replay::Replayed;
-use crate::repository::{Opened, Purpose};
+use crate::repository::Opened;
 use crate::service::{Backups, own_caller};
 use crate::state::{Job, JobRan, Outcome, Target, subject};
 use bytes::Bytes;
@@ -103,7 +103,7 @@ impl Backups {
         progress: Progress,
     ) -> Result<Outcome, Failure> {
         let ((target, kit), host) = (self.target(name)?, self.host.clone());
-        let storage = kit.connect(Purpose::Use, host.tasks()).await?;
+        let storage = self.connect(&target, &kit).await?;
         let owned = crate::owner::check(&*storage, &target.owner).await;
         owned.map_err(|error| kit.failure(error))?;
         let fenced = Fenced {
@@ -136,7 +136,8 @@ fn spot_check(target: &Target, opened: &Opened) -> Result<Option<String>, Backup
     let (read, damaged) = opened.backend.spot_check(SPOT_CHECK_BLOCKS)?;
     opened.recheck.fetch_or(damaged > 0, Ordering::Relaxed);
     let (last, packs) = (target.last_snapshot, opened.backend.missing_packs() as u64);
-    let has_last = last == 0 || opened.repository.numbers()?.last() >= Some(&last);
+    let has_last =
+        last == 0 || target.awaits_first_backup() || opened.repository.numbers()?.last() >= Some(&last);
     let findings = [
         (!has_last).then(|| format!("snapshot {last} is missing")),
         (packs > 0).then(|| format!("{} went missing", count(packs, "pack"))),

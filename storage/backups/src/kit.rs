@@ -17,6 +17,8 @@ use stead_location::Location;
 use stead_module::Failure;
 
 const VERSION: u8 = 1;
+/// Keeps older releases from opening a backup with tagged objects, which they would report as damaged.
+const TAGGED_VERSION: u8 = 2;
 const LINE_BYTES: usize = 15;
 const LINE_DIGITS: usize = 24;
 const CHECK_DIGITS: usize = 4;
@@ -64,8 +66,12 @@ impl fmt::Display for Destination {
 
 /// Encodes a value with a version, its length and a checksum.
 pub fn wrap(value: &impl Serialize) -> Vec<u8> {
+    wrap_as(VERSION, value)
+}
+
+fn wrap_as(version: u8, value: &impl Serialize) -> Vec<u8> {
     let body = serde_ipld_dagcbor::to_vec(value).unwrap_or_default();
-    let mut bytes = [&[VERSION][..], &(body.len() as u16).to_be_bytes(), &body].concat();
+    let mut bytes = [&[version][..], &(body.len() as u16).to_be_bytes(), &body].concat();
     bytes.extend_from_slice(&Sha256::digest(&bytes)[..4]);
     bytes
 }
@@ -81,7 +87,7 @@ pub fn unwrap<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, &'static str> {
     }
     let decoded = serde_ipld_dagcbor::from_slice(&bytes[3..end]).ok();
     decoded
-        .filter(|_| bytes[0] == VERSION)
+        .filter(|_| [VERSION, TAGGED_VERSION].contains(&bytes[0]))
         .ok_or("it is from a newer release")
 }
 
@@ -144,6 +150,11 @@ impl Kit {
         )
     }
 
+    /// The start of this kit's object names, if it shares a friend's directory with an older kit.
+    pub fn tag(&self) -> Option<stead_remote::NameTag> {
+        matches!(&self.1, Destination::Friend(address) if address.tagged).then(|| crate::friend::tag(&self.0))
+    }
+
     pub fn print(&self, name: &str) -> String {
         let mut text = format!(
             "Stead recovery kit for backup target {name}\n\
@@ -153,7 +164,7 @@ impl Kit {
              stead backup restore --kit FILE --data DIRECTORY\n\n",
             self.1
         );
-        let mut bytes = wrap(self);
+        let mut bytes = wrap_as(self.tag().map_or(VERSION, |_| TAGGED_VERSION), self);
         bytes.resize(bytes.len().next_multiple_of(LINE_BYTES), 0);
         let total = bytes.len() / LINE_BYTES;
         for (number, bytes) in (1..).zip(bytes.chunks(LINE_BYTES)) {

@@ -17,6 +17,7 @@ mod replay;
 mod repository;
 mod resource;
 mod restore;
+mod rotation;
 mod schedule;
 mod service;
 mod state;
@@ -47,6 +48,18 @@ const BAD_KIT: Page = Page {
     meaning: "The text is incomplete or mistyped. Every line of a kit has its own checksum.",
     next: "compare it with the original",
 };
+const CANNOT_REPLACE: Page = Page {
+    code: Code(931),
+    title: "Recovery kits were not replaced",
+    meaning: "The cluster has no backup target, or a target has too many old kits. No kit has changed.",
+    next: "run `stead backup target list`, and `stead backup revoke-kit` for targets with old kits",
+};
+const CANNOT_REVOKE: Page = Page {
+    code: Code(932),
+    title: "Old recovery kit was not revoked",
+    meaning: "Old snapshots are deleted only after a test restore with your copy of the new kit has passed.",
+    next: "save the new kit, run `stead backup create --target NAME`, and repeat the command",
+};
 
 stead_module::settings! {
     /// Backups that this node stores for friends.
@@ -74,6 +87,8 @@ impl Module for BackupsModule {
         .error_page(TARGET_FAILED)
         .error_page(NOT_FOUND)
         .error_page(BAD_KIT)
+        .error_page(CANNOT_REPLACE)
+        .error_page(CANNOT_REVOKE)
         .declare(stead_cli::Commands::new(friend::cli::run).group(stead_cli::Group::Maintenance))
         .declare(stead_module::ConsoleNeeds("may_monitor"))
         .declare(ConsolePage {

@@ -1,6 +1,6 @@
 //! Opens the encrypted backup that a kit describes.
 
-use crate::friend::FriendStorage;
+use crate::friend::{FriendStorage, Tagged};
 use crate::kit::{Destination, Kit};
 use crate::state::Target;
 use bytes::Bytes;
@@ -49,11 +49,13 @@ impl Kit {
                     .open(NAMESPACE, &self.prefix(), purpose == Purpose::Create, tasks)
                     .await
             }
-            Destination::Friend(address) => Ok(Arc::new(FriendStorage::new(
-                address.clone(),
-                purpose == Purpose::Recover,
-                tasks.clone(),
-            )) as _),
+            Destination::Friend(address) => {
+                let friend = FriendStorage::new(address.clone(), purpose == Purpose::Recover, tasks.clone());
+                Ok(match self.tag() {
+                    Some(tag) => Arc::new(Tagged::new(friend, tag)) as Arc<dyn Storage>,
+                    None => Arc::new(friend),
+                })
+            }
         };
         storage.map_err(|error| self.failure(error))
     }
@@ -80,7 +82,7 @@ impl Kit {
     ) -> Result<Opened, Failure> {
         let (codec, recheck) = (Codec::new(Some(&self.0)), Arc::<AtomicBool>::default());
         let backend = PackedBackend::open(storage.clone(), codec.clone(), tasks.clone()).await;
-        let backend = Arc::new(backend.map_err(|error| self.failure(error))?);
+        let backend = Arc::new(backend.map_err(|error| self.failure(error))?.with_tag(self.tag()));
         let catalog = Manifests {
             storage,
             codec,

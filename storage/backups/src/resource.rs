@@ -20,12 +20,20 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .declare(LastBackup(last_backup))
         .declare(Confirmation::destroys("backup target remove",
             "Afterwards, only the kit that `stead backup kit {name}` prints can read the backups in {name}."))
+        .declare(Confirmation::destroys("backup replace-kit",
+            "Every target gets a new kit, which you must save, and its next backup uploads everything again. \
+             If a kit has leaked, run `stead key rotate` first."))
+        .declare(Confirmation::destroys("backup revoke-kit",
+            "This permanently deletes the snapshots in {name} that are older than its current kit."))
         .declare(Confirmation::destroys("friend remove",
             "This permanently deletes the backups that {name} stores here."))
         .sentences("backup-target/{subject:name}", &[
             ("target-set?paused", "paused backup target {subject:name}"),
             ("target-set", "configured backup target {subject:name}"),
             ("kit-printed", "printed the recovery kit of target {subject:name}"),
+            ("kit-replaced", "replaced the recovery kit of target {subject:name}"),
+            ("old-kit-printed", "printed an old recovery kit of target {subject:name}"),
+            ("old-kits-revoked", "deleted the snapshots of the old kits of target {subject:name}"),
             ("job?outcome.error", "failed the {job} job of target {subject:name}"),
             ("job?outcome", "finished the {job} job of target {subject:name}"),
             ("job", "~started the {job} job of target {subject:name}"),

@@ -42,6 +42,8 @@ impl Target {
         let (every, state, plain) = (self.schedule.every_secs?, self.job(job), Calendar::default());
         let (backed_up, calendar) = (self.job(Job::Backup).succeeded, self.schedule.calendar());
         let (since, timing, retry) = match job {
+            Job::Backup if self.awaits_first_backup() => (None, (every, &calendar), RETRY_SECONDS),
+            _ if self.awaits_first_backup() => return None,
             // A finding is repaired without waiting for the next interval.
             Job::Backup if self.has_failed(Job::Check) || self.has_failed(Job::Test) => {
                 (None, (every, &calendar), RETRY_SECONDS)
@@ -120,9 +122,22 @@ impl Target {
                 format!("the recovery kit of backup target {name} is new and was not printed"),
                 format!("run `stead backup kit {name}`, and keep the kit away from this cluster"),
             )
+        } else if self.awaits_first_backup() {
+            (
+                format!("backup target {name} has no snapshot for its new kit yet, so keep the old kit"),
+                create,
+            )
         } else {
             let tested = self.job(Job::Test).succeeded.map_or("never".into(), moment);
-            return health::ok(&check, format!("{last}; last test restore: {tested}"));
+            let mut check = health::ok(&check, format!("{last}; last test restore: {tested}"));
+            if let Some(old) = self.old_kits.last() {
+                check.message += &format!(
+                    "; a replaced kit still reads the snapshots up to {}",
+                    old.last_snapshot
+                );
+                check.next = format!("to delete them, run `stead backup revoke-kit {name} --kit FILE`");
+            }
+            return check;
         };
         health::warn(&check, message, next)
     }
@@ -254,6 +269,7 @@ mod tests {
             taken_over: false,
             last_snapshot: 0,
             damaged: false,
+            old_kits: Vec::new(),
         };
         assert_eq!(target.due(hours(0)), Some(Job::Backup));
         target.jobs.insert(Job::Backup, done(0));

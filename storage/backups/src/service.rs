@@ -123,13 +123,15 @@ impl Backups {
             .tables()?
             .get(&TARGETS, name)?
             .ok_or_else(|| not_found("backup target", name))?;
-        let text = self.host.context().secrets.unseal(crate::NAME, &target.sealed);
+        let kit = self.unseal(&target.sealed)?;
+        Ok((target, kit))
+    }
+
+    pub fn unseal(&self, sealed: &str) -> Result<Kit, Failure> {
+        let text = self.host.context().secrets.unseal(crate::NAME, sealed);
         let text = text.map_err(|error| Failure::new(codes::KEY_FILE, error.to_string()))?;
         let kit = crate::kit::unwrap(&hex::decode(text).unwrap_or_default());
-        Ok((
-            target,
-            kit.map_err(|why| Failure::new(crate::BAD_KIT.code, format!("cannot read the target: {why}")))?,
-        ))
+        kit.map_err(|why| Failure::new(crate::BAD_KIT.code, format!("cannot read the target: {why}")))
     }
 
     /// Appends one event, if its subject has this revision.
@@ -235,9 +237,14 @@ impl Backups {
             let is_renewed = matches!((&old.1, &kit.1), (Destination::Friend(old), Destination::Friend(new)) if old.token != new.token);
             target.last_snapshot > 0 && old.1.to_string() != kit.1.to_string() && !is_renewed
         };
-        if old.as_ref().is_some_and(has_moved) {
+        if let Some((target, _)) = old.as_ref().filter(|old| has_moved(old)) {
+            let newest = match target.old_kit_of(target.last_snapshot) {
+                Some(old) => self.old_kit(old, kit)?,
+                None => kit.clone(),
+            };
             let next = "correct the address or copy the backup there; to start over, add a new target";
-            kit.find(Purpose::Use, &context.tasks)
+            newest
+                .find(Purpose::Use, &context.tasks)
                 .await
                 .map_err(|failure| failure.next(next))?;
         }
@@ -259,9 +266,8 @@ impl Backups {
             .secrets
             .seal(crate::NAME, &hex::encode(bytes), &context.rng);
         let mut owner = None;
-        if resume {
-            let claimed =
-                crate::owner::claim(&*kit.connect(Purpose::Use, &context.tasks).await?, &context.rng).await;
+        if resume && let Some((target, _)) = &old {
+            let claimed = crate::owner::claim(&*self.connect(target, kit).await?, &context.rng).await;
             let next = format!(
                 "if the address or the credentials have changed, see `stead backup target set {name} --help`"
             );

@@ -12,7 +12,7 @@ use stead_schedule::Calendar;
 pub const TARGETS: Table<Target> = Table::new("targets");
 pub const GRANTS: Table<Grant> = Table::new("grants");
 
-/// Subjects are `target/NAME`, `job/NAME` and `friend/NAME`.
+/// Subjects are `target/NAME`, `job/NAME`, `kit/NAME` and `friend/NAME`.
 pub fn subject(kind: &str, name: &str) -> String {
     format!("{kind}/{name}")
 }
@@ -103,6 +103,19 @@ pub struct Target {
     pub taken_over: bool,
     pub last_snapshot: u64,
     pub damaged: bool,
+    /// The replaced kits whose backups still exist, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub old_kits: Vec<OldKit>,
+}
+
+/// A replaced kit, with the state of its target at that time.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct OldKit {
+    pub sealed: String,
+    pub replaced: (Position, Timestamp),
+    pub owner: String,
+    /// The numbers of the next kit's snapshots continue from here.
+    pub last_snapshot: u64,
 }
 
 /// The space that a friend may use.
@@ -138,6 +151,15 @@ pub struct Removed {}
 
 #[derive(Serialize, Deserialize)]
 pub struct KitPrinted {}
+
+stead_module::events! {
+    /// A target has a new key.
+    "kit-replaced" KitReplaced { sealed: String, paused: bool }
+    /// An old kit was printed.
+    "old-kit-printed" OldKitPrinted {}
+    /// The backups of the kits that were replaced up to this log position are deleted.
+    "old-kits-revoked" OldKitsRevoked { through: Position }
+}
 
 /// Without an outcome, the job has started.
 #[derive(Serialize, Deserialize)]
@@ -199,8 +221,8 @@ pub fn schema() -> Schema {
             let owner = owner
                 .or_else(|| Some(old.as_ref()?.owner.clone()))
                 .unwrap_or_default();
-            let (jobs, last_snapshot, damaged) = old
-                .map(|old| (old.jobs, old.last_snapshot, old.damaged))
+            let (jobs, last_snapshot, damaged, old_kits) = old
+                .map(|old| (old.jobs, old.last_snapshot, old.damaged, old.old_kits))
                 .unwrap_or_default();
             let changed = (event.position, event.at);
             tables.put(
@@ -217,6 +239,7 @@ pub fn schema() -> Schema {
                     taken_over,
                     last_snapshot,
                     damaged,
+                    old_kits,
                 },
             )
         })
@@ -227,6 +250,17 @@ pub fn schema() -> Schema {
             _ => Ok(()),
         })
         .on::<KitPrinted>(|tables, event| update(tables, &event.subject, |target| target.kit_printed = true))
+        .on::<KitReplaced>(|tables, event| {
+            update(tables, &event.subject, |target| {
+                target.replace_kit(event.data, (event.position, event.at))
+            })
+        })
+        .on::<OldKitPrinted>(|_, _| Ok(()))
+        .on::<OldKitsRevoked>(|tables, event| {
+            update(tables, &event.subject, |target| {
+                target.old_kits.retain(|old| old.replaced.0 > event.data.through)
+            })
+        })
         .on::<JobRan>(|tables, event| {
             update(tables, &event.subject, |target| {
                 target.record(event.data, event.at)
@@ -235,6 +269,23 @@ pub fn schema() -> Schema {
 }
 
 impl Target {
+    fn replace_kit(&mut self, KitReplaced { sealed, paused }: KitReplaced, replaced: (Position, Timestamp)) {
+        self.old_kits.push(OldKit {
+            sealed: std::mem::replace(&mut self.sealed, sealed),
+            replaced,
+            owner: self.owner.clone(),
+            last_snapshot: self.last_snapshot,
+        });
+        (self.changed, self.paused, self.kit_printed, self.damaged) = (replaced, paused, false, false);
+        // The last backup is still restorable, but the other results describe the old key's objects.
+        let succeeded = self.jobs.get(&Job::Backup).and_then(|state| state.succeeded);
+        let backup = JobState {
+            succeeded,
+            ..JobState::default()
+        };
+        self.jobs = BTreeMap::from([(Job::Backup, backup)]);
+    }
+
     fn record(&mut self, JobRan { job, outcome }: JobRan, at: Timestamp) {
         let state = self.jobs.entry(job).or_default();
         let Some(outcome) = outcome else {

@@ -14,5 +14,5 @@ mod storage;
 
 pub use codec::{Codec, PackBuilder, PackId};
 pub use conformance::{MemoryStorage, storage_conformance};
-pub use packed::{PackedBackend, fuzz_index};
+pub use packed::{NameTag, PackedBackend, fuzz_index};
 pub use storage::{MAX_OBJECT_BYTES, PROBE_PACK_BYTES, Status, Storage, StorageError, probe, timeout_for};

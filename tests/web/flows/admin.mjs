@@ -1,7 +1,7 @@
 // The administrator's pages. tests/cluster/test_admin_pages.py names one scenario, and checks its effects.
 
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { stead, steadJson } from '../harness.mjs';
 import { addTarget, backUpNow, restoreFolder } from './backup-steps.mjs';
 import { flow, given, inspect, navigate, signIn, until } from './flow.mjs';
@@ -65,6 +65,27 @@ async function backups(page) {
   await navigate(page, 'Backups');
   await submit(page, 'Edit nas', { Schedule: 'daily', 'Time of day': '02:30', 'Time zone': 'Europe/Berlin', 'Keep monthly': '6' }, 'Save');
   await page.getByText('Daily at 02:30 (Europe/Berlin)').waitFor();
+}
+
+async function kits(page) {
+  const old = await addTarget(page, 'nas', 'dir', { Directory: given.directory });
+  writeFileSync(given.old, old);
+  await backUpNow(page, 'nas');
+  await submit(page, 'Replace kits', {}, 'Replace');
+  const [download] = await Promise.all([page.waitForEvent('download'), press(page, 'Download kit')]);
+  await download.saveAs(given.new);
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+  await backUpNow(page, 'nas');
+  await page.getByText('Only the old kit reads the backups up to number 1.').waitFor();
+  await press(page, 'Revoke old kit of nas');
+  await fill(page, { 'New recovery kit': old }, 'Test and delete');
+  await page.getByRole('dialog').getByRole('alert').getByText(/different kit/).waitFor();
+  await inspect(page, 'backup-revoke');
+  await fill(page, { 'New recovery kit': readFileSync(given.new, 'utf8') }, 'Test and delete');
+  await page.getByText('Deleted 1 old backup.').waitFor();
+  await press(page, 'Close');
+  await navigate(page, 'Health');
+  await page.getByText('Encryption swap').waitFor();
 }
 
 async function targets(page) {
@@ -220,5 +241,5 @@ async function apps(page) {
 await flow(`admin-${given.scenario}`, async (open) => {
   const page = await open(given.origin);
   await signIn(page, given.origin, 'boss', given.password);
-  await { backups, targets, snapshots, shares, alerts, services, settings, overview, apps }[given.scenario](page, open);
+  await { backups, kits, targets, snapshots, shares, alerts, services, settings, overview, apps }[given.scenario](page, open);
 });

@@ -40,6 +40,7 @@ pub(super) async fn run(global: &Global, command: BackupCommand) -> Result<u8, F
         BackupCommand::Promote => restoring::promote(global).await,
         BackupCommand::List { source } => source.list(global).await,
         BackupCommand::Targets(command) => cli::run(global, command).await,
+        BackupCommand::Kits(command) => command.run(global).await,
         BackupCommand::Prune { dir, keep, retention } => prune(global, &dir, keep, &retention),
     }
     .map(|()| failure::OK)

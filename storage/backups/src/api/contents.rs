@@ -115,16 +115,20 @@ async fn snapshots(
     Service(backups): Service<Backups>,
     Path(name): Path<String>,
 ) -> Result<Json<Vec<Report>>> {
-    let (_, kit) = backups.target(&name).map_err(error)?;
-    let repository = kit
-        .read(Purpose::Use, backups.host.tasks())
-        .await
-        .map_err(error)?;
-    THREADS
-        .run(move || Report::list(&repository))
-        .await
-        .map(Json)
-        .map_err(error)
+    let mut reports = Vec::new();
+    for (kit, last) in backups.kits_with_snapshots(&name).map_err(error)? {
+        let repository = kit
+            .read(Purpose::Use, backups.host.tasks())
+            .await
+            .map_err(error)?;
+        let listed = THREADS
+            .run(move || Report::list(&repository))
+            .await
+            .map_err(error)?;
+        // A job that the replacement interrupted may have used a number of the next kit.
+        reports.extend(listed.into_iter().filter(|report| report.number() <= last));
+    }
+    Ok(Json(reports))
 }
 
 async fn resources(

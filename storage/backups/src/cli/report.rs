@@ -42,6 +42,10 @@ impl Report {
         }
     }
 
+    pub(crate) fn number(&self) -> u64 {
+        self.snapshot
+    }
+
     /// Checks each snapshot. Damage to one does not hide the others.
     pub fn all(
         repository: &Repository,

@@ -123,6 +123,7 @@ impl Backups {
             hosts,
             relay,
             token: token.into(),
+            tagged: false,
         })
     }
 
@@ -185,6 +186,7 @@ impl Backups {
         let derive = |purpose| context.secrets.sign(purpose, &*invited.token);
         let lasting = Address {
             token: derive("friend-token").into(),
+            tagged: existing.as_ref().is_some_and(|(_, kit)| kit.tag().is_some()),
             ..invited.clone()
         };
         let is_lasting = |(name, _): &(String, _)| {

@@ -8,10 +8,12 @@ mod client;
 mod files;
 mod grants;
 mod server;
+mod tagged;
 
 pub use client::FriendStorage;
 pub use files::Hosting;
 pub use grants::{Invite, Offer};
+pub use tagged::{Tagged, tag};
 
 use crate::kit::{self, BASE32};
 use bytes::Bytes;
@@ -40,6 +42,9 @@ pub struct Address {
     pub relay: Option<Relay>,
     #[serde(rename = "t")]
     pub token: ByteArray<32>,
+    /// Whether the kit has replaced another, so that its objects are [`Tagged`].
+    #[serde(rename = "g", default, skip_serializing_if = "std::ops::Not::not")]
+    pub tagged: bool,
 }
 
 impl fmt::Display for Address {

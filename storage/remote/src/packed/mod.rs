@@ -21,12 +21,16 @@ use stead_block::{Backend, BlockError, Stat};
 use stead_runtime::{Buffers, Rng, Tasks};
 use tokio::runtime::Handle;
 
+/// The first bytes of object names. A name keeps 80 random bits, which make the key of its pack unique.
+pub type NameTag = [u8; 6];
+
 /// Stores blocks in packs on a [`Storage`]. Its methods block, so call them outside of async tasks.
 pub struct PackedBackend {
     remote: Remote,
     runtime: Handle,
     tasks: Tasks,
     rng: Rng,
+    tag: Option<NameTag>,
     buffers: Buffers,
     state: Mutex<State>,
 }
@@ -74,9 +78,25 @@ impl PackedBackend {
             runtime: Handle::current(),
             tasks,
             rng: Rng::system(),
+            tag: None,
             buffers: Buffers::new(4),
             state: Mutex::new(state),
         })
+    }
+
+    /// Starts the names of new objects with a tag, for storage that several backends share. Each must list
+    /// only its own objects, because a sweep deletes those that it cannot decode.
+    #[must_use]
+    pub fn with_tag(self, tag: Option<NameTag>) -> Self {
+        Self { tag, ..self }
+    }
+
+    fn new_name(&self) -> [u8; 16] {
+        let mut name: [u8; 16] = self.rng.bytes();
+        if let Some(tag) = &self.tag {
+            name[..tag.len()].copy_from_slice(tag);
+        }
+        name
     }
 
     /// The number of indexed packs that the storage did not list when it was opened.

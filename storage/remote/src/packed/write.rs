@@ -66,7 +66,7 @@ impl PackedBackend {
         let (lane, index) = (usize::from(key.cid().codec() != cids::RAW), &mut state.index);
         let pack = state.writer.open[lane].get_or_insert_with(|| {
             let mut builder =
-                PackBuilder::new(&self.remote.codec, PackId(self.rng.bytes()), self.buffers.take());
+                PackBuilder::new(&self.remote.codec, PackId(self.new_name()), self.buffers.take());
             builder.bytes.extend([0; HEADER_BYTES]);
             index.packs.push(Pack {
                 id: builder.id,
@@ -157,7 +157,7 @@ impl PackedBackend {
             listing.encode(&mut bytes);
             numbers.push(number);
             if bytes.len() >= INDEX_OBJECT_BYTES || packs.last() == Some(&number) {
-                let name = format!("index/{}", hex::encode(self.rng.bytes::<16>()));
+                let name = format!("index/{}", hex::encode(self.new_name()));
                 let object = self
                     .remote
                     .codec
