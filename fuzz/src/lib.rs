@@ -47,6 +47,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("mirror_fleet", Text(mirror_fleet::run)),
     ("mirror_index", Bytes(mirror_index::run)),
     ("mirror_request", Bytes(mirror_request::run)),
+    ("mount_table", Bytes(stead_encryption::fuzz)),
     ("nbd_message", Bytes(stead_gateway_nbd::fuzz_messages)),
     ("nfs_call", Bytes(stead_gateway_nfs::fuzz_call)),
     ("pack_record", Bytes(pack_record::run)),

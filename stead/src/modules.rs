@@ -20,6 +20,7 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_backups::BackupsModule)
         .module(stead_locks::LocksModule)
         .module(stead_logs::LogsModule)
+        .module(stead_encryption::EncryptionModule)
         .module(stead_volumes::VolumesModule)
         .module(stead_gateway_nbd::NbdModule)
         .module(stead_ipfs::IpfsModule)

@@ -30,11 +30,11 @@ def build_initrd(directory, script, modules, programs=()):
     return kernel
 
 
-def run_guest(directory, script, modules, programs=()):
-    """Returns the script's output."""
+def run_guest(directory, script, modules, programs=(), options=()):
+    """Returns the script's output. `options` are passed to QEMU."""
     kernel = build_initrd(directory, script, modules, programs)
     command = ["qemu-system-x86_64", "-accel", "tcg", "-m", "768", "-nodefaults", "-display", "none", "-serial", "stdio", "-no-reboot"]
     command += ["-nic", "user,model=virtio", "-kernel", kernel, "-initrd", directory / "initrd", "-append", "console=ttyS0 quiet panic=-1"]
-    output = subprocess.check_output(command, stdin=subprocess.DEVNULL, text=True, errors="replace", timeout=1200)
+    output = subprocess.check_output([*command, *options], stdin=subprocess.DEVNULL, text=True, errors="replace", timeout=1200)
     assert "SCRIPT PASSED" in output, output
     return output

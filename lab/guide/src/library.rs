@@ -20,6 +20,7 @@ const GUIDES: &[(&str, &str)] = guides![
     "outage",
     "replacing-a-disk",
     "replacing-a-node",
+    "encrypting-disks",
     "moving-house",
     "restoring-everything",
     "recycling-an-old-server",

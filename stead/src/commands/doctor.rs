@@ -1,15 +1,16 @@
 //! `doctor`.
 
 use crate::args::Global;
-use crate::client::{Needs, Url, find};
+use crate::client::{Client, Needs, Url, find};
 use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output;
-use stead_client::wire::{Check, Doctor, Health, Verdict};
+use stead_client::wire::{Check, DiskState, Doctor, Health, Status, Verdict};
+use stead_encryption::Disk;
 
 pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     let doctor = match find(global, Needs::Read).await {
-        Ok(client) => client.get(Url::new("/api/v1/doctor")).await?,
+        Ok(client) => examine(&client).await?,
         // That it does not even open is a finding, and the first one.
         Err(failure) if failure.exit != failure::USAGE => Doctor {
             health: Some(Health::Critical),
@@ -62,6 +63,26 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
         return Err(Failure::new(codes::FOUND, format!("{failed} failed")));
     }
     Ok(code)
+}
+
+async fn examine(client: &Client) -> Result<Doctor, Failure> {
+    let mut doctor: Doctor = client.get(Url::new("/api/v1/doctor")).await?;
+    // A stopped node runs no modules, and its directory is on this machine.
+    if doctor
+        .checks
+        .iter()
+        .all(|check| check.name != stead_encryption::CHECK)
+        && let Ok(status) = client.get::<Status>(Url::new("/api/v1/status")).await
+        && !status.running
+    {
+        let disks = Vec::from_iter(status.disks.into_iter().map(|disk| {
+            let is_online = !matches!(disk.state, DiskState::Away | DiskState::Failed);
+            Disk::new(disk.path.into(), is_online)
+        }));
+        let inspect = move || stead_encryption::checks(status.data.as_ref(), &disks);
+        doctor.checks.extend(stead_runtime::blocking(inspect).await);
+    }
+    Ok(doctor)
 }
 
 fn unopened(failure: Failure) -> Check {

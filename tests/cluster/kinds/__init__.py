@@ -13,6 +13,7 @@ NO_DATA = {
     "api": "routes requests to other modules",
     "bitswap": "transfers the blocks of ipfs-publish",
     "dns": "derives its records from the settings, the members and the workloads",
+    "encryption": "only inspects the disks of each node",
     "floating-ip": "records only the address's current holder, which the nodes elect again",
     "fuse": "is a client of the files module",
     "ingress": "derives its routes from the workloads of the compute module",

@@ -56,6 +56,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("import", &["minio"]),
     ("ipfs_dht", &["ipfs"]),
     ("journals", &["nbdinfo"]),
+    ("kit_replacement", &["minio"]),
     ("matrix", &["nbdinfo", "oathtool"]),
     ("rewrites", &["nbdinfo"]),
     ("types", &["chromium"]),
@@ -248,6 +249,10 @@ fn run(session: &Session) -> Outcome {
     }
     if subject == "offsite" && session.full {
         super::tools::cargo_install("--features server iroh-relay@1.4.1")?;
+    }
+    if subject == "encryption" && session.full {
+        need(&super::tools::GUEST.map(|(program, _)| program))?;
+        need(&super::tools::LUKS.map(|(program, _)| program))?;
     }
     if subject == "nfs_locks" && session.full {
         need(&super::tools::GUEST.map(|(program, _)| program))?;

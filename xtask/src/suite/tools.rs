@@ -244,6 +244,26 @@ pub const GANESHA: [(&str, &str); 3] = [
 /// The lock services of an NFS client. Installed only for `--full`, because rpcbind can take port 111.
 pub const NFS_CLIENT: [(&str, &str); 2] = [("rpcbind", "rpcbind"), ("rpc.statd", "nfs-common")];
 
+/// Builds encrypted stacks in a guest, and enrolls an emulated TPM. Installed only for `--full`.
+pub const LUKS: [(&str, &str); 10] = [
+    ("cryptsetup", "cryptsetup-bin"),
+    ("lvm", "lvm2"),
+    ("mdadm", "mdadm"),
+    ("mkfs.btrfs", "btrfs-progs"),
+    ("strip", "binutils"),
+    ("swtpm", "swtpm"),
+    ("systemd-cryptenroll", "systemd"),
+    ("/usr/share/doc/libtss2-rc0/copyright", "libtss2-rc0"),
+    (
+        "/usr/share/doc/libtss2-esys-3.0.2-0/copyright",
+        "libtss2-esys-3.0.2-0",
+    ),
+    (
+        "/usr/share/doc/libtss2-tcti-swtpm0/copyright",
+        "libtss2-tcti-swtpm0",
+    ),
+];
+
 /// Runs a Linux guest for the kernel's clients. Installed only for `--full`.
 pub const GUEST: [(&str, &str); 6] = [
     ("nbd-client", "nbd-client"),
@@ -319,6 +339,7 @@ fn package(program: &str) -> &str {
         .chain(&APPLIANCE)
         .chain(&GANESHA)
         .chain(&GUEST)
+        .chain(&LUKS)
         .chain(&NFS_CLIENT)
         .chain(&COMPUTE)
         .chain(&WORDPRESS)

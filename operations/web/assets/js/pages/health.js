@@ -13,11 +13,13 @@ const NAMES = {
 };
 const DAY_S = 86400;
 const VERDICTS = { ok: ['good', 'ok', 'badge on'], warn: ['warn', 'warning', 'badge warn'], fail: ['bad', 'failed', 'badge bad'] };
+// A check that passed with advice, such as an unencrypted disk.
+const NOTE = ['info', 'note', 'badge'];
 const REFRESH_MS = 5000;
 
 function checks(doctor) {
   return h('ul', { class: 'bars' }, h('li', {}, h('p', {}, healthBadge(doctor.health))), doctor.checks.map((check) => {
-    const [sign, word, style] = VERDICTS[check.verdict] ?? VERDICTS.warn;
+    const [sign, word, style] = check.verdict === 'ok' && check.next ? NOTE : VERDICTS[check.verdict] ?? VERDICTS.warn;
     return h('li', { class: 'check' }, h('span', { class: style }, icon(sign), word),
       h('div', {}, h('strong', {}, capital(check.name)), ' ', h('span', { class: 'quiet' }, check.message), check.next ? h('p', {}, check.next) : null));
   }));
