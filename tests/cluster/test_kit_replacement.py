@@ -98,7 +98,7 @@ def test_the_old_key_cannot_decrypt_the_new_files(cluster, node, nas, tmp_path):
     # The new packs hold the same objects, but cannot stand in for the old ones.
     shutil.copytree(second, tmp_path / "packs" / first.name, ignore=shutil.ignore_patterns("snapshots"))
     shutil.copytree(first / "snapshots", tmp_path / "packs" / first.name / "snapshots")
-    assert "missing or damaged" in refused(empty_node(cluster), "backup", "restore", "--kit", old, "--at", tmp_path / "packs")
+    assert "log is missing" in refused(empty_node(cluster), "backup", "restore", "--kit", old, "--at", tmp_path / "packs")
 
 
 def test_a_friend_keeps_both_backups_apart(cluster, node, friend, tmp_path):
