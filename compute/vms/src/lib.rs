@@ -7,6 +7,8 @@ mod lan;
 mod qemu;
 mod uefi;
 
+pub use cli::Screen;
+
 use stead_engine::Engine;
 use stead_module::{ConsoleNeeds, ConsolePage, Failure, Host, Manifest, Module, Requirement, async_trait};
 use stead_scheduler::{CONSOLE_SCRIPT, Scheduler};

@@ -6,6 +6,7 @@ mod set;
 mod volumes;
 
 pub use create::routes;
+pub use screen::Screen;
 
 use crate::{SERVICE, disk_of};
 use clap::{Args, Subcommand};
