@@ -61,6 +61,7 @@ pub fn node(data: &Path) -> Builder {
         .module(stead_apps::AppsModule)
         .module(stead_managed_postgres::ManagedPostgresModule)
         .module(stead_vms::VmsModule)
+        .module(stead_media::MediaModule)
         .module(stead_ci::CiModule)
         .module(stead_ingress::IngressModule)
         .module(stead_functions::FunctionsModule)

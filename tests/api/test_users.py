@@ -178,6 +178,9 @@ def test_every_endpoint_refuses_who_has_no_right(ana, ben, nobody, home, local):
         # tests/cluster/test_identity_matrix.py covers sign-ins, accounts, the provider and SMB passwords. SMB is off here.
         if (method, path) in OPEN or re.match("/oidc|/s/|/api/v1/(signin|account|oidc/auth|smb/passwords/)", path):
             continue
+        # tests/cluster/test_media.py covers speakers and displays, whose module is off here.
+        if re.match("/api/v1/(media|speakers|displays)", path):
+            continue
         # The VPN is off here too. tests/cluster/test_vpn_devices.py covers it.
         if path.startswith("/api/v1/vpn/"):
             continue

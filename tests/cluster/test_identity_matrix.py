@@ -48,7 +48,7 @@ ADMITS = {
 # The routes that answer a user who has only a home. Their lists contain only its own things.
 FOR_MEMBERS = (
     "at bindings buckets console/link databases file-defaults folders guides guides/{guide} images ipfs launcher locks "
-    "overview postgres quotas schemas sentences shares shares/recipients streams subscriptions tokens trash"
+    "media overview postgres quotas schemas sentences shares shares/recipients streams subscriptions tokens trash"
 )
 RULES = {
     (method, path): rule
@@ -134,6 +134,7 @@ def request_for(node, method, path):
         "secrets/{name}": {"value": "x"},
         "shares": {"path": "box", "user": "nobody"},
         "shares/links": {"path": "box/missing"},
+        "speakers/{name}/volume": {"percent": 1},
         "streams/{stream}": {"events": [{"type": "Added", "data": 1}]},
         "subscriptions/{name}": {"source": "box"},
         "subscriptions/{name}/ack": {"receipt": ""},

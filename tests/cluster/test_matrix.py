@@ -21,7 +21,7 @@ from test_wrong_clocks import DAY, IN_1970, YEAR, set_offset
 
 MODULES = ("--enable", "functions,mirror,nbd,nfs,oidc,postgres,redis,registry,rest,solid,timeseries,webdav")
 SEPARATE_KINDS = [kind for kind in KINDS if kind.separate]
-SEPARATE_OPTIONS = ("--tls", "auto", "--enable", "apps,ci,registry,vpn")
+SEPARATE_OPTIONS = ("--tls", "auto", "--enable", "apps,ci,media,registry,vpn")
 TIMEOUT = 180
 
 

@@ -36,6 +36,7 @@ const FILES: &[File] = files![
     SCRIPT "js/controls.js",
     SCRIPT "js/config.js",
     SCRIPT "js/schedule.js",
+    SCRIPT "js/screen.js",
     SCRIPT "js/summary.js",
     SCRIPT "js/passkeys.js",
     SCRIPT "js/chart.js",

@@ -11,7 +11,7 @@ use stead_module::{ConsoleNeeds, ConsolePage, Manifest, Registry};
 /// The title, icon and pages of each group. The pages of other modules join [`DEFAULT_GROUP`].
 #[rustfmt::skip]
 const GROUPS: [(&str, &str, &[&str]); 8] = [
-    ("Home", "overview", &["overview", "launcher", "drive", "sharing", "vpn", "account"]),
+    ("Home", "overview", &["overview", "launcher", "drive", "sharing", "media", "vpn", "account"]),
     ("Compute", "apps", &["apps", "vms", "functions", "ci"]),
     ("Storage", "buckets", &["buckets", "volumes", "files", "snapshots", "stores", "resources"]),
     ("Data", "database", &["databases", "managed-postgres", "streams", "types", "locks"]),
@@ -44,8 +44,11 @@ const DETAIL_PAGES: [&str; 3] = ["bucket", "bucket-settings", "object"];
 /// The only pages of a user who has nothing but a home and shared folders.
 const PERSONAL_PAGES: [&str; 5] = ["launcher", "drive", "sharing", "vpn", "account"];
 
-/// Pages that a role must allow, with the action and whether a key without roles can use them.
-const ROLE_PAGES: [(&str, &str, bool); 6] = [
+/// Pages that a role must allow, with the action and whether a key without roles can use them. For a page
+/// with several actions, one is enough.
+const ROLE_PAGES: [(&str, &str, bool); 8] = [
+    ("media", "speakers:Play", false),
+    ("media", "displays:View", false),
     ("volumes", "volumes:Read", false),
     ("snapshots", "snapshots:Read", false),
     ("databases", "databases:Read", true),
@@ -78,9 +81,12 @@ impl Page {
         let by_role = |(_, action, by_key): &(&str, &str, bool)| {
             who.is_administrator() || who.rights().map_or(*by_key, |rights| rights.may_allow(action))
         };
-        let mut required = ROLE_PAGES.iter().filter(|(name, ..)| *name == self.name);
+        let mut required = ROLE_PAGES
+            .iter()
+            .filter(|(name, ..)| *name == self.name)
+            .peekable();
         !matches!(session[self.needs], Value::Null | Value::Bool(false))
-            && required.all(by_role)
+            && (required.peek().is_none() || required.any(by_role))
             && (PERSONAL_PAGES.contains(&self.name) || !who.rights().is_some_and(Rights::has_only_folders))
     }
 }

@@ -1,4 +1,4 @@
-//! Serves the scripts of Debian's `novnc` package, which show the screens of virtual machines.
+//! Serves the scripts of Debian's `novnc` package, which show displays and virtual machines' screens.
 
 use bytes::Bytes;
 

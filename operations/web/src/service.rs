@@ -208,7 +208,9 @@ impl Web {
                 "use GET",
             );
         }
-        if self.0.assets.modules.is_running("vms")
+        if ["vms", "media"]
+            .iter()
+            .any(|name| self.0.assets.modules.is_running(name))
             && let Some(script) = crate::novnc::script(path).await
         {
             return answer(StatusCode::OK, crate::assets::SCRIPT, script);

@@ -1,6 +1,8 @@
 """Images, workload definitions and the data of operational services."""
 
 import json
+import socket
+import tempfile
 import tomllib
 
 import mirrors
@@ -24,6 +26,16 @@ class Images(Kind):
         manifest = json.loads(body)
         for link in [manifest["config"], *manifest["layers"]]:
             equal(digest(registry.send("GET", f"{self.name}/blobs/{link['digest']}").body), link["digest"])
+
+
+class Displays(Listed):
+    """A display behind a socket, which needs no engine."""
+
+    modules, separate, listing = ("media",), True, "media"
+
+    def write(self, node, tag):
+        with tempfile.TemporaryDirectory() as directory, socket.create_server(f"{directory}/vnc", family=socket.AF_UNIX):
+            node.run("display", "share", tag, "--node", node.status()["node"], "--view-socket", f"{directory}/vnc")
 
 
 class Apps(Kind):

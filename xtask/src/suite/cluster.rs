@@ -14,6 +14,24 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("dns_cluster", &["dig", "dnsmasq", super::tools::ZEROCONF]),
     ("how_to", &["jq"]),
     ("identity_directory", &["ldapsearch", "slapd"]),
+    (
+        "media",
+        &[
+            "chromium",
+            "gvnccapture",
+            "pngtopnm",
+            "snapclient",
+            "snapserver",
+            "sway",
+            "swaybg",
+            "wayvnc",
+            "x11vnc",
+            "xev",
+            "xsetroot",
+            "Xvfb",
+            "/usr/share/novnc/core/rfb.js",
+        ],
+    ),
     ("setup", &["curl"]),
     ("vpn_devices", &["zbarimg"]),
     ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
@@ -229,7 +247,7 @@ fn run(session: &Session) -> Outcome {
             "/usr/lib/grub/x86_64-efi/linux.mod",
         ])?;
     }
-    if ["apps_console", "functions", "matrix"].contains(&subject) {
+    if ["apps_console", "functions", "matrix", "media"].contains(&subject) {
         super::tools::wasm_tools()?;
     }
     if ["process", "solid", "streams", "types"].contains(&subject) {

@@ -217,6 +217,21 @@ const COMPUTE: [(&str, &str); 11] = [
     ("/usr/share/novnc/core/rfb.js", "novnc"),
 ];
 
+/// The engines, displays and viewers of the media tests.
+const MEDIA: [(&str, &str); 11] = [
+    ("gvnccapture", "gvncviewer"),
+    ("pngtopnm", "netpbm"),
+    ("snapclient", "snapclient"),
+    ("snapserver", "snapserver"),
+    ("sway", "sway"),
+    ("swaybg", "swaybg"),
+    ("wayvnc", "wayvnc"),
+    ("x11vnc", "x11vnc"),
+    ("xev", "x11-utils"),
+    ("xsetroot", "x11-xserver-utils"),
+    ("Xvfb", "xvfb"),
+];
+
 /// The programs in the images of a real WordPress site. Installed only for `--full`.
 pub const WORDPRESS: [(&str, &str); 7] = [
     ("mariadb", "mariadb-client-core"),
@@ -321,6 +336,7 @@ fn package(program: &str) -> &str {
         .chain(&GUEST)
         .chain(&NFS_CLIENT)
         .chain(&COMPUTE)
+        .chain(&MEDIA)
         .chain(&WORDPRESS)
         .chain(&MIRROR)
         .find(|(own, _)| *own == program)

@@ -1,0 +1,274 @@
+//! The sessions on this node. Clients exchange bytes by long polling, as with a virtual machine's screen.
+
+use crate::shares::{Kind, Share, Shares};
+use crate::{BUSY, ENDED, Media, Result, UNAVAILABLE, error};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use stead_module::api::ApiError;
+use stead_runtime::TaskKind;
+use stead_scheduler::api::{SessionInput, SessionOutput};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+const MAX_SESSIONS: usize = 32;
+pub const START_TIMEOUT: Duration = Duration::from_secs(20);
+pub const POLL_TIMEOUT: Duration = Duration::from_secs(3);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time that a new session waits for the previous one to release a speaker.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Poll interval for changes of the shares.
+pub const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const CHUNK_BYTES: usize = 64 << 10;
+const QUEUED_INPUTS: usize = 2;
+const QUEUED_OUTPUTS: usize = 8;
+
+/// The caller that a session belongs to.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Owner {
+    /// Every request of the session must have the same text.
+    pub binding: String,
+    pub user: String,
+    /// Empty on the control socket.
+    pub access_key: String,
+}
+
+#[derive(Clone)]
+enum Phase {
+    Starting,
+    Running,
+    Ended(Result),
+}
+
+struct Session {
+    owner: Owner,
+    /// The subject of the share whose hardware it uses.
+    uses: Option<String>,
+    input: mpsc::Sender<Vec<u8>>,
+    output: tokio::sync::Mutex<mpsc::Receiver<Vec<u8>>>,
+    phase: watch::Sender<Phase>,
+    deadline: Mutex<Instant>,
+    closed: CancellationToken,
+}
+
+impl Session {
+    fn outcome(&self) -> Option<Result> {
+        match &*self.phase.borrow() {
+            Phase::Ended(outcome) => Some(outcome.clone()),
+            _ => None,
+        }
+    }
+}
+
+/// A worker's end of its session.
+pub struct Channel {
+    /// An empty chunk ends the input.
+    pub input: mpsc::Receiver<Vec<u8>>,
+    pub output: mpsc::Sender<Vec<u8>>,
+    pub started: Started,
+}
+
+pub struct Started(watch::Sender<Phase>);
+
+impl Started {
+    /// Lets the request that opened the session return.
+    pub fn report(self) {
+        self.0.send_replace(Phase::Running);
+    }
+}
+
+impl Channel {
+    /// Reports the start, and copies in both directions until the stream ends.
+    pub async fn relay(mut self, stream: impl AsyncRead + AsyncWrite) {
+        self.started.report();
+        let (mut reader, mut writer) = tokio::io::split(stream);
+        let write = async {
+            while let Some(bytes) = self.input.recv().await
+                && writer.write_all(&bytes).await.is_ok()
+            {}
+        };
+        let read = async {
+            let mut buffer = vec![0; CHUNK_BYTES];
+            while let Ok(length @ 1..) = reader.read(&mut buffer).await
+                && self.output.send(buffer[..length].to_vec()).await.is_ok()
+            {}
+        };
+        tokio::select! {
+            () = write => {}
+            () = read => {}
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct Sessions(Mutex<HashMap<String, Arc<Session>>>);
+
+impl Sessions {
+    /// The users of a share on this node.
+    pub fn users(&self, share: &Share) -> Vec<String> {
+        let (sessions, subject) = (self.0.lock(), Some(share.subject()));
+        let is_using = |session: &&Arc<Session>| session.uses == subject && session.outcome().is_none();
+        Vec::from_iter(
+            sessions
+                .values()
+                .filter(is_using)
+                .map(|session| session.owner.user.clone()),
+        )
+    }
+
+    fn insert(&self, id: &str, session: &Arc<Session>, uses: Option<&Share>) -> Result {
+        let mut sessions = self.0.lock();
+        let running = Vec::from_iter(sessions.values().filter(|other| other.outcome().is_none()));
+        if let Some(speaker) = uses.filter(|share| share.kind() == Kind::Speaker)
+            && let Some(other) = running.iter().find(|other| other.uses == session.uses)
+        {
+            let (name, user) = (&speaker.name, &other.owner.user);
+            return Err(error(BUSY, format!("speaker {name} is in use by {user}")));
+        }
+        if running.len() >= MAX_SESSIONS {
+            return Err(error(BUSY, format!("the node has {MAX_SESSIONS} media sessions")));
+        }
+        sessions.insert(id.to_owned(), session.clone());
+        Ok(())
+    }
+}
+
+impl Media {
+    /// Runs a worker until it ends or loses its access. Returns the session's id once the worker has started.
+    pub async fn open(
+        self: &Arc<Self>,
+        owner: Owner,
+        uses: Option<Share>,
+        worker: impl FnOnce(Channel) -> BoxFuture<'static, Result>,
+    ) -> Result<String> {
+        let (input, inputs) = mpsc::channel(QUEUED_INPUTS);
+        let (outputs, output) = mpsc::channel(QUEUED_OUTPUTS);
+        let session = Arc::new(Session {
+            owner,
+            uses: uses.as_ref().map(Share::subject),
+            input,
+            output: output.into(),
+            phase: watch::Sender::new(Phase::Starting),
+            deadline: Mutex::new(Instant::now() + START_TIMEOUT),
+            closed: CancellationToken::new(),
+        });
+        let id = hex::encode(self.host.context().rng.bytes::<16>());
+        let until = Instant::now() + RELEASE_TIMEOUT;
+        while let Err(busy) = self.sessions.insert(&id, &session, uses.as_ref()) {
+            if Instant::now() > until {
+                return Err(busy);
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+        let work = worker(Channel {
+            input: inputs,
+            output: outputs.clone(),
+            started: Started(session.phase.clone()),
+        });
+        let (media, own, key) = (self.clone(), session.clone(), id.clone());
+        self.host
+            .tasks()
+            .spawn(TaskKind::Background, "media session", async move {
+                let mut stop = media.host.tasks().shutdown_signal();
+                media.metrics.sessions.inc();
+                let outcome = tokio::select! {
+                    outcome = work => outcome,
+                    reason = media.watch(&own, uses.as_ref()) => Err(reason),
+                    reason = media.revoked(&own.owner) => Err(reason),
+                    () = own.closed.cancelled() => Ok(()),
+                    () = stop.wait() => Err(error(ENDED, "the media module stopped")),
+                };
+                media.metrics.sessions.dec();
+                own.phase.send_replace(Phase::Ended(outcome));
+                // A waiting poll returns now, and finds the outcome. Later polls find it for a while.
+                drop(outputs);
+                let _ = timeout(IDLE_TIMEOUT, own.closed.run_until_cancelled(stop.wait())).await;
+                media.sessions.0.lock().remove(&key);
+            });
+        let mut phase = session.phase.subscribe();
+        // The session holds the sender, so the wait cannot fail.
+        let _ = phase.wait_for(|phase| !matches!(phase, Phase::Starting)).await;
+        *session.deadline.lock() = Instant::now() + IDLE_TIMEOUT;
+        session.outcome().unwrap_or(Ok(())).map(|()| id)
+    }
+
+    /// Returns when the session times out, or its share changes.
+    async fn watch(&self, session: &Session, share: Option<&Share>) -> ApiError {
+        loop {
+            if let Some(share) = share
+                && matches!(
+                    Shares::read(&self.host).and_then(|all| all.is_outdated(share)),
+                    Ok(true)
+                )
+            {
+                let (kind, name) = (share.kind(), &share.name);
+                return error(
+                    ENDED,
+                    format!("the share of {kind} {name} was changed or removed"),
+                );
+            }
+            if *session.deadline.lock() < Instant::now() {
+                return match *session.phase.borrow() {
+                    Phase::Starting => error(UNAVAILABLE, "the engine did not start in time"),
+                    _ => error(ENDED, "the session was idle for too long"),
+                };
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Stops the engines of a revoked user, whose requests no longer arrive here.
+    async fn revoked(&self, owner: &Owner) -> ApiError {
+        let context = self.host.context();
+        if owner.access_key.is_empty() {
+            return std::future::pending().await;
+        }
+        let identity = context.credentials().find_in_any_tenant(&owner.access_key);
+        match identity {
+            Ok(identity) => context.revoked(&identity).await.into(),
+            Err(cause) => cause.into(),
+        }
+    }
+
+    pub async fn exchange(&self, binding: &str, id: &str, request: SessionInput) -> Result<SessionOutput> {
+        let session = self.sessions.0.lock().get(id).cloned();
+        let session = session.filter(|session| session.owner.binding == binding);
+        let session = session.ok_or_else(|| error(ENDED, "the session has ended"))?;
+        *session.deadline.lock() = Instant::now() + IDLE_TIMEOUT;
+        let mut response = SessionOutput::default();
+        if request.close {
+            session.closed.cancel();
+            return Ok(response);
+        }
+        if let Some(input) = request.input {
+            let bytes = BASE64_STANDARD.decode(input);
+            let bytes = bytes.map_err(|_| ApiError::invalid("the input is not base64"))?;
+            let length = bytes.len() as u64;
+            match timeout(POLL_TIMEOUT, session.input.send(bytes)).await {
+                Ok(_) => drop(self.metrics.received.inc_by(length)),
+                Err(_) => response.busy = true,
+            }
+        } else {
+            let mut chunks = Vec::new();
+            let receive = async {
+                session
+                    .output
+                    .lock()
+                    .await
+                    .recv_many(&mut chunks, QUEUED_OUTPUTS)
+                    .await
+            };
+            response.exit = (timeout(POLL_TIMEOUT, receive).await == Ok(0)).then_some(0);
+            let bytes = chunks.concat();
+            self.metrics.sent.inc_by(bytes.len() as u64);
+            response.output[0] = BASE64_STANDARD.encode(bytes);
+        }
+        session.outcome().unwrap_or(Ok(())).map(|()| response)
+    }
+}
