@@ -1,6 +1,8 @@
 """Images, workload definitions and the data of operational services."""
 
 import json
+import socket
+import tempfile
 import tomllib
 
 import mirrors
@@ -36,6 +38,16 @@ class NetbootMachines(Kind):
 
     def verify(self, node, tag):
         contains(node.run("netboot", "list").stdout, self.receipts[tag])
+
+
+class Displays(Listed):
+    """A display behind a socket, which needs no engine."""
+
+    modules, separate, listing = ("media",), True, "media"
+
+    def write(self, node, tag):
+        with tempfile.TemporaryDirectory() as directory, socket.create_server(f"{directory}/vnc", family=socket.AF_UNIX):
+            node.run("display", "share", tag, "--node", node.status()["node"], "--view-socket", f"{directory}/vnc")
 
 
 class Apps(Kind):
