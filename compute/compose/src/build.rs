@@ -53,7 +53,7 @@ pub fn parse(context: &Context<'_>, service: &Item<'_>) -> Result<Option<Build>>
     build.no_cache = item.get("no_cache").flag()?;
     build.secrets = secrets(context, &item)?;
     let platform = service.get("platform").text()?;
-    build.architecture = platform.and_then(|text| Some(text.split('/').nth(1)?.to_owned()));
+    build.architecture = platform.as_deref().and_then(crate::service::architecture);
     let limits = item.section("x-stead")?;
     build.limits.cpu_millis = limits.get("cpus").parse(parse_cores)?;
     build.limits.memory_bytes = limits.get("memory").parse(parse_bytes)?;

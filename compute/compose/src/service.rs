@@ -30,11 +30,7 @@ pub fn parse(context: &Context<'_>, name: &str, item: &Item<'_>) -> Result<(Defi
             .parse(parse_bytes)?
             .unwrap_or(0),
         watts: extension.get("watts").number()?,
-        architectures: platform
-            .iter()
-            .filter_map(|platform| platform.split('/').nth(1))
-            .map(str::to_owned)
-            .collect(),
+        architectures: platform.as_deref().and_then(architecture).into_iter().collect(),
         constraints: deploy
             .section("placement")?
             .get("constraints")
@@ -273,6 +269,15 @@ fn dependencies(context: &Context<'_>, item: &Item<'_>) -> Result<BTreeMap<Strin
         }
     }
     Ok(found)
+}
+
+/// The architecture of a platform such as `linux/aarch64`, as images name it.
+pub(crate) fn architecture(platform: &str) -> Option<String> {
+    Some(match platform.split('/').nth(1)? {
+        "x86_64" | "x86-64" => "amd64".into(),
+        "aarch64" => "arm64".into(),
+        other => other.into(),
+    })
 }
 
 fn constraint(text: &str) -> Result<Constraint> {

@@ -29,6 +29,8 @@ use wasmtime_wasi_http::{WasiBody, WasiHttpCtx, WasiHttpCtxView, WasiHttpView};
 
 /// The sum of the memory limits of the calls that run at once, in MiB. Other calls wait for up to their timeout.
 const MEMORY_BUDGET_MIB: u32 = 1024;
+/// The address space that each memory reserves if the process has little. No memory limit is higher.
+const SMALL_RESERVATION_BYTES: u64 = 1 << 30;
 /// A call yields after about this many instructions, so that its timeout can fire and other work can run.
 const YIELD_FUEL: u64 = 1_000_000;
 const MAX_OUTPUT_BYTES: usize = 64 << 10;
@@ -108,8 +110,20 @@ impl ResourceLimiter for Call {
     }
 }
 
+/// Whether the process has less than 1 TiB of address space, as with Raspberry Pi OS's 39-bit kernel.
+/// Linux puts stacks near the highest address.
+fn has_small_address_space() -> bool {
+    let on_stack = 0_u8;
+    ((&raw const on_stack).addr() as u64) < 1 << 40
+}
+
 fn linker() -> wasmtime::Result<Linker<Call>> {
-    let mut linker = Linker::new(&Engine::new(Config::new().consume_fuel(true))?);
+    let mut config = Config::new();
+    if has_small_address_space() {
+        // The default of 4 GiB avoids bounds checks, but 128 calls would exhaust 39 bits.
+        config.memory_reservation(SMALL_RESERVATION_BYTES);
+    }
+    let mut linker = Linker::new(&Engine::new(config.consume_fuel(true))?);
     wasmtime_wasi::p2::add_to_linker_async(&mut linker)?;
     wasmtime_wasi_http::p2::add_only_http_to_linker_async(&mut linker)?;
     Ok(linker)

@@ -99,9 +99,11 @@ impl Images {
         if let Some(children) = manifests[0].1.manifests.take() {
             manifests.clear();
             for architecture in wanted {
-                if let Some(child) = children.iter().find(|child| {
+                let matching = children.iter().filter(|child| {
                     child.platform["os"] == "linux" && child.platform["architecture"] == **architecture
-                }) {
+                });
+                // The lowest variant runs on the most processors: a Raspberry Pi cannot run arm64/v9.
+                if let Some(child) = matching.min_by_key(|child| child.platform["variant"].as_str()) {
                     manifests.push(self.document(caller, &repository, &child.digest).await?);
                 }
             }
