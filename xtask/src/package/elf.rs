@@ -13,6 +13,8 @@ pub struct Arch {
     pub cpu: &'static str,
     /// The dynamic loader, relative to the root directory.
     pub loader: &'static str,
+    /// The largest page size of its Linux kernels.
+    max_page_bytes: u64,
 }
 
 const ARCHES: &[Arch] = &[
@@ -20,11 +22,13 @@ const ARCHES: &[Arch] = &[
         name: "amd64",
         cpu: "x86_64",
         loader: "lib64/ld-linux-x86-64.so.2",
+        max_page_bytes: 4 << 10,
     },
     Arch {
         name: "arm64",
         cpu: "aarch64",
         loader: "lib/ld-linux-aarch64.so.1",
+        max_page_bytes: 64 << 10,
     },
 ];
 const SUPPORTED: &str = "the supported targets are x86_64-unknown-linux-gnu and aarch64-unknown-linux-gnu";
@@ -75,11 +79,18 @@ impl Elf {
                 .skip(1)
                 .filter_map(|rest| rest.split([']', ' ']).next())
         };
+        let arch = ARCHES.iter().find(|arch| text.contains(arch.loader));
+        let arch = arch.ok_or(SUPPORTED)?;
+        if segment_alignment(&text).is_none_or(|bytes| bytes < arch.max_page_bytes) {
+            let (binary, bytes) = (binary.display(), arch.max_page_bytes);
+            return Err(format!(
+                "{binary} would not load on kernels with {} KiB pages; link it with -z max-page-size={bytes}",
+                bytes >> 10
+            )
+            .into());
+        }
         Ok(Self {
-            arch: ARCHES
-                .iter()
-                .find(|arch| text.contains(arch.loader))
-                .ok_or(SUPPORTED)?,
+            arch,
             libraries: values("Shared library: [").map(str::to_owned).collect(),
             glibc_minor: values("Name: GLIBC_2.")
                 .filter_map(|minor| minor.parse().ok())
@@ -87,4 +98,14 @@ impl Elf {
                 .ok_or(SUPPORTED)?,
         })
     }
+}
+
+/// The smallest alignment of the loadable segments that `readelf` lists.
+fn segment_alignment(headers: &str) -> Option<u64> {
+    let segments = headers
+        .lines()
+        .filter(|line| line.trim_start().starts_with("LOAD "));
+    segments
+        .filter_map(|line| u64::from_str_radix(line.rsplit_once("0x")?.1.trim(), 16).ok())
+        .min()
 }

@@ -5,6 +5,7 @@
 mod deb;
 mod elf;
 mod oci;
+pub mod toolchain;
 
 use crate::args::Args;
 use crate::process::{self, output};
@@ -86,17 +87,8 @@ pub fn run(mut args: Args) -> Outcome {
 }
 
 fn compile(target: Option<&str>) -> Outcome<PathBuf> {
-    let mut cargo = process::cargo();
-    cargo.args(["build", "--locked", "--profile", "dist", "--package", "stead"]);
-    if let Some(target) = target {
-        let linker = elf::Arch::of_target(target)?.tool("gcc");
-        cargo.args([
-            "--target",
-            target,
-            "--config",
-            &format!("target.{target}.linker={linker:?}"),
-        ]);
-    }
+    let mut cargo = toolchain::cargo("build", target)?;
+    cargo.args(["--locked", "--profile", "dist", "--package", "stead"]);
     if !cargo.current_dir(paths::root()).status()?.success() {
         return Err("the build failed".into());
     }
@@ -111,6 +103,7 @@ impl Package {
         let prefix = self.work.join("prefix");
         let (program, share) = (prefix.join("bin/stead"), prefix.join("share"));
         fs::create_dir_all(prefix.join("bin"))?;
+        toolchain::require_c_tools(self.elf.arch)?;
         output(
             Command::new(self.elf.arch.tool("strip"))
                 .arg("-o")
@@ -121,6 +114,10 @@ impl Package {
         let stead = || {
             if self.elf.arch.is_native() {
                 return Command::new(&program);
+            }
+            if let Some(mut emulator) = toolchain::emulator(self.elf.arch) {
+                emulator.arg(&program);
+                return emulator;
             }
             let mut native = process::cargo();
             native.args(["run", "--quiet", "--locked", "--package", "stead", "--"]);
