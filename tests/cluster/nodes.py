@@ -29,6 +29,7 @@ class Node:
     def __init__(self, data, number):
         self.data = str(data)
         self.number = number
+        self.binary = BINARY
         self.prefix = []
         # `None` leaves it to the node.
         self.listen = "127.0.0.1:0"
@@ -43,7 +44,7 @@ class Node:
         """Starts the process; with `wait`, returns when it is ready."""
         log = open(f"{self.data}.log", "ab")
         listen = ["--listen", self.listen] if self.listen else []
-        line = [*self.prefix, BINARY, command, "--data", self.data, *listen, "--json", *more]
+        line = [*self.prefix, self.binary, command, "--data", self.data, *listen, "--json", *more]
         self.process = subprocess.Popen(line, stdout=subprocess.PIPE, stderr=log, text=True)
         log.close()
         self._lines = queue.Queue()
@@ -115,7 +116,7 @@ class Node:
 
     def run(self, *command, check=True, limit=PATIENCE):
         done = subprocess.run(
-            [BINARY, "--data", self.data, *command], capture_output=True, text=True, timeout=limit
+            [self.binary, "--data", self.data, *command], capture_output=True, text=True, timeout=limit
         )
         if check:
             assert done.returncode == 0, (command, done.stdout, done.stderr)
@@ -123,7 +124,7 @@ class Node:
 
     def output(self, *command):
         """The bytes that a command prints."""
-        return subprocess.check_output([BINARY, "--data", self.data, *command], timeout=PATIENCE)
+        return subprocess.check_output([self.binary, "--data", self.data, *command], timeout=PATIENCE)
 
     def json(self, *command):
         return json.loads(self.run(*command, "--json").stdout)

@@ -1,11 +1,12 @@
 """Clocks that are hours apart, and a node that comes back after a month (Debian's `faketime` sets them)."""
 
 import pathlib
+import platform
 
 from nodes import start_all, wait_for
 from test_partitions import get, put
 
-PRELOADED = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"
+PRELOADED = f"/usr/lib/{platform.machine()}-linux-gnu/faketime/libfaketimeMT.so.1"
 
 
 def set_clock(node, offset):

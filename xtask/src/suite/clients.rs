@@ -19,10 +19,10 @@ const STOP: Duration = Duration::from_secs(30);
 const DAY_SECONDS: &str = "2";
 
 /// What pytest is run with, before the place of its tests.
-const PYTEST: [&str; 5] = ["-m", "pytest", "-p", "no:cacheprovider", "--durations=10"];
+pub(super) const PYTEST: [&str; 5] = ["-m", "pytest", "-p", "no:cacheprovider", "--durations=10"];
 
 /// A test's program, which finds the binary and nothing that whoever runs it has set for AWS. `files` is its directory.
-fn command(program: &Path, binary: &Path, files: &Path) -> Command {
+pub(super) fn command(program: &Path, binary: &Path, files: &Path) -> Command {
     let mut command = Command::new(program);
     command
         .current_dir(paths::root())
@@ -51,14 +51,31 @@ fn command(program: &Path, binary: &Path, files: &Path) -> Command {
 
 /// Runs one script or program against a server of its own.
 pub(super) fn against(session: &Session, program: &Path, arguments: &[&str]) -> Outcome {
+    against_binary(
+        session,
+        session.step.name,
+        &binary(Build::Test)?,
+        program,
+        arguments,
+    )
+}
+
+/// Like [`against`], with a given server binary and the settings of the step `suite`.
+pub(super) fn against_binary(
+    session: &Session,
+    suite: &str,
+    binary: &Path,
+    program: &Path,
+    arguments: &[&str],
+) -> Outcome {
     let name = session.step.name;
     let work = paths::scratch(&format!("client-{name}"))?;
     let files = work.join("work");
     std::fs::create_dir(&files)?;
     let server_log = paths::logs().join(format!("{name}-server.log"));
     let _ = std::fs::remove_file(&server_log); // an earlier run's
-    let settings = Settings::new(&binary(Build::Test)?, &work.join("data"), &server_log);
-    if let Some(text) = settings_of(name) {
+    let settings = Settings::new(binary, &work.join("data"), &server_log);
+    if let Some(text) = settings_of(suite) {
         std::fs::create_dir_all(&settings.data)?;
         std::fs::write(settings.data.join("stead.toml"), text)?;
     }
@@ -76,7 +93,7 @@ pub(super) fn against(session: &Session, program: &Path, arguments: &[&str]) -> 
         .env("AWS_ACCESS_KEY_ID", &server.key.access)
         .env("AWS_SECRET_ACCESS_KEY", &server.key.secret)
         .env("SHOTS", paths::target().join("console-shots"));
-    if name == "s3" {
+    if suite == "s3" {
         command.env("STEAD_LIFECYCLE_DAY_SECONDS", DAY_SECONDS);
         command.env("STEAD_READER", new_key(&settings, &["reader", "--read-only"])?);
         command.env(

@@ -3,6 +3,7 @@
 //! The last line is `N passed, N failed`, and the exit code is zero only if nothing failed. A step whose tools
 //! cannot be installed fails, unless `--skip-clients` excludes it. Excluded tests are reported as not run.
 
+mod arm64;
 mod catalog;
 pub mod clients;
 mod cluster;

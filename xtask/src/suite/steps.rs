@@ -254,6 +254,12 @@ const FIXED: &[Definition] = &[
         "the package on Debian 12 and 13: an app through an upgrade, a reboot and a power cut",
         clients::debian,
     ),
+    client(
+        "arm64",
+        "a cross build under QEMU: packages, S3, format fixtures and a mixed cluster",
+        super::arm64::run,
+    )
+    .after(&["build", "tests", "doc-tests"]),
     client("cids", "object CIDs against ipfs-unixfs-importer", clients::cids),
     client(
         "guides",

@@ -257,6 +257,30 @@ pub const GUEST: [(&str, &str); 6] = [
     ("modprobe", "kmod"),
 ];
 
+/// Links and runs arm64 programs. Installed only for `--full`.
+pub const ARM64: [(&str, &str); 2] = [
+    ("aarch64-linux-gnu-g++", "crossbuild-essential-arm64"),
+    ("qemu-aarch64", "qemu-user"),
+];
+
+/// Debian's Rust compiler and its standard library for arm64.
+const ARM64_RUST: [(&str, &str); 2] = [
+    ("/usr/share/doc/rustc-web/copyright", "rustc-web"),
+    (
+        "/usr/lib/rustlib/aarch64-unknown-linux-gnu/lib",
+        "libstd-rust-web-dev:arm64",
+    ),
+];
+
+/// Installs [`ARM64_RUST`], which needs arm64 as a foreign architecture of dpkg.
+pub fn arm64_rust() -> Outcome {
+    if process::installed("dpkg") && rustix::process::geteuid().is_root() {
+        let _held = lock("apt")?;
+        process::output(Command::new("dpkg").args(["--add-architecture", "arm64"]))?;
+    }
+    programs(&ARM64_RUST.map(|(program, _)| program))
+}
+
 /// Programs that Debian lacks, and their conda-forge packages.
 const CONDA: &[(&str, &str)] = &[
     ("minio", "minio-server=2025.01.20.14.49.07"),
@@ -317,6 +341,8 @@ fn package(program: &str) -> &str {
     PACKAGES
         .iter()
         .chain(&APPLIANCE)
+        .chain(&ARM64)
+        .chain(&ARM64_RUST)
         .chain(&GANESHA)
         .chain(&GUEST)
         .chain(&NFS_CLIENT)
@@ -330,6 +356,7 @@ fn package(program: &str) -> &str {
 /// Whether the program is there. Administrators' programs are looked for in their own directories too.
 fn present(program: &str) -> bool {
     process::installed(program)
+        || (program.starts_with('/') && Path::new(program).is_dir())
         || ["/usr/sbin", "/sbin"]
             .iter()
             .any(|dir| Path::new(dir).join(program).is_file())

@@ -1,0 +1,47 @@
+"""Every format fixture, which x86-64 wrote, opens on arm64."""
+
+# ruff: noqa: F401, F811
+
+from compatibility import FIXTURES
+from conftest import cluster
+from kinds import pinned
+from kinds.buckets import Objects
+from kinds.services import Apps
+from test_compatibility import (
+    test_a_backup_of_format_1_restores_whole,
+    test_a_data_directory_of_format_1_opens_whole,
+    test_accounts_and_tenants_of_format_2_open_whole,
+    test_databases_volumes_and_journals_of_format_2_open_whole,
+    test_ended_bindings_and_webhook_owners_of_format_2_open_whole,
+    test_extents_and_redirects_of_format_2_open_whole,
+    test_files_snapshots_and_stores_of_format_2_open_whole,
+    test_streams_types_and_pods_of_format_2_open_whole,
+    test_workloads_images_and_functions_of_format_2_open_whole,
+    unpack,
+    workload_cluster,
+)
+from test_matrix import SEPARATE_KINDS, SEPARATE_OPTIONS, TIMEOUT, start
+from test_offsite import test_the_first_format_of_encrypted_backups_restores
+
+COVERED = "accounts-2 backup-1 bindings-2 cluster-5e0e1292 compute-2 data-1 extents-2 files-2 information-2 journals-2"
+
+
+def test_no_fixture_is_left_out():
+    archives = {path.name.removesuffix(".tar.xz") for path in FIXTURES.glob("*.tar.xz")}
+    assert archives == set(COVERED.split()), "import the new fixture's test above"
+
+
+def test_a_crashed_x86_cluster_opens_on_arm64(workload_cluster, tmp_path):
+    """A shorter form of the test in test_compatibility.py, which would redeploy an amd64 image."""
+    unpack("cluster-5e0e1292", workload_cluster.directory)
+    with pinned.opened(workload_cluster, tmp_path) as data:
+        writer, other, _ = workload_cluster.nodes
+        data.verify(writer, "the move")
+        data.write(writer, "the move", only=[*pinned.JOURNALED, Objects])
+        data.verify(other, "a write", only=[*pinned.JOURNALED, Objects])
+        writer.run("scrub", limit=TIMEOUT)
+        writer.run("log", "verify")
+        assert other.stop() == 0
+        start(other, options=SEPARATE_OPTIONS)
+        data.verify(other, "the move", only=[kind for kind in SEPARATE_KINDS if kind is not Apps])
+        assert all(name in other.run("app", "ls").stdout for name in data.kinds[Apps].receipts)
