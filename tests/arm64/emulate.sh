@@ -3,6 +3,11 @@
 # the mode: `stead-CPU ARGS` runs that binary, and `CPU PROGRAM ARGS` runs any program.
 set -eu
 directory=${0%/*} name=${0##*/} root=/usr/aarch64-linux-gnu
+# An emulated start takes two CPU seconds, so with STEAD_NATIVE_BIN, commands that are only clients run natively.
+case "$name $* " in
+    stead-*" up --data "* | stead-*" restore "* | stead-*" mount "*) ;;
+    stead-*) [ -z "${STEAD_NATIVE_BIN:-}" ] || exec "$STEAD_NATIVE_BIN" "$@" ;;
+esac
 case $name in
     stead-*) set -- -0 stead "$directory/stead" "$@" ;;
 esac

@@ -9,7 +9,7 @@ A72 = BINARY
 A76 = str(Path(BINARY).with_name("stead-cortex-a76"))
 ARM64_ELF = str(Path(BINARY).with_name("stead"))
 NATIVE = os.environ["STEAD_NATIVE_BIN"]
-TIMEOUT = 180
+TIMEOUT = 400
 
 
 def join(cluster, binary):

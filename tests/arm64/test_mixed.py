@@ -62,7 +62,7 @@ def test_either_architecture_leads_and_survives_the_other(cluster):
 
     def fail(node):
         """The survivors must decode stripes that each architecture encoded."""
-        x86.wait_can_lose(1)
+        wait_for(lambda: x86.status()["can_lose"] == 1, TIMEOUT, "the replicas are incomplete")
         node.kill()
         leader = cluster.leader(TIMEOUT)
         for survivor in cluster.running():
@@ -114,7 +114,9 @@ def push_index(registry):
     return {variant: child["digest"] for variant, child in children.items()}
 
 
-def test_an_arm64_node_gets_only_images_that_it_can_run(workload_cluster, tmp_path):
+def test_an_arm64_node_gets_only_images_that_it_can_run(workload_cluster, tmp_path, monkeypatch):
+    # The client parses the Compose file, so it must be emulated too.
+    monkeypatch.delenv("STEAD_NATIVE_BIN")
     node = workload_cluster.found("--enable", "apps,registry")
     wait_for(lambda: "apps" in node.run("compute", "nodes", "--json").stdout, TIMEOUT)
     digests = push_index(Registry(node))

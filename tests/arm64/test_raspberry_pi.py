@@ -26,8 +26,7 @@ def test_no_cryptography_instruction_runs_on_a_processor_without_them(cluster, t
     for options in [*checksums, {"ServerSideEncryption": "AES256"}]:
         s3.put_object(Bucket="box", Key="note", Body=body, **options)
         assert s3.get_object(Bucket="box", Key="note")["Body"].read() == body
-    # A second node makes it use TLS and QUIC. The native client leaves the log file alone.
-    node.binary = NATIVE
+    # A second node makes it use TLS and QUIC.
     join(cluster, NATIVE)
     assert node.stop() == 0
     instructions = log.read_text(errors="replace")
@@ -39,7 +38,6 @@ def test_128_function_calls_fit_into_a_39_bit_address_space(cluster, tmp_path, m
     cluster.settings = '[modules]\nenable = ["functions"]\n'
     monkeypatch.setenv("QEMU_RESERVED_VA", "512G")
     node = cluster.found()
-    node.binary = NATIVE
     node.run("fn", "deploy", build_probe(tmp_path), "--memory", "8M", "--timeout", "5m", limit=180)
     with contextlib.ExitStack() as calls:
         for _ in range(128):

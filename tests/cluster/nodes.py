@@ -1,6 +1,7 @@
 """Nodes as real processes on loopback, which tests join, kill, stop and start again.
 
-STEAD_BIN names the binary. Every node has a directory of its own below one that is removed behind the test.
+STEAD_BIN names the binary, and STEAD_TEST_TIMEOUT overrides the default timeout in seconds.
+Every node has a directory of its own below one that is removed behind the test.
 """
 
 import contextlib
@@ -20,7 +21,7 @@ from botocore.config import Config
 BINARY = os.environ["STEAD_BIN"]
 
 # Only bounds: on a busy machine everything takes its time.
-PATIENCE = 60
+PATIENCE = int(os.environ.get("STEAD_TEST_TIMEOUT", "60"))
 
 
 class Node:

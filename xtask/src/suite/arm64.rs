@@ -59,6 +59,7 @@ pub fn run(session: &Session) -> Outcome {
         let mut pytest = clients::command(&python, &a72, &work);
         pytest
             .env("STEAD_NATIVE_BIN", binary(Build::Test)?)
+            .env("STEAD_TEST_TIMEOUT", "400")
             .env("STEAD_XTASK", process::own_binary()?);
         logged(session, pytest.args(clients::PYTEST).arg("tests/arm64"))
     };
