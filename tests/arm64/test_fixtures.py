@@ -2,11 +2,14 @@
 
 # ruff: noqa: F401, F811
 
+from concurrent.futures import ThreadPoolExecutor
+
 from compatibility import FIXTURES
 from conftest import cluster
-from kinds import pinned
+from emulation import NATIVE
+from kinds import KINDS, base, pinned
 from kinds.buckets import Objects
-from kinds.services import Apps
+from kinds.services import Apps, MirrorFleet
 from test_compatibility import (
     test_a_backup_of_format_1_restores_whole,
     test_a_data_directory_of_format_1_opens_whole,
@@ -20,7 +23,7 @@ from test_compatibility import (
     unpack,
     workload_cluster,
 )
-from test_matrix import SEPARATE_KINDS, SEPARATE_OPTIONS, TIMEOUT, start
+from test_matrix import MODULES, SEPARATE_KINDS, SEPARATE_OPTIONS, TIMEOUT, start
 from test_offsite import test_the_first_format_of_encrypted_backups_restores
 
 COVERED = "accounts-2 backup-1 bindings-2 cluster-5e0e1292 compute-2 data-1 extents-2 files-2 information-2 journals-2"
@@ -31,17 +34,30 @@ def test_no_fixture_is_left_out():
     assert archives == set(COVERED.split()), "import the new fixture's test above"
 
 
-def test_a_crashed_x86_cluster_opens_on_arm64(workload_cluster, tmp_path):
+def test_a_crashed_x86_cluster_opens_on_arm64(workload_cluster, tmp_path, monkeypatch):
     """A shorter form of the test in test_compatibility.py, which would redeploy an amd64 image."""
+    # The mirror module needs openat2, which QEMU 7.2 does not implement.
+    options = [word.replace("mirror,", "") for word in MODULES]
+
+    def start_mixed(emulated, *others):
+        """Three emulated nodes are too slow to keep a quorum on two busy cores."""
+        for node in others:
+            node.binary = NATIVE
+        start(emulated, *others, options=options)
+
+    monkeypatch.setattr(pinned, "start", start_mixed)
+    # Concurrent checks stall the emulated node until its peers time out.
+    monkeypatch.setattr(base, "ThreadPoolExecutor", lambda _: ThreadPoolExecutor(1))
     unpack("cluster-5e0e1292", workload_cluster.directory)
     with pinned.opened(workload_cluster, tmp_path) as data:
         writer, other, _ = workload_cluster.nodes
-        data.verify(writer, "the move")
+        workload_cluster.settle(writing=True)
+        data.verify(writer, "the move", only=[kind for kind in KINDS if not kind.separate and kind is not MirrorFleet])
         data.write(writer, "the move", only=[*pinned.JOURNALED, Objects])
         data.verify(other, "a write", only=[*pinned.JOURNALED, Objects])
         writer.run("scrub", limit=TIMEOUT)
         writer.run("log", "verify")
-        assert other.stop() == 0
-        start(other, options=SEPARATE_OPTIONS)
-        data.verify(other, "the move", only=[kind for kind in SEPARATE_KINDS if kind is not Apps])
-        assert all(name in other.run("app", "ls").stdout for name in data.kinds[Apps].receipts)
+        assert writer.stop() == 0
+        start(writer, options=SEPARATE_OPTIONS)
+        data.verify(writer, "the move", only=[kind for kind in SEPARATE_KINDS if kind is not Apps])
+        assert all(name in writer.run("app", "ls").stdout for name in data.kinds[Apps].receipts)

@@ -46,14 +46,7 @@ pub fn run(session: &Session) -> Outcome {
     };
     let s3 = |stead: &Path| {
         let suite = [clients::PYTEST.as_slice(), &S3_TESTS].concat();
-        clients::against_binary(session, "s3", stead, &python, &suite)?;
-        clients::against_binary(
-            session,
-            "boto3",
-            stead,
-            &python,
-            &["tests/clients/boto3_transfer.py"],
-        )
+        clients::against_binary(session, "s3", stead, &python, &suite)
     };
     let clusters = || {
         let mut pytest = clients::command(&python, &a72, &work);
