@@ -1,4 +1,4 @@
-//! Cross-builds Stead for arm64, and tests it under `qemu-user`. `tests/arm64/emulate.sh` defines the processors.
+//! Cross-builds Stead for arm64, and tests it on the emulated processors of `tests/arm64/emulate.sh`.
 
 use super::steps::{logged, need};
 use super::{Session, clients, tools};
