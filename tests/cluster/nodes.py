@@ -1,6 +1,7 @@
 """Nodes as real processes on loopback, which tests join, kill, stop and start again.
 
-STEAD_BIN names the binary. Every node has a directory of its own below one that is removed behind the test.
+STEAD_BIN names the binary, and STEAD_TEST_TIMEOUT overrides the default timeout in seconds.
+Every node has a directory of its own below one that is removed behind the test.
 """
 
 import contextlib
@@ -20,7 +21,7 @@ from botocore.config import Config
 BINARY = os.environ["STEAD_BIN"]
 
 # Only bounds: on a busy machine everything takes its time.
-PATIENCE = 60
+PATIENCE = int(os.environ.get("STEAD_TEST_TIMEOUT", "60"))
 
 
 class Node:
@@ -29,6 +30,7 @@ class Node:
     def __init__(self, data, number):
         self.data = str(data)
         self.number = number
+        self.binary = BINARY
         self.prefix = []
         # `None` leaves it to the node.
         self.listen = "127.0.0.1:0"
@@ -43,7 +45,7 @@ class Node:
         """Starts the process; with `wait`, returns when it is ready."""
         log = open(f"{self.data}.log", "ab")
         listen = ["--listen", self.listen] if self.listen else []
-        line = [*self.prefix, BINARY, command, "--data", self.data, *listen, "--json", *more]
+        line = [*self.prefix, self.binary, command, "--data", self.data, *listen, "--json", *more]
         self.process = subprocess.Popen(line, stdout=subprocess.PIPE, stderr=log, text=True)
         log.close()
         self._lines = queue.Queue()
@@ -115,7 +117,7 @@ class Node:
 
     def run(self, *command, check=True, limit=PATIENCE):
         done = subprocess.run(
-            [BINARY, "--data", self.data, *command], capture_output=True, text=True, timeout=limit
+            [self.binary, "--data", self.data, *command], capture_output=True, text=True, timeout=limit
         )
         if check:
             assert done.returncode == 0, (command, done.stdout, done.stderr)
@@ -123,7 +125,7 @@ class Node:
 
     def output(self, *command):
         """The bytes that a command prints."""
-        return subprocess.check_output([BINARY, "--data", self.data, *command], timeout=PATIENCE)
+        return subprocess.check_output([self.binary, "--data", self.data, *command], timeout=PATIENCE)
 
     def json(self, *command):
         return json.loads(self.run(*command, "--json").stdout)
