@@ -110,7 +110,7 @@ class Machine:
 
 @pytest.fixture
 def member(hosts):
-    return hosts.found("--enable", "netboot")
+    return hosts.found("--enable", "netboot", "--web-listen", "127.0.0.1:7302")
 
 
 @pytest.fixture
@@ -225,6 +225,7 @@ def test_bad_input_changes_nothing(member, tmp_path):
         (("installer",), "not booted from an installer"),
         (("image", "--usb", text), "already exists"),
         (("image", "--cache", tmp_path, "--ssh-key", text), "public keys"),
+        (("image", "--cache", tmp_path, "--binary", "/bin/true", "--upgrade-key", text), "public keys"),
         (("image", "--cache", tmp_path, "--binary", text), "x86-64"),
     ):
         assert reason in refusal(member, "netboot", *arguments)
@@ -246,5 +247,5 @@ def test_a_dhcp_server_on_the_same_machine_is_reported(member):
 def test_the_console_page(member, machine, tmp_path):
     person(member, "boss", "--role", "admin")
     with machine.installer():
-        key = run_flow("netboot", origin=member.ready["endpoints"]["web"], password=PASSWORD, mac=MAC)
+        key = run_flow("netboot", prefix=member.prefix, origin=member.ready["endpoints"]["web"], password=PASSWORD, mac=MAC)
     assert (tmp_path / "recovery-key").read_text() in key and machine.runs()[0][:3] == ["/missing/BLANK1", "shed", "passphrase"]

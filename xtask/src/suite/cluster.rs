@@ -38,7 +38,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
         &["gpg", "gpg-agent", "gpgv", "pgrep", "runc", "systemd-analyze"],
     ),
     ("vpn_devices", &["zbarimg"]),
-    ("bare_machines", &[super::tools::BUSYBOX, "cpio", "dnsmasq", "mksquashfs", "swtpm"]),
+    ("bare_machines", &[super::tools::BUSYBOX, "cpio", "dnsmasq", "gpg", "mksquashfs", "swtpm"]),
     ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
     ("compatibility", &["nbdinfo", "oathtool"]),
     ("apps_builds", &["buildah", "setcap"]),

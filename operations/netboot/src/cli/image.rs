@@ -37,6 +37,9 @@ pub struct Args {
     /// Allow SSH as root with these public keys
     #[arg(long, value_name = "FILE")]
     ssh_key: Option<PathBuf>,
+    /// Trust this armored OpenPGP key for `stead cluster upgrade`
+    #[arg(long, value_name = "FILE")]
+    upgrade_key: Option<PathBuf>,
     /// The stead executable to install [default: this one]
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
@@ -53,7 +56,7 @@ pub struct Args {
     #[arg(long, value_name = "DIR")]
     cache: Option<PathBuf>,
     /// Remove the image from the cluster instead
-    #[arg(long, conflicts_with_all = ["usb", "ssh_key", "binary", "suite", "sources", "include", "cache"])]
+    #[arg(long, conflicts_with_all = ["usb", "ssh_key", "upgrade_key", "binary", "sources", "include"])]
     remove: bool,
 }
 
@@ -99,6 +102,11 @@ pub async fn run(global: &Global, client: &Client, args: Args) -> Result<(), Fai
         .transpose()
         .map_err(failed)?;
     let image = Image::prepare(&binary, keys.as_deref(), args.usb.as_deref(), &cache).map_err(failed)?;
+    if let Some(file) = &args.upgrade_key {
+        read_keys(file)
+            .and_then(|keys| image.trust(&keys))
+            .map_err(failed)?;
+    }
 
     let spinner = progress::spinner("Building", global.json);
     progress::message(&spinner, "the base system (a few minutes, unless it is cached)");

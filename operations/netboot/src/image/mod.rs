@@ -4,7 +4,7 @@ use crate::state::FILES;
 use std::fs;
 use std::io::{Error, Result};
 use std::path::{Path, PathBuf, absolute};
-use stead_debian::{Base, Overlay, check_tools, run, script};
+use stead_debian::{Base, Overlay, check_tools, public_keys, run, script};
 
 const ASSEMBLE_SCRIPT: &str = include_str!("assemble.sh");
 const TOOLS: [(&str, &str); 2] = [("mksquashfs", "squashfs-tools"), ("cpio", "cpio")];
@@ -71,6 +71,12 @@ impl Image {
         }
         work.add_executable("usr/bin/stead", binary)?;
         Ok(Self { work, usb })
+    }
+
+    /// Lets the installed nodes accept the upgrades that these armored OpenPGP keys sign.
+    pub fn trust(&self, keys: &str) -> Result<()> {
+        let keys = public_keys(keys, "BEGIN PGP PUBLIC KEY", "armored OpenPGP")?;
+        self.work.add("etc/stead/upgrade-keys/image.asc", keys, 0o644)
     }
 
     /// Returns the archive of the base system.
