@@ -13,7 +13,6 @@
 const POLL_MILLISECONDS = 2000;
 const MAX_CHARACTERS = 100_000;
 /** The node serves this from Debian's package. */
-const NOVNC = '/novnc/core/rfb.js';
 /** For each page, its title and its lists: the API path, a heading, and the command that fills it if no form does. @type {Record<string, [string, string[][]]>} */
 const PAGES = {
   apps: ['Apps', [['apps', 'Apps'], ['jobs', 'Jobs', 'stead job run IMAGE COMMAND']]],
@@ -79,101 +78,6 @@ function serialConsole(context, url) {
     line.value = '';
   };
   return card('Serial console', [button('Connect', connect), button('Send Ctrl-C', () => session && send('\x03'))], screen, h('form', { onsubmit }, line));
-}
-
-/** A session with the interface of a WebSocket, which noVNC accepts. */
-class SessionChannel {
-  binaryType = 'arraybuffer';
-  protocol = '';
-  readyState = 'open';
-  onopen = () => {};
-  onerror = () => {};
-  /** @type {(event: {data: ArrayBufferLike}) => void} */
-  onmessage = () => {};
-  /** @type {(event: {code: number}) => void} */
-  onclose = () => {};
-  /** @type {number[]} */
-  #queued = [];
-  #isSending = false;
-  #post;
-
-  /** @param {PageContext} context @param {string} session The session's URL. */
-  constructor({ kit }, session) {
-    this.#post = (/** @type {object} */ body) => kit.post(session, body);
-  }
-
-  /** Delivers the output until the session ends. */
-  async receive() {
-    try {
-      for (let exit = null; exit === null && this.readyState === 'open';) {
-        const response = await this.#post({});
-        if (response.output[0]) this.onmessage({ data: fromBase64(response.output[0]).buffer });
-        exit = response.exit;
-      }
-    } catch (error) {
-      if (this.readyState === 'open') throw error;
-    } finally {
-      this.close();
-    }
-  }
-
-  /** Sends one request at a time, which keeps the input in order. @param {Uint8Array} bytes */
-  async send(bytes) {
-    this.#queued.push(...bytes);
-    if (this.#isSending) return;
-    this.#isSending = true;
-    try {
-      while (this.#queued.length) {
-        const input = toBase64(this.#queued.splice(0));
-        while ((await this.#post({ input })).busy);
-      }
-    } catch {
-      this.close();
-    }
-    this.#isSending = false;
-  }
-
-  close() {
-    if (this.readyState !== 'open') return;
-    this.readyState = 'closed';
-    // A session that has not ended yet expires by itself.
-    this.#post({ close: true }).catch(() => {});
-    queueMicrotask(() => this.onclose({ code: 1000 }));
-  }
-}
-
-/** A machine's screen, keyboard and pointer. @param {PageContext} context @param {string} url */
-function graphicalConsole(context, url) {
-  const { attempt, button, card, h, post } = context.kit;
-  const [display, status] = [h('div', { role: 'application', 'aria-label': 'Screen', hidden: true }), h('p', { role: 'status' }, 'Not connected.')];
-  Object.assign(display.style, { height: '75vh' });
-  /** @type {{disconnect(): void, focus(): void, sendCtrlAltDel(): void} | undefined} */
-  let viewer;
-  const connect = () => attempt(async () => {
-    const { default: Viewer } = await import(NOVNC).catch(() => {
-      throw Object.assign(new Error('the node that serves this console lacks noVNC'), { next: 'run `apt install novnc` on it, and reload this page' });
-    });
-    viewer?.disconnect();
-    const channel = new SessionChannel(context, `${url}/sessions/${await post(`${url}/sessions`, { command: ['screen'] }, context.signal)}`);
-    display.hidden = false;
-    const own = Object.assign(new Viewer(display, channel), { scaleViewport: true });
-    viewer = own;
-    own.addEventListener('connect', () => {
-      status.textContent = 'Connected. Click the screen to type.';
-      own.focus();
-    });
-    own.addEventListener('disconnect', () => {
-      if (viewer === own) [viewer, display.hidden, status.textContent] = [undefined, true, 'Disconnected.'];
-    });
-    await channel.receive();
-  });
-  context.signal.addEventListener('abort', () => viewer?.disconnect());
-  const tools = [
-    button('Show screen', connect),
-    button('Full screen', () => viewer && attempt(() => display.requestFullscreen().then(() => viewer?.focus()))),
-    button('Send Ctrl-Alt-Del', () => viewer?.sendCtrlAltDel()),
-  ];
-  return card('Graphical console', tools, status, display);
 }
 
 /**
@@ -406,7 +310,8 @@ async function details(context, page, kind, name) {
     cursor = logs.cursor;
     print(log, logs.lines.map((line) => `${page === 'apps' ? `${line.instance} | ` : ''}${line.text}\n`).join(''));
   });
-  put(context.root, h('h1', {}, name), links, state, kind === 'vms' && [graphicalConsole(context, url), serialConsole(context, url)], card('Log', null, log));
+  const screen = kind === 'vms' && (await context.kit.loadScreen()).screenCard(context, 'Graphical console', `${url}/sessions`, { command: ['screen'] });
+  put(context.root, h('h1', {}, name), links, state, screen && [screen, serialConsole(context, url)], card('Log', null, log));
 }
 
 /** @param {PageContext} context */
