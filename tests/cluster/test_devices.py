@@ -182,6 +182,16 @@ def test_shared_devices_and_separate_ports_serve_several_apps(node, tmp_path):
     assert (listed(node)[gpu]["shared"], listed(node)[gpu]["holder"]) == (True, None)
 
 
+def test_the_long_syntax_allows_colons(node, tmp_path):
+    path = "/dev/serial/by-path/pci-0000:00:14.0-usb-0:2:1.0"
+    link = node.machine.link(path[1:], node.machine.root / "dev/ttyUSB0")
+    for entry in (f"{path}:/dev/stick", "/dev/ttyUSB0:ttyUSB0"):
+        assert "expected HOST_PATH" in refusal(node, tmp_path, "app", {"main": service(entry)})
+    done = up(node, tmp_path, "app", {"main": service("/dev/null:/dev/stick", {"source": path, "target": "/dev/stick"})})
+    assert "it replaces /dev/null" in done.stderr and minor(node, "app") == os.minor(ZERO)
+    link.unlink()
+
+
 def test_bad_names_and_other_users_are_refused(node, tmp_path):
     node.machine.plug("3", {"ttyUSB1": NULL}, serial="A5")
     error = refusal(node, tmp_path, "app", {"main": service(STICK)})
@@ -205,6 +215,7 @@ def test_an_app_keeps_its_stick_through_a_replug(node, tmp_path):
     wait_for(lambda: f"device {STICK} of app app is not connected" in " ".join(stead(node, "doctor", check=False).stdout.split()))
     assert [one["id"] for one in node.json("device", "list")["missing"]] == [STICK]
     node.machine.plug("2", {"ttyUSB0": NULL}, serial="OTHER")
+    assert "is now device usb-0403-6001-OTHER" in refusal(node, tmp_path, "app", services)
     node.machine.plug("3", {"ttyUSB1": URANDOM}, serial="A5")
     wait_for(lambda: minor(node, "app") == os.minor(URANDOM))
     shell(node, "app", "main", "touch /tmp/same")
@@ -230,12 +241,27 @@ def test_an_app_follows_its_stick_to_another_node(two, tmp_path):
     assert "node one lacks the kernel module vhci-hcd" in error and "node two lacks the kernel module usbip-host" in error
     up(one, tmp_path, "app", {"main": service(f"{STICK}:/dev/stick")})
     assert listed(one)[STICK]["holder"]["node"] == "two"
+    assert "app/app: service main cannot leave two" in one.run("node", "drain", "two").stdout
+    one.run("node", "drain", "two", "--undo")
     other.machine.unplug("2")
     one.machine.plug("5", {"ttyUSB3": FULL}, serial="A5")
     wait_for(lambda: minor(one, "app") == os.minor(FULL))
     assert listed(other)[STICK]["holder"]["node"] == "one"
     other.kill()
     assert one.json("device", "list")["unavailable_nodes"] == ["two"]
+
+
+def test_a_slow_node_does_not_cause_a_deployment_without_a_lease(two, tmp_path):
+    one, other = two
+    other.machine.plug("2", {"ttyUSB7": ZERO}, serial="A5")
+    other.pause()
+    with ThreadPoolExecutor() as pool:
+        first = pool.submit(up, one, tmp_path, "app", {"main": service("/dev/ttyUSB7")}, check=False)
+        time.sleep(3)
+        other.go_on()
+    # It may have counted as offline, and then the first attempt is refused.
+    wait_for(lambda: first.result().returncode == 0 or up(one, tmp_path, "app", {"main": service("/dev/ttyUSB7")}, check=False).returncode == 0)
+    wait_for(lambda: metric(one, "leased") == 1)
 
 
 def receive(line, count, limit):
@@ -269,9 +295,13 @@ def test_usbip_carries_a_stick_to_another_node_and_reattaches_it(tmp_path):
     far, near = "usb-0403-6001-FAR", "usb-0403-6001-NEAR"
     echo = ["sh", "-c", "exec 0<>/dev/stick >&0; stty raw -echo clocal; echo started; exec cat"]
 
-    def deploy(app, device, check=True):
+    def submit(app, device):
         (tmp_path / "compose.yaml").write_text(json.dumps({"services": {"main": service(f"{device}:/dev/stick", command=echo)}}))
-        return user.run("app", "up", "-f", tmp_path / "compose.yaml", "-p", app, check=check)
+        return user.run("app", "up", "--detach", "-f", tmp_path / "compose.yaml", "-p", app, check=False)
+
+    def deploy(app, device):
+        """An emulated node can miss heartbeats, and count as offline."""
+        wait_for(lambda: submit(app, device).returncode == 0, TIMEOUT)
 
     def all_devices():
         """An emulated node can miss the request's timeout."""
@@ -306,7 +336,7 @@ def test_usbip_carries_a_stick_to_another_node_and_reattaches_it(tmp_path):
         assert drivers() == ["usbip-host", "usb", "ftdi_sio"]
         assert guest.run(f"ss -Hltn src {ADDRESS} or src 0.0.0.0 or src [::]") == listeners
         imported = guest.run("basename /sys/devices/platform/vhci_hcd.0/usb*/*/*/ttyUSB*")
-        assert "in use by app remote" in deploy("second", f"/dev/{imported}", check=False).stderr
+        wait_for(lambda: "in use by app remote" in submit("second", f"/dev/{imported}").stderr, TIMEOUT)
         deploy("local", devices[near]["files"][1])
         wait_for_echo(guest.sticks["NEAR"])
 

@@ -13,12 +13,15 @@ from nodes import BINARY, wait_for
 ADDRESS = "10.0.2.15"
 TIMEOUT = 600
 END = "end of output:"
-SCRIPT = """
+SCRIPT = r"""
 mount -t 9p -o ro,trans=virtio,cache=loose,msize=512000 host /mnt
 for name in proc sys dev; do mount --move /$name /mnt/$name; done
 mount -t tmpfs run /mnt/run
 mount -t cgroup2 cgroup /mnt/sys/fs/cgroup
 mkdir /mnt/dev/pts; mount -t devpts pts /mnt/dev/pts
+# The kernel keeps the initramfs as its root. From there, /.. leads to the mount above it.
+printf '#!/bin/sh\nexec chroot /.. /sbin/modprobe "$@"\n' >/modprobe; chmod +x /modprobe
+echo /modprobe >/mnt/proc/sys/kernel/modprobe
 cd /mnt; mount --move . /
 exec chroot . /bin/sh -c 'export PATH=/usr/sbin:/usr/bin TMPDIR=/run; exec sh <>$(echo /dev/vport*) >&0 2>&0'
 """

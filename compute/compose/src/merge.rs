@@ -91,6 +91,7 @@ fn identity(key: &str, entry: &Value) -> String {
     let target = entry["target"].as_str().or(entry["source"].as_str());
     let name = target.or(entry.as_str());
     let identity = match key {
+        "devices" if target.is_some() => target,
         "devices" | "volumes" => name.and_then(|text| text.rsplit(':').find(|part| part.starts_with('/'))),
         "secrets" => name.map(|name| name.trim_start_matches("/run/secrets/")),
         "configs" => name.map(|name| name.trim_start_matches('/')),

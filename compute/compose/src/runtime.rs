@@ -136,35 +136,46 @@ fn cdi_devices(service: &Item<'_>) -> Result<BTreeSet<String>> {
     Ok(names)
 }
 
-pub fn devices(service: &Item<'_>) -> Result<BTreeMap<String, String>> {
-    let device = |item: Item<'_>| {
-        let text = match item.value.is_object() {
-            true => format!(
-                "{}:{}",
-                item.get("source").required()?,
-                item.get("target").text()?.unwrap_or_default()
-            ),
-            false => item.required()?,
-        };
-        let is_name = |part: &&str| part.starts_with('/') || is_device_id(part);
-        let (paths, permissions): (Vec<_>, Vec<_>) = text.split_terminator(':').partition(is_name);
-        if permissions
-            .iter()
-            .any(|permissions| !permissions.starts_with("rw"))
-        {
-            item.warn("device permissions are not supported, so it is writable");
+/// The container path and the source of an entry of `devices`. Only the long syntax allows colons in a path.
+fn device(item: &Item<'_>) -> Result<(String, String)> {
+    let mut parts = match item.value.is_object() {
+        true => {
+            let optional = [item.get("target").text()?, item.get("permissions").text()?];
+            let optional = optional.into_iter().flatten();
+            Vec::from_iter([item.get("source").required()?].into_iter().chain(optional))
         }
-        match paths[..] {
-            [source] => Ok((source.to_owned(), source.to_owned())),
-            [source, target] => Ok((target.to_owned(), source.to_owned())),
-            _ => item.error(
-                "expected HOST_PATH[:CONTAINER_PATH], DEVICE_ID[:CONTAINER_PATH], or VENDOR/CLASS=NAME",
-            ),
-        }
+        false => item.required()?.split(':').map(str::to_owned).collect(),
     };
-    let items = service.get("devices").items().into_iter();
-    items
-        .filter(|item| cdi_name(item).is_none())
-        .map(device)
-        .collect()
+    parts.retain(|part| !part.is_empty());
+    let has_three = parts.len() == 3;
+    let permissions = parts.pop_if(|part| has_three || part.chars().all(|c| "rwmo".contains(c)));
+    if permissions.is_some_and(|permissions| !permissions.contains('w')) {
+        item.warn("device permissions are not supported, so it is writable");
+    }
+    let is_name = |part: &String| part.starts_with('/') || is_device_id(part);
+    match &parts[..] {
+        [source] if is_name(source) => Ok((source.clone(), source.clone())),
+        [source, target] if is_name(source) && is_name(target) => Ok((target.clone(), source.clone())),
+        _ => item.error(
+            "expected HOST_PATH[:CONTAINER_PATH], DEVICE_ID[:CONTAINER_PATH], or VENDOR/CLASS=NAME; \
+             for a path with a colon, use `source` and `target`",
+        ),
+    }
+}
+
+pub fn devices(service: &Item<'_>) -> Result<BTreeMap<String, String>> {
+    let mut devices = BTreeMap::new();
+    for item in service.get("devices").items() {
+        if cdi_name(&item).is_some() {
+            continue;
+        }
+        let (target, source) = device(&item)?;
+        let earlier = devices.insert(target, source.clone());
+        if let Some(earlier) = earlier.filter(|earlier| *earlier != source) {
+            item.warn(&format!(
+                "it replaces {earlier}, which has the same path in the container"
+            ));
+        }
+    }
+    Ok(devices)
 }

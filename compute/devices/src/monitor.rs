@@ -103,6 +103,10 @@ async fn missing(devices: &Devices, state: &Snapshot) -> BTreeSet<String> {
         let wanted = workload.services().filter(|(_, service)| service.replicas > 0);
         for lease in wanted.flat_map(|(_, service)| service.needs.leases()) {
             if let Err(reason) = inventory.find(&lease, &leases) {
+                let reason = match inventory.slow.first() {
+                    Some(node) => format!("was not found, but node {node} did not respond in time"),
+                    None => reason.to_owned(),
+                };
                 missing.insert(format!(
                     "device {} of {} {} {reason}",
                     lease.id, workload.kind, workload.name

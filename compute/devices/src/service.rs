@@ -119,7 +119,12 @@ impl Devices {
                     (report.node, report.name) = (node.0, name);
                     inventory.nodes.push(report);
                 }
-                Err(_) => inventory.unavailable.push(name),
+                Err(error) => {
+                    if matches!(error, stead_module::MemberError::Unreachable) {
+                        inventory.slow.push(name.clone());
+                    }
+                    inventory.unavailable.push(name);
+                }
             }
         }
         inventory.nodes.sort_by(|one, other| one.name.cmp(&other.name));

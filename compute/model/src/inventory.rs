@@ -67,6 +67,8 @@ record! {
         nodes: Vec<NodeDevices>,
         /// The names of the other nodes.
         unavailable: Vec<String>,
+        /// Those of the other nodes that are online, but did not respond in time.
+        slow: Vec<String>,
     }
 }
 

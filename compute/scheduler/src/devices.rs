@@ -3,14 +3,19 @@
 use crate::{Scheduler, Snapshot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 use stead_module::codes::Code;
 use stead_module::{Failure, async_trait};
 use stead_workload::{Deployment, Inventory, Kind, Lease, LeaseError, Revision, leases_of, unleased_paths};
+use tokio::time::{Instant, sleep};
 
 /// Another workload holds a device.
 pub const DEVICE_IN_USE: Code = Code(920);
 /// A name matches no device, or several.
 pub const DEVICE_NOT_FOUND: Code = Code(921);
+/// Long enough for a failed node to count as offline.
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(20);
+const INVENTORY_RETRY: Duration = Duration::from_millis(500);
 
 /// A device that is ready on this node.
 #[derive(Default)]
@@ -44,6 +49,25 @@ pub trait DeviceProvider: Send + Sync {
 fn in_use(message: String) -> Failure {
     Failure::new(DEVICE_IN_USE, message)
         .next("remove the device from its holder first; see `stead device list`")
+}
+
+/// Without the report of an online node, a path to one of its devices would get no lease.
+async fn complete_inventory(
+    provider: &dyn DeviceProvider,
+    paths: BTreeSet<String>,
+) -> Result<Inventory, Failure> {
+    let deadline = Instant::now() + INVENTORY_TIMEOUT;
+    loop {
+        let inventory = provider.inventory(paths.clone()).await;
+        match inventory.slow.first() {
+            None => return Ok(inventory),
+            Some(_) if Instant::now() < deadline => sleep(INVENTORY_RETRY).await,
+            Some(node) => {
+                let message = format!("node {node} did not report its devices in time");
+                return Err(Failure::new(crate::NO_NODE, message).next("repeat the command"));
+            }
+        }
+    }
 }
 
 impl Snapshot {
@@ -97,7 +121,7 @@ impl Scheduler {
             return Ok(Vec::new());
         };
         let state = self.current().await?;
-        let inventory = provider.inventory(&names | &state.unleased_paths()).await;
+        let inventory = complete_inventory(&**provider, &names | &state.unleased_paths()).await?;
         let (own, others): (Vec<_>, Vec<_>) = state
             .active()
             .partition(|one| one.kind == kind && one.name == name);
@@ -113,6 +137,7 @@ impl Scheduler {
             other => crate::invalid(format!("{other:?}")),
         })?;
         let has_leases = deployment.options.values().any(|one| !one.leases.is_empty());
-        Ok(inventory.usbip_problems().filter(|_| has_leases).collect())
+        let may_need_usbip = has_leases && inventory.nodes.len() > 1;
+        Ok(inventory.usbip_problems().filter(|_| may_need_usbip).collect())
     }
 }

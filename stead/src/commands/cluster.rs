@@ -236,18 +236,35 @@ fn role(node: &wire::ClusterNode) -> String {
 async fn drain(global: &Global, node: &str, undo: bool, wait: bool) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
-    let id = &named(&cluster, node)
-        .map_err(|reason| Failure::new(codes::CLUSTER, reason))?
-        .id;
+    let wire::ClusterNode { id, name, .. } =
+        named(&cluster, node).map_err(|reason| Failure::new(codes::CLUSTER, reason))?;
+    let mut stranded = match undo {
+        true => Vec::new(),
+        false => stead_scheduler::workload_risks(&client)
+            .await?
+            .unwrap_or_default(),
+    };
+    stranded.retain(|risk| risk.node == *name);
     let url = Url::new("/api/v1/cluster/nodes").segment(id).segment("drain");
     client.put(url, &wire::Drain { drain: !undo }).await?;
     if !undo && wait {
         wait_for_copies(global, &client, id).await?;
     }
     if global.json {
-        output::json(&serde_json::json!({ "node": node, "draining": !undo, "waited": !undo && wait }));
+        output::json(&serde_json::json!({
+            "node": node,
+            "draining": !undo,
+            "waited": !undo && wait,
+            "workloads": stranded,
+        }));
     } else if undo {
         output::line(format!("node {node} is back in service"));
+    } else if !stranded.is_empty() {
+        let state = if wait { "has moved" } else { "is moving" };
+        output::line(format!(
+            "node {node} {state} its replicas, but these workloads stay on it:"
+        ));
+        stranded.iter().for_each(print_risk);
     } else if wait {
         output::line(format!(
             "node {node} is drained; to remove it, run: stead node remove {node}"
@@ -478,19 +495,21 @@ async fn can_lose(global: &Global) -> Result<u8, Failure> {
             "apps and virtual machines were not checked; that needs `compute:Read` and an upgraded node",
         );
     }
-    for risk in risks.iter().flatten() {
-        let (workload, service, node) = (&risk.workload, &risk.service, &risk.node);
-        output::line(match Vec::from_iter(risk.host_data.iter().cloned()).join(", ") {
-            paths if paths.is_empty() => format!(
-                "{workload}: service {service} cannot leave {node}: {}",
-                risk.reason
-            ),
-            paths => format!(
-                "{workload}: service {service} cannot leave {node}, which has the only copy of {paths}"
-            ),
-        });
-    }
+    risks.iter().flatten().for_each(print_risk);
     Ok(failure::OK)
+}
+
+fn print_risk(risk: &stead_scheduler::WorkloadRisk) {
+    let (workload, service, node) = (&risk.workload, &risk.service, &risk.node);
+    output::line(match Vec::from_iter(risk.host_data.iter().cloned()).join(", ") {
+        paths if paths.is_empty() => format!(
+            "{workload}: service {service} cannot leave {node}: {}",
+            risk.reason
+        ),
+        paths => {
+            format!("{workload}: service {service} cannot leave {node}, which has the only copy of {paths}")
+        }
+    });
 }
 
 /// How many nodes may be lost, and what bounds it.

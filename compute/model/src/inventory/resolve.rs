@@ -175,6 +175,13 @@ impl Inventory {
                     kept => match resolver.lease(source, service) {
                         // A path that gets no lease may mean another device on each node.
                         Err(LeaseError::NotFound(_)) if !may_lease || !sources.contains(source) => None,
+                        Ok(Some(found)) if kept.as_ref().is_some_and(|kept| kept.id != found.id) => {
+                            let (own, other) = (kept.unwrap_or_default().id, found.id);
+                            return Err(LeaseError::NotFound(format!(
+                                "service {name} holds device {own}, which is not connected, and {source} \
+                                 is now device {other}; reconnect the first, or name the second by its id"
+                            )));
+                        }
                         result => result?.or(kept),
                     },
                 };

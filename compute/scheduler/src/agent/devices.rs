@@ -41,11 +41,14 @@ impl Supervisor {
         let own = inventory
             .nodes
             .iter()
-            .filter(|report| report.node == scheduler.node());
-        for (path, (location, _)) in own.flat_map(|report| &report.paths) {
-            let is_leased = |lease: &&Lease| {
-                let found = inventory.find(lease, &leases);
-                found.is_ok_and(|(_, device)| device.overlaps(location))
+            .find(|report| report.node == scheduler.node());
+        let own = own.ok_or_else(|| StartError::Waiting("its node has not listed its devices yet".into()))?;
+        for (path, (location, _)) in &own.paths {
+            // Only the node of an imported device can tell its id.
+            let is_imported = !own.devices.iter().any(|device| device.overlaps(location));
+            let is_leased = |lease: &&Lease| match inventory.find(lease, &leases) {
+                Ok((_, device)) => device.overlaps(location),
+                Err(_) => is_imported && lease.excludes(lease),
             };
             if let Some(Lease { id, .. }) = leases.iter().find(is_leased) {
                 return Err(StartError::Waiting(format!(
