@@ -209,12 +209,25 @@ def test_bad_input_gets_a_clear_error(nodes, tmp_path):
         ("speaker share a,b --node attic", "a name has"),
         ("speaker share new --node nowhere", "no node is called"),
         ("speaker share new --node attic --file relative", "must be absolute"),
+        (f"speaker share new --node attic --file {tmp_path}/absent/out", "no directory"),
         ("speaker share new --node attic --run-as absent", "no such user"),
         ("display share new --node attic --x11 other:0", "must be local"),
         (f"display share new --node attic --view-socket {song}", "no socket at"),
     ]:
         assert re.search(expected, refused(entry, entry.ready, *words.split()), re.DOTALL), words
     assert ok(entry, entry.ready, "GET", "media") == before
+
+
+def test_a_full_disk_fails_the_playback(nodes, tmp_path):
+    entry, disk = nodes[2], tmp_path / "disk"
+    disk.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64k", "disk", disk], check=True)
+    try:
+        entry.run("speaker", "share", "full", "--node", "attic", "--file", disk / "out")
+        assert "is full" in refused(entry, entry.ready, "speaker", "play", "full", write_wav(tmp_path / "song.wav", ramp(48000)))
+        entry.run("speaker", "unshare", "full")
+    finally:
+        subprocess.run(["umount", "--lazy", disk], check=True)
 
 
 def test_a_socket_of_another_service_receives_nothing(nodes, tmp_path):

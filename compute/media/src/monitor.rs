@@ -5,6 +5,7 @@ use crate::shares::{Device, Share, Shares};
 use crate::{Media, NAME, Result, UNAVAILABLE, display, engine, error, speaker};
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileTypeExt;
+use std::path::Path;
 use stead_metrics::prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use stead_module::Host;
 use stead_module::health::{self, Check};
@@ -40,8 +41,26 @@ fn local_shares(host: &Host) -> Result<Vec<Share>> {
     Ok(shares)
 }
 
+/// Snapcast crashes if it cannot open its output file, and ignores errors when it writes.
+fn file_problem(path: &Path) -> Option<String> {
+    let directory = path.parent().unwrap_or(path);
+    let is_regular = path.metadata().map_or(true, |file| file.is_file());
+    match rustix::fs::statvfs(directory) {
+        Err(_) => Some(format!("the node has no directory {}", directory.display())),
+        Ok(disk) if is_regular && disk.f_blocks > 0 && disk.f_bavail == 0 => {
+            Some(format!("the disk of {} is full", path.display()))
+        }
+        Ok(_) => None,
+    }
+}
+
 /// The reason why this node cannot serve a share.
 fn problem(share: &Share) -> Option<String> {
+    if let Device::File { path } = &share.device
+        && let Some(problem) = file_problem(Path::new(path))
+    {
+        return Some(problem);
+    }
     let programs = match &share.device {
         Device::Vnc { view, control } => {
             let is_socket = |path| std::fs::metadata(path).is_ok_and(|file| file.file_type().is_socket());
@@ -79,7 +98,7 @@ fn health(host: &Host) -> Option<Check> {
     Some(match problems.is_empty() {
         true => {
             let shares = count(shares.len() as u64, "share");
-            health::ok(NAME, format!("found the programs and sockets for {shares}"))
+            health::ok(NAME, format!("found the programs and paths for {shares}"))
         }
         false => health::warn(NAME, problems.join("; "), "see docs/reference/media.md"),
     })
