@@ -122,7 +122,9 @@ def test_blank_machines_join_are_upgraded_and_share_a_stick(site):
         Registry(member).push("web:1", [busybox()])
         echo = ["sh", "-c", "exec 0<>/dev/stick >&0; stty raw -echo clocal; echo started; exec cat"]
         compose = {"services": {"main": service("usb-0403-6001-STICK1:/dev/stick", command=echo, deploy=on_node("shed"))}}
-        shed.shell("cat >compose.yaml; stead app up --name echo", json.dumps(compose))
+        # An emulated node can miss heartbeats while it unpacks the image, and a waiting command would report that as a failure.
+        (site.directory / "compose.yaml").write_text(json.dumps(compose))
+        shed.wait(lambda: member.run("app", "up", "--detach", "-f", site.directory / "compose.yaml", "-p", "echo", check=False).returncode == 0)
         wait_for_echo(line)
         assert shed.shell("ls -d /sys/devices/platform/vhci_hcd.0/usb*/*/*/ttyUSB*")
         assert [machine.digest("PHOTOS") for machine in (attic, shed)] == [attic.photos, shed.photos]
