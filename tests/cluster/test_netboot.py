@@ -110,7 +110,7 @@ class Machine:
 
 @pytest.fixture
 def member(hosts):
-    return hosts.found("--enable", "netboot", "--web-listen", "127.0.0.1:7302")
+    return hosts.found("--name", "first", "--enable", "netboot", "--web-listen", "127.0.0.1:7302")
 
 
 @pytest.fixture
@@ -232,6 +232,13 @@ def test_bad_input_changes_nothing(member, tmp_path):
     for query in ({"sizes": "1,1,1,1"}, {"sizes": "1,2"}, {"sizes": "1,1,1,2000000000"}, {"sha256": "00"}):
         assert "image" in upload(member, dict.fromkeys(IMAGE, b"other"), **query)
     assert member.json("netboot", "list") == before and os.listdir(tmp_path) == ["text"]
+
+
+def test_the_name_of_an_online_member_is_refused_before_the_disk_is_erased(member, machine):
+    member.run("netboot", "add", "first", "--mac", MAC)
+    with machine.installer():
+        assert "already named" in refusal(member, "approve", machine.code(), "--disk", "BLANK1", "--encrypt", "none")
+    assert machine.runs() == []
 
 
 def test_a_dhcp_server_on_the_same_machine_is_reported(member):

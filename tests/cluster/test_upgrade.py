@@ -157,7 +157,7 @@ def test_three_nodes_stay_available_through_a_failed_and_a_good_upgrade(three, p
         leader, trace = three.leader(), publisher.directory / "trace"
         last = leader.status()["node"]
         files = [publisher.package(f'echo "$3" >> {trace}', deb=True), publisher.package(architecture=FOREIGN)]
-        result = json.loads(upgrade(leader, *files, "--json").stdout)
+        result = json.loads(upgrade(leader, *files, f"{files[0]}.sig", "--json").stdout)
     assert result["upgrade"]["state"] == "complete" and result["upgrade"]["upgraded"][-1] == last
     assert sorted(trace.read_text().split()) == [node.data for node in three.nodes]
     assert result["packages"] == [] and "rolled back" not in findings(first)

@@ -12,10 +12,14 @@ pub struct Mac(pub [u8; 6]);
 impl FromStr for Mac {
     type Err = String;
 
-    /// Also accepts the spellings of Windows, of switches and of firmware screens.
+    /// Also accepts the spellings of Windows, of macOS, of switches and of firmware screens.
     fn from_str(text: &str) -> Result<Self, String> {
         let mut bytes = [0; 6];
-        let digits = text.trim().replace([':', '-', '.', ' '], "");
+        let groups = Vec::from_iter(text.trim().split([':', '-', '.', ' ']));
+        let digits = match groups.len() == bytes.len() && !groups.contains(&"") {
+            true => groups.iter().map(|group| format!("{group:0>2}")).collect(),
+            false => groups.concat(),
+        };
         match hex::decode_to_slice(digits, &mut bytes) {
             Ok(()) if bytes[0] & 1 == 0 && bytes != [0; 6] => Ok(Self(bytes)),
             _ => Err(format!(
@@ -55,6 +59,7 @@ mod tests {
         for text in [
             "52:54:00:ab:cd:ef\n",
             "52-54-00-AB-CD-EF",
+            "52:54:0:ab:cd:ef",
             "5254.00ab.cdef",
             "52 54 00 AB CD EF",
         ] {

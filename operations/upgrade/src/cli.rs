@@ -71,9 +71,17 @@ fn parse_wait(text: &str) -> Result<u64, String> {
 
 /// Runs the command, and returns its exit code.
 pub async fn run(global: &Global, args: &UpgradeArgs) -> Result<u8, Failure> {
+    // A pattern such as `stead_*` also matches the signatures.
+    let is_signature_of_another = |path: &Path| {
+        let is_signature = path
+            .extension()
+            .is_some_and(|suffix| suffix == "sig" || suffix == "asc");
+        is_signature && args.packages.contains(&path.with_extension(""))
+    };
     let files: Vec<_> = args
         .packages
         .iter()
+        .filter(|path| !is_signature_of_another(path))
         .map(|path| PackageFile::open(path))
         .collect::<Result<_, _>>()?;
     let client = find(global, Needs::Node).await?;

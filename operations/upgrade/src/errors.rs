@@ -15,8 +15,8 @@ pub const UNTRUSTED: Page = Page {
     title: "The package is not signed by a trusted key",
     meaning: "The signature is missing, does not match the package, or is from a key that a node \
               does not trust.",
-    next: "sign the package with `gpg --detach-sign`, and put the public key in \
-           /etc/stead/upgrade-keys on every node",
+    next: "if the signature is bad, download the package again; otherwise sign it with \
+           `gpg --detach-sign`, and put the public key in /etc/stead/upgrade-keys on every node",
 };
 
 pub const NOT_READY: Page = Page {

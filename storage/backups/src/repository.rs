@@ -68,7 +68,10 @@ impl Kit {
             .await
             .map_err(|error| self.failure(error))?;
         match snapshots.is_empty() {
-            true => Err(self.failure(format_args!("it has no snapshot in {}", self.prefix()))),
+            true => Err(self.failure(format_args!(
+                "it has no snapshot in {}, or this kit was replaced and revoked",
+                self.prefix()
+            ))),
             false => Ok(storage),
         }
     }

@@ -99,6 +99,16 @@ pub async fn approve(
             conflict(format!("{} is already being installed", machine.name)).next("run `stead netboot list`")
         );
     }
+    let members = host.cluster().nodes().await;
+    if members
+        .iter()
+        .any(|node| node.label == machine.name && node.up == Some(true))
+    {
+        return Err(
+            conflict(format!("an online member is already named {}", machine.name))
+                .next("list the machine under another name; nothing was erased"),
+        );
+    }
     let hardware = &installer.report.hardware;
     let disk = choose(&hardware.disks, request.disk.trim()).map_err(|reason| {
         ApiError::invalid(reason).next("choose a disk by its whole serial number; nothing was erased")
