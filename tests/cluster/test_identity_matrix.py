@@ -349,7 +349,8 @@ PROTOCOLS = {
     "mirror": (over_http("mirror", "/box/key", ("PUT", "/box/key", "x")), "main-admin", "main-admin"),
 }
 # test_access_ipfs.py fetches unpublished blocks over Bitswap, which has no credentials either.
-ELSEWHERE = {"bitswap"}
+# test_netboot.py checks that only listed machines get the installer.
+ELSEWHERE = {"bitswap", "netboot"}
 
 
 def test_every_route_and_protocol_has_a_rule(node):
@@ -455,7 +456,7 @@ def test_a_role_gets_no_volume_token_for_another_user(node):
 def test_the_operator_cannot_obtain_keys(node):
     operator = person(node, "operator", "--role", "operator")
     for method, path in routes(node):
-        if re.search("/(ticket|approve|keys|kit|rotate|config|import|friends/|backup/(state|block|log))", path):
+        if re.search("/(ticket|approve|keys|kit|rotate|config|import|friends/|netboot/|upgrade/|backup/(state|block|log))|-kit", path):
             assert outcome(node, operator, method, path)[0], path
 
 

@@ -60,28 +60,21 @@ pub struct NewNetbootMachine {
     pub enable: Vec<String>,
 }
 
+#[rustfmt::skip]
 pub fn routes() -> [Endpoint; 6] {
     const MACHINE: &str = "/api/v1/netboot/machines/{name}";
     const IMAGE: &str = "/api/v1/netboot/image";
+    // A new node gets the cluster's keys, so no role may choose the machines or their software.
     [
         get("/api/v1/netboot", TAG, "Lists the machines to install", list).json::<NetbootStatus>(),
         put(MACHINE, TAG, "Lists a machine for installation", add)
-            .takes::<NewNetbootMachine>()
-            .status(204),
-        delete(MACHINE, TAG, "Removes a machine from the list", remove).status(204),
-        post(
-            "/api/v1/netboot/approve",
-            TAG,
-            "Erases a machine's disk and installs it",
-            approval::approve,
-        )
-        .takes::<approval::NetbootApproval>()
-        .json::<approval::NetbootApproved>(),
+            .reserved().takes::<NewNetbootMachine>().status(204),
+        delete(MACHINE, TAG, "Removes a machine from the list", remove).reserved().status(204),
+        post("/api/v1/netboot/approve", TAG, "Erases a machine's disk and installs it", approval::approve)
+            .reserved().takes::<approval::NetbootApproval>().json::<approval::NetbootApproved>(),
         put(IMAGE, TAG, "Stores the installer image", image::store)
-            .query::<image::NetbootImage>()
-            .takes_bytes()
-            .status(204),
-        delete(IMAGE, TAG, "Removes the installer image", image::remove).status(204),
+            .reserved().query::<image::NetbootImage>().takes_bytes().status(204),
+        delete(IMAGE, TAG, "Removes the installer image", image::remove).reserved().status(204),
     ]
 }
 
