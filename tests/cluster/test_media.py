@@ -111,9 +111,12 @@ def last_frame(file):
 def playing(node, key, speakers):
     """Plays the sample value 0x4040 without end."""
     words = [BINARY, "speaker", "play", speakers, "-", "--raw", f"{RATE}:16:2"]
-    with open("/dev/zero") as zero, running("tr", "\\0", "@", stdin=zero, stdout=subprocess.PIPE) as source:
-        with running(*words, stdin=source.stdout, stderr=subprocess.PIPE, text=True, env=os.environ | remote(node, key)) as player:
-            yield player
+    with (
+        open("/dev/zero") as zero,
+        running("tr", "\\0", "@", stdin=zero, stdout=subprocess.PIPE) as source,
+        running(*words, stdin=source.stdout, stderr=subprocess.PIPE, text=True, env=os.environ | remote(node, key)) as player,
+    ):
+        yield player
 
 
 def test_speakers_on_two_nodes_play_in_sync(nodes, tmp_path):

@@ -12,9 +12,15 @@ const FAIL_LINES: usize = 1_000;
 const WORDS: &[(&str, &[&str])] = &[
     ("hyper::server", &["core/net/"]),
     ("hyper_util::server", &["core/net/"]),
+    // The media engines listen in a network namespace that only they can reach.
     (
         "TcpListener",
-        &["core/net/", "core/cluster/src/introduction.rs", "xtask/"],
+        &[
+            "core/net/",
+            "core/cluster/src/introduction.rs",
+            "compute/media/src/engine.rs",
+            "xtask/",
+        ],
     ),
     // The socket of the SMB supervisor serves only the Samba that it runs.
     (
