@@ -321,8 +321,10 @@ def test_the_console_shows_a_display(nodes, x11, tmp_path):
     entry.run("speaker", "share", "wall", "--node", "cellar")
     grant(entry, tmp_path, "browser", ["displays:*", "speakers:*"], "*:::wall")
     script = Path(os.environ["STEAD_COMPUTE_JS"]) / "media.mjs"
-    subprocess.run(["node", script, entry.ready["endpoints"]["web"], "browser", PASSWORD, os.environ.get("SCREENSHOTS", "")], check=True, timeout=300)
-    assert wait_for(keys) == "c"
+    with running("node", script, entry.ready["endpoints"]["web"], "browser", PASSWORD, os.environ.get("SCREENSHOTS", ""), stdin=subprocess.PIPE) as browser:
+        assert wait_for(lambda: keys() or browser.poll(), 300) == "c"
+        browser.stdin.close()
+        assert browser.wait(300) == 0
     assert [speaker["volume"] for speaker in entry.json("speaker", "list") if speaker["name"] == "wall"] == [30]
     wait_for(lambda: not engines(*nodes))
 

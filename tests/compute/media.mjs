@@ -1,6 +1,7 @@
 // Usage: media.mjs CONSOLE_URL USER PASSWORD [SCREENSHOTS]. Uses the speaker and the blue display that are named wall.
 import assert from 'node:assert/strict';
 import { execSync } from 'node:child_process';
+import { once } from 'node:events';
 import { chromium } from 'playwright-core';
 
 const [url, user, password, screenshots] = process.argv.slice(2);
@@ -26,6 +27,8 @@ try {
     });
     await page.keyboard.press(mode[0].toLowerCase());
     await sent;
+    // Leaving the page ends the session, so the test must first confirm that the key has arrived.
+    if (sent) await once(process.stdin.resume(), 'end');
     if (screenshots) await page.screenshot({ path: `${screenshots}/display.png` });
   }
   await page.getByRole('link', { name: 'Speakers and displays' }).first().click();

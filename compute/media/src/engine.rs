@@ -111,8 +111,13 @@ impl Engine {
 
     /// The error for a lost connection to the program. Its own message is better, if it is exiting.
     pub async fn disconnected(&self) -> ApiError {
-        let lost = |_| error(UNAVAILABLE, "the engine closed its connection");
-        timeout(GRACE, self.exited()).await.unwrap_or_else(lost)
+        self.exit_or(error(UNAVAILABLE, "the engine closed its connection"))
+            .await
+    }
+
+    /// The reason for the program's exit, if that follows soon, and otherwise `symptom`.
+    pub async fn exit_or(&self, symptom: ApiError) -> ApiError {
+        timeout(GRACE, self.exited()).await.unwrap_or(symptom)
     }
 }
 

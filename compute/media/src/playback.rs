@@ -80,14 +80,15 @@ pub async fn serve(
             update_volumes(&media, &namespace, &speakers, &mut volumes).await?;
         }
     };
-    tokio::select! {
-        reason = engine.exited() => Err(reason),
+    let result = tokio::select! {
+        reason = engine.exited() => return Err(reason),
         result = try_join_all(relays) => result.map(drop),
         result = volumes => result,
-        result = feed(input, samples, format) => match result {
-            Ok(()) => Ok(()),
-            Err(_) => Err(engine.disconnected().await),
-        },
+        result = feed(input, samples, format) => result.map_err(failed("write to snapserver")),
+    };
+    match result {
+        Ok(()) => Ok(()),
+        Err(symptom) => Err(engine.exit_or(symptom).await),
     }
 }
 
