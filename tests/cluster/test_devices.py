@@ -374,7 +374,7 @@ monitor = socket.socket(socket.AF_UNIX); monitor.connect(sys.argv[1])
 monitor.sendall(b'{"execute":"qmp_capabilities"}{"execute":"x-query-usb"}')
 print(next(line for line in monitor.makefile() if "human-readable" in line))"""
         (tmp_path / "query.py").write_text(script)
-        wait_for(lambda: "QEMU USB SERIAL" in guest.run(f"python3 {tmp_path}/query.py {monitor}", check=False), TIMEOUT)
+        wait_for(lambda: "12 Mb/s, Product USB Host Device" in guest.run(f"python3 {tmp_path}/query.py {monitor}", check=False), TIMEOUT)
         assert drivers()[0] == "usbip-host" and "ftdi_sio" not in drivers()
         user.run("vm", "rm", "tiny", "--yes")
         wait_for(lambda: drivers() == ["usb", "ftdi_sio"], TIMEOUT)

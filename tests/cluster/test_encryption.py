@@ -112,7 +112,7 @@ mkdir /var/lib/stead.old
 mount -t ext4 /dev/vdb1 /var/lib/stead.old
 mount -t ext4 /dev/mapper/stead-data /var/lib/stead
 cp -a /var/lib/stead.old/. /var/lib/stead/
-head -c 4M /dev/zero >/mnt/raid/swap
+head -c 4194304 /dev/zero >/mnt/raid/swap
 mkswap /mnt/raid/swap
 swapon /mnt/raid/swap
 examine ls family

@@ -101,6 +101,7 @@ def executables(node):
 
 
 def children(node):
+    """A launcher keeps its child. A node also runs short-lived programs, so wait for an empty list."""
     return Path(f"/proc/{node.process.pid}/task/{node.process.pid}/children").read_text().split()
 
 
@@ -213,7 +214,8 @@ def test_bad_packages_change_nothing(single, publisher):
 
     check("does not run", publisher.package(script="#!/missing/interpreter\n"))
     check("is older than", publisher.package(managed_upgrades=False))
-    assert not children(single) and not executables(single)
+    wait_for(lambda: not children(single))
+    assert not executables(single)
     assert not list(Path(single.data).parent.rglob("escaped"))
     assert single.json(*UPGRADE, "--cancel")["upgrade"]["state"] == "cancelled"
     assert "stopped" not in findings(single)
@@ -266,7 +268,8 @@ def test_a_release_lasts_until_another_is_installed(single, publisher, monkeypat
     os.truncate(other, other.stat().st_size + 1)
     monkeypatch.setattr(nodes, "BINARY", other)
     single.start()
-    assert not children(single) and not executables(single)
+    wait_for(lambda: not children(single))
+    assert not executables(single)
     assert single.json("version")["commit"] == publisher.build["commit"]
     other.unlink()
 
