@@ -71,7 +71,8 @@ async function kits(page) {
   const old = await addTarget(page, 'nas', 'dir', { Directory: given.directory });
   writeFileSync(given.old, old);
   await backUpNow(page, 'nas');
-  await submit(page, 'Replace kits', {}, 'Replace');
+  await press(page, 'Replace kits');
+  await fill(page, {}, 'Replace');
   const [download] = await Promise.all([page.waitForEvent('download'), press(page, 'Download kit')]);
   await download.saveAs(given.new);
   await page.getByRole('dialog').waitFor({ state: 'detached' });
