@@ -18,7 +18,6 @@ import threading
 import urllib.request
 from pathlib import Path
 
-import nodes
 import pytest
 from accounts import PASSWORD, person
 from botocore.exceptions import BotoCoreError, ClientError
@@ -101,7 +100,6 @@ def executables(node):
 
 
 def children(node):
-    """A launcher keeps its child. A node also runs short-lived programs, so wait for an empty list."""
     return Path(f"/proc/{node.process.pid}/task/{node.process.pid}/children").read_text().split()
 
 
@@ -214,8 +212,7 @@ def test_bad_packages_change_nothing(single, publisher):
 
     check("does not run", publisher.package(script="#!/missing/interpreter\n"))
     check("is older than", publisher.package(managed_upgrades=False))
-    wait_for(lambda: not children(single))
-    assert not executables(single)
+    assert not children(single) and not executables(single)
     assert not list(Path(single.data).parent.rglob("escaped"))
     assert single.json(*UPGRADE, "--cancel")["upgrade"]["state"] == "cancelled"
     assert "stopped" not in findings(single)
@@ -247,7 +244,7 @@ def test_a_release_that_stays_unhealthy_rolls_back(cluster, publisher):
     first.wait_can_lose(1)
 
 
-def test_a_release_lasts_until_another_is_installed(single, publisher, monkeypatch):
+def test_a_release_lasts_until_another_is_installed(single, publisher):
     for number in range(3):
         package = publisher.package()
         upgrade(single, package, "--allow-downtime")
@@ -266,10 +263,9 @@ def test_a_release_lasts_until_another_is_installed(single, publisher, monkeypat
     other = publisher.directory / "stead"
     subprocess.run(["cp", "--reflink=auto", BINARY, other], check=True)
     os.truncate(other, other.stat().st_size + 1)
-    monkeypatch.setattr(nodes, "BINARY", other)
+    single.binary = other
     single.start()
-    wait_for(lambda: not children(single))
-    assert not executables(single)
+    assert not children(single) and not executables(single)
     assert single.json("version")["commit"] == publisher.build["commit"]
     other.unlink()
 
