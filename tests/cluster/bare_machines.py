@@ -1,6 +1,7 @@
 """Emulated machines with firmware, blank disks and a TPM, on the lab's bridge."""
 
 import contextlib
+import functools
 import hashlib
 import socket
 import subprocess
@@ -8,17 +9,11 @@ import time
 
 from lab import NET, ip
 from nodes import wait_for
+from servers import background
 
 TIMEOUT = 1800
-
-
-@contextlib.contextmanager
-def running(*command, **options):
-    with subprocess.Popen(command, stdin=subprocess.DEVNULL, **options) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
+# SIGKILL acts as a power cut.
+running = functools.partial(background, kill=True, stdin=subprocess.DEVNULL)
 
 
 def router(directory):

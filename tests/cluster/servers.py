@@ -14,6 +14,16 @@ def free_port():
 
 
 @contextlib.contextmanager
+def background(*command, kill=False, **options):
+    """Runs a program during the block, and then ends it with SIGTERM, or with SIGKILL if `kill` is set."""
+    with subprocess.Popen(list(map(str, command)), **options) as process:
+        try:
+            yield process
+        finally:
+            (process.kill if kill else process.terminate)()
+
+
+@contextlib.contextmanager
 def running(command, port, host="127.0.0.1", **env):
     """Starts a server, waits for its port, and kills it afterwards."""
 

@@ -22,6 +22,7 @@ from accounts import PASSWORD, call, command, ok, own_key, person, policy
 from conftest import made
 from machines import Viewer
 from nodes import BINARY, PATIENCE, wait_for
+from servers import background
 
 RATE = 44100
 ENGINES = ("snapserver", "snapclient", "x11vnc")
@@ -35,15 +36,6 @@ def nodes():
             cluster.add("--name", name, "--enable", "media")
         cluster.settle()
         yield cluster.nodes
-
-
-@contextlib.contextmanager
-def running(*words, **options):
-    with subprocess.Popen(list(map(str, words)), **options) as process:
-        try:
-            yield process
-        finally:
-            process.terminate()
 
 
 def grant(node, directory, name, actions, resource):
@@ -113,8 +105,8 @@ def playing(node, key, speakers):
     words = [BINARY, "speaker", "play", speakers, "-", "--raw", f"{RATE}:16:2"]
     with (
         open("/dev/zero") as zero,
-        running("tr", "\\0", "@", stdin=zero, stdout=subprocess.PIPE) as source,
-        running(*words, stdin=source.stdout, stderr=subprocess.PIPE, text=True, env=os.environ | remote(node, key)) as player,
+        background("tr", "\\0", "@", stdin=zero, stdout=subprocess.PIPE) as source,
+        background(*words, stdin=source.stdout, stderr=subprocess.PIPE, text=True, env=os.environ | remote(node, key)) as player,
     ):
         yield player
 
@@ -125,7 +117,7 @@ def test_speakers_on_two_nodes_play_in_sync(nodes, tmp_path):
         entry.run("speaker", "share", file.name, "--node", node, "--file", str(file))
     key, song = grant(entry, tmp_path, "listener", "speakers:Play", "speakers:::*"), write_wav(tmp_path / "song.wav", samples)
     offsets = []
-    with running(BINARY, "speaker", "play", "left,right", song, "--json", stdout=subprocess.PIPE, env=os.environ | remote(entry, key)) as player:
+    with background(BINARY, "speaker", "play", "left,right", song, "--json", stdout=subprocess.PIPE, env=os.environ | remote(entry, key)) as player:
         wait_for(lambda: len(engines(*nodes)) == 3)
         assert_isolated(engines(*nodes))
         assert not engines(entry)
@@ -153,7 +145,7 @@ def test_speakers_on_two_nodes_play_in_sync(nodes, tmp_path):
 def test_a_pipe_may_pause_in_the_middle_of_a_frame(nodes, tmp_path):
     entry, file, samples = nodes[2], tmp_path / "out", ramp(4 * RATE)
     entry.run("speaker", "share", "study", "--node", "cellar", "--file", str(file))
-    with running(BINARY, "--data", entry.data, "speaker", "play", "study", "-", "--raw", f"{RATE}:16:2", stdin=subprocess.PIPE) as player:
+    with background(BINARY, "--data", entry.data, "speaker", "play", "study", "-", "--raw", f"{RATE}:16:2", stdin=subprocess.PIPE) as player:
         player.stdin.write(samples[: 8 * RATE + 1])
         player.stdin.flush()
         wait_for(lambda: any(last_frame(file) or ()))
@@ -237,7 +229,7 @@ def test_a_socket_of_another_service_receives_nothing(nodes, tmp_path):
     entry = nodes[2]
     with socket.create_server(str(tmp_path / "s"), family=socket.AF_UNIX) as server:
         entry.run("display", "share", "other", "--node", "attic", "--view-socket", str(tmp_path / "s"))
-        with running(BINARY, "--data", entry.data, "display", "connect", "other", stderr=subprocess.PIPE, text=True) as client:
+        with background(BINARY, "--data", entry.data, "display", "connect", "other", stderr=subprocess.PIPE, text=True) as client:
             server.settimeout(PATIENCE)
             with server.accept()[0] as connection:
                 connection.sendall(b"220 ")
@@ -247,10 +239,10 @@ def test_a_socket_of_another_service_receives_nothing(nodes, tmp_path):
 @pytest.fixture
 def x11(tmp_path):
     """A blue X11 display. Yields its name, and a function that returns the keys that it has received."""
-    with running("Xvfb", "-displayfd", "1", "-screen", "0", "320x240x24", "-noreset", stdout=subprocess.PIPE, text=True) as server:
+    with background("Xvfb", "-displayfd", "1", "-screen", "0", "320x240x24", "-noreset", stdout=subprocess.PIPE, text=True) as server:
         name, log = f":{server.stdout.readline().strip()}", tmp_path / "keys"
         paint(name, "blue")
-        with log.open("w") as output, running("xev", "-display", name, "-root", "-event", "keyboard", stdout=output):
+        with log.open("w") as output, background("xev", "-display", name, "-root", "-event", "keyboard", stdout=output):
             yield name, lambda: "".join(re.findall(r"KeyPress.*?keysym \w+, (\w+)", log.read_text(), re.DOTALL))
 
 
@@ -261,7 +253,7 @@ def paint(display, color):
 @contextlib.contextmanager
 def forward(node, key, *words):
     """Runs `stead display connect`, and yields its port."""
-    with running(BINARY, "display", "connect", *words, "--json", stdout=subprocess.PIPE, env=os.environ | remote(node, key)) as process:
+    with background(BINARY, "display", "connect", *words, "--json", stdout=subprocess.PIPE, env=os.environ | remote(node, key)) as process:
         yield int(json.loads(process.stdout.readline())["address"].removeprefix("127.0.0.1:"))
 
 
@@ -321,7 +313,7 @@ def test_the_console_shows_a_display(nodes, x11, tmp_path):
     entry.run("speaker", "share", "wall", "--node", "cellar")
     grant(entry, tmp_path, "browser", ["displays:*", "speakers:*"], "*:::wall")
     script = Path(os.environ["STEAD_COMPUTE_JS"]) / "media.mjs"
-    with running("node", script, entry.ready["endpoints"]["web"], "browser", PASSWORD, os.environ.get("SCREENSHOTS", ""), stdin=subprocess.PIPE) as browser:
+    with background("node", script, entry.ready["endpoints"]["web"], "browser", PASSWORD, os.environ.get("SCREENSHOTS", ""), stdin=subprocess.PIPE) as browser:
         assert wait_for(lambda: keys() or browser.poll(), 300) == "c"
         browser.stdin.close()
         assert browser.wait(300) == 0
@@ -338,10 +330,10 @@ def test_wayland_through_the_sockets_of_wayvnc(nodes, tmp_path):
         options = {"user": "nobody", "group": "nogroup", "extra_groups": [], "cwd": directory, "env": variables | {"HOME": directory, "PATH": os.defpath}}
         config = "xwayland disable\noutput * resolution 320x240 bg #00ff00 solid_color\nbindsym v exec touch v\nbindsym c exec touch c\n"
         Path(directory, "config").write_text(config)
-        stack.enter_context(running("sway", "--config", "config", **options))
+        stack.enter_context(background("sway", "--config", "config", **options))
         wait_for(Path(directory, "wayland-1").exists)
         for name, more in (("view", ["--disable-input"]), ("control", [])):
-            stack.enter_context(running("wayvnc", "--unix-socket", *more, f"{directory}/{name}", **options))
+            stack.enter_context(background("wayvnc", "--unix-socket", *more, f"{directory}/{name}", **options))
             wait_for(Path(directory, name).exists)
         entry.run("display", "share", "desk", "--node", "attic", "--control-socket", f"{directory}/control")
         assert "no view-only socket" in refused(entry, entry.ready, "display", "connect", "desk")
