@@ -112,7 +112,7 @@ impl Supervisor {
         Ok(std::fs::write(self.tokens_file(), tokens)?)
     }
 
-    /// Whether a device is gone. A process can see an unplug before sysfs shows it, so this waits first.
+    /// Whether a device is disconnected. A process can see an unplug before sysfs shows it, so this waits first.
     pub(super) async fn has_lost_device(&self, assignment: &Assignment) -> bool {
         if assignment.options.leases.is_empty() {
             return false;
@@ -122,7 +122,7 @@ impl Supervisor {
         provider.is_some_and(|provider| !self.tokens().iter().all(|token| provider.is_attached(token)))
     }
 
-    /// Returns when a device is gone.
+    /// Returns when a device is disconnected.
     pub(super) async fn device_failure(&self, assignment: &Assignment) {
         if assignment.options.leases.is_empty() {
             return std::future::pending().await;
