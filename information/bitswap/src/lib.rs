@@ -9,6 +9,7 @@
 
 mod announce;
 mod dht;
+mod dns;
 mod fetch;
 pub mod ledger;
 pub mod message;
@@ -17,6 +18,7 @@ mod node;
 mod peer;
 mod proto;
 mod streams;
+mod transport;
 mod wire;
 
 pub use fetch::{Bitswap, FetchError, check_listen, check_peer};

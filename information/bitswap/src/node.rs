@@ -5,14 +5,14 @@ use crate::message::Message;
 use crate::peer::Peer;
 use crate::streams::{Opened, Streams};
 use crate::wire::Memory;
-use crate::{Blocks, FetchError, NAME};
+use crate::{Blocks, FetchError, NAME, transport};
 use futures::StreamExt;
 use libp2p::connection_limits::{self, ConnectionLimits};
 use libp2p::core::transport::ListenerId;
 use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{Config, DialError, NetworkBehaviour, SwarmEvent};
-use libp2p::{Multiaddr, PeerId, Stream, Swarm, SwarmBuilder, identify, identity, noise, tcp, yamux};
+use libp2p::{Multiaddr, PeerId, Stream, Swarm, identify, identity};
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -156,20 +156,14 @@ fn swarm(
             .into(),
         streams,
     };
-    let swarm = SwarmBuilder::with_existing_identity(key)
-        .with_tokio()
-        .with_tcp(
-            tcp::Config::default().nodelay(true),
-            noise::Config::new,
-            yamux::Config::default,
-        )
-        .map_err(failed)?
-        .with_quic()
-        .with_behaviour(|_| behaviour)
-        .map_err(failed)?
-        .with_swarm_config(|_| Config::with_executor(executor).with_idle_connection_timeout(IDLE))
-        .build();
-    Ok(swarm)
+    let config = Config::with_executor(executor).with_idle_connection_timeout(IDLE);
+    let transport = transport::new(&key).map_err(failed)?;
+    Ok(Swarm::new(
+        transport,
+        behaviour,
+        key.public().to_peer_id(),
+        config,
+    ))
 }
 
 impl Node {

@@ -2,11 +2,12 @@
 //!
 //! Format: <https://specs.ipfs.tech/ipns/ipns-record/>. A record is signed twice, as version 1 and version 2
 //! readers expect; its sequence is that of the root in the log, so an older record never wins over a newer.
-//! Ed25519 only: the key is in the name, so that a record needs no key in it.
+//! Stead signs with Ed25519, whose key is in the name. It also verifies RSA records, which contain their key.
 
 use super::IpfsError;
 use ed25519_dalek::{Signature, Signer, SigningKey, Verifier, VerifyingKey};
 use ipld_core::ipld::Ipld;
+use ring::signature::{RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
 use std::collections::BTreeMap;
 use stead_block::unixfs::pb_message;
 use stead_event::cids::IDENTITY;
@@ -16,6 +17,10 @@ use stead_event::{Cid, Timestamp};
 pub const LIBP2P_KEY: u64 = 0x72;
 /// The beginning of an Ed25519 key's libp2p message: type 1, then 32 bytes of data.
 const ED25519: [u8; 4] = [0x08, 0x01, 0x12, 0x20];
+/// Multihash `sha2-256`, which names a key that is too large to be inlined.
+const SHA2_256: u64 = 0x12;
+/// The DER `AlgorithmIdentifier` for `rsaEncryption`.
+const RSA_ALGORITHM: &[u8] = b"\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
 /// What the second signature's data begins with.
 const V2_PREFIX: &[u8] = b"ipns-signature:";
 /// A record has at most so many bytes.
@@ -122,6 +127,48 @@ pub fn sign(key: &SigningKey, value: &str, sequence: u64, now: Timestamp) -> Res
     Ok(record)
 }
 
+/// The PKCS #1 key in a libp2p key message, if that is an RSA key.
+fn rsa_key(message: &[u8]) -> Option<&[u8]> {
+    let fields = pb_message::fields(message)?;
+    fields.iter().find(|field| field.number(1) == Some(0))?;
+    let info = fields.iter().find_map(|field| field.bytes(2))?;
+    // In a `SubjectPublicKeyInfo` of 2048 to 8192 bits, the outer sequence has a 4-byte header
+    // and the bit string a 5-byte one.
+    info.get(4..)?.strip_prefix(RSA_ALGORITHM)?.get(5..)
+}
+
+/// Checks a signature against the key in the name, or the `embedded` key that the name is a hash of.
+fn verify_signature(
+    name: &Cid,
+    embedded: Option<&[u8]>,
+    data: &[u8],
+    signature: &[u8],
+) -> Result<(), IpfsError> {
+    let is_named = |key: &[u8]| match name.hash().code() {
+        IDENTITY => key == name.hash().digest(),
+        SHA2_256 => ring::digest::digest(&ring::digest::SHA256, key).as_ref() == name.hash().digest(),
+        _ => false,
+    };
+    if embedded.is_some_and(|key| !is_named(key)) {
+        return Err(IpfsError::Record("its public key does not match the name"));
+    }
+    let is_valid = if let Some(key) = key_of(name) {
+        let signature =
+            Signature::from_slice(signature).map_err(|_| IpfsError::Record("its signature is malformed"))?;
+        key.verify(data, &signature).is_ok()
+    } else {
+        let key = embedded
+            .and_then(rsa_key)
+            .ok_or(IpfsError::Record("it has no Ed25519 or RSA key"))?;
+        UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, key)
+            .verify(data, signature)
+            .is_ok()
+    };
+    is_valid
+        .then_some(())
+        .ok_or(IpfsError::Record("signature verification failed"))
+}
+
 /// Reads a record and checks it against its name: size, the second signature, and that the older fields, where
 /// there are any, say the same. Whether it has ended is the caller's to compare.
 pub fn verify(name: &Cid, record: &[u8]) -> Result<Record, IpfsError> {
@@ -134,16 +181,7 @@ pub fn verify(name: &Cid, record: &[u8]) -> Result<Record, IpfsError> {
     let (Some(signature), Some(data)) = (bytes(8), bytes(9)) else {
         return Err(IpfsError::Record("it has no V2 signature"));
     };
-    let key = match bytes(7) {
-        Some(key) if name.hash().code() == IDENTITY && key != name.hash().digest() => {
-            return Err(IpfsError::Record("its public key does not match the name"));
-        }
-        _ => key_of(name).ok_or(IpfsError::Record("only Ed25519 names are supported"))?,
-    };
-    let signature =
-        Signature::from_slice(signature).map_err(|_| IpfsError::Record("its signature is malformed"))?;
-    key.verify(&[V2_PREFIX, data].concat(), &signature)
-        .map_err(|_| IpfsError::Record("signature verification failed"))?;
+    verify_signature(name, bytes(7), &[V2_PREFIX, data].concat(), signature)?;
     let said = read_data(data)?;
     let same = bytes(1).is_none_or(|value| value == said.value.as_bytes())
         && number(5).is_none_or(|sequence| sequence == said.sequence)
@@ -205,6 +243,34 @@ mod tests {
             changed[at] ^= 1;
             let same = verify(&name, &changed).is_ok_and(|found| found == said);
             assert!(verify(&name, &changed).is_err() || same, "byte {at}");
+        }
+    }
+
+    #[test]
+    fn an_rsa_record_from_kubo_is_valid_only_for_its_name() {
+        let name = parse_name("QmbfUJvXfA3hB3wwL3TqNEct7NjLwRKtfBrAMVG8m3o8gZ").unwrap();
+        let record = std::fs::read("tests/kubo-rsa.ipns-record").unwrap();
+        let valid = verify(&name, &record).unwrap();
+        assert_eq!(
+            valid.value,
+            "/ipfs/bafkreid4bk2qm34gl5yglpxlxnxpdpho73zhwzsjucbpxik46ul5cxoggi"
+        );
+        for other in [
+            "QmNnooDu7bfjPFoTZYxMNLWUQJyrVwtbZg5gBMjTezGAJN",
+            &name_of_seed(&[8; 32]),
+        ] {
+            assert!(verify(&parse_name(other).unwrap(), &record).is_err(), "{other}");
+        }
+        let fields = pb_message::fields(&record).unwrap();
+        for number in [7, 8, 9] {
+            let field = fields.iter().find_map(|field| field.bytes(number)).unwrap();
+            let start = record
+                .windows(field.len())
+                .position(|part| part == field)
+                .unwrap();
+            let mut changed = record.clone();
+            changed[start + field.len() / 2] ^= 1;
+            assert!(verify(&name, &changed).is_err(), "field {number}");
         }
     }
 

@@ -87,7 +87,7 @@ const PROGRAMS: &[(&str, &[&str])] = &[
         &["apache2", super::tools::MOD_AUTH_OPENIDC, "chromium", "oathtool"],
     ),
     ("import", &["minio"]),
-    ("ipfs_dht", &["ipfs"]),
+    ("ipfs_dht", &["dnsmasq", "ipfs"]),
     ("journals", &["nbdinfo"]),
     ("links", &["chromium", "ip", "nft"]),
     ("kit_replacement", &["minio"]),
